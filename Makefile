@@ -106,6 +106,20 @@ alerts-integration: ## cause the fault of each alert on real nodes, and see it f
 	cargo build --locked -p tiebeam-cli
 	scripts/alerts-test.py --binary $(TARGET)/debug/tiebeam $(ARGS)
 
+.PHONY: rabbitmq-integration rabbitmq-scale
+test-integrations: rabbitmq-integration
+rabbitmq-integration: ## test the bridges against a real RabbitMQ, and move 100,000 messages through a topic under faults
+	cargo build --locked -p tiebeam-cli
+	if scripts/setup-rabbitmq.sh; then \
+		scripts/rabbitmq_server.py cargo test --locked -p tiebeam-rabbitmq -- --ignored --test-threads 1 && \
+		scripts/rabbitmq-bridge.py --binary $(TARGET)/debug/tiebeam --messages 100000 --rounds 0; \
+		else echo "skipped: bridges to RabbitMQ, because there is no broker"; fi
+
+rabbitmq-scale: ## move 1,000,000 messages from RabbitMQ through a topic and back under faults, and compare the rate with its shovel
+	scripts/setup-rabbitmq.sh
+	cargo build --release --locked -p tiebeam-cli
+	scripts/rabbitmq-bridge.py --binary $(TARGET)/release/tiebeam $(ARGS)
+
 backup-integration: ## back up a small cluster under load to a real S3 server, restore it with another size, and compare
 	cargo build --locked -p tiebeam-cli
 	if scripts/setup-s3.sh; then scripts/backup-test.py --bin $(TARGET)/debug/tiebeam --gb 0.1 --workflows 1000 --cores 1 3; \

@@ -36,7 +36,7 @@ pub use self::transfer::PartitionRestore;
 use crate::catalog::{NewTopic, Retention, TOPIC_NAME_BYTES_MAX, TopicAdmin, TopicError, TopicMeta};
 use crate::fetch::FetchTransport;
 use crate::group::Coordinator;
-use crate::producer::Producer;
+use crate::producer::{OpenError, Producer, ProducerConfig};
 use crate::queue;
 use crate::transaction::store::TransactionStore;
 
@@ -200,6 +200,22 @@ impl Topics {
         check_name_length(topic)?;
         let found = self.inner.admin.latest_topic(topic).await.map_err(|error| TopicError::Unavailable(error.0))?;
         found.ok_or_else(|| TopicError::NotFound(topic.to_owned()))
+    }
+
+    /// Opens a producer on a node. It fences all earlier ones with this `name`, in each partition that it opens.
+    ///
+    /// # Errors
+    /// [`OpenError`]; nothing was done then.
+    #[doc(hidden)]
+    pub async fn named_producer(&self, topic: &str, name: &str, config: ProducerConfig) -> Result<Producer, OpenError> {
+        Producer::open_on_node(self.inner.client.clone(), self.inner.admin.clone(), topic, name, config).await
+    }
+
+    /// Returns the cluster's time, in milliseconds since 1970.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn now_ms(&self) -> i64 {
+        self.inner.client.clock().now_ms()
     }
 
     /// Writes the metrics of this client and its clones.

@@ -1,0 +1,211 @@
+//! Writes records to an exchange or a queue.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use lapin::ExchangeKind;
+use lapin::options::ExchangeDeclareOptions;
+use lapin::types::FieldTable;
+use tiebeam_bridge::{BridgeContext, BridgeError, Origin, Outbound, Rejection, Sink};
+use tiebeam_world::lock;
+
+use crate::broker::Broker;
+use crate::connection::Connection;
+use crate::loops;
+use crate::message::{self, DELIVERY_MODE, EXCHANGE, MESSAGE_ID, Message, ROUTING_KEY, USER_ID, short_string};
+use crate::publisher::Publisher;
+
+/// The header for a record's key that isn't the routing key.
+const KEY: &str = "tiebeam-key";
+
+/// The header for a user that the broker would refuse as the property.
+const OTHER_USER_ID: &str = "tiebeam-user-id";
+
+/// The delivery mode of a message that a broker writes to disk.
+const PERSISTENT: &str = "2";
+
+/// An exchange or a queue to which records are published. It must exist.
+#[derive(Clone, Debug)]
+pub struct Destination {
+    pub(crate) broker: Broker,
+    /// Empty for the default exchange, whose routing keys are the names of queues.
+    exchange: String,
+    routing_key: Option<String>,
+    impersonates: bool,
+    blocked: Blocked,
+}
+
+/// A connection that the broker has blocked. It is kept to learn when the alarm ends. The broker doesn't notice that a
+/// blocked connection is closed, so each new one would stay open, with another copy of the same messages.
+#[derive(Clone, Default)]
+struct Blocked(Arc<Mutex<Option<Arc<Connection>>>>);
+
+/// An open connection to a [`Destination`].
+///
+/// It waits for the broker's confirms. It rejects the records for which the exchange has no queue, and those that AMQP
+/// or the broker can't carry. While a queue is full, it repeats the refused messages until the timeout.
+pub struct RabbitSink {
+    destination: Destination,
+    connection: Arc<Connection>,
+    publisher: tokio::sync::Mutex<Publisher>,
+    /// The context and the place of a declared bridge.
+    bridge: Option<(BridgeContext, String)>,
+}
+
+impl Destination {
+    /// Publishes to an exchange. The routing key is the header `amqp-routing-key` of a record, or else its key.
+    #[must_use]
+    pub fn exchange(broker: Broker, exchange: impl Into<String>) -> Self {
+        Self { broker, exchange: exchange.into(), routing_key: None, impersonates: false, blocked: Blocked::default() }
+    }
+
+    /// Publishes to a queue, through the default exchange.
+    #[must_use]
+    pub fn queue(broker: Broker, queue: impl Into<String>) -> Self {
+        Self::exchange(broker, "").with_routing_key(queue)
+    }
+
+    /// Gives all messages this routing key.
+    #[must_use]
+    pub fn with_routing_key(self, routing_key: impl Into<String>) -> Self {
+        Self { routing_key: Some(routing_key.into()), ..self }
+    }
+
+    /// Keeps the property `user_id` of other users, for which the broker's user needs the tag `impersonator`. By
+    /// default it becomes the header `tiebeam-user-id`.
+    #[must_use]
+    pub fn impersonating(self) -> Self {
+        Self { impersonates: true, ..self }
+    }
+
+    /// Connects to the broker.
+    ///
+    /// # Errors
+    /// If the broker can't be reached, refuses the login, lacks the destination, or still blocks an earlier sink.
+    #[must_use]
+    pub fn open(&self) -> BoxFuture<'_, Result<RabbitSink, BridgeError>> {
+        Box::pin(self.open_as("tiebeam sink"))
+    }
+
+    /// Connects for a bridge that reads `topic`.
+    pub(crate) async fn open_for(&self, context: &BridgeContext, topic: &str) -> Result<RabbitSink, BridgeError> {
+        let sink = self.open_as(&format!("tiebeam bridge {}", context.name)).await?;
+        Ok(RabbitSink { bridge: Some((context.clone(), loops::register(context, topic).await?)), ..sink })
+    }
+
+    async fn open_as(&self, name: &str) -> Result<RabbitSink, BridgeError> {
+        {
+            let mut blocked = lock(&self.blocked.0);
+            blocked.take_if(|connection| !connection.is_blocked());
+            if blocked.is_some() {
+                return Err(self.alarm());
+            }
+        }
+        let exchange = short_string("exchange", self.exchange.as_bytes()).map_err(BridgeError)?;
+        let connection = Connection::open(&self.broker, name).await?;
+        let channel = connection.channel().await?;
+        if !exchange.is_empty() {
+            let options = ExchangeDeclareOptions { passive: true, ..ExchangeDeclareOptions::default() };
+            let find = channel.exchange_declare(exchange.clone(), ExchangeKind::Direct, options, FieldTable::default());
+            connection.call("can't find the exchange", find).await?;
+        } else if let Some(queue) = &self.routing_key {
+            connection.find_queue(&channel, queue).await?;
+        }
+        let publisher = Publisher::new(exchange).into();
+        Ok(RabbitSink { destination: self.clone(), connection: Arc::new(connection), publisher, bridge: None })
+    }
+
+    fn alarm(&self) -> BridgeError {
+        BridgeError(format!("broker {} blocks publishers; hint: it is low on memory or disk space", self.broker))
+    }
+}
+
+impl RabbitSink {
+    /// Returns `None` for a record that has come from the same exchange with the same routing key.
+    fn message(&self, Outbound { origin, record }: &Outbound, broker: &str) -> Result<Option<Message>, String> {
+        let Destination { exchange, routing_key, impersonates, .. } = &self.destination;
+        let own_key = record.header(ROUTING_KEY).or(record.key.as_ref()).map(Bytes::as_ref);
+        let routing_key = routing_key.as_deref().map(str::as_bytes).or(own_key).unwrap_or_default();
+        let mut sent = record.clone();
+        if let Some((context, place)) = &self.bridge {
+            if loops::places(record).contains(&&*loops::exchange_place(broker, exchange.as_bytes(), routing_key)) {
+                context.progress.skipped(1);
+                return Ok(None);
+            }
+            loops::add_place(&mut sent, place);
+            if let (None, Some(Origin { incarnation, partition, .. })) = (record.header(MESSAGE_ID), origin) {
+                let id = format!("{:x}-{incarnation}-{partition}-{}", context.id, record.offset);
+                sent = sent.with_header(MESSAGE_ID, id);
+            }
+        }
+        // A record that was a message keeps its properties as they were.
+        if record.header(EXCHANGE).is_none() {
+            if record.header(DELIVERY_MODE).is_none() {
+                sent = sent.with_header(DELIVERY_MODE, PERSISTENT);
+            }
+            if let Some(key) = record.key.clone().filter(|key| key != routing_key && record.header(KEY).is_none()) {
+                sent = sent.with_header(KEY, key);
+            }
+        }
+        let user = self.destination.broker.user().map(str::as_bytes);
+        for header in sent.headers.iter_mut().filter(|header| header.key == USER_ID) {
+            if !impersonates && header.value.as_deref() != user {
+                OTHER_USER_ID.clone_into(&mut header.key);
+            }
+        }
+        message::to_message(&sent, routing_key, self.connection.frame_bytes_max()).map(Some)
+    }
+
+    async fn write_all(&self, records: &[Outbound]) -> Result<Vec<Rejection>, BridgeError> {
+        let (mut messages, mut rejections) = (VecDeque::with_capacity(records.len()), Vec::new());
+        let broker = self.destination.broker.to_string();
+        for (index, record) in records.iter().enumerate() {
+            match self.message(record, &broker) {
+                Ok(message) => messages.extend(message.map(|message| (index, message))),
+                Err(reason) => rejections.push(Rejection { index, reason }),
+            }
+        }
+        match self.publisher.lock().await.publish_all(&self.connection, messages).await {
+            Ok(more) => rejections.extend(more),
+            Err(_) if self.connection.is_blocked() => {
+                *lock(&self.destination.blocked.0) = Some(Arc::clone(&self.connection));
+                return Err(self.destination.alarm());
+            }
+            Err(error) => return Err(error),
+        }
+        // The default exchange outlives a queue, and returns all of its messages.
+        if let Destination { exchange, routing_key: Some(queue), .. } = &self.destination
+            && exchange.is_empty()
+            && !rejections.is_empty()
+        {
+            self.connection.find_queue(&self.connection.channel().await?, queue).await?;
+        }
+        rejections.sort_by_key(|rejection| rejection.index);
+        Ok(rejections)
+    }
+}
+
+impl Sink for RabbitSink {
+    fn write<'a>(&'a self, records: &'a [Outbound]) -> BoxFuture<'a, Result<Vec<Rejection>, BridgeError>> {
+        Box::pin(self.write_all(records))
+    }
+
+    fn broken(&self) -> BoxFuture<'_, BridgeError> {
+        Box::pin(self.connection.broken())
+    }
+}
+
+impl fmt::Debug for RabbitSink {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RabbitSink").field("destination", &self.destination).finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Blocked {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        lock(&self.0).is_some().fmt(f)
+    }
+}

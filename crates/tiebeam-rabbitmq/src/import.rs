@@ -1,0 +1,224 @@
+//! Copies a queue to a topic.
+
+use std::convert::Infallible;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::try_join_all;
+use lapin::options::BasicAckOptions;
+use lapin::{Channel, Consumer};
+use tiebeam_bridge::{BridgeContext, BridgeError};
+use tiebeam_topics::batch::{LARGE_BATCH_BYTES_MAX, Record};
+use tiebeam_topics::partition_of;
+use tiebeam_topics::producer::{Producer, ProducerConfig, Receipt, SendError};
+use tiebeam_world::error_chain;
+use tokio::sync::mpsc;
+
+use crate::broker::Broker;
+use crate::connection::Connection;
+use crate::loops::{self, Exporters};
+use crate::message::{self, BRIDGE, MESSAGE_ID};
+use crate::window::{self, Window};
+
+/// How often the queue's depth and the topic's partitions are looked up.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long the partitions may take to fence earlier runs.
+const FENCE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The most messages of one acknowledgement.
+const ACK_MESSAGES_MAX: usize = 256;
+
+/// A larger body is split into several dead letters, since a record has less room than a message.
+const LETTER_BYTES_MAX: usize = 15 * 1024 * 1024;
+
+/// Numbers the dead letters of such a body, such as `1/2`.
+const PART: &str = "amqp-part";
+
+/// The settings of an inbound bridge.
+pub(crate) struct Import {
+    pub(crate) queue: String,
+    pub(crate) topic: String,
+    /// The header whose value is the key of a record.
+    pub(crate) key: String,
+    pub(crate) prefetch: u16,
+    pub(crate) window: usize,
+}
+
+/// The time of one connection and one producer.
+struct Run<'a> {
+    import: &'a Import,
+    context: &'a BridgeContext,
+    connection: Connection,
+    producer: Producer,
+    /// The messages that were received and not yet acknowledged.
+    in_flight: AtomicU64,
+}
+
+/// The delivery tag of a message, and the receipt of its record if one was sent.
+type Pending = (u64, Option<Receipt>);
+
+impl Import {
+    /// Copies until the bridge is stopped.
+    pub(crate) async fn run(&self, context: &BridgeContext, broker: &Broker) -> Result<(), BridgeError> {
+        // A producer has a fixed number of partitions, so the bridge begins again when the topic grows.
+        while context.stopped().now_or_never().is_none() {
+            let connection = Connection::open(broker, &format!("tiebeam bridge {}", context.name)).await?;
+            // The topic's limit is the only one.
+            let config = ProducerConfig { batch_bytes_max: LARGE_BATCH_BYTES_MAX, ..ProducerConfig::default() };
+            let producer =
+                context.topics.named_producer(&self.topic, &format!("bridge/{}", context.name), config).await;
+            let producer = producer.map_err(|error| BridgeError::new("topic can't be written", &error))?;
+            let run = Run { import: self, context, connection, producer, in_flight: AtomicU64::new(0) };
+            let channel = run.connection.channel().await?;
+            run.connection.find_queue(&channel, &self.queue).await?;
+            tokio::select! {
+                copied = run.copy(&channel) => copied?,
+                Err(error) = run.report_lag(&channel) => return Err(error),
+            }
+            run.connection.close().await;
+        }
+        Ok(())
+    }
+}
+
+impl Run<'_> {
+    /// Consumes only when the topic is ready, and then waits for it as long as it takes. A quorum queue drops the
+    /// messages that a failing consumer has received too often.
+    async fn copy(&self, status: &Channel) -> Result<(), BridgeError> {
+        let window = tokio::select! {
+            window = self.take_over(status) => window?,
+            () = self.context.stopped() => return Ok(()),
+        };
+        let (channel, consumer) = self.connection.consume(&self.import.queue, self.import.prefetch).await?;
+        self.context.progress.connected();
+        // The prefetch limits its length.
+        let (sender, pending) = mpsc::unbounded_channel();
+        let receive = async move {
+            tokio::select! {
+                Err(error) = self.receive_all(consumer, window, &sender) => Err(error),
+                () = sender.closed() => Ok(()),
+                () = self.context.stopped() => Ok(()),
+                () = self.topic_has_grown() => Ok(()),
+            }
+        };
+        let (received, acknowledged) = tokio::join!(receive, self.acknowledge_all(&channel, pending));
+        received.and(acknowledged)
+    }
+
+    /// Fences earlier runs, and returns what they have stored.
+    async fn take_over(&self, status: &Channel) -> Result<Window, BridgeError> {
+        let Import { queue, topic, window, .. } = self.import;
+        let fences = try_join_all((0..self.producer.partitions()).map(|partition| self.producer.appended(partition)));
+        let fenced = tiebeam_world::timeout(FENCE_TIMEOUT, fences).await;
+        let fenced = fenced.map_err(|_| BridgeError(format!("topic {topic} has a partition that doesn't answer")))?;
+        let appended = fenced.map_err(|error| self.refused(&error))?;
+        // The consumer of a lost node holds its messages until the broker misses its heartbeats. Later messages would
+        // overtake them. A consumer that stays for longer belongs to somebody else.
+        let deadline = tiebeam_world::now() + self.connection.broker.timeout;
+        while appended.iter().any(|records| *records > 0)
+            && tiebeam_world::now() < deadline
+            && self.connection.find_queue(status, queue).await?.consumer_count() > 0
+        {
+            tiebeam_world::sleep(POLL_INTERVAL / 4).await;
+        }
+        Window::recover(self.context, self.producer.topic(), &appended, *window).await
+    }
+
+    async fn receive_all(
+        &self,
+        mut consumer: Consumer,
+        mut window: Window,
+        pending: &mpsc::UnboundedSender<Pending>,
+    ) -> Result<Infallible, BridgeError> {
+        let broker = self.connection.broker.to_string();
+        let mut exporters = Exporters::new(self.context, &self.import.topic);
+        loop {
+            let delivery = self.connection.receive(&mut consumer).await?;
+            self.in_flight.fetch_add(1, Ordering::Relaxed);
+            let (exchange, routing_key) = (delivery.exchange.as_str(), delivery.routing_key.as_str());
+            let place = loops::exchange_place(&broker, exchange.as_bytes(), routing_key.as_bytes());
+            let (tag, mut record) = (delivery.delivery_tag, message::to_record(delivery, &self.import.key));
+            let identity = window::identity(&record);
+            let mut receipt = None;
+            if identity.is_some_and(|identity| window.contains(identity)) || exporters.have_sent(&record).await? {
+                self.context.progress.skipped(1);
+            } else {
+                loops::add_place(&mut record, &place);
+                receipt = self.send(record.with_header(BRIDGE, self.context.name.clone())).await?;
+            }
+            // A dead letter isn't remembered, so that it can be published again when the topic takes it.
+            if let (Some(identity), Some(_)) = (identity, &receipt) {
+                window.insert(identity);
+            }
+            // An error means that the run is ending.
+            let _ = pending.send((tag, receipt));
+        }
+    }
+
+    /// Returns `None` if the record has become a dead letter.
+    async fn send(&self, mut record: Record) -> Result<Option<Receipt>, BridgeError> {
+        record.timestamp_ms = self.context.topics.now_ms();
+        // Runs that overlap must choose the same partition for a message, where only one of them isn't fenced.
+        let key = record.key.as_ref().or_else(|| record.header(MESSAGE_ID));
+        let partition = key.map(|key| partition_of(key, self.producer.partitions()));
+        let reason = match self.producer.send_with_receipt(partition, record.clone()).await {
+            Ok(receipt) => return Ok(Some(receipt)),
+            Err(SendError::Stopped(error)) => return Err(self.refused(&error)),
+            Err(refusal) => error_chain(&refusal),
+        };
+        let body = record.value.clone().unwrap_or_default();
+        let parts = body.len().div_ceil(LETTER_BYTES_MAX).max(1);
+        for part in 0..parts {
+            let value = body.slice(part * LETTER_BYTES_MAX..body.len().min((part + 1) * LETTER_BYTES_MAX));
+            let letter = Record { value: Some(value), ..record.clone() };
+            let letter = if parts > 1 { letter.with_header(PART, format!("{}/{parts}", part + 1)) } else { letter };
+            self.context.dead_letter(&self.import.topic, partition.unwrap_or(0), letter, &reason).await;
+        }
+        Ok(None)
+    }
+
+    /// Acknowledges in the order of delivery, so a duplicate is acknowledged only when its original is committed.
+    async fn acknowledge_all(
+        &self,
+        channel: &Channel,
+        mut pending: mpsc::UnboundedReceiver<Pending>,
+    ) -> Result<(), BridgeError> {
+        let mut messages = Vec::new();
+        loop {
+            let count = pending.recv_many(&mut messages, ACK_MESSAGES_MAX).await;
+            let Some(&(last, _)) = messages.last() else { return Ok(()) };
+            for receipt in messages.drain(..).filter_map(|(_, receipt)| receipt) {
+                receipt.wait().await.map_err(|error| self.refused(&error))?;
+                self.context.progress.copied(1);
+            }
+            let ack = channel.basic_ack(last, BasicAckOptions { multiple: true });
+            self.connection.call("can't acknowledge", ack).await?;
+            self.in_flight.fetch_sub(count as u64, Ordering::Relaxed);
+        }
+    }
+
+    async fn report_lag(&self, status: &Channel) -> Result<Infallible, BridgeError> {
+        loop {
+            let ready = self.connection.find_queue(status, &self.import.queue).await?.message_count();
+            let lag = u64::from(ready) + self.in_flight.load(Ordering::Relaxed);
+            self.context.progress.set_lag(&self.import.queue, Some(lag));
+            tokio::select! {
+                error = self.connection.broken() => return Err(error),
+                () = tiebeam_world::sleep(POLL_INTERVAL) => {}
+            }
+        }
+    }
+
+    async fn topic_has_grown(&self) {
+        let (topics, partitions) = (&self.context.topics, self.producer.topic().partitions.len());
+        while !topics.find(&self.import.topic).await.is_ok_and(|topic| topic.partitions.len() > partitions) {
+            tiebeam_world::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn refused(&self, error: &(dyn std::error::Error + 'static)) -> BridgeError {
+        BridgeError::new(format!("topic {} can't be written", self.import.topic), error)
+    }
+}

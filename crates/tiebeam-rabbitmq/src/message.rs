@@ -1,0 +1,137 @@
+//! Turns messages into records, and records into messages.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use bytes::Bytes;
+use lapin::BasicProperties as Properties;
+use lapin::message::Delivery;
+use lapin::protocol::basic::gen_properties;
+use lapin::types::{AMQPValue, ShortString};
+use serde_json::{Map, Value};
+use tiebeam_topics::batch::{Header, Record};
+
+use crate::field;
+
+pub(crate) const EXCHANGE: &str = "amqp-exchange";
+pub(crate) const ROUTING_KEY: &str = "amqp-routing-key";
+pub(crate) const MESSAGE_ID: &str = "amqp-message-id";
+pub(crate) const USER_ID: &str = "amqp-user-id";
+pub(crate) const DELIVERY_MODE: &str = "amqp-delivery-mode";
+/// The inbound bridge that has written the record.
+pub(crate) const BRIDGE: &str = "amqp-bridge";
+const PRIORITY: &str = "amqp-priority";
+const TIMESTAMP: &str = "amqp-timestamp";
+/// A JSON object with the types of the headers that are not strings.
+const TYPES: &str = "amqp-types";
+
+/// A header of a message that begins with this gets [`ESCAPE`] before its name, so that it can't pass for a property.
+const RESERVED: &str = "amqp-";
+const ESCAPE: &str = "amqp-header-";
+
+/// The bytes of a frame with properties, besides these.
+const FRAME_OVERHEAD_BYTES: u64 = 20;
+
+type TextProperty = (&'static str, fn(&Properties) -> &Option<ShortString>, fn(Properties, ShortString) -> Properties);
+
+const TEXT_PROPERTIES: [TextProperty; 10] = [
+    (MESSAGE_ID, Properties::message_id, Properties::with_message_id),
+    ("amqp-correlation-id", Properties::correlation_id, Properties::with_correlation_id),
+    ("amqp-content-type", Properties::content_type, Properties::with_content_type),
+    ("amqp-content-encoding", Properties::content_encoding, Properties::with_content_encoding),
+    ("amqp-type", Properties::kind, Properties::with_type),
+    ("amqp-reply-to", Properties::reply_to, Properties::with_reply_to),
+    ("amqp-expiration", Properties::expiration, Properties::with_expiration),
+    (USER_ID, Properties::user_id, Properties::with_user_id),
+    ("amqp-app-id", Properties::app_id, Properties::with_app_id),
+    ("amqp-cluster-id", Properties::cluster_id, Properties::with_cluster_id),
+];
+
+/// A message that the client can send.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Message {
+    pub(crate) routing_key: ShortString,
+    pub(crate) properties: Properties,
+    pub(crate) body: Bytes,
+}
+
+/// Returns the record of a message, with the value of the header `key` as its key unless that is empty.
+pub(crate) fn to_record(delivery: Delivery, key: &str) -> Record {
+    let Delivery { exchange, routing_key, properties, data, .. } = delivery;
+    let record = Record::new(data).with_header(EXCHANGE, String::from(exchange));
+    let mut record = record.with_header(ROUTING_KEY, String::from(routing_key));
+    let texts = TEXT_PROPERTIES.iter().map(|(name, get, _)| (*name, get(&properties).clone().map(String::from)));
+    let numbers = [
+        (DELIVERY_MODE, properties.delivery_mode().map(|mode| mode.to_string())),
+        (PRIORITY, properties.priority().map(|priority| priority.to_string())),
+        (TIMESTAMP, properties.timestamp().map(|seconds| seconds.to_string())),
+    ];
+    for (name, text) in texts.chain(numbers).filter_map(|(name, text)| Some((name, text?))) {
+        record = record.with_header(name, text);
+    }
+    let mut types = Map::new();
+    for (name, value) in properties.headers().iter().flatten() {
+        let key = if name.as_str().starts_with(RESERVED) { format!("{ESCAPE}{name}") } else { name.to_string() };
+        let (value, kind) = field::encode(value);
+        types.extend(kind.map(|kind| (key.clone(), kind)));
+        record.headers.push(Header { key, value });
+    }
+    if !types.is_empty() {
+        record = record.with_header(TYPES, Value::from(types).to_string());
+    }
+    record.key = record.header(key).filter(|key| !key.is_empty()).cloned();
+    record
+}
+
+/// Returns the message of a record, or why AMQP can't carry it. Its properties must fit into one frame.
+pub(crate) fn to_message(record: &Record, routing_key: &[u8], frame_bytes_max: u64) -> Result<Message, String> {
+    let types: Map<_, _> = match record.header(TYPES) {
+        Some(json) => serde_json::from_slice(json).map_err(|_| format!("header {TYPES} is not a JSON object"))?,
+        None => Map::new(),
+    };
+    let (mut properties, mut headers) = (Properties::default(), BTreeMap::<_, Vec<_>>::new());
+    for Header { key, value } in &record.headers {
+        let text = value.as_deref().unwrap_or_default();
+        match (key.as_str(), TEXT_PROPERTIES.iter().find(|(name, ..)| name == key)) {
+            (_, Some((_, _, set))) => properties = set(properties, short_string(key, text)?),
+            (DELIVERY_MODE, _) => properties = properties.with_delivery_mode(number(key, text)?),
+            (PRIORITY, _) => properties = properties.with_priority(number(key, text)?),
+            (TIMESTAMP, _) => properties = properties.with_timestamp(number(key, text)?),
+            (EXCHANGE | ROUTING_KEY | BRIDGE | TYPES, _) => {}
+            _ => {
+                let name = short_string("name of a header", key.strip_prefix(ESCAPE).unwrap_or(key).as_bytes())?;
+                let value = field::decode(value.as_deref(), types.get(key));
+                let value = value.ok_or_else(|| format!("header {key} doesn't have the type that {TYPES} names"))?;
+                headers.entry(name).or_default().push(value);
+            }
+        }
+    }
+    if !headers.is_empty() {
+        let table: BTreeMap<_, _> = headers.into_iter().map(|(name, values)| (name, one_value(values))).collect();
+        properties = properties.with_headers(table.into());
+    }
+    let written = gen_properties(&properties)(Vec::new().into()).map_err(|_| "headers are nested too deeply")?;
+    let bytes = written.position + FRAME_OVERHEAD_BYTES;
+    if bytes > frame_bytes_max {
+        return Err(format!("headers take {bytes} bytes, but the broker's frame_max is {frame_bytes_max}"));
+    }
+    let (routing_key, body) = (short_string("routing key", routing_key)?, record.value.clone().unwrap_or_default());
+    Ok(Message { routing_key, properties, body })
+}
+
+/// Checks the text of a name or a property.
+pub(crate) fn short_string(what: &str, text: &[u8]) -> Result<ShortString, String> {
+    let text = str::from_utf8(text).ok().filter(|text| !text.contains('\0'));
+    let text = text.ok_or_else(|| format!("{what} must be UTF-8 text without NUL"))?;
+    ShortString::try_new(text).map_err(|_| format!("{what} has {} bytes, but AMQP allows 255", text.len()))
+}
+
+fn number<T: FromStr>(header: &str, text: &[u8]) -> Result<T, String> {
+    let number = str::from_utf8(text).ok().and_then(|text| text.parse().ok());
+    number.ok_or_else(|| format!("header {header} must be a number that fits {}", std::any::type_name::<T>()))
+}
+
+/// A name occurs once in a table, so the values of a repeated header become an array.
+fn one_value(values: Vec<AMQPValue>) -> AMQPValue {
+    <[_; 1]>::try_from(values).map_or_else(|values| AMQPValue::FieldArray(values.into()), |[value]| value)
+}

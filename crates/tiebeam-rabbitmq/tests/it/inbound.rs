@@ -1,0 +1,132 @@
+use std::ops::Range;
+
+use lapin::BasicProperties;
+use serde_json::json;
+use tiebeam_bridge::Direction::Inbound;
+use tiebeam_topics::batch::Record;
+
+use crate::node::{Node, TOPIC, text, until};
+use crate::rabbit::{Rabbit, address, settings, string, table, with_id};
+
+async fn publish_numbers(rabbit: &Rabbit, exchange: &str, numbers: Range<u64>) {
+    let message = |number: u64| (format!("to.{}", number % 7), with_id(number), number.to_string().into_bytes());
+    rabbit.publish_all(exchange, numbers.map(message)).await;
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn duplicate_has_the_same_id_and_routing_key_and_body() {
+    let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
+    rabbit.declare("twice", table([])).await;
+    for _ in 0..2 {
+        rabbit.publish("twice", "to.a", with_id(1), b"first").await;
+        rabbit.publish("twice", "to.a", with_id(1), b"other body").await;
+        rabbit.publish("twice", "to.b", with_id(1), b"first").await;
+        rabbit.publish("twice", "to.a", BasicProperties::default(), b"no id").await;
+    }
+    let mut run = node.run(Inbound, settings(json!({"queue": "twice"}))).await;
+    assert_eq!(run.handled(8).await, [5, 3, 0]);
+    run.stop().await;
+    assert_eq!((node.read(TOPIC).await.len(), rabbit.depth("twice").await), (5, 0));
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn next_run_recovers_the_window_from_all_partitions_behind_the_records_of_others() {
+    let (node, rabbit) = (Node::start(3).await, Rabbit::connect().await);
+    rabbit.declare("window", table([("x-queue-type", string("quorum"))])).await;
+    let settings = settings(json!({"queue": "window", "prefetch": 10, "duplicate_window": 300}));
+    for numbers in [0..100, 100..400] {
+        publish_numbers(&rabbit, "window", numbers.clone()).await;
+        let mut run = node.run(Inbound, settings.clone()).await;
+        run.handled(numbers.end - numbers.start).await;
+        run.stop().await;
+        node.publish((0..2_000).map(|_| Record::new("of another producer"))).await;
+    }
+    publish_numbers(&rabbit, "window", 0..400).await;
+    let mut run = node.run(Inbound, settings).await;
+    assert_eq!(run.handled(400).await, [100, 300, 0], "only the oldest hundred have left the window");
+}
+
+/// The former run knows nothing of what the new one stores, so without fencing it would store the message again.
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn former_run_that_still_consumes_stores_nothing() {
+    let (node, rabbit) = (Node::start(2).await, Rabbit::connect().await);
+    rabbit.declare("former", table([])).await;
+    let settings = settings(json!({"queue": "former", "timeout": "3s"}));
+    let former = node.run(Inbound, settings.clone()).await;
+    let mut present = node.run(Inbound, settings).await;
+    // The broker gives each of the two consumers one.
+    publish_numbers(&rabbit, "former", 0..1).await;
+    publish_numbers(&rabbit, "former", 0..1).await;
+    assert!(former.error().await.contains("producer bridge/in was opened again by somebody else"));
+    assert_eq!(present.handled(2).await, [1, 1, 0]);
+    assert_eq!(node.read(TOPIC).await.len(), 1);
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn topic_that_does_not_answer_holds_back_the_queue_and_gets_no_acknowledgement() {
+    let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
+    rabbit.declare("slow", table([])).await;
+    let mut run = node.run(Inbound, settings(json!({"queue": "slow", "prefetch": 10}))).await;
+    node.cut_off();
+    publish_numbers(&rabbit, "slow", 0..100).await;
+    until(|| run.counts().lags.get("slow") == Some(&100)).await;
+    assert_eq!((rabbit.depth("slow").await, run.counts().copied), (90, 0));
+    node.heal();
+    assert_eq!(run.handled(100).await, [100, 0, 0]);
+    until(|| run.counts().lags.get("slow") == Some(&0)).await;
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn message_that_is_too_large_becomes_dead_letters_with_its_whole_body() {
+    let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
+    rabbit.declare("large", table([])).await;
+    let largest: Vec<u8> = (0..=250).cycle().take(16 << 20).collect();
+    for body in [&largest[..], b"small", b""] {
+        rabbit.publish("large", "to.a", with_id(1), body).await;
+    }
+    let mut run = node.run(Inbound, settings(json!({"queue": "large"}))).await;
+    assert_eq!(run.handled(4).await, [2, 0, 2]);
+    let letters = node.read("bridge.in.dead-letter").await;
+    assert_eq!(letters.iter().map(|letter| text(letter.header("amqp-part"))).collect::<Vec<_>>(), ["1/2", "2/2"]);
+    assert!(text(letters[0].header("tiebeam-error")).ends_with("more than a batch of at most 1048576 has room for"));
+    assert!(letters.into_iter().filter_map(|letter| letter.value).collect::<Vec<_>>().concat() == largest);
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn key_comes_from_the_named_header_and_new_partitions_are_used() {
+    let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
+    rabbit.declare("keys", table([])).await;
+    let mut run = node.run(Inbound, settings(json!({"queue": "keys", "key": "amqp-message-id"}))).await;
+    let added = node.topics.add_partitions(TOPIC, 2).await.unwrap().partitions.remove(1);
+    let mut sent = 0;
+    while node.topics.watermarks(&added).await.unwrap().end.get() == 0 {
+        publish_numbers(&rabbit, "keys", sent..sent + 1).await;
+        sent += 1;
+        run.handled(sent).await;
+        assert!(sent < 5_000, "the new partition gets records");
+    }
+    assert!(node.read(TOPIC).await.iter().all(|record| record.key == record.value));
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn queue_that_is_missing_or_deleted_or_a_stream_ends_the_run() {
+    let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
+    rabbit.declare("gone", table([])).await;
+    let run = node.run(Inbound, settings(json!({"queue": "gone"}))).await;
+    rabbit.channel.queue_delete("gone".into(), Default::default()).await.unwrap();
+    let missing = format!("broker {}: can't find the queue: NOT_FOUND - no queue 'gone' in vhost '/'", address());
+    let error = run.error().await;
+    assert!(error.contains("has cancelled the consumer of queue gone") || error == missing, "{error}");
+    assert_eq!(node.run(Inbound, settings(json!({"queue": "gone"}))).await.error().await, missing);
+
+    rabbit.declare("stream", table([("x-queue-type", string("stream"))])).await;
+    let error = node.run(Inbound, settings(json!({"queue": "stream"}))).await.error().await;
+    assert!(error.contains("can't consume a classic or quorum queue"), "{error}");
+}

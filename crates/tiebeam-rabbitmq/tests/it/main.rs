@@ -1,0 +1,14 @@
+//! The tests that are ignored need a broker, and one of them blocks all its publishers:
+//!
+//! ```sh
+//! scripts/rabbitmq_server.py cargo test -p tiebeam-rabbitmq -- --ignored --test-threads 1
+//! ```
+
+mod connections;
+mod declarations;
+mod inbound;
+mod node;
+mod outbound;
+mod rabbit;
+mod round_trip;
+mod stages;

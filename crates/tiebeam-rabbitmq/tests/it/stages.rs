@@ -1,0 +1,69 @@
+use std::num::NonZeroU16;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use lapin::BasicProperties;
+use tiebeam_actor::System;
+use tiebeam_pipeline::{BoxError, Consumer, Pipeline, RunningPipeline, Stage, Subscription};
+use tiebeam_rabbitmq::source;
+use tiebeam_topics::batch::Record;
+use tiebeam_wire::{Incarnation, NodeId};
+
+use crate::node::until;
+use crate::rabbit::{Rabbit, broker, table, within_a_minute};
+
+/// Counts records, and never finishes one whose value is `stuck`.
+struct Count(Arc<AtomicUsize>);
+
+impl Consumer for Count {
+    type Event = Record;
+
+    async fn handle(&mut self, record: &Record) -> Result<(), BoxError> {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        if record.value.as_deref() == Some(b"stuck") { std::future::pending().await } else { Ok(()) }
+    }
+}
+
+async fn start(system: &System, queue: &str) -> (RunningPipeline, impl Fn() -> usize + use<>) {
+    let (mut pipeline, count) = (Pipeline::new(queue), Arc::new(AtomicUsize::new(0)));
+    let messages = pipeline.add(source("messages", broker(), queue, NonZeroU16::new(10).unwrap()));
+    let of_stage = Arc::clone(&count);
+    let consumer = Stage::consumer("count", move || Count(Arc::clone(&of_stage)));
+    pipeline.add(consumer.subscribe(&messages, Subscription::demand(4)));
+    (pipeline.start(system).await.unwrap(), move || count.load(Ordering::Relaxed))
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn source_acknowledges_what_is_handled_and_returns_the_rest() {
+    let (system, rabbit) = (System::new(NodeId(1), Incarnation(1)), Rabbit::connect().await);
+    rabbit.declare("stage", table([])).await;
+    let (pipeline, count) = start(&system, "stage").await;
+    rabbit.publish_all("stage", vec![("to.a".to_owned(), BasicProperties::default(), b"a".to_vec()); 100]).await;
+    until(|| count() == 100).await;
+    rabbit.publish("stage", "to.a", BasicProperties::default(), b"stuck").await;
+    until(|| count() == 101).await;
+    // The stopped pipeline still exists, and keeps its events.
+    pipeline.stop().await;
+    let returned = async {
+        while rabbit.depth("stage").await == 0 {
+            tiebeam_world::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    within_a_minute(returned).await;
+    assert_eq!(rabbit.take_bodies("stage").await, ["stuck"]);
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn source_consumes_again_after_the_broker_has_cancelled_it() {
+    let (system, rabbit) = (System::new(NodeId(1), Incarnation(1)), Rabbit::connect().await);
+    let (pipeline, count) = start(&system, "again").await;
+    for round in 1..=2 {
+        rabbit.declare("again", table([])).await;
+        rabbit.publish("again", "to.a", BasicProperties::default(), b"a").await;
+        until(|| count() == round).await;
+    }
+    within_a_minute(pipeline.drain()).await.unwrap();
+}
