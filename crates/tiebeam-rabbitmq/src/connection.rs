@@ -1,5 +1,6 @@
 //! A connection to a broker, on which every request has a timeout.
 
+use std::future::ready;
 use std::net::{Shutdown, TcpStream};
 use std::os::fd::AsFd;
 use std::sync::{Arc, OnceLock};
@@ -135,6 +136,13 @@ impl Connection {
             }
         }
         BridgeError(format!("broker {}: connection is lost", self.broker))
+    }
+
+    /// Completes with true if a frame can't be decoded from now on, which ends the connection.
+    pub(crate) fn undecodable(&self) -> impl Future<Output = bool> {
+        self.inner.amqp.events_listener().any(|event| {
+            ready(matches!(event, Event::Error(error) if matches!(error.kind(), ErrorKind::ParsingError(_))))
+        })
     }
 
     /// Closes the connection, after the broker has read all that was sent.

@@ -81,13 +81,14 @@ impl Destination {
         Self { impersonates: true, ..self }
     }
 
-    /// Connects to the broker.
+    /// Connects to the broker. `move || destination.open()` makes a stage of it with `sink_stage`.
     ///
     /// # Errors
     /// If the broker can't be reached, refuses the login, lacks the destination, or still blocks an earlier sink.
     #[must_use]
-    pub fn open(&self) -> BoxFuture<'_, Result<RabbitSink, BridgeError>> {
-        Box::pin(self.open_as("tiebeam sink"))
+    pub fn open(&self) -> BoxFuture<'static, Result<RabbitSink, BridgeError>> {
+        let destination = self.clone();
+        Box::pin(async move { destination.open_as("tiebeam sink").await })
     }
 
     /// Connects for a bridge that reads `topic`.

@@ -1,7 +1,7 @@
 //! Copies a queue to a topic.
 
 use std::convert::Infallible;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -44,6 +44,10 @@ pub(crate) struct Import {
     pub(crate) key: String,
     pub(crate) prefetch: u16,
     pub(crate) window: usize,
+    /// Whether the client has failed to decode a message, which ends the connection each time. The bridge then takes one
+    /// message at a time until it has passed that one. Otherwise it would repeat those before it without end, and a
+    /// quorum queue would drop them with it.
+    pub(crate) is_probing: AtomicBool,
 }
 
 /// The time of one connection and one producer.
@@ -73,10 +77,13 @@ impl Import {
             let run = Run { import: self, context, connection, producer, in_flight: AtomicU64::new(0) };
             let channel = run.connection.channel().await?;
             run.connection.find_queue(&channel, &self.queue).await?;
-            tokio::select! {
-                copied = run.copy(&channel) => copied?,
-                Err(error) = run.report_lag(&channel) => return Err(error),
-            }
+            let undecodable = run.connection.undecodable();
+            let copied = tokio::select! {
+                copied = run.copy(&channel) => copied,
+                Err(error) = run.report_lag(&channel) => Err(error),
+            };
+            self.is_probing.fetch_or(undecodable.now_or_never() == Some(true), Ordering::Relaxed);
+            copied?;
             run.connection.close().await;
         }
         Ok(())
@@ -91,13 +98,18 @@ impl Run<'_> {
             window = self.take_over(status) => window?,
             () = self.context.stopped() => return Ok(()),
         };
-        let (channel, consumer) = self.connection.consume(&self.import.queue, self.import.prefetch).await?;
+        let Import { queue, prefetch, is_probing, .. } = self.import;
+        let (prefetch, count) =
+            if is_probing.load(Ordering::Relaxed) { (1, u64::from(*prefetch)) } else { (*prefetch, u64::MAX) };
+        let (channel, consumer) = self.connection.consume(queue, prefetch).await?;
         self.context.progress.connected();
         // The prefetch limits its length.
         let (sender, pending) = mpsc::unbounded_channel();
         let receive = async move {
             tokio::select! {
-                Err(error) = self.receive_all(consumer, window, &sender) => Err(error),
+                received = self.receive(count, consumer, window, &sender) => {
+                    received.map(|()| is_probing.store(false, Ordering::Relaxed))
+                }
                 () = sender.closed() => Ok(()),
                 () = self.context.stopped() => Ok(()),
                 () = self.topic_has_grown() => Ok(()),
@@ -126,15 +138,17 @@ impl Run<'_> {
         Window::recover(self.context, self.producer.topic(), &appended, *window).await
     }
 
-    async fn receive_all(
+    /// Receives `count` messages, and sends their records.
+    async fn receive(
         &self,
+        count: u64,
         mut consumer: Consumer,
         mut window: Window,
         pending: &mpsc::UnboundedSender<Pending>,
-    ) -> Result<Infallible, BridgeError> {
+    ) -> Result<(), BridgeError> {
         let broker = self.connection.broker.to_string();
         let mut exporters = Exporters::new(self.context, &self.import.topic);
-        loop {
+        for _ in 0..count {
             let delivery = self.connection.receive(&mut consumer).await?;
             self.in_flight.fetch_add(1, Ordering::Relaxed);
             let (exchange, routing_key) = (delivery.exchange.as_str(), delivery.routing_key.as_str());
@@ -155,6 +169,7 @@ impl Run<'_> {
             // An error means that the run is ending.
             let _ = pending.send((tag, receipt));
         }
+        Ok(())
     }
 
     /// Returns `None` if the record has become a dead letter.

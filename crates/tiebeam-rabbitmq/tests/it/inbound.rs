@@ -1,12 +1,15 @@
 use std::ops::Range;
 
 use lapin::BasicProperties;
+use lapin::types::AMQPValue;
 use serde_json::json;
+use tiebeam_bridge::Connector;
 use tiebeam_bridge::Direction::Inbound;
+use tiebeam_rabbitmq::RabbitMq;
 use tiebeam_topics::batch::Record;
 
-use crate::node::{Node, TOPIC, text, until};
-use crate::rabbit::{Rabbit, address, settings, string, table, with_id};
+use crate::node::{Node, TOPIC, declaration, text, until};
+use crate::rabbit::{PASSWORD, Rabbit, USER, address, settings, string, table, variable, with_id};
 
 async fn publish_numbers(rabbit: &Rabbit, exchange: &str, numbers: Range<u64>) {
     let message = |number: u64| (format!("to.{}", number % 7), with_id(number), number.to_string().into_bytes());
@@ -129,4 +132,31 @@ async fn queue_that_is_missing_or_deleted_or_a_stream_ends_the_run() {
     rabbit.declare("stream", table([("x-queue-type", string("stream"))])).await;
     let error = node.run(Inbound, settings(json!({"queue": "stream"}))).await.error().await;
     assert!(error.contains("can't consume a classic or quorum queue"), "{error}");
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn message_that_the_client_cannot_decode_takes_no_others_with_it() {
+    let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
+    let limits = table([("x-queue-type", string("quorum")), ("x-delivery-limit", AMQPValue::LongInt(4))]);
+    rabbit.declare("binary", limits).await;
+    publish_numbers(&rabbit, "binary", 0..10).await;
+    // This client can't send a routing key that isn't UTF-8 either.
+    let client = format!("amqp_client.Client({}, '{USER}', '{PASSWORD}')", variable("RABBITMQ_PORT"));
+    let script = format!(r"import amqp_client; {client}.publish('binary', [(b'to.\xff', bytes(2), b'binary')])");
+    let mut python = tokio::process::Command::new("python3");
+    assert!(python.current_dir("../../scripts").args(["-c", &script]).status().await.unwrap().success());
+    publish_numbers(&rabbit, "binary", 10..100).await;
+
+    let settings = settings(json!({"queue": "binary", "prefetch": 50}));
+    let bridge = RabbitMq.prepare(&declaration(Inbound, settings)).unwrap();
+    for _ in 0..5 {
+        let error = node.spawn("in", bridge.clone()).error().await;
+        assert!(error.contains("a frame can't be decoded; hint"), "{error}");
+    }
+    let before = node.read(TOPIC).await.len() as u64;
+    let run = node.spawn("in", bridge);
+    until(|| before + run.counts().copied >= 100).await;
+    let values: Vec<_> = node.read(TOPIC).await.into_iter().filter_map(|record| record.value).collect();
+    assert_eq!(values, (0..100).map(|number| number.to_string()).collect::<Vec<_>>());
 }
