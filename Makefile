@@ -120,6 +120,22 @@ rabbitmq-scale: ## move 1,000,000 messages from RabbitMQ through a topic and bac
 	cargo build --release --locked -p tiebeam-cli
 	scripts/rabbitmq-bridge.py --binary $(TARGET)/release/tiebeam $(ARGS)
 
+.PHONY: mirror-integration graph-integration
+test-integrations: mirror-integration graph-integration
+mirror-integration: ## mirror topics from and to Tansu and between two clusters under kills; compiles librdkafka; ARGS="--rounds 5"
+	cargo clippy --locked -p tiebeam-kafka-mirror --features librdkafka --all-targets -- -D warnings
+	cargo test --locked -p tiebeam-kafka-mirror --features librdkafka
+	cargo build --locked -p tiebeam-cli --features kafka-bridge
+	if scripts/setup-tansu.sh; then target/tools/tansu/bin/python scripts/kafka-mirror.py $(TARGET)/debug/tiebeam $(ARGS); \
+		else echo "skipped: mirrors of running nodes, because there is no Tansu or no client"; fi
+
+graph-integration: ## test queries against a real graph database, and write the flights to it under kills; ARGS="--flights 50000"
+	cargo build --locked -p tiebeam-cli
+	if scripts/setup-graph.sh; then \
+		scripts/graph_server.py cargo test --locked -p tiebeam-graph -- --ignored && \
+		scripts/graph-flights.py $(TARGET)/debug/tiebeam $(ARGS); \
+		else echo "skipped: the graph database, because there is no server"; fi
+
 backup-integration: ## back up a small cluster under load to a real S3 server, restore it with another size, and compare
 	cargo build --locked -p tiebeam-cli
 	if scripts/setup-s3.sh; then scripts/backup-test.py --bin $(TARGET)/debug/tiebeam --gb 0.1 --workflows 1000 --cores 1 3; \

@@ -33,17 +33,28 @@ def until(what: str, holds: Callable[[], bool]) -> None:
         time.sleep(0.2)
 
 
+def follow(what: str, value: Callable[[], int], goal: int, pause_s: float = 0.02) -> None:
+    """Waits until a value has risen to its goal, for as long as it rises."""
+    best, rose_at = value(), time.monotonic()
+    while best < goal:
+        time.sleep(pause_s)
+        if (now := value()) > best:
+            best, rose_at = now, time.monotonic()
+        if time.monotonic() - rose_at > PATIENCE_S:
+            sys.exit(f"wrong: no progress for {PATIENCE_S} s, {goal - best} before the goal: {what}")
+
+
 class CoreNodes:
     """Cores with their configuration files. `zones` has the zone of each core, or "" for none."""
 
-    def __init__(self, program: str, folder: Path, zones: Mapping[int, str], founders: Iterable[int]) -> None:
+    def __init__(self, program: str, folder: Path, zones: Mapping[int, str], founders: Iterable[int], name: str = "test") -> None:
         self.program, self.folder = program, folder
         self.ports = dict(zip(zones, free_ports(len(zones)), strict=True))
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         # The cores that clients use, as a load balancer would list them.
         self.serving: list[int] = []
         cores = ", ".join(f'{core} = "127.0.0.1:{self.ports[core]}"' for core in founders)
-        authority = ["--dir", str(folder / "ca"), "--cluster", "test"]
+        authority = ["--dir", str(folder / "ca"), "--cluster", name]
         subprocess.run([program, "ca", "init", *authority], check=True, capture_output=True)
         for core, port in self.ports.items():
             identity = ["--role", "core", "--name", f"core-{core}", "--id", str(core)]
@@ -53,7 +64,7 @@ class CoreNodes:
                 f'[node]\nid = {core}\nname = "core-{core}"\nrole = "core"\ndir = "{folder}/data-{core}"\n{zone}'
                 f'[listen]\nquic = "127.0.0.1:{port}"\nhttp = "127.0.0.1:{port}"\n'
                 f'[tls]\nca = "{folder}/ca/ca.pem"\ncert = "{folder}/ca/core-{core}.pem"\nkey = "{folder}/ca/core-{core}.key"\n'
-                f'[cluster]\nname = "test"\ncookie = "a secret of this test cluster"\ncores = {{ {cores} }}\n'
+                f'[cluster]\nname = "{name}"\ncookie = "a secret of this test cluster"\ncores = {{ {cores} }}\n'
             )
 
     def file(self, core: int) -> Path:
@@ -122,12 +133,14 @@ class CoreNodes:
 
 
 @contextlib.contextmanager
-def core_nodes(program: str, zones: Mapping[int, str], founders: Iterable[int], keep: Path | None = None) -> Iterator[CoreNodes]:
+def core_nodes(
+    program: str, zones: Mapping[int, str], founders: Iterable[int], keep: Path | None = None, name: str = "test"
+) -> Iterator[CoreNodes]:
     """Prepares cores in a temporary folder, or in the new folder `keep`, and kills them at the end."""
     with tempfile.TemporaryDirectory(prefix="tiebeam-cores-") as folder:
         if keep:
             keep.mkdir(parents=True)
-        nodes = CoreNodes(program, keep.resolve() if keep else Path(folder), zones, founders)
+        nodes = CoreNodes(program, keep.resolve() if keep else Path(folder), zones, founders, name)
         try:
             yield nodes
         finally:

@@ -75,13 +75,13 @@ class Brokers:
 
 
 @contextlib.contextmanager
-def kafka_brokers(program: str, count: int = 3, settings: str = "", keep: Path | None = None) -> Iterator[Brokers]:
+def kafka_brokers(program: str, count: int = 3, settings: str = "", keep: Path | None = None, name: str = "test") -> Iterator[Brokers]:
     """Starts `count` cores, with `settings` as further lines of their section `[kafka]`, and kills them at the end.
 
     FOLDER in the settings stands for the folder of the cores.
     """
     cores = range(1, count + 1)
-    with core_nodes(program, dict.fromkeys(cores, ""), founders=cores[:3], keep=keep) as nodes:
+    with core_nodes(program, dict.fromkeys(cores, ""), founders=cores[:3], keep=keep, name=name) as nodes:
         ports = [port for port in free_ports(2 * count) if port not in nodes.ports.values()]
         addresses = {core: f"127.0.0.1:{port}" for core, port in zip(cores, ports, strict=False)}
         for core, address in addresses.items():

@@ -29,7 +29,7 @@ from pathlib import Path
 from typing import Any
 
 from amqp_client import Client, Message, long, short
-from core_nodes import PATIENCE_S, until
+from core_nodes import follow, until
 from local_cluster import Cluster
 from rabbitmq_server import PASSWORD, USER, RabbitMq, rabbitmq_server
 from report import Report
@@ -124,10 +124,10 @@ class Test:
         self.client.publish("orders-in", map(message, range(self.loaded, self.loaded + count)))
         self.loaded, arrived = self.loaded + count, self.client.depth("orders-out")
         self.ask("POST", "/api/bridges/orders-in/resume")
-        follow(lambda: self.client.depth("orders-out"), arrived + 1)
+        follow("a message comes back", lambda: self.client.depth("orders-out"), arrived + 1)
 
     def finish(self) -> None:
-        follow(lambda: -self.client.depth("orders-in"), 0)
+        follow("the first queue is empty", lambda: -self.client.depth("orders-in"), 0)
         for bridge in ("orders-in", "orders-out"):
             self.await_idle(bridge)
 
@@ -136,7 +136,7 @@ class Test:
             status = self.status(bridge)
             return -sys.maxsize if status["state"] != "running" or status.get("lag") is None else -int(status["lag"])
 
-        follow(progress, 0, 0.2)
+        follow(f"{bridge} has no lag", progress, 0, 0.2)
 
     def restart_broker(self, by: signal.Signals) -> None:
         self.broker.stop(by)
@@ -169,17 +169,6 @@ class Test:
         until("both bridges run", lambda: all(self.status(bridge)["state"] == "running" for bridge in ("orders-in", "orders-out")))
         self.nodes = {bridge: str(self.status(bridge)["node"]) for bridge in ("orders-in", "orders-out")}
         self.processes = {node: int(self.cluster.process_of(node)) for node in self.nodes.values()}
-
-
-def follow(value: Callable[[], int], goal: int, pause_s: float = 0.02) -> None:
-    """Waits until a value has risen to its goal, for as long as it rises."""
-    best, rose_at = value(), time.monotonic()
-    while best < goal:
-        time.sleep(pause_s)
-        if (now := value()) > best:
-            best, rose_at = now, time.monotonic()
-        if time.monotonic() - rose_at > PATIENCE_S:
-            sys.exit(f"wrong: no progress for {PATIENCE_S} s, {goal - best} before the goal")
 
 
 def disturb(test: Test, report: Report, messages: int) -> None:
@@ -218,7 +207,7 @@ def watch_memory(test: Test, report: Report, messages: int) -> None:
         peaks[quarter] = max(peaks[quarter], size)
         return count
 
-    follow(arrived, messages, 0.05)
+    follow("all messages come back", arrived, messages, 0.05)
     test.finish()
     report.add("memory of the bridges' nodes", max(peaks), "MB")
     report.add("  growth from the first half to the second", max(peaks[2:]) - max(peaks[:2]), "MB", GROWTH_MB_MAX)
@@ -257,9 +246,9 @@ def measure(test: Test, mover: str, name: str, messages: int) -> float:
         shovel = {"src-uri": uri, "src-queue": f"{name}-in", "dest-uri": uri, "dest-exchange": f"{name}-out", "ack-mode": "on-confirm"}
         starter = threading.Thread(target=test.broker.control, args=("set_parameter", "shovel", name, json.dumps(shovel)))
     starter.start()
-    follow(lambda: messages - test.client.depth(f"{name}-in"), 1)
+    follow(f"a message is taken by the {mover}", lambda: messages - test.client.depth(f"{name}-in"), 1)
     began = time.monotonic()
-    follow(lambda: test.client.depth(f"{name}-out"), messages)
+    follow(f"all messages are moved by the {mover}", lambda: test.client.depth(f"{name}-out"), messages)
     rate = messages / (time.monotonic() - began)
     starter.join()
     if mover != "bridges":
