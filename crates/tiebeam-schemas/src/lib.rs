@@ -1,1 +1,20 @@
-//! Schemas of records in protobuf and JSON Schema: parsing, compatibility, validation and conversion to JSON.
+//! Schemas of records in protobuf and JSON Schema. The crate has no I/O: it reads no file and fetches no address.
+//!
+//! A [`Schema`] is parsed from a [`Source`] and those that it refers to. It checks records in Confluent's wire format,
+//! converts them to JSON, and says why it can't read the records of another schema.
+//!
+//! ```text
+//! [0][id of the schema, u32 be][message indexes, only in protobuf][message, or JSON]
+//! ```
+
+mod compatibility;
+mod error;
+mod json;
+mod protobuf;
+mod schema;
+mod source;
+
+pub use compatibility::Compatibility;
+pub use error::{InvalidSchema, Mismatch};
+pub use schema::{Schema, schema_id};
+pub use source::{Format, Source};

@@ -1,0 +1,68 @@
+//! Writes descriptors as the text of a `.proto` file, for people. Options, services and extensions are left out.
+
+use prost_reflect::{Cardinality, EnumDescriptor, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, Syntax};
+
+pub(super) fn file(file: &FileDescriptor) -> String {
+    let mut lines = vec![format!("syntax = \"proto{}\";", if file.syntax() == Syntax::Proto3 { 3 } else { 2 })];
+    if !file.package_name().is_empty() {
+        lines.push(format!("package {};", file.package_name()));
+    }
+    lines.extend(file.dependencies().map(|import| format!("import {:?};", import.name())));
+    lines.extend(file.messages().flat_map(|of| message(&of)));
+    lines.extend(file.enums().flat_map(|of| enumeration(&of)));
+    lines.join("\n")
+}
+
+fn block(head: &str, lines: impl IntoIterator<Item = String>) -> Vec<String> {
+    let lines = lines.into_iter().map(|line| format!("  {line}"));
+    [format!("{head} {{")].into_iter().chain(lines).chain(["}".to_owned()]).collect()
+}
+
+fn message(of: &MessageDescriptor) -> Vec<String> {
+    let mut lines: Vec<_> = of.fields().filter(|field| oneof(field).is_none()).map(|of| field(&of)).collect();
+    for group in of.oneofs().filter(|group| group.fields().any(|field| oneof(&field).is_some())) {
+        lines.extend(block(&format!("oneof {}", group.name()), group.fields().map(|of| field(&of))));
+    }
+    lines.extend(of.child_messages().filter(|child| !child.is_map_entry()).flat_map(|child| message(&child)));
+    lines.extend(of.child_enums().flat_map(|child| enumeration(&child)));
+    block(&format!("message {}", of.name()), lines)
+}
+
+fn enumeration(of: &EnumDescriptor) -> Vec<String> {
+    block(&format!("enum {}", of.name()), of.values().map(|value| format!("{} = {};", value.name(), value.number())))
+}
+
+fn field(of: &FieldDescriptor) -> String {
+    let is_proto2 = of.parent_file().syntax() == Syntax::Proto2;
+    let label = match of.cardinality() {
+        Cardinality::Required => "required ",
+        Cardinality::Optional if oneof(of).is_none() && (is_proto2 || of.containing_oneof().is_some()) => "optional ",
+        _ => "",
+    };
+    format!("{label}{} {} = {};", type_of(of), of.name(), of.number())
+}
+
+/// Returns the name of a field's oneof, unless the compiler has made that for an `optional` field.
+pub(super) fn oneof(field: &FieldDescriptor) -> Option<String> {
+    let declared = field.containing_oneof().filter(|_| !field.field_descriptor_proto().proto3_optional());
+    declared.map(|oneof| oneof.name().to_owned())
+}
+
+/// Returns the type of a field as it is declared.
+pub(super) fn type_of(field: &FieldDescriptor) -> String {
+    match field.kind() {
+        Kind::Message(entry) if field.is_map() => {
+            format!("map<{}>", entry.fields().map(|part| name_of(&part.kind())).collect::<Vec<_>>().join(", "))
+        }
+        kind if field.is_list() => format!("repeated {}", name_of(&kind)),
+        kind => name_of(&kind),
+    }
+}
+
+fn name_of(kind: &Kind) -> String {
+    match kind {
+        Kind::Message(message) => message.full_name().to_owned(),
+        Kind::Enum(enumeration) => enumeration.full_name().to_owned(),
+        scalar => format!("{scalar:?}"),
+    }
+}

@@ -1,0 +1,92 @@
+use serde_json::{Value, json};
+use tiebeam_schemas::{Compatibility, Format, Schema, Source};
+
+use crate::{assert_reasons, framed};
+
+fn parse(schema: &Value) -> Schema {
+    Schema::parse(Format::Json, &schema.to_string(), &[]).unwrap()
+}
+
+fn closed(properties: &Value) -> Value {
+    json!({ "type": "object", "properties": properties, "additionalProperties": false })
+}
+
+#[test]
+fn records_are_checked_without_quoting_their_values() {
+    let schema = parse(&closed(&json!({ "total": { "type": "number" } })));
+    assert_eq!(schema.validate(&framed(br#"{"total": 1}"#)), Ok(()));
+    let refusal = schema.validate(&framed(br#"{"total": "secret"}"#)).unwrap_err().to_string();
+    assert_eq!(refusal, r#"#/total: value is not of type "number""#);
+    assert!(schema.validate(&framed(b"{")).unwrap_err().to_string().starts_with("it isn't JSON"));
+    assert_eq!(schema.to_json(&framed(b"{\r\n\"total\": 1.50}")).unwrap(), br#"{"total": 1.50}"#);
+}
+
+/// The registry finds known schemas by the canonical form, so it must never change.
+#[test]
+fn canonical_form_is_golden() {
+    let schema = Schema::parse(Format::Json, "{ \"type\": \"string\",\n \"maxLength\": 3 }", &[]).unwrap();
+    assert_eq!(schema.canonical(), r#"{"maxLength":3,"type":"string"}"#);
+}
+
+#[test]
+fn refs_reach_only_references() {
+    for name in ["item.json", "https://shop.example/item.json"] {
+        let text = json!({ "items": { "$ref": name } }).to_string();
+        let with = |kind: &str| {
+            let item = Source { name: name.to_owned(), text: json!({ "type": kind }).to_string() };
+            Schema::parse(Format::Json, &text, &[item]).unwrap()
+        };
+        assert!(with("string").validate(&framed(b"[1]")).is_err() && with("number").validate(&framed(b"[1]")).is_ok());
+        assert_reasons(
+            &with("string").conflicts_with(&with("number"), Compatibility::Backward),
+            "#/* is written",
+            name,
+        );
+        let refusal = Schema::parse(Format::Json, &text, &[]).unwrap_err().to_string();
+        assert!(refusal.contains("item.json"), "{refusal}");
+    }
+    assert!(Schema::parse(Format::Json, r#"{"type": "strin"}"#, &[]).unwrap_err().to_string().starts_with("/type"));
+    assert_eq!(parse(&json!({ "$ref": "#" })).validate(&framed(b"1")), Ok(()));
+}
+
+#[test]
+fn changes_that_break_readers_name_the_property() {
+    let (text, number) = (json!({ "type": "string" }), json!({ "type": "number" }));
+    let list = |item: &Value| {
+        let node = json!({ "properties": { "item": item, "next": { "$ref": "#/definitions/node" } } });
+        json!({ "$ref": "#/definitions/node", "definitions": { "node": node } })
+    };
+    let not = |of: &Value| json!({ "not": { "$ref": "#/definitions/a" }, "definitions": { "a": of } });
+    for (old, new, reason) in [
+        (closed(&json!({ "a": text })), closed(&json!({ "a": text, "b": number })), ""),
+        (json!({ "properties": { "a": text } }), json!({ "title": "open" }), ""),
+        (json!({ "type": "integer", "maximum": 5 }), json!({ "type": ["number", "null"], "maximum": 6 }), ""),
+        (text.clone(), json!({ "oneOf": [text, number] }), ""),
+        (json!({ "anyOf": [text, number] }), json!({ "type": ["string", "number"] }), ""),
+        (json!({ "allOf": [text, { "minLength": 1 }] }), json!({ "allOf": [text] }), ""),
+        (list(&json!({ "type": "integer" })), list(&number), ""),
+        (list(&text), list(&number), r#"#/item is written as "string" and read as "number""#),
+        (closed(&json!({ "a": text })), closed(&json!({})), "#/a may be written, but the reader forbids it"),
+        (json!({}), json!({ "properties": { "b": text } }), "#/b may be written with any value"),
+        (json!({}), json!({ "additionalProperties": false }), "any other property"),
+        (json!({}), json!({ "required": ["a"] }), "needs the property a"),
+        (json!({ "enum": [1, 2] }), json!({ "enum": [1] }), "may be 2"),
+        (json!({ "minLength": 1 }), json!({ "minLength": 2 }), "stricter minLength"),
+        (json!({ "pattern": "a" }), json!({ "pattern": "b" }), "another pattern"),
+        (json!({ "oneOf": [text, number] }), json!({ "oneOf": [text] }), "none of the reader's alternatives"),
+        (not(&text), not(&number), "another not"),
+    ] {
+        assert_reasons(&parse(&new).conflicts_with(&parse(&old), Compatibility::Backward), reason, &new.to_string());
+        assert_reasons(&parse(&new).conflicts_with(&parse(&new), Compatibility::Full), "", &new.to_string());
+    }
+}
+
+#[test]
+fn comparison_of_references_that_multiply_ends() {
+    let level = |n: usize| {
+        let next = json!({ "$ref": format!("#/definitions/{}", n + 1) });
+        (n.to_string(), if n == 40 { json!({}) } else { json!({ "properties": { "a": next, "b": next } }) })
+    };
+    let schema = parse(&json!({ "$ref": "#/definitions/0", "definitions": (0..=40).map(level).collect::<Value>() }));
+    assert_reasons(&schema.conflicts_with(&schema, Compatibility::Backward), "too complex", "doubling");
+}
