@@ -1,6 +1,7 @@
 //! What a bridge gets from its node for one run.
 
 use std::fmt;
+use std::time::Duration;
 
 use tiebeam_kv_client::Kv;
 use tiebeam_topics::Topics;
@@ -10,6 +11,9 @@ use tokio::sync::watch;
 
 use crate::progress::Progress;
 use crate::secrets::Secrets;
+
+/// How long a bridge that is stopped may take for its records in progress.
+pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The node's side of a bridge. Cheap to clone.
 #[derive(Clone)]
@@ -34,7 +38,7 @@ pub struct BridgeContext {
 }
 
 impl BridgeContext {
-    /// Completes when the bridge is to take no new records. It then has ten seconds for those in progress.
+    /// Completes when the bridge is to take no new records. It then has [`DRAIN_TIMEOUT`] for those in progress.
     pub async fn stopped(&self) {
         // An error means that the supervisor is gone.
         let _ = self.stop.clone().wait_for(|is_stopped| *is_stopped).await;

@@ -19,11 +19,13 @@ mod export;
 mod progress;
 mod secrets;
 mod sink;
+mod stage;
 
 pub use self::connector::{Bridge, Connector, Declaration, Direction, Local};
-pub use self::context::{BridgeContext, dead_letter_topic, group};
+pub use self::context::{BridgeContext, DRAIN_TIMEOUT, dead_letter_topic, group};
 pub use self::error::{BridgeError, InvalidBridge};
 pub use self::export::export;
 pub use self::progress::{Counts, Progress};
 pub use self::secrets::Secrets;
 pub use self::sink::{Origin, Outbound, Rejection, Sink};
+pub use self::stage::sink_stage;

@@ -17,7 +17,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tiebeam_commands::exit::{FAILED, print_error};
 use tiebeam_commands::global::GlobalArgs;
 use tiebeam_commands::{
-    actor, alerts, audit, backup, ca, cache, chaos, cluster, config, deploy, durable, events, http, kv, logs, metrics,
+    actor, alerts, audit, backup, bridge, ca, cache, chaos, cluster, config, deploy, durable, events, http, kv, logs, metrics,
     pipeline, qa, rights, route, schedule, service, task, topic, upgrade, workflow,
 };
 use tiebeam_node::StartError;
@@ -107,6 +107,8 @@ enum Command {
     Rights(rights::RightsCommands),
     /// Send records and events to topics, workflows, services and webhooks by stored rules.
     Route(route::RouteArgs),
+    /// Copy records between topics and RabbitMQ, other Kafka brokers or a graph database.
+    Bridge(bridge::BridgeArgs),
     /// Call, show and delete durable actors.
     Durable(durable::DurableArgs),
     /// Start workflows by cron expressions and at intervals.
@@ -206,6 +208,7 @@ fn run(command: Command) -> Result<ExitCode> {
         Command::Pipeline(args) => return pipeline::run(args),
         Command::Rights(command) => return rights::run(command),
         Command::Route(args) => return route::run(args),
+        Command::Bridge(args) => return bridge::run(args),
         Command::Durable(args) => return durable::run(args),
         Command::Schedule(args) => return schedule::run(args),
         Command::Service(args) => return service::run(args),

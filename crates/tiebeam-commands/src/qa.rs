@@ -13,7 +13,7 @@ use tiebeam_admin_client::ErrorKind;
 use tiebeam_api::ClusterHealth;
 use tiebeam_api::operations::{
     GetCaller, GetChaos, GetCluster, GetKey, GetMetrics, GetTopic, GetTopicSettings, GetUpgrade, GrantLease,
-    ListAlerts, ListBackupJobs, ListDeadLetters, ListGroups, ListPipelines, ListQueues, ListRoutes, ListServices,
+    ListAlerts, ListBackupJobs, ListBridges, ListDeadLetters, ListGroups, ListPipelines, ListQueues, ListRoutes, ListServices,
     ListTopicTransactions, ListTopics, PutKey, RevokeLease,
 };
 
@@ -224,7 +224,7 @@ impl Node {
         })
     }
 
-    /// Checks groups, queues and routes, their dead letters, and the transactions that they wait for.
+    /// Checks groups, queues, routes and bridges, their dead letters, and the transactions that they wait for.
     fn check_consumers(&self) -> Result<Vec<Finding>> {
         let routes = or_none(self.try_send(ListRoutes::new()))?;
         // One topic that is offline lets this fail, which must not hide the groups and routes.
@@ -233,7 +233,9 @@ impl Node {
             Err(error) => (Vec::new(), Some(Finding::unchecked(&error))),
         };
         let (cluster, groups) = (self.send(GetCluster::new())?, self.send(ListGroups::new())?);
-        let mut findings = checks::topics(&cluster, &groups, &routes, &queues);
+        let bridges = or_none(self.try_send(ListBridges::new()))?;
+        let mut findings = checks::topics(&cluster, &groups, (&routes, &bridges), &queues);
+        findings.extend(bridges.iter().flat_map(checks::bridge));
         findings.extend(queues.iter().flat_map(checks::queue).chain(unchecked));
         findings.extend(routes.iter().flat_map(checks::route));
         match self.try_send(ListTopicTransactions::new()) {

@@ -30,6 +30,11 @@ pub trait Application: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Returns the application's connectors, with which this node runs bridges to other kinds of systems. Default: none.
+    fn connectors(&self) -> Vec<std::sync::Arc<dyn tiebeam_bridge::Connector>> {
+        Vec::new()
+    }
+
     /// Returns the application's consumers. Each runs beside the leader of every partition of its topic. Default: none.
     fn consumers(&self, handle: &Handle) -> Vec<ConsumerSpec> {
         let _ = handle;

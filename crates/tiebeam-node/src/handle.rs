@@ -44,6 +44,8 @@ pub struct Handle {
     pub(crate) topics: NodeTopics,
     pub(crate) caches: Caches,
     pub(crate) rights: Rights,
+    #[cfg(feature = "graph")]
+    pub(crate) graphs: tiebeam_graph::Graphs,
     workflows: Workflows,
     durable_actors: DurableActors,
     schedules: Schedules,
@@ -80,6 +82,8 @@ impl Handle {
             topics,
             caches: Caches::new(context.kv.clone(), context.cluster.clone()),
             rights: Rights::new(context.kv.clone(), context.cluster.clone()),
+            #[cfg(feature = "graph")]
+            graphs: tiebeam_graph::Graphs::new(Settings::new(context.kv.clone(), &*context.name)),
             // The client finds the replicas through the layout.
             workflows: workflows(context.client.clone(), &[], context.kv.clone()),
             durable_actors: DurableActors::new(context.client.clone(), partition_routes(&[])),
@@ -138,6 +142,14 @@ impl Handle {
     #[must_use]
     pub const fn durable_actors(&self) -> &DurableActors {
         &self.durable_actors
+    }
+
+    /// Returns the graph database that the setting `tiebeam/secrets/graphs/NAME` defines. Its calls fail while there is
+    /// no such setting.
+    #[cfg(feature = "graph")]
+    #[must_use]
+    pub fn graph(&self, name: &str) -> tiebeam_graph::Graph {
+        self.graphs.get(name)
     }
 
     /// Returns the cluster's schedules, which start workflows by cron expressions and at intervals.

@@ -2,9 +2,12 @@
 
 mod apps;
 mod background;
+mod bridges;
 mod caches;
 mod cluster_events;
 mod gateway;
+#[cfg(feature = "graph")]
+mod graphs;
 mod kafka;
 mod keys;
 mod layout;
@@ -119,6 +122,8 @@ impl Subsystems {
         let (mut workflow_code, bindings) = (BTreeSet::new(), bindings(config, handle)?);
         let register = |registry: &mut Registry| {
             registry.set_bound_runner(Arc::new(bindings.clone()));
+            #[cfg(feature = "graph")]
+            registry.set_graph_runner(Arc::new(handle.graphs.clone()));
             apps.register_workflows(registry);
             workflow_code.extend(registry.names().map(str::to_owned));
         };
@@ -152,6 +157,9 @@ impl Subsystems {
             Box::new(handle.alerts().clone()),
             Box::new(export.clone()),
             Box::new(router(config, handle, workflow_code)?),
+            Box::new(bridges::host(config, handle, apps.connectors())),
+            #[cfg(feature = "graph")]
+            Box::new(graphs::GraphPools::new(context, handle.graphs.clone())),
             Box::new(bindings),
             Box::new(GatewayRoutes(handle.deployments().clone())),
             Box::new(Logs::new(context)),

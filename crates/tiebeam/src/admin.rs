@@ -50,6 +50,10 @@ pub mod operations {
     };
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{
+        ApplyBridge, DeleteBridge, GetBridge, GetBridgeSpec, ListBridges, PauseBridge, ResumeBridge,
+    };
+    #[doc(inline)]
+    pub use tiebeam_admin_client::api::operations::{
         ApplyRoute, DeleteRoute, GetRoute, GetRouteSpec, ListRoutes, RedriveRoute, TestRoute,
     };
     #[doc(inline)]
@@ -62,6 +66,8 @@ pub mod operations {
 
 /// The types of requests and answers.
 pub mod api {
+    #[doc(inline)]
+    pub use tiebeam_admin_client::api::bridge;
     #[doc(inline)]
     pub use tiebeam_admin_client::api::deployment;
     #[doc(inline)]

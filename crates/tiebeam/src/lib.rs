@@ -88,6 +88,8 @@
 #[cfg(feature = "admin")]
 pub mod admin;
 #[cfg(feature = "node")]
+pub mod bridge;
+#[cfg(feature = "node")]
 pub mod cache;
 #[cfg(feature = "node")]
 pub mod cluster;
@@ -99,6 +101,8 @@ pub mod deployments;
 pub mod durable;
 #[cfg(feature = "node")]
 pub mod events;
+#[cfg(feature = "graph")]
+pub mod graph;
 mod init;
 #[cfg(feature = "node")]
 pub mod kv;
@@ -483,6 +487,10 @@ mod pages {
 
     #[doc = include_str!("../../../docs/guides/actors.md")]
     mod actors {}
+
+    #[cfg(all(feature = "graph", feature = "rabbitmq"))]
+    #[doc = include_str!("../../../docs/guides/bridges.md")]
+    mod bridges {}
 
     #[cfg(feature = "protobuf")]
     #[doc = include_str!("../../../docs/guides/clusters.md")]

@@ -67,6 +67,17 @@ const ROUTES: [&Declaration; 7] = [
     TestRoute::DECLARATION,
 ];
 
+/// The operations of bridges.
+const BRIDGES: [&Declaration; 7] = [
+    tiebeam_api::operations::ListBridges::DECLARATION,
+    tiebeam_api::operations::ApplyBridge::DECLARATION,
+    tiebeam_api::operations::GetBridge::DECLARATION,
+    tiebeam_api::operations::GetBridgeSpec::DECLARATION,
+    tiebeam_api::operations::PauseBridge::DECLARATION,
+    tiebeam_api::operations::ResumeBridge::DECLARATION,
+    tiebeam_api::operations::DeleteBridge::DECLARATION,
+];
+
 /// The operations of durable actors.
 const DURABLE: [&Declaration; 8] = [
     tiebeam_api::operations::CallDurableActor::DECLARATION,
@@ -235,7 +246,7 @@ fn http_has_every_route_with_its_methods() {
     routes.extend(["/deployments", "/deployment"].map(|page| (page.to_owned(), BTreeSet::from(["GET".to_owned()]))));
     routes.extend(["/telemetry", "/metric"].map(|page| (page.to_owned(), BTreeSet::from(["GET".to_owned()]))));
     routes.insert("/timeline".to_owned(), BTreeSet::from(["GET".to_owned()]));
-    for operation in ROUTES.into_iter().chain(SCHEDULES).chain(DURABLE).chain(ALERTS) {
+    for operation in ROUTES.into_iter().chain(SCHEDULES).chain(DURABLE).chain(ALERTS).chain(BRIDGES) {
         routes.entry(operation.path.to_owned()).or_default().insert(operation.method.to_string());
     }
     routes.insert("/alerts".to_owned(), BTreeSet::from(["GET".to_owned()]));
@@ -243,7 +254,7 @@ fn http_has_every_route_with_its_methods() {
     routes.insert("/durable-kind".to_owned(), ["GET", "POST"].map(str::to_owned).into());
     routes.insert("/schedules".to_owned(), BTreeSet::from(["GET".to_owned()]));
     routes.insert("/schedule".to_owned(), ["GET", "POST"].map(str::to_owned).into());
-    routes.insert("/routes".to_owned(), BTreeSet::from(["GET".to_owned()]));
+    routes.extend(["/routes", "/bridges"].map(|page| (page.to_owned(), BTreeSet::from(["GET".to_owned()]))));
     for (method, path, _) in Dashboard::new(tiebeam_dashboard::pages::all()).routes().declared() {
         routes.entry(path.clone()).or_default().insert(method.to_string());
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::Serialize;
+use tiebeam_api::bridge::{BridgeState, BridgeView};
 use tiebeam_api::route::{RouteState, RouteView};
 use tiebeam_api::schedule::ScheduleView;
 use tiebeam_api::{
@@ -223,15 +224,18 @@ pub(super) fn halts(details: &TopicDetails) -> Option<Finding> {
     (halted > 0).then(|| Finding::problem(what, hint))
 }
 
-/// Leaves the groups and the dead letters of `routes` to [`route`], and those of `queues` to [`queue`].
+/// Leaves the groups and the dead letters of routes, bridges and queues to [`route`], [`bridge`] and [`queue`].
 pub(super) fn topics(
     view: &ClusterView,
     groups: &[GroupView],
-    routes: &[RouteView],
+    (routes, bridges): (&[RouteView], &[BridgeView]),
     queues: &[QueueView],
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for group in groups.iter().filter(|group| routes.iter().all(|route| route.group != group.group)) {
+    let of_routes = routes.iter().map(|route| (&*route.group, &*route.dead_letter_topic));
+    let of_bridges = bridges.iter().map(|bridge| (&*bridge.group, &*bridge.dead_letter_topic));
+    let (own_groups, mut left_out): (BTreeSet<_>, BTreeSet<_>) = of_routes.chain(of_bridges).unzip();
+    for group in groups.iter().filter(|group| !own_groups.contains(&*group.group)) {
         let (name, topic, lag) = (&group.group, &group.topic, group.lag);
         if lag > 0 && group.members.is_empty() {
             let hint = format!("start its consumers, or delete it: tiebeam group delete {topic} {name}");
@@ -250,7 +254,7 @@ pub(super) fn topics(
     let of_queues = queues.iter().filter(|queue| !has_group(queue)).flat_map(|queue| {
         queue.partitions.iter().map(|partition| &*partition.topic).filter(|topic| *topic != queue.topic)
     });
-    let left_out: BTreeSet<&str> = routes.iter().map(|route| &*route.dead_letter_topic).chain(of_queues).collect();
+    left_out.extend(of_queues);
     let partitions = view.partitions();
     let letters = partitions.iter().filter(|partition| {
         let redriven = partition.consumers.iter().filter(|consumer| consumer.name.ends_with(":redriven"));
@@ -311,6 +315,25 @@ pub(super) fn route(route: &RouteView) -> Vec<Finding> {
     if let Some(letters @ 1..) = route.dead_letters {
         let hint = format!("mend the cause, then run tiebeam route redrive {name}");
         findings.push(Finding::warning(format!("route {name} has dead letters: {letters}"), hint));
+    }
+    findings
+}
+
+pub(super) fn bridge(bridge: &BridgeView) -> Vec<Finding> {
+    let (name, state, lag) = (&bridge.name, bridge.state.as_str(), bridge.lag.unwrap_or(0));
+    let (error, status) = (bridge.last_error.as_ref().map_or("", |of| &of.error), format!("tiebeam bridge status {name}"));
+    let mut findings = match bridge.state {
+        BridgeState::Failing => vec![Finding::problem(format!("bridge {name} is failing: {error}"), status)],
+        BridgeState::Retrying => vec![Finding::warning(format!("bridge {name} is retrying: {error}"), status)],
+        BridgeState::Unplaced => {
+            vec![Finding::problem(format!("no node runs bridge {name}"), "start a node that has its connector")]
+        }
+        _ if lag >= LAG_MAX => vec![Finding::warning(format!("bridge {name} is {state} and {lag} records behind"), status)],
+        _ => Vec::new(),
+    };
+    if let Some(letters @ 1..) = bridge.dead_letters {
+        let hint = format!("read them with tiebeam topic consume {}, and then delete that topic", bridge.dead_letter_topic);
+        findings.push(Finding::warning(format!("bridge {name} has dead letters: {letters}"), hint));
     }
     findings
 }
@@ -455,9 +478,9 @@ mod tests {
                 "start_offset": start_offset, "end_offset": 2, "duplicates": 0, "consumers": [] }]);
             view(json!([core]))
         };
-        assert_eq!(topics(&with_letters(1), &[], &[], &[]).len(), 1);
-        assert_eq!(found(&topics(&with_letters(2), &[], &[], &[])), []);
-        assert_eq!(found(&topics(&with_letters(0), &[], &[], &[resize(0, 0, 0, 0)])), []);
+        assert_eq!(topics(&with_letters(1), &[], (&[], &[]), &[]).len(), 1);
+        assert_eq!(found(&topics(&with_letters(2), &[], (&[], &[]), &[])), []);
+        assert_eq!(found(&topics(&with_letters(0), &[], (&[], &[]), &[resize(0, 0, 0, 0)])), []);
     }
 
     #[test]

@@ -66,6 +66,10 @@ impl Apps {
         self.running.iter().for_each(|app| app.application.workflows(&app.handle, registry));
     }
 
+    pub(crate) fn connectors(&self) -> Vec<Arc<dyn tiebeam_bridge::Connector>> {
+        self.running.iter().flat_map(|app| app.application.connectors()).collect()
+    }
+
     /// Returns the code of all durable actors, or a kind that two applications have.
     pub(crate) fn durable_actors(&self) -> Result<Codes, &'static str> {
         Codes::new(self.running.iter().flat_map(|app| app.application.durable_actors()))

@@ -1,0 +1,128 @@
+//! The keys of a bridge.
+//!
+//! | Key below `tiebeam/bridges/` | Value | Exists while |
+//! |---|---|---|
+//! | `declared/NAME` | a [`StoredBridge`] | the bridge exists |
+//! | `runs/enabled/NAME` | its kind; each change writes this mark again | it isn't paused |
+//! | `runs/owner/NAME` | the name of a node, under a lease | that node runs it |
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use tiebeam_admin::Problem;
+use tiebeam_api::bridge::{BridgeEnd, BridgeSpec, DECLARED_PREFIX};
+use tiebeam_api::deployment::NAME_BYTES_MAX;
+use tiebeam_kv::{Kv, KvError, Pair, Revision};
+
+const RUNS_PREFIX: &str = "tiebeam/bridges/runs/";
+
+/// A declaration, in JSON.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StoredBridge {
+    /// A random number that distinguishes the bridge from others with its name.
+    pub(crate) id: u64,
+    pub(crate) version: u64,
+    pub(crate) by: String,
+    pub(crate) at_ms: i64,
+    /// The connector's description of the other side, for nodes that lack the connector.
+    pub(crate) remote: String,
+    pub(crate) spec: BridgeSpec,
+}
+
+/// Says that a bridge is to run.
+#[derive(Clone, Debug)]
+pub(crate) struct Mark {
+    pub(crate) kind: String,
+    pub(crate) revision: Revision,
+}
+
+/// The bridges that are to run, and the nodes that run them, by the names of the bridges.
+#[derive(Debug, Default)]
+pub(crate) struct Runs {
+    pub(crate) marks: BTreeMap<String, Mark>,
+    pub(crate) owners: BTreeMap<String, String>,
+}
+
+impl StoredBridge {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("a bridge has only texts as the keys of its maps")
+    }
+
+    pub(crate) fn decode(pair: &Pair) -> Result<Self, Problem> {
+        let unreadable = |_| Problem::internal(format!("key {:?} is not a bridge", pair.key));
+        serde_json::from_slice(&pair.value).map_err(unreadable)
+    }
+}
+
+impl Runs {
+    pub(crate) async fn read(kv: &Kv) -> Result<Self, KvError> {
+        let mut runs = Self::default();
+        for Pair { key, value, revision, .. } in kv.list(RUNS_PREFIX).await? {
+            let text = String::from_utf8_lossy(&value).into_owned();
+            match key[RUNS_PREFIX.len()..].split_once('/') {
+                Some(("enabled", name)) => _ = runs.marks.insert(name.to_owned(), Mark { kind: text, revision }),
+                Some(("owner", name)) => _ = runs.owners.insert(name.to_owned(), text),
+                _ => {}
+            }
+        }
+        Ok(runs)
+    }
+}
+
+pub(crate) fn declared_key(name: &str) -> String {
+    format!("{DECLARED_PREFIX}{name}")
+}
+
+pub(crate) fn mark_key(name: &str) -> String {
+    format!("{RUNS_PREFIX}enabled/{name}")
+}
+
+pub(crate) fn owner_key(name: &str) -> String {
+    format!("{RUNS_PREFIX}owner/{name}")
+}
+
+/// Returns the end in this cluster, and that in the other system.
+pub(crate) fn ends(spec: &BridgeSpec) -> (&BridgeEnd, &BridgeEnd) {
+    if spec.from.is_local() { (&spec.from, &spec.to) } else { (&spec.to, &spec.from) }
+}
+
+/// Returns the name of the one topic that `end` is.
+pub(crate) fn topic(end: &BridgeEnd) -> Option<&str> {
+    end.value().as_str().filter(|_| end.kind() == "topic")
+}
+
+/// Returns a bridge with the revision of its key.
+pub(crate) async fn get(kv: &Kv, name: &str) -> Result<(StoredBridge, Revision), Problem> {
+    let pair = if name.len() <= NAME_BYTES_MAX { kv.get(&declared_key(name)).await? } else { None };
+    let missing = || Problem::not_found(format!("there is no bridge {name:?}; hint: tiebeam bridge list"));
+    let pair = pair.ok_or_else(missing)?;
+    Ok((StoredBridge::decode(&pair)?, pair.revision))
+}
+
+/// Returns all bridges in the order of their names.
+pub(crate) async fn list(kv: &Kv) -> Result<Vec<StoredBridge>, Problem> {
+    kv.list(DECLARED_PREFIX).await?.iter().map(StoredBridge::decode).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Later versions must read these keys and bytes, from the key store and from backups.
+    #[test]
+    fn encoding_matches_golden_bytes() {
+        let golden = concat!(
+            r#"{"id":7,"version":2,"by":"ada","at_ms":1000,"remote":"queue q","#,
+            r#""spec":{"name":"in","from":{"rabbitmq":{"queue":"q"}},"to":{"topic":"t"}}}"#
+        );
+        let (from, to) = (BridgeEnd::new("rabbitmq", json!({ "queue": "q" })), BridgeEnd::new("topic", "t"));
+        let (spec, remote) = (BridgeSpec::new("in", from, to), "queue q".to_owned());
+        let bridge = StoredBridge { id: 7, version: 2, by: "ada".into(), at_ms: 1_000, remote, spec };
+        assert_eq!(String::from_utf8(bridge.encode()).unwrap(), golden);
+        assert_eq!(serde_json::from_str::<StoredBridge>(golden).unwrap(), bridge);
+        let keys = ["tiebeam/bridges/declared/in", "tiebeam/bridges/runs/enabled/in", "tiebeam/bridges/runs/owner/in"];
+        assert_eq!([declared_key("in"), mark_key("in"), owner_key("in")], keys);
+    }
+}
