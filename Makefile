@@ -20,7 +20,7 @@ FUZZ ?=
 NODES ?= 5
 GB ?= 10
 # Everything that users of the crate `tiebeam` can enable, so that all its examples are compiled.
-FEATURES := tiebeam/node,tiebeam/docker,tiebeam/protobuf,tiebeam/graph,tiebeam/rabbitmq
+FEATURES := tiebeam/node,tiebeam/docker,tiebeam/protobuf,tiebeam/graph,tiebeam/rabbitmq,tiebeam/schemas
 
 ##@ Every day
 .PHONY: help verify fix test build-tests doc demo

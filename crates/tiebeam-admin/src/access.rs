@@ -16,6 +16,7 @@ mod audit;
 mod caller;
 mod origin;
 mod rules;
+pub(crate) mod schema_registry;
 mod sdk;
 mod signature;
 

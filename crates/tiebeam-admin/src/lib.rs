@@ -44,6 +44,8 @@ mod tls;
 mod topics;
 mod workflows;
 
+#[doc(hidden)]
+pub use access::schema_registry::SCHEMA_REGISTRY_PATH;
 pub use access::{
     AccessControl, AccessRole, AccessRuleError, AccessRules, Account, COOKIE, Caller, signing_token_entry, token_entry,
 };
@@ -61,4 +63,6 @@ pub use server_state::ServerState;
 pub use source::{KeyAccess, Source};
 pub use tls::{Tls, is_https};
 #[doc(hidden)]
+#[doc(hidden)]
+pub use topics::selection::{RecordFilter, decode_records};
 pub use workflows::StoredVersions;

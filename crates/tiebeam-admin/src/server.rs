@@ -117,6 +117,7 @@ fn router(shared: ServerState, operations: Operations, routes: Routes) -> Router
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .route_layer(middleware::from_fn(spans::record))
         .layer(middleware::from_fn_with_state(shared.gate.clone(), access::adapt_to_sdks))
+        .layer(middleware::from_fn(access::schema_registry::adapt))
         .layer(middleware::from_fn(problem::describe))
         .layer(middleware::from_fn_with_state(shared.connections.responses(), response_counts::count))
         .with_state(shared)

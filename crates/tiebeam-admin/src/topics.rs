@@ -3,6 +3,7 @@
 mod groups;
 mod queues;
 mod records;
+pub(crate) mod selection;
 mod settings;
 mod transactions;
 

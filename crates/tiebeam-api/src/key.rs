@@ -3,6 +3,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::topic::Data;
 
+/// The prefix of the keys that hold the schemas of records.
+#[doc(hidden)]
+pub const SCHEMAS_PREFIX: &str = "tiebeam/schemas/";
+
 /// The prefixes of keys that only the cluster itself changes. Backups leave most out, since a new cluster has its own.
 pub const RESERVED_PREFIXES: &[&str] = &[
     "topics/",
@@ -20,6 +24,7 @@ pub const RESERVED_PREFIXES: &[&str] = &[
     "tiebeam/rights/",
     "tiebeam/routes/",
     "tiebeam/schedules/",
+    SCHEMAS_PREFIX,
     "tiebeam/settings/",
 ];
 

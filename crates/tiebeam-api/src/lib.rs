@@ -66,7 +66,7 @@ pub use self::health::{
     TopicHealth, UnreadPartitions,
 };
 pub use self::key::{
-    KeyPage, KeyView, LeaseView, RESERVED_PREFIXES, RevisionView, Transaction, TransactionCondition,
+    KeyPage, KeyView, LeaseView, RESERVED_PREFIXES, RevisionView, SCHEMAS_PREFIX, Transaction, TransactionCondition,
     TransactionOperation, TransactionResult,
 };
 pub use self::log::{LOG_FILTER_SETTING, LogFilters, LogLevel, LogLine, LogPage, ParseLogLevelError};

@@ -131,7 +131,9 @@ impl Activities {
         counters("tiebeam_bridge_dead_letters_total", "Records that can't be copied.", |of| Some(of.dead_letters));
         counters("tiebeam_bridge_failures_total", "Runs that have failed.", |of| Some(of.failures));
         let mut gauges = |name, help, value| scrape.gauges(name, help, ["bridge"], each(value));
-        gauges("tiebeam_bridge_up", "1 if the bridge is running.", |of| Some((of.state == BridgeState::Running).into()));
+        gauges("tiebeam_bridge_up", "1 if the bridge is running.", |of| {
+            Some((of.state == BridgeState::Running).into())
+        });
         gauges("tiebeam_bridge_lag_records", "Records that wait in the bridge's source.", |of| of.lag);
     }
 }

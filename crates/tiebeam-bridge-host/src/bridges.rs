@@ -84,7 +84,9 @@ impl Bridges {
         let (bridge, declared) = stored::get(&self.0.context.kv, name).await?;
         self.pause(name).await?;
         self.remove_offsets(&bridge.spec).await.map_err(|reason| {
-            Problem::unavailable(format!("bridge {name} is paused, but its position remains: {reason}; hint: try again"))
+            Problem::unavailable(format!(
+                "bridge {name} is paused, but its position remains: {reason}; hint: try again"
+            ))
         })?;
         let keys = [declared_key(name).into(), Keys::Prefix(format!("{STATE_PREFIX}{name}/"))];
         let unchanged = [(declared_key(name), declared), (mark_key(name), Revision(0))];
@@ -119,7 +121,8 @@ impl Bridges {
         let reports = peers::reports(cluster, |member| member.live).await;
         let Some((member, _)) = reports.iter().find(|(_, report)| report.kinds.contains(kind)) else {
             let kinds: BTreeSet<_> = reports.iter().flat_map(|(_, report)| &report.kinds).collect();
-            let hint = if kind == "kafka" { "; hint: build a node's program with the feature kafka-bridge" } else { "" };
+            let hint =
+                if kind == "kafka" { "; hint: build a node's program with the feature kafka-bridge" } else { "" };
             return Ok(Err(format!("no node has a connector {kind:?}, only {kinds:?}{hint}")));
         };
         let unanswered = |reason| Problem::unavailable(format!("{} can't check the bridge: {reason}", member.name));
@@ -171,7 +174,8 @@ impl Bridges {
         };
         for topic in sources {
             match topics.delete_group(&topic, &group).await {
-                Ok(()) | Err(GroupError::NotFound { .. } | GroupError::Read(ReadError::Topic(TopicError::NotFound(_)))) => {}
+                Ok(())
+                | Err(GroupError::NotFound { .. } | GroupError::Read(ReadError::Topic(TopicError::NotFound(_)))) => {}
                 Err(error) => return Err(error_chain(&error)),
             }
         }

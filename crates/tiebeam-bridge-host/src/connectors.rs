@@ -43,7 +43,8 @@ impl Connectors {
         let bridge = bridge.prepare(&declaration)?;
         // The error doesn't quote the path, which may be a password that was put in its place.
         if bridge.secrets().iter().any(|path| !path.starts_with(SECRETS_PREFIX)) {
-            let reason = format!("a password, a certificate or a key must be the path of a setting in {SECRETS_PREFIX}");
+            let reason =
+                format!("a password, a certificate or a key must be the path of a setting in {SECRETS_PREFIX}");
             return Err(declaration.invalid("", reason));
         }
         Ok(bridge)

@@ -65,7 +65,9 @@ impl Responder {
             }
             Request::Check(spec) => {
                 let bridge = self.connectors.prepare(&spec).map_err(|error| error.0);
-                serde_json::to_value(bridge.map(|bridge| Checked { remote: bridge.remote(), secrets: bridge.secrets() }))
+                serde_json::to_value(
+                    bridge.map(|bridge| Checked { remote: bridge.remote(), secrets: bridge.secrets() }),
+                )
             }
         }
     }

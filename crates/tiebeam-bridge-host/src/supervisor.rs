@@ -113,7 +113,8 @@ impl Holdings {
         for (name, mark) in runs.marks.iter().filter(|(name, _)| !runs.owners.contains_key(*name)) {
             let since = *self.unplaced.entry(name.clone()).or_insert(former.get(name).copied().unwrap_or_else(now));
             // A core would give the bridge up again.
-            let is_overdue = now().since(since) >= CLAIM_DELAY && (is_edge || !placement::has_edge(candidates, &mark.kind));
+            let is_overdue =
+                now().since(since) >= CLAIM_DELAY && (is_edge || !placement::has_edge(candidates, &mark.kind));
             let is_chosen = is_overdue || assigned.get(name.as_str()) == Some(&&*node);
             if is_chosen && self.runner.local.connectors.contains(&mark.kind) && !self.held.contains_key(name) {
                 let (stop, stopped) = watch::channel(false);

@@ -17,8 +17,8 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tiebeam_commands::exit::{FAILED, print_error};
 use tiebeam_commands::global::GlobalArgs;
 use tiebeam_commands::{
-    actor, alerts, audit, backup, bridge, ca, cache, chaos, cluster, config, deploy, durable, events, http, kv, logs, metrics,
-    pipeline, qa, rights, route, schedule, service, task, topic, upgrade, workflow,
+    actor, alerts, audit, backup, bridge, ca, cache, chaos, cluster, config, deploy, durable, events, http, kv, logs,
+    metrics, pipeline, qa, rights, route, schedule, service, task, topic, upgrade, workflow,
 };
 use tiebeam_node::StartError;
 

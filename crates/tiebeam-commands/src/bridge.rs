@@ -85,7 +85,8 @@ fn execute(node: &Node, command: BridgeCommand, output: Output) -> Result<()> {
             let name = spec.name.clone();
             let applied = node.send(ApplyBridge::new(spec))?;
             let state = if applied.changed { "is stored" } else { "is unchanged" };
-            let hint = if applied.paused { "it is paused; hint: tiebeam bridge resume" } else { "see tiebeam bridge status" };
+            let hint =
+                if applied.paused { "it is paused; hint: tiebeam bridge resume" } else { "see tiebeam bridge status" };
             (serde_json::to_string(&applied)?, format!("{name}: version {} {state}; {hint} {name}", applied.version))
         }
         BridgeCommand::Status { name } => {

@@ -13,8 +13,8 @@ use tiebeam_admin_client::ErrorKind;
 use tiebeam_api::ClusterHealth;
 use tiebeam_api::operations::{
     GetCaller, GetChaos, GetCluster, GetKey, GetMetrics, GetTopic, GetTopicSettings, GetUpgrade, GrantLease,
-    ListAlerts, ListBackupJobs, ListBridges, ListDeadLetters, ListGroups, ListPipelines, ListQueues, ListRoutes, ListServices,
-    ListTopicTransactions, ListTopics, PutKey, RevokeLease,
+    ListAlerts, ListBackupJobs, ListBridges, ListDeadLetters, ListGroups, ListPipelines, ListQueues, ListRoutes,
+    ListServices, ListTopicTransactions, ListTopics, PutKey, RevokeLease,
 };
 
 use self::checks::{Finding, Outage, Severity};

@@ -27,7 +27,7 @@ use tiebeam_topics::{Offset, TimestampLimits};
 use tiebeam_wire::ClusterVersion;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit};
 
-use self::checks::{Rejected, check_keys, check_timestamps};
+use self::checks::{Rejected, check_keys, check_schemas, check_timestamps};
 pub(crate) use self::failures::FailedBatches;
 pub(crate) use self::locks::AppendLocks;
 use crate::broker::Broker;
@@ -201,7 +201,7 @@ impl Broker {
             true => Command::Produce(produce),
             false => Command::Append,
         };
-        let (mut batches, _memory) = self.unpack(records, kind, &settings, timeout).await?;
+        let (mut batches, _memory) = self.unpack(records, kind, (at.0, &settings), timeout).await?;
         let producer_of = |stamp: ProducerStamp| (stamp.id, stamp.epoch);
         // The coordinator was asked about the first one only. Nobody would end the transaction of another producer.
         let is_other = |batch: &EncodedBatch| batch.producer().map(producer_of) != first.map(|of| producer_of(of.0));
@@ -236,7 +236,7 @@ impl Broker {
         timeout: Duration,
     ) -> Result<Stored, Failure> {
         self.check_not_halted(target, settings).await?;
-        let (batches, _memory) = self.unpack(records, Kind::Staged, settings, timeout).await?;
+        let (batches, _memory) = self.unpack(records, Kind::Staged, (at.0, settings), timeout).await?;
         let staged = self.stage_batches(id, at, batches, timeout).await;
         staged.map(|()| Stored::default()).map_err(|code| match code {
             // Not all producers retry a batch after the code of a coordinator.
@@ -262,36 +262,42 @@ impl Broker {
         &self,
         records: Bytes,
         kind: Kind,
-        settings: &TopicSettings,
+        (topic, settings): (&str, &TopicSettings),
         timeout: Duration,
     ) -> Result<(Vec<EncodedBatch>, Option<OwnedSemaphorePermit>), Failure> {
         let version = self.topics.cluster_version(timeout).await.map_err(|_| ResponseError::RequestTimedOut)?;
         let (format, retention) = (Format::new(kind, settings, version), settings.retention);
         let timestamps = TimestampLimits::of(settings, || self.clock.now_ms());
-        let mut memory = match records::is_compressed(&records) {
+        let memory = match records::is_compressed(&records) {
             // The records exist twice for a moment: decompressed, and in their new batches.
             true => Some(self.unpack_memory.acquire(2 * UNCOMPRESSED_BYTES_MAX).await),
             false => None,
         };
         let is_quick = memory.is_none() && !format.compresses() && records.len() <= INLINE_BYTES_MAX;
+        let validates = settings.validates();
         let read = move || {
             let batches = records::read_batches(records, format)?;
             check_keys(&batches, retention)?;
             check_timestamps(&batches, timestamps)?;
+            let to_validate = if validates { batches.clone() } else { Vec::new() };
             let batches: Vec<EncodedBatch> = batches.into_iter().map(EncodedBatch::from).collect();
             if version < ClusterVersion::V3 || kind == Kind::Staged {
                 let checked = batches.iter().try_for_each(EncodedBatch::check_plain_headers);
                 checked.map_err(|reason| InvalidRecords { code: ResponseError::InvalidRecord, reason })?;
             }
-            if let Some(memory) = &mut memory {
-                shrink(memory, size(&batches));
-            }
-            Ok((batches, memory))
+            Ok::<_, Failure>((batches, to_validate, memory))
         };
-        match is_quick {
-            true => read(),
-            false => tiebeam_world::blocking(read).await.map_err(|_| ResponseError::UnknownServerError)?,
+        let (batches, to_validate, mut memory) = match is_quick {
+            true => read()?,
+            false => tiebeam_world::blocking(read).await.map_err(|_| ResponseError::UnknownServerError)??,
+        };
+        if validates {
+            Box::pin(check_schemas(to_validate, &self.topics.schemas(), topic, settings)).await?;
         }
+        if let Some(memory) = &mut memory {
+            shrink(memory, size(&batches));
+        }
+        Ok((batches, memory))
     }
 
     /// Appends batches in order, and returns the offset of the first record if all others follow it directly.

@@ -59,6 +59,8 @@ impl Client {
         let workflows = handle::workflows(client.clone(), &replicas, kv.clone());
         let durable_actors = DurableActors::new(client.clone(), handle::partition_routes(&replicas));
         let topics = tiebeam_topic_host::topics_of_client(&name, kv.clone(), client, connector);
+        #[cfg(feature = "schemas")]
+        topics.schemas().install(tiebeam_schema_registry::SchemaCache::new(kv.clone()));
         Ok(Self { name, kv, workflows, topics, durable_actors })
     }
 

@@ -77,6 +77,8 @@ impl Handle {
     pub(crate) fn new(context: Context, tree: &Tree, background: &BackgroundSection) -> Self {
         let telemetry = Telemetry::new(&context);
         let topics = NodeTopics::new(&context);
+        #[cfg(feature = "schemas")]
+        topics.topics().schemas().install(tiebeam_schema_registry::SchemaCache::new(context.kv.clone()));
         Self {
             events: Events::new(&context, topics.topics().clone()),
             topics,

@@ -160,6 +160,8 @@ impl Subsystems {
             Box::new(bridges::host(config, handle, apps.connectors())),
             #[cfg(feature = "graph")]
             Box::new(graphs::GraphPools::new(context, handle.graphs.clone())),
+            #[cfg(feature = "schemas")]
+            Box::new(tiebeam_schema_registry::SchemaRegistry::new(context)),
             Box::new(bindings),
             Box::new(GatewayRoutes(handle.deployments().clone())),
             Box::new(Logs::new(context)),

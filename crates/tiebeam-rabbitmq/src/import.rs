@@ -181,6 +181,7 @@ impl Run<'_> {
         let reason = match self.producer.send_with_receipt(partition, record.clone()).await {
             Ok(receipt) => return Ok(Some(receipt)),
             Err(SendError::Stopped(error)) => return Err(self.refused(&error)),
+            Err(error) if error.is_retryable() => return Err(BridgeError::new("record can't be checked", &error)),
             Err(refusal) => error_chain(&refusal),
         };
         let body = record.value.clone().unwrap_or_default();

@@ -41,7 +41,8 @@ pub(crate) async fn run(
     if !(1..=RECORDS_MAX).contains(&count) {
         return Err(Problem::invalid(format!("a test takes 1 to {RECORDS_MAX} records, not {count}")));
     }
-    let inputs = if values.is_empty() { recent(topics, &rule, count).await? } else { given(&rule, values, now_ms) };
+    let mut inputs = if values.is_empty() { recent(topics, &rule, count).await? } else { given(&rule, values, now_ms) };
+    crate::decoding::decode(topics, &rule, &mut inputs).await.map_err(Problem::unavailable)?;
     let results = move || inputs.into_iter().map(|input| result(&rule, input, now_ms)).collect();
     tiebeam_world::blocking(results).await.map_err(Problem::internal)
 }
@@ -50,7 +51,7 @@ fn given(rule: &Rule, values: Vec<String>, now_ms: i64) -> Vec<Input> {
     let topic = source_topics(&rule.spec).pop_first().unwrap_or_default();
     let input = |(number, value): (u64, String)| {
         let record = Record { offset: Offset::ZERO.advance(number), timestamp_ms: now_ms, ..Record::new(value) };
-        Input { topic: topic.to_owned(), incarnation: 0, partition: 0, record }
+        Input { topic: topic.to_owned(), incarnation: 0, partition: 0, record, decoded: None }
     };
     (0..).zip(values).map(input).collect()
 }
@@ -71,7 +72,8 @@ async fn recent(topics: &Topics, rule: &Rule, count: usize) -> Result<Vec<Input>
         let records_max = depth * cursor.0.len();
         let options = ReadOptions { records_max, bytes_max: READ_BYTES_MAX, ..ReadOptions::default() };
         let records = topics.read(topic, &cursor, &options).await?.records;
-        let input = |(partition, record)| Input { topic: topic.to_owned(), incarnation: 0, partition, record };
+        let input =
+            |(partition, record)| Input { topic: topic.to_owned(), incarnation: 0, partition, record, decoded: None };
         inputs.extend(records.into_iter().filter(|(_, record)| rule.has_kind(record)).map(input));
     }
     inputs.sort_by_key(|input| input.record.timestamp_ms);

@@ -18,6 +18,7 @@
 //! - No error, log line or view has a secret, the path of a webhook, or the body of its response.
 
 mod activity;
+mod decoding;
 mod dry_run;
 mod kinds;
 mod loops;

@@ -32,6 +32,8 @@ pub(crate) struct Input {
     pub(crate) incarnation: u64,
     pub(crate) partition: u32,
     pub(crate) record: Record,
+    /// The value as JSON, if it was written with a registered schema.
+    pub(crate) decoded: Option<Bytes>,
 }
 
 /// A record on its way to the target.
@@ -65,13 +67,22 @@ impl Rule {
         Ok(Self { spec, id, filter, transform, to_boolean: parse("filter", "$boolean($result)")? })
     }
 
+    /// Returns whether the route needs values as JSON.
+    pub(crate) const fn reads_values(&self) -> bool {
+        self.filter.is_some() || self.transform.is_some() || !matches!(self.spec.to, RouteTarget::Topic(_))
+    }
+
     /// Returns the message for a record, or none if the route leaves it out.
-    pub(crate) fn apply(&self, input: Input, now_ms: i64) -> Result<Option<Message>, RuleError> {
+    pub(crate) fn apply(&self, mut input: Input, now_ms: i64) -> Result<Option<Message>, RuleError> {
         // A restore must not send the alerts of the last weeks again.
         if is_event_topic(&input.topic) && input.record.header(RESTORED_EVENT_HEADER).is_some() {
             return Ok(None);
         }
         let idempotency_key = self.idempotency_key(&input);
+        // Only a topic can take the bytes of a schema.
+        if input.decoded.is_some() && !matches!(self.spec.to, RouteTarget::Topic(_)) {
+            input.record.value = input.decoded.take();
+        }
         if self.filter.is_none() && self.transform.is_none() {
             let is_selected = self.has_kind(&input.record);
             return Ok(is_selected.then_some(Message { idempotency_key, record: input.record }));
@@ -79,7 +90,7 @@ impl Rule {
         if !self.has_kind(&input.record) {
             return Ok(None);
         }
-        let value = input.record.value.as_deref().map(parse).transpose()?;
+        let value = input.decoded.as_deref().or(input.record.value.as_deref()).map(parse).transpose()?;
         let variables = Fields::from_iter([("record".into(), describe(&input, &idempotency_key))]);
         // Each attempt gets the same numbers, since receivers may refuse a known key with another body.
         let position = input.record.offset.get() ^ u64::from(input.partition) << 48;
@@ -183,7 +194,7 @@ mod tests {
         let (value, offset) = (value.map(Bytes::copy_from_slice), Offset::ZERO.advance(15));
         let record = Record { offset, timestamp_ms: 1_000, value, ..Record::default() };
         let record = record.with_key("ada").with_header("shop", "paris");
-        Input { topic: "orders".into(), incarnation: 40, partition: 2, record }
+        Input { topic: "orders".into(), incarnation: 40, partition: 2, record, decoded: None }
     }
 
     #[test]

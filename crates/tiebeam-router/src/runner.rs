@@ -236,8 +236,11 @@ impl RunningRoute {
             incarnation,
             partition: of.partition,
             record: of.record.clone(),
+            decoded: None,
         };
-        let (inputs, now_ms) = (deliveries.iter().map(input).collect(), self.now_ms());
+        let (mut inputs, now_ms): (Vec<_>, _) = (deliveries.iter().map(input).collect(), self.now_ms());
+        let decoded = crate::decoding::decode(&targets.topics, &rule, &mut inputs).await;
+        decoded.map_err(|error| SendError::Retryable(error.to_string()))?;
         // An expression may take long enough to delay the heartbeats of this thread.
         let applied = tiebeam_world::blocking(move || rule.apply_batch(inputs, now_ms)).await;
         let applied = applied.map_err(|error| SendError::Retryable(error_chain(&error)))?;

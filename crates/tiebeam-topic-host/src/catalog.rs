@@ -34,6 +34,7 @@ use tiebeam_layout::{ChangeError, Layout, LayoutManager};
 use tiebeam_log::Client;
 use tiebeam_topics::catalog::{TopicEntry, TopicMeta, is_event_topic};
 use tiebeam_topics::fetch::FetchTransport;
+use tiebeam_topics::schema::Schemas;
 use tiebeam_topics::settings::TopicSettings;
 use tiebeam_wire::codec;
 
@@ -70,6 +71,7 @@ pub struct Catalog {
     /// `None` in a client, which reads the layout from the key store when it needs it.
     layout: Option<LayoutManager>,
     cache: Arc<Cache>,
+    schemas: Schemas,
     /// As they were after the last partitions that this catalog has created.
     counts: Arc<Mutex<Option<ReplicaCounts>>>,
 }
@@ -87,7 +89,15 @@ impl Catalog {
 
     /// Makes the catalog of a client.
     pub(crate) fn of_client(kv: Kv, client: Client, transport: Arc<dyn FetchTransport>) -> Self {
-        Self { kv, client, transport, layout: None, cache: Arc::default(), counts: Arc::default() }
+        Self {
+            kv,
+            client,
+            transport,
+            layout: None,
+            cache: Arc::default(),
+            schemas: Schemas::default(),
+            counts: Arc::default(),
+        }
     }
 
     pub(crate) const fn kv(&self) -> &Kv {

@@ -11,6 +11,7 @@ use tiebeam_wire::codec::{self, DecodeError};
 use tiebeam_wire::{GroupId, NodeId};
 
 pub use crate::partition::Retention;
+use crate::schema::Schemas;
 use crate::settings::{SettingChanges, SettingError, TopicConfig, TopicSettings};
 
 /// Version of the encoding of a [`TopicMeta`] with the default retention.
@@ -191,6 +192,12 @@ pub trait Catalog: Send + Sync + 'static {
     /// no such topic.
     fn settings<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Arc<TopicSettings>>, CatalogError>> {
         Box::pin(async move { Ok(self.entry(name).await?.map(|entry| Arc::clone(&entry.settings))) })
+    }
+
+    /// Returns the schemas against which records are checked. Default: none can be read.
+    #[doc(hidden)]
+    fn schemas(&self) -> Schemas {
+        Schemas::default()
     }
 }
 

@@ -38,6 +38,7 @@ use crate::fetch::FetchTransport;
 use crate::group::Coordinator;
 use crate::producer::{OpenError, Producer, ProducerConfig};
 use crate::queue;
+use crate::schema::Schemas;
 use crate::transaction::store::TransactionStore;
 
 /// The topics of a cluster, from any node and from programs outside it. Cheap to clone; clones share their producers.
@@ -118,6 +119,13 @@ impl Topics {
             transactions: self.inner.transactions.clone(),
         };
         Self { inner: Arc::new(inner), breaker: None }
+    }
+
+    /// Returns the schemas that check and convert records.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn schemas(&self) -> Schemas {
+        self.inner.admin.schemas()
     }
 
     /// Returns all topics in the order of their names, except the [topics of events](crate::catalog::is_event_topic).

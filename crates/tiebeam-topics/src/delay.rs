@@ -90,6 +90,7 @@ impl Topics {
             for (number, (partition, record)) in records.iter().enumerate() {
                 check_publishable(&target, number, *partition, record, limits.filter(|_| record.timestamp_ms > 0))?;
             }
+            self.check_schemas(&target, &records).await?;
             let queues = self.find_or_create_queues(topic).await?;
             let scheduled = records.into_iter().map(|(partition, record)| {
                 let schedule = Schedule { time_ms, timestamp_ms: record.timestamp_ms, partition };

@@ -47,6 +47,7 @@ pub mod partition;
 mod partitioner;
 pub mod producer;
 pub mod queue;
+pub mod schema;
 pub mod segments;
 pub mod settings;
 mod timestamps;

@@ -49,6 +49,7 @@ pub use crate::batch::Compression;
 use crate::batch::{LARGE_BATCH_BYTES_MAX, PushError, Record, SEQUENCE_MODULUS, check_record};
 use crate::catalog::{Catalog, CatalogError, TopicMeta};
 use crate::partitioner::partition_of;
+use crate::schema::SchemaError;
 use crate::settings::TopicSettings;
 use crate::{Offset, Position};
 
@@ -184,6 +185,9 @@ pub enum SendError {
     /// The record itself is over a limit; others may follow.
     #[error("record is refused")]
     Record(#[from] PushError),
+    /// The topic validates its records, and doesn't take this one. The producer goes on.
+    #[error("record is refused")]
+    Schema(#[from] SchemaError),
     /// The topic has no such partition.
     #[error("topic has no partition {0}")]
     NoPartition(u32),
@@ -196,7 +200,7 @@ impl SendError {
     /// Returns false: this producer would refuse the record again.
     #[must_use]
     pub const fn is_retryable(&self) -> bool {
-        false
+        matches!(self, Self::Schema(error) if error.is_retryable())
     }
 }
 
@@ -276,6 +280,7 @@ impl Producer {
         let Context { rules, refresh, .. } = &*producer.inner.context;
         rules.set_settings(Arc::clone(&entry.settings));
         rules.known().has_cluster_time = true;
+        rules.known().schemas = catalog.schemas();
         let task =
             tiebeam_world::spawn("topics.producer.settings", Arc::clone(rules).refresh(catalog, entry.meta.clone()));
         refresh.get_or_init(|| task.into_guard());
@@ -339,6 +344,7 @@ impl Producer {
     /// [`SendError`]; the record was not accepted then.
     pub async fn send_to(&self, partition: u32, record: Record) -> Result<(), SendError> {
         let size = self.inner.context.rules.check(&record)?;
+        self.check_schema(&record).await?;
         self.enqueue(partition, record, size, None).await
     }
 
@@ -349,6 +355,7 @@ impl Producer {
     /// [`SendError`]; the record was not accepted then.
     pub async fn send_with_receipt(&self, partition: Option<u32>, record: Record) -> Result<Receipt, SendError> {
         self.inner.context.rules.check(&record)?;
+        self.check_schema(&record).await?;
         self.send_checked(partition, record).await
     }
 
@@ -366,6 +373,12 @@ impl Producer {
             Some(key) => partition_of(key, self.partitions()),
             None => (self.inner.round_robin.fetch_add(1, Ordering::Relaxed) % u64::from(self.partitions())) as u32,
         }
+    }
+
+    async fn check_schema(&self, record: &Record) -> Result<(), SchemaError> {
+        let Some((schemas, settings)) = self.inner.context.rules.validation() else { return Ok(()) };
+        // Boxed, so that the future of each other record stays small.
+        Box::pin(schemas.check(&self.inner.topic.name, &settings, record)).await
     }
 
     async fn enqueue(

@@ -45,6 +45,8 @@ pub use tiebeam_node::topics::queue::{
     TakeOptions, TypedQueue, WorkOptions, Worker,
 };
 #[doc(inline)]
+pub use tiebeam_node::topics::schema::SchemaError;
+#[doc(inline)]
 pub use tiebeam_node::topics::settings::{
     Compression, Preset, SETTINGS, Setting, SettingChanges, SettingError, Storage, TimestampType, TopicConfig,
     TopicSettings, Values, WhenFull,

@@ -10,6 +10,7 @@ use tiebeam_topics::batch::{Header, Record};
 use tiebeam_topics::{Page, PublishError, ReadError, ReadOptions, Start};
 use tiebeam_world::error_chain;
 
+use super::selection::{RecordFilter, decode_records};
 use super::status_of;
 use crate::call::Call;
 use crate::problem::Problem;
@@ -21,7 +22,8 @@ const LIMIT_MAX: usize = 10_000;
 const RECORDS_MAX: usize = 10_000;
 
 pub(super) async fn read(call: Call, request: ReadRecords) -> Result<RecordsPage, Problem> {
-    let ReadRecords { topic, from, partition, limit, wait_ms, .. } = request;
+    let ReadRecords { topic, from, partition, limit, wait_ms, decode, filter, .. } = request;
+    let filter = filter.as_deref().map(RecordFilter::parse).transpose()?;
     let start = from.as_deref().unwrap_or("beginning").parse::<Start>();
     let start = start.map_err(|error| Problem::invalid(format!("from is not valid: {error}")))?;
     let defaults = ReadOptions::default();
@@ -29,11 +31,20 @@ pub(super) async fn read(call: Call, request: ReadRecords) -> Result<RecordsPage
     let options = ReadOptions { records_max, wait: Duration::from_millis(wait_ms.unwrap_or(0)), ..defaults };
     let topics = call.source().topics();
     let cursor = topics.cursor(&topic, start, partition).await?;
-    let Page { records, next } = match records_max {
+    let Page { mut records, next } = match records_max {
         // The request only needs the cursor.
         0 => Page { records: Vec::new(), next: cursor },
         _ => topics.read(&topic, &cursor, &options).await?,
     };
+    if decode == Some(false) && filter.is_some() {
+        return Err(Problem::invalid("a filter returns decoded records, so decode can't be false"));
+    }
+    if decode == Some(true) || filter.is_some() {
+        decode_records(&topics, &mut records).await?;
+    }
+    if let Some(filter) = filter {
+        records = filter.select(records, topics.now_ms()).await?;
+    }
     let records = records.into_iter().map(|(partition, record)| view(partition, record)).collect();
     Ok(RecordsPage { records, next: next.to_string() })
 }
@@ -81,6 +92,7 @@ impl From<PublishError> for Problem {
             PublishError::Record { .. } | PublishError::Partition { .. } | PublishError::Delay(_) => {
                 StatusCode::BAD_REQUEST
             }
+            PublishError::Schema { source, .. } if !source.is_retryable() => StatusCode::BAD_REQUEST,
             PublishError::Upgrade(_) => StatusCode::CONFLICT,
             PublishError::Full { .. } => StatusCode::INSUFFICIENT_STORAGE,
             _ => StatusCode::SERVICE_UNAVAILABLE,

@@ -120,6 +120,11 @@ crate::operations! {
             limit: usize,
             /// How long to wait if there are no records, in milliseconds; at most 30,000.
             wait_ms: u64,
+            /// Whether keys and values that were written with a registered schema are returned as JSON.
+            decode: bool,
+            /// A JSONata expression. Of the `limit` records that are read, only those are returned for whose value it is
+            /// true, so a page may be empty before the end.
+            filter: String,
         }
     }
 

@@ -321,18 +321,22 @@ pub(super) fn route(route: &RouteView) -> Vec<Finding> {
 
 pub(super) fn bridge(bridge: &BridgeView) -> Vec<Finding> {
     let (name, state, lag) = (&bridge.name, bridge.state.as_str(), bridge.lag.unwrap_or(0));
-    let (error, status) = (bridge.last_error.as_ref().map_or("", |of| &of.error), format!("tiebeam bridge status {name}"));
+    let (error, status) =
+        (bridge.last_error.as_ref().map_or("", |of| &of.error), format!("tiebeam bridge status {name}"));
     let mut findings = match bridge.state {
         BridgeState::Failing => vec![Finding::problem(format!("bridge {name} is failing: {error}"), status)],
         BridgeState::Retrying => vec![Finding::warning(format!("bridge {name} is retrying: {error}"), status)],
         BridgeState::Unplaced => {
             vec![Finding::problem(format!("no node runs bridge {name}"), "start a node that has its connector")]
         }
-        _ if lag >= LAG_MAX => vec![Finding::warning(format!("bridge {name} is {state} and {lag} records behind"), status)],
+        _ if lag >= LAG_MAX => {
+            vec![Finding::warning(format!("bridge {name} is {state} and {lag} records behind"), status)]
+        }
         _ => Vec::new(),
     };
     if let Some(letters @ 1..) = bridge.dead_letters {
-        let hint = format!("read them with tiebeam topic consume {}, and then delete that topic", bridge.dead_letter_topic);
+        let hint =
+            format!("read them with tiebeam topic consume {}, and then delete that topic", bridge.dead_letter_topic);
         findings.push(Finding::warning(format!("bridge {name} has dead letters: {letters}"), hint));
     }
     findings

@@ -32,6 +32,12 @@ pub(super) struct Args {
     /// Read this partition alone.
     #[arg(long)]
     partition: Option<u32>,
+    /// Print only the records for whose value this JSONata expression is true, such as 'total > 100'.
+    #[arg(long)]
+    filter: Option<String>,
+    /// Print records that were written with a registered schema as their bytes, and not as JSON.
+    #[arg(long, conflicts_with = "filter")]
+    raw: bool,
 }
 
 impl Node {
@@ -49,8 +55,12 @@ impl Node {
         let mut out = std::io::BufWriter::new(stdout());
         let mut left = args.count.unwrap_or(u64::MAX);
         let mut next = self.page(args, &args.from, 0, 0)?.next;
+        // A node of an earlier release refuses the parameter.
+        let decodes = !args.raw && self.send(request(args, &next, 0, 0).decode(true)).is_ok();
         while left > 0 && end.as_ref().is_none_or(|end| is_before(&next, end)) {
-            let page = match self.page(args, &next, PAGE.min(left), if args.follow { WAIT_MS } else { 0 }) {
+            let limit = if args.filter.is_some() { PAGE } else { PAGE.min(left) };
+            let read = request(args, &next, limit, if args.follow { WAIT_MS } else { 0 });
+            let page = match self.send(read.decode(decodes.then_some(true))) {
                 Err(error) if args.follow && self.partial_ends(args).is_some() => {
                     if !std::mem::replace(&mut has_warned, true) {
                         writeln!(std::io::stderr(), "warning: {}", printable(&format!("{error:#}")))?;
@@ -62,7 +72,7 @@ impl Node {
             for record in &page.records {
                 let is_wanted =
                     end.as_ref().is_none_or(|end| end.get(&record.partition).is_none_or(|end| record.offset < *end));
-                if is_wanted {
+                if is_wanted && left > 0 {
                     print(&mut out, record, output)?;
                     left -= 1;
                 }
@@ -107,9 +117,13 @@ impl Node {
     }
 
     fn page(&self, args: &Args, from: &str, limit: u64, wait_ms: u64) -> Result<RecordsPage> {
-        let records = ReadRecords::new(&args.topic).from(from).partition(args.partition);
-        self.send(records.limit(usize::try_from(limit)?).wait_ms(wait_ms))
+        self.send(request(args, from, limit, wait_ms))
     }
+}
+
+fn request(args: &Args, from: &str, limit: u64, wait_ms: u64) -> ReadRecords {
+    let records = ReadRecords::new(&args.topic).from(from).partition(args.partition).filter(args.filter.clone());
+    records.limit(limit as usize).wait_ms(wait_ms)
 }
 
 /// Reads a cursor, `0:17,1:4`.

@@ -1,6 +1,7 @@
 //! Shows the records of a topic.
 
 use maud::{Markup, html};
+use tiebeam_admin::{RecordFilter, decode_records};
 use tiebeam_topics::batch::{Header, Record};
 use tiebeam_topics::group::{
     ATTEMPTS_HEADER, ERROR_HEADER, GROUP_HEADER, ORIGIN_OFFSET_HEADER, ORIGIN_PARTITION_HEADER, ORIGIN_TOPIC_HEADER,
@@ -18,6 +19,9 @@ use crate::report::{Partition, select};
 
 /// The maximum number of records of a page.
 const RECORDS_MAX: usize = 25;
+
+/// The number of records that a page searches if it has a filter.
+const SEARCHED_MAX: usize = 500;
 
 /// About how many bytes of records a page shows at most.
 const BYTES_MAX: usize = 256 * 1024;
@@ -40,14 +44,17 @@ pub(super) async fn read(topics: &Topics, address: &Address, all: &[Partition<'_
     if let Some(Start::Cursor(cursor)) = &start {
         select(all, cursor.0.keys().next_back().copied())?;
     }
-    let (cursor, left_out) = cursor(start.as_ref(), select(all, address.number("partition")?)?);
-    let records_max = if address.get("one").is_some() { 1 } else { RECORDS_MAX };
+    let filter = address.get("filter").map(RecordFilter::parse).transpose();
+    let filter = filter.map_err(|problem| PageError::Invalid(problem.to_string()))?;
+    let depth = if filter.is_some() { SEARCHED_MAX } else { RECORDS_MAX };
+    let (cursor, left_out) = cursor(start.as_ref(), select(all, address.number("partition")?)?, depth);
+    let records_max = if address.get("one").is_some() { 1 } else { depth };
     let options = ReadOptions { records_max, bytes_max: BYTES_MAX, ..ReadOptions::default() };
     let read = topics.read(address.require("name")?, &cursor, &options);
     let page = match tiebeam_world::timeout(OPTIONAL_TIMEOUT, read).await {
         Ok(Ok(mut page)) => {
             page.records.sort_by_key(|(partition, record)| (record.timestamp_ms, *partition, record.offset));
-            Ok(page)
+            decode_and_select(topics, page, filter).await
         }
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err(format!("a partition gave no answer within {} s", OPTIONAL_TIMEOUT.as_secs())),
@@ -55,16 +62,25 @@ pub(super) async fn read(topics: &Topics, address: &Address, all: &[Partition<'_
     Ok(Records { page, left_out })
 }
 
+async fn decode_and_select(topics: &Topics, mut page: Page, filter: Option<RecordFilter>) -> Result<Page, String> {
+    let decoded = tiebeam_world::timeout(OPTIONAL_TIMEOUT, decode_records(topics, &mut page.records)).await;
+    // Without their schemas, records are shown as bytes.
+    let Some(filter) = filter else { return Ok(page) };
+    decoded.map_err(|_| "their schemas can't be read".to_owned())?.map_err(|problem| problem.to_string())?;
+    let records = filter.select(page.records, topics.now_ms()).await.map_err(|problem| problem.to_string())?;
+    Ok(Page { records, ..page })
+}
+
 fn parse_start(text: &str) -> Result<Start, PageError> {
     text.parse().map_err(|error: tiebeam_topics::InvalidStart| PageError::Invalid(error.to_string()))
 }
 
 /// Returns where to read, and how many partitions are left out. It has no more partitions than a page has records,
-/// since each read wakes a replica. Without `start`, each partition gives an equal share of its last records.
-fn cursor(start: Option<&Start>, partitions: &[Partition<'_>]) -> (Cursor, usize) {
+/// since each read wakes a replica. Without `start`, each partition gives its share of `depth` last records.
+fn cursor(start: Option<&Start>, partitions: &[Partition<'_>], depth: usize) -> (Cursor, usize) {
     let is_named = |number: u32| !matches!(start, Some(Start::Cursor(cursor)) if !cursor.0.contains_key(&number));
     let wanted: Vec<_> = partitions.iter().filter(|of| is_named(of.number) && !of.is_empty()).collect();
-    let share = (RECORDS_MAX / wanted.len().max(1)).max(1) as u64;
+    let share = (depth / wanted.len().max(1)).max(1) as u64;
     let offset = |partition: &Partition<'_>| match start {
         None => Offset::new(partition.status?.end_offset.saturating_sub(share)),
         Some(Start::Beginning) => Some(Offset::ZERO),
@@ -96,6 +112,7 @@ pub(super) fn render(address: &Address, Records { page, left_out }: &Records) ->
                 input type="hidden" name="name" value=(topic);
                 label { "Partition" input name="partition" inputmode="numeric" size="5" placeholder="all" value=(address.get("partition").unwrap_or_default()); }
                 label { "From offset" input name="from" size="16" placeholder="newest" list="places" value=(address.get("from").unwrap_or_default()); }
+                label { "Filter" input name="filter" size="24" placeholder="total > 100" value=(address.get("filter").unwrap_or_default()); }
                 datalist id="places" { option value="beginning" {} }
                 button { "Show" }
             }
@@ -106,6 +123,10 @@ pub(super) fn render(address: &Address, Records { page, left_out }: &Records) ->
         }
         @match page {
             Err(reason) => p.problem { "The records can't be read now: " (reason) },
+            Ok(page) if page.records.is_empty() && address.get("filter").is_some() => {
+                (empty("No record is selected", format!("A page searches up to {SEARCHED_MAX} records.")))
+                (pager(newest, address.get("from").map(|_| address.with(&[("from", &page.next.to_string())]))))
+            }
             Ok(page) if page.records.is_empty() => { @if *left_out == 0 { (empty("No records from here on", "New ones appear by themselves.")) } }
             Ok(page) if is_one => { @for (partition, record) in &page.records { (single(address, *partition, record)) } }
             Ok(page) => {
@@ -277,12 +298,13 @@ mod tests {
     #[test]
     fn only_a_few_partitions_with_leaders_are_read() {
         let (report, topic) = degraded(3);
-        let (newest, left_out) = cursor(None, &report.partitions(&topic));
+        let (newest, left_out) = cursor(None, &report.partitions(&topic), RECORDS_MAX);
         assert_eq!((newest.to_string().as_str(), left_out), ("0:1002,1:1002", 1));
         let (report, topic) = degraded(1_000);
-        let (all, left_out) = cursor(Some(&Start::Beginning), &report.partitions(&topic));
+        let (all, left_out) = cursor(Some(&Start::Beginning), &report.partitions(&topic), RECORDS_MAX);
         assert_eq!((all.0.len(), left_out), (RECORDS_MAX, 975));
-        let named = cursor(Some(&parse_start("40:17").expect("it is a cursor")), &report.partitions(&topic));
+        let named =
+            cursor(Some(&parse_start("40:17").expect("it is a cursor")), &report.partitions(&topic), RECORDS_MAX);
         assert_eq!((named.0.to_string().as_str(), named.1), ("40:17", 0));
     }
 

@@ -118,7 +118,18 @@ impl Appender {
         let entry = self.topics.entry(&self.topic).await;
         let entry = entry.map_err(|error| BridgeError::new("topic can't be looked up", &error))?;
         let (settings, producer) = (Arc::clone(&entry.settings), self.producer);
-        blocking(move || pack(records, &settings, producer)).await
+        let (schemas, mut matching, mut refused) =
+            (self.topics.schemas(), Vec::with_capacity(records.len()), Vec::new());
+        for record in records {
+            match schemas.check(&self.topic, &settings, &record).await {
+                Ok(()) => matching.push(record),
+                Err(error) if error.is_retryable() => return Err(self.failure("takes no records", error)),
+                Err(error) => refused.push((record, error.to_string())),
+            }
+        }
+        let mut packed = blocking(move || pack(matching, &settings, producer)).await?;
+        packed.refused.extend(refused);
+        Ok(packed)
     }
 
     /// Appends the next batch, once. Returns the offset of its first record.

@@ -4,6 +4,8 @@ use kafka_protocol::ResponseError;
 use tiebeam_topics::TimestampLimits;
 use tiebeam_topics::batch::{Record, RecordBatch};
 use tiebeam_topics::catalog::Retention;
+use tiebeam_topics::schema::Schemas;
+use tiebeam_topics::settings::TopicSettings;
 
 /// The most refused records of a partition that an answer lists.
 const REJECTED_MAX: usize = 1_000;
@@ -29,6 +31,38 @@ pub(super) fn check_keys(batches: &[RecordBatch], retention: Retention) -> Resul
 pub(super) fn check_timestamps(batches: &[RecordBatch], limits: Option<TimestampLimits>) -> Result<(), Rejected> {
     let Some(limits) = limits else { return Ok(()) };
     check(batches, ResponseError::InvalidTimestamp, |record| limits.check(record.timestamp_ms).err())
+}
+
+pub(super) async fn check_schemas(
+    batches: Vec<RecordBatch>,
+    schemas: &Schemas,
+    topic: &str,
+    settings: &TopicSettings,
+) -> Result<(), Rejected> {
+    let (mut rejected, mut number) = (None, 0);
+    for batch in batches {
+        let records: Vec<_> = batch.records().collect();
+        for record in records {
+            match schemas.check(topic, settings, &record).await {
+                Ok(()) => {}
+                // Producers repeat the batch after this code.
+                Err(error) if error.is_retryable() => {
+                    let (code, reason) = (ResponseError::RequestTimedOut, error.to_string());
+                    return Err(Rejected { code, reason, numbers: Vec::new() });
+                }
+                Err(error) => {
+                    let (code, reason) = (ResponseError::InvalidRecord, format!("record {number} is refused: {error}"));
+                    let numbers = &mut rejected.get_or_insert(Rejected { code, reason, numbers: Vec::new() }).numbers;
+                    numbers.push(number);
+                    if numbers.len() == REJECTED_MAX {
+                        return rejected.map_or(Ok(()), Err);
+                    }
+                }
+            }
+            number += 1;
+        }
+    }
+    rejected.map_or(Ok(()), Err)
 }
 
 fn check<F: ToString>(

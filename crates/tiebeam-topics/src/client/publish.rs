@@ -12,6 +12,7 @@ use crate::batch::{LARGE_BATCH_BYTES_MAX, PushError, Record, check_record};
 use crate::catalog::{TopicEntry, TopicError, TopicMeta};
 use crate::delay::DELAY_MAX;
 use crate::producer::{OpenError, Producer, ProducerConfig, ProducerError, SendError};
+use crate::schema::SchemaError;
 use crate::{Position, TimestampLimits};
 
 /// How long publishing waits for acknowledgements. Longer than a failover takes.
@@ -43,6 +44,17 @@ pub enum PublishError {
         /// The limit.
         #[source]
         source: PushError,
+    },
+    /// The topic validates its records, and doesn't take one. Nothing was published.
+    #[error("record {number} can't be published to {topic}")]
+    Schema {
+        /// The topic.
+        topic: String,
+        /// The number of the record, from 0.
+        number: usize,
+        /// The reason.
+        #[source]
+        source: SchemaError,
     },
     /// The topic has no such partition. Nothing was published.
     #[error("topic {topic} has no partition {partition}: it has {partitions}, counted from 0")]
@@ -115,6 +127,7 @@ impl PublishError {
     pub const fn is_retryable(&self) -> bool {
         match self {
             Self::Topic(error) => error.is_retryable(),
+            Self::Schema { source, .. } => source.is_retryable(),
             Self::Refused { source, .. } => !matches!(source, ProducerError::Refused { .. }),
             Self::Timeout { .. } | Self::Recreated { .. } | Self::Full { .. } => true,
             _ => false,
@@ -164,6 +177,7 @@ impl Topics {
                 }
                 check_publishable(&entry, number, *partition, record, timestamps)?;
             }
+            self.check_schemas(&entry, &records).await?;
             let producer = self.producer(meta)?;
             producer.set_settings(Arc::clone(settings));
             let sent = self.send_all(&producer, records);
@@ -252,7 +266,8 @@ impl Topics {
                 {
                     record.timestamp_ms = now;
                 }
-                receipts.push(match check_publishable(&entry, number, partition, &record, None) {
+                let matches = self.check_schema(&entry, number, &record).await;
+                receipts.push(match check_publishable(&entry, number, partition, &record, None).and(matches) {
                     Ok(()) => producer.send_checked(partition, record).await.map_err(|e| to_publish_error(topic, e)),
                     Err(error) => Err(error),
                 });
@@ -275,6 +290,26 @@ impl Topics {
             self.drop_producer(topic, &producer);
         }
         Ok(outcomes)
+    }
+
+    /// Checks all records against the schemas of their topic, if it asks for that.
+    pub(crate) async fn check_schemas(
+        &self,
+        topic: &TopicEntry,
+        records: &[(Option<u32>, Record)],
+    ) -> Result<(), PublishError> {
+        for (number, (_, record)) in records.iter().enumerate().take_while(|_| topic.settings.validates()) {
+            self.check_schema(topic, number, record).await?;
+        }
+        Ok(())
+    }
+
+    async fn check_schema(&self, topic: &TopicEntry, number: usize, record: &Record) -> Result<(), PublishError> {
+        if !topic.settings.validates() {
+            return Ok(());
+        }
+        let checked = self.schemas().check(&topic.meta.name, &topic.settings, record).await;
+        checked.map_err(|source| PublishError::Schema { topic: topic.meta.name.clone(), number, source })
     }
 
     /// Returns an error as soon as `topic` turns out to have no partition with `group` any longer. That may have come
@@ -353,7 +388,8 @@ fn to_publish_error(topic: &str, error: SendError) -> PublishError {
             PublishError::Full { topic, partition, reason }
         }
         SendError::Stopped(source) => PublishError::Refused { topic, source },
-        // Both were checked before the first record was sent.
+        // These were checked before the first record was sent.
+        SendError::Schema(source) => PublishError::Schema { topic, number: 0, source },
         SendError::Record(source) => PublishError::Record { topic, number: 0, source },
         SendError::NoPartition(partition) => PublishError::Partition { topic, partition, partitions: 0 },
     }

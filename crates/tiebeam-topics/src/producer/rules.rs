@@ -9,6 +9,7 @@ use tiebeam_world::{ClusterClock, lock};
 use crate::TimestampLimits;
 use crate::batch::{BATCH_BYTES_MAX, Compression, PushError, Record, check_record};
 use crate::catalog::{Catalog, TopicMeta};
+use crate::schema::Schemas;
 use crate::settings::TopicSettings;
 
 /// How often a producer looks at the settings of its topic.
@@ -20,9 +21,10 @@ pub(super) struct Rules {
     clock: ClusterClock,
     /// The producer's own limit of a batch.
     configured_bytes_max: usize,
-    /// The lower of that and the topic's limit. This and the next field spare most records the lock.
+    /// The lower of that and the topic's limit. This and the next fields spare most records the lock.
     bytes_max: AtomicUsize,
     limits_timestamps: AtomicBool,
+    validates: AtomicBool,
     known: Mutex<Known>,
 }
 
@@ -30,6 +32,7 @@ pub(super) struct Rules {
 pub(super) struct Known {
     /// `None` until the producer is told them.
     settings: Option<Arc<TopicSettings>>,
+    pub(super) schemas: Schemas,
     /// The codec for a topic that names none.
     pub(super) compression: Compression,
     /// Whether the producer runs on a node. The clock of another program may be wrong.
@@ -41,7 +44,8 @@ pub(super) struct Known {
 impl Rules {
     pub(super) fn new(configured_bytes_max: usize, clock: ClusterClock) -> Self {
         let bytes_max = AtomicUsize::new(configured_bytes_max.min(BATCH_BYTES_MAX));
-        Self { clock, configured_bytes_max, bytes_max, limits_timestamps: false.into(), known: Mutex::default() }
+        let (limits_timestamps, validates, known) = Default::default();
+        Self { clock, configured_bytes_max, bytes_max, limits_timestamps, validates, known }
     }
 
     pub(super) fn known(&self) -> MutexGuard<'_, Known> {
@@ -52,6 +56,7 @@ impl Rules {
         let mut known = self.known();
         self.bytes_max.store(self.configured_bytes_max.min(settings.batch_bytes_max), Ordering::Relaxed);
         self.limits_timestamps.store(TimestampLimits::of(&settings, || 0).is_some(), Ordering::Relaxed);
+        self.validates.store(settings.validates(), Ordering::Relaxed);
         known.settings = Some(settings);
     }
 
@@ -84,6 +89,12 @@ impl Rules {
             limits.check(record.timestamp_ms)?;
         }
         Ok(size)
+    }
+
+    /// Returns what the check against schemas needs, if the topic asks for it.
+    pub(super) fn validation(&self) -> Option<(Schemas, Arc<TopicSettings>)> {
+        let known = self.validates.load(Ordering::Relaxed).then(|| self.known())?;
+        Some((known.schemas.clone(), Arc::clone(known.settings.as_ref()?)))
     }
 
     /// Returns the codec of the next batch.

@@ -33,6 +33,10 @@ pub struct TopicSettings {
     pub timestamp_before_max: Option<Duration>,
     /// How far a record's timestamp may lie in the future; `None`: no limit.
     pub timestamp_after_max: Option<Duration>,
+    /// Whether writers refuse a key that matches no schema of the subject `TOPIC-key`.
+    pub validates_keys: bool,
+    /// Whether writers refuse a value that matches no schema of the subject `TOPIC-value`.
+    pub validates_values: bool,
     /// The size in bytes that a segment exceeds only if it has a single batch. Default 128 MiB.
     pub segment_bytes_max: u64,
     /// The age at which a segment gets no further records. Default 7 days.
@@ -93,6 +97,14 @@ pub enum TimestampType {
 
 const DAY: Duration = Duration::from_hours(24);
 
+impl TopicSettings {
+    /// Returns whether records are checked against schemas.
+    #[must_use]
+    pub const fn validates(&self) -> bool {
+        self.validates_keys || self.validates_values
+    }
+}
+
 impl Default for TopicSettings {
     fn default() -> Self {
         Self {
@@ -106,6 +118,8 @@ impl Default for TopicSettings {
             timestamp_type: TimestampType::default(),
             timestamp_before_max: None,
             timestamp_after_max: None,
+            validates_keys: false,
+            validates_values: false,
             segment_bytes_max: 128 * 1024 * 1024,
             segment_age_max: 7 * DAY,
             segment_jitter_max: Duration::ZERO,

@@ -84,6 +84,20 @@ pub static SETTINGS: &[Setting] = &[
         },
     },
     Setting {
+        name: "confluent.key.schema.validation",
+        values: OneOf(&["false", "true"]),
+        default: "false",
+        doc: "whether a record is refused if its key matches no schema of the subject `TOPIC-key`",
+        apply: |to, value| to.validates_keys = value == "true",
+    },
+    Setting {
+        name: "confluent.value.schema.validation",
+        values: OneOf(&["false", "true"]),
+        default: "false",
+        doc: "whether a record is refused if its value matches no schema of the subject `TOPIC-value`",
+        apply: |to, value| to.validates_values = value == "true",
+    },
+    Setting {
         name: "delete.retention.ms",
         values: Integer(0, LONG_MAX),
         default: "86400000",

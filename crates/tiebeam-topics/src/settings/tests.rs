@@ -22,6 +22,8 @@ fn each_field_has_a_setting_that_reads_back() {
     let values = [
         ("cleanup.policy", "compact,delete"),
         ("compression.type", "zstd"),
+        ("confluent.key.schema.validation", "true"),
+        ("confluent.value.schema.validation", "true"),
         ("delete.retention.ms", "1"),
         ("directory", "cold"),
         ("file.delete.delay.ms", "2"),
@@ -56,6 +58,8 @@ fn each_field_has_a_setting_that_reads_back() {
         timestamp_type: TimestampType::Broker,
         timestamp_before_max: Some(ms(7)),
         timestamp_after_max: Some(ms(6)),
+        validates_keys: true,
+        validates_values: true,
         segment_bytes_max: 9_000,
         segment_age_max: ms(12),
         segment_jitter_max: ms(11),

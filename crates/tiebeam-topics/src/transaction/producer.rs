@@ -194,6 +194,7 @@ impl Transaction<'_> {
         Box::pin(async move {
             self.begin_step()?;
             let entry = self.producer.coordinator.topics.entry(topic).await?;
+            self.producer.coordinator.topics.check_schemas(&entry, &records).await?;
             let (order, by_partition) = distribute(&entry, records, self.producer.coordinator.now_ms())?;
             let members: Vec<Member> =
                 by_partition.keys().map(|at| member(&entry, *at, true)).collect::<Result<_, _>>()?;

@@ -1,0 +1,47 @@
+//! Prepares the requests of Confluent's clients for the access check, and words its refusals for them.
+
+use axum::Json;
+use axum::extract::Request;
+use axum::http::{HeaderValue, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse as _, Response};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::json;
+
+use super::origin::header_text;
+use super::sdk::ReadOnly;
+use crate::problem::{self, PROBLEM_JSON};
+
+/// The path below which a node serves the REST API of Confluent's Schema Registry.
+pub const SCHEMA_REGISTRY_PATH: &str = "/schema-registry";
+
+pub(crate) async fn adapt(mut request: Request, next: Next) -> Response {
+    let Some(path) = request.uri().path().strip_prefix(SCHEMA_REGISTRY_PATH) else { return next.run(request).await };
+    let is_lookup = path.strip_prefix("/subjects/").is_some_and(|subject| !subject.contains('/'));
+    if request.method() == "POST" && (is_lookup || path.starts_with("/compatibility/")) {
+        request.extensions_mut().insert(ReadOnly);
+    }
+    if let Some(bearer) = header_text(request.headers(), "authorization").and_then(password_as_bearer) {
+        request.headers_mut().insert(header::AUTHORIZATION, bearer);
+    }
+    let answer = next.run(request).await;
+    let (status, kind) = (answer.status(), header_text(answer.headers(), "content-type").unwrap_or_default());
+    if status.is_success() || (kind.contains("json") && kind != PROBLEM_JSON) {
+        return answer;
+    }
+    let (mut head, body) = answer.into_parts();
+    let body = problem::read(body).await;
+    let message = problem::reason(&body).unwrap_or_else(|| String::from_utf8_lossy(&body).into_owned());
+    let message = if message.is_empty() { status.to_string() } else { message };
+    head.headers.remove(header::CONTENT_LENGTH);
+    head.headers.remove(header::CONTENT_TYPE);
+    (head, Json(json!({ "error_code": status.as_u16(), "message": message }))).into_response()
+}
+
+/// These clients sign in by HTTP's basic scheme. The password is the token, which alone identifies the user.
+fn password_as_bearer(authorization: &str) -> Option<HeaderValue> {
+    let credentials = String::from_utf8(STANDARD.decode(authorization.strip_prefix("Basic ")?.trim()).ok()?).ok()?;
+    let (_, token) = credentials.split_once(':').filter(|(_, token)| !token.is_empty())?;
+    format!("Bearer {token}").try_into().ok()
+}

@@ -1,0 +1,15 @@
+//! Gives routes the JSON of values that were written with a registered schema.
+
+use tiebeam_topics::Topics;
+use tiebeam_topics::schema::SchemaError;
+
+use crate::rule::{Input, Rule};
+
+/// Sets [`Input::decoded`], if `rule` needs it.
+pub(crate) async fn decode(topics: &Topics, rule: &Rule, inputs: &mut [Input]) -> Result<(), SchemaError> {
+    if rule.reads_values() {
+        let decoded = topics.schemas().to_json(inputs.iter().map(|input| input.record.value.clone()).collect()).await?;
+        inputs.iter_mut().zip(decoded).for_each(|(input, decoded)| input.decoded = decoded);
+    }
+    Ok(())
+}

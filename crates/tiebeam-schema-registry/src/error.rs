@@ -1,0 +1,79 @@
+//! The errors of the registry, with the codes of Confluent's API.
+
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use serde_json::json;
+use tiebeam_kv::KvError;
+use tiebeam_world::error_chain;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("there is no subject {0:?}")]
+    NoSubject(String),
+    #[error("subject {0:?} has no such version")]
+    NoVersion(String),
+    #[error("there is no such schema")]
+    NoSchema,
+    #[error("it isn't deleted yet; hint: first delete it without permanent=true")]
+    NotDeleted,
+    #[error("subject {0:?} has no compatibility of its own")]
+    NoCompatibility(String),
+    #[error("the schema is incompatible with an earlier one: {}", .0.join("; "))]
+    Incompatible(Vec<String>),
+    #[error("the schema is not valid: {0}")]
+    InvalidSchema(String),
+    #[error("a version is a number from 1, or latest")]
+    InvalidVersion,
+    #[error("{0}")]
+    InvalidCompatibility(String),
+    #[error("{0}")]
+    NotPermitted(String),
+    #[error("another schema refers to version {0}")]
+    Referenced(u32),
+    #[error("{0}")]
+    InvalidSubject(String),
+    #[error("the request is not valid: {0}")]
+    InvalidRequest(String),
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+impl Error {
+    /// Returns the code. Its first three digits are the status.
+    const fn code(&self) -> u16 {
+        match self {
+            Self::NoSubject(_) => 40401,
+            Self::NoVersion(_) => 40402,
+            Self::NoSchema => 40403,
+            Self::NotDeleted => 40405,
+            Self::NoCompatibility(_) => 40408,
+            Self::Incompatible(_) => 409,
+            Self::InvalidSchema(_) => 42201,
+            Self::InvalidVersion => 42202,
+            Self::InvalidCompatibility(_) => 42203,
+            Self::NotPermitted(_) => 42205,
+            Self::Referenced(_) => 42206,
+            Self::InvalidSubject(_) => 42208,
+            Self::InvalidRequest(_) => 422,
+            Self::Unavailable(_) => 50301,
+        }
+    }
+}
+
+impl From<KvError> for Error {
+    fn from(error: KvError) -> Self {
+        match error.is_retryable() {
+            true => Self::Unavailable(error_chain(&error)),
+            false => Self::NotPermitted(error_chain(&error)),
+        }
+    }
+}
+
+impl IntoResponse for Error {
+    fn into_response(self) -> Response {
+        let code = self.code();
+        let status = StatusCode::from_u16(if code < 1_000 { code } else { code / 100 }).expect("it has three digits");
+        (status, Json(json!({ "error_code": code, "message": self.to_string() }))).into_response()
+    }
+}

@@ -1,0 +1,90 @@
+//! Checks records against registered schemas, and converts them to JSON.
+//!
+//! Writers do the checks, because a partition's leader neither decompresses batches nor waits for the key store.
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+
+use crate::batch::Record;
+use crate::settings::TopicSettings;
+
+/// Why a topic that validates its records doesn't take one.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SchemaError {
+    /// The key or the value matches no schema of its subject.
+    #[error("it matches no schema of the subject {subject}: {reason}")]
+    Mismatch {
+        /// The topic's name with `-key` or `-value`.
+        subject: String,
+        /// The reason. It may name a field, but has none of the record's values.
+        reason: String,
+    },
+    /// The schemas can't be read at the moment.
+    #[error("schemas can't be read: {0}")]
+    Unavailable(String),
+}
+
+/// A registry of schemas.
+pub trait SchemaSource: Send + Sync + 'static {
+    /// Checks that `data` names a schema of `subject`, and matches it.
+    fn check<'a>(&'a self, subject: &'a str, data: &'a [u8]) -> BoxFuture<'a, Result<(), SchemaError>>;
+
+    /// Converts the data of each element that names a registered schema, and can be decoded by it, to JSON.
+    fn to_json(&self, data: Vec<Option<Bytes>>) -> BoxFuture<'_, Result<Vec<Option<Bytes>>, SchemaError>>;
+}
+
+/// The schemas of a cluster, if this program can read them. Cheap to clone; clones share their source.
+#[derive(Clone, Default)]
+pub struct Schemas(Arc<OnceLock<Box<dyn SchemaSource>>>);
+
+impl SchemaError {
+    /// Returns whether the same record can be taken later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        matches!(self, Self::Unavailable(_))
+    }
+}
+
+impl Schemas {
+    /// Sets the source, unless there is one.
+    pub fn install(&self, source: impl SchemaSource) {
+        self.0.get_or_init(|| Box::new(source));
+    }
+
+    /// Checks `record` as the `settings` of `topic` ask. A missing key or value passes.
+    ///
+    /// # Errors
+    /// [`SchemaError`]. A program without a source can't write to such a topic.
+    pub async fn check(&self, topic: &str, settings: &TopicSettings, record: &Record) -> Result<(), SchemaError> {
+        let parts =
+            [("key", settings.validates_keys, &record.key), ("value", settings.validates_values, &record.value)];
+        for (part, is_validated, data) in parts {
+            let Some(data) = data.as_ref().filter(|_| is_validated) else { continue };
+            let missing = || SchemaError::Unavailable("this program was built without the feature schemas".to_owned());
+            self.0.get().ok_or_else(missing)?.check(&format!("{topic}-{part}"), data).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the JSON of each element that was written with a registered schema, and `None` for the others.
+    ///
+    /// # Errors
+    /// [`SchemaError::Unavailable`].
+    pub async fn to_json(&self, data: Vec<Option<Bytes>>) -> Result<Vec<Option<Bytes>>, SchemaError> {
+        match self.0.get() {
+            // Confluent's wire format begins with a zero.
+            Some(source) if data.iter().flatten().any(|data| data.first() == Some(&0)) => source.to_json(data).await,
+            _ => Ok(vec![None; data.len()]),
+        }
+    }
+}
+
+impl fmt::Debug for Schemas {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Schemas").field("has_source", &self.0.get().is_some()).finish()
+    }
+}
