@@ -120,8 +120,14 @@ rabbitmq-scale: ## move 1,000,000 messages from RabbitMQ through a topic and bac
 	cargo build --release --locked -p tiebeam-cli
 	scripts/rabbitmq-bridge.py --binary $(TARGET)/release/tiebeam $(ARGS)
 
-.PHONY: mirror-integration graph-integration
-test-integrations: mirror-integration graph-integration
+.PHONY: mirror-integration graph-integration schemas-integration
+test-integrations: mirror-integration graph-integration schemas-integration
+schemas-integration: ## write and read records with the protobuf and JSON serializers of confluent-kafka
+	cargo build --locked -p tiebeam-cli
+	python3 -m venv target/tools/schemas
+	target/tools/schemas/bin/pip install -q --disable-pip-version-check 'confluent-kafka[schemaregistry,protobuf,json]>=2.10,<3'
+	target/tools/schemas/bin/python scripts/schema-serializers.py $(TARGET)/debug/tiebeam
+
 mirror-integration: ## mirror topics from and to Tansu and between two clusters under kills; compiles librdkafka; ARGS="--rounds 5"
 	cargo clippy --locked -p tiebeam-kafka-mirror --features librdkafka --all-targets -- -D warnings
 	cargo test --locked -p tiebeam-kafka-mirror --features librdkafka

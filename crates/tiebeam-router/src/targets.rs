@@ -57,6 +57,7 @@ impl Targets {
                 match self.topics.publish_all(topic, records.collect()).await {
                     Ok(_) => Ok(()),
                     Err(error @ PublishError::Record { .. }) => Err(permanent(&error)),
+                    Err(error @ PublishError::Schema { .. }) if !error.is_retryable() => Err(permanent(&error)),
                     Err(error) => Err(retryable(&error)),
                 }
             }

@@ -197,7 +197,7 @@ pub enum SendError {
 }
 
 impl SendError {
-    /// Returns false: this producer would refuse the record again.
+    /// Returns whether this producer can take the record later. Only a check against schemas may be repeated.
     #[must_use]
     pub const fn is_retryable(&self) -> bool {
         matches!(self, Self::Schema(error) if error.is_retryable())

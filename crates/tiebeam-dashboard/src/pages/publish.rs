@@ -70,6 +70,7 @@ fn record(fields: &Fields) -> Result<Record, PageError> {
 fn publish_error(error: &PublishError) -> PageError {
     match error {
         PublishError::Topic(error) => topic_error(error),
+        PublishError::Schema { source, .. } if !source.is_retryable() => PageError::Invalid(error_chain(error)),
         PublishError::Record { .. } | PublishError::Partition { .. } => PageError::Invalid(error_chain(error)),
         PublishError::Full { .. } => PageError::Conflict(error_chain(error)),
         _ => PageError::unavailable(error),

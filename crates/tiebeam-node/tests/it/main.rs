@@ -3,6 +3,7 @@
 #![allow(clippy::print_stderr, reason = "tests print a note when they are skipped")]
 
 mod agent;
+mod bridges;
 mod caches;
 mod cluster_events;
 mod cluster_version;
@@ -21,6 +22,8 @@ mod program;
 mod queue_workers;
 mod resources;
 mod retention;
+#[cfg(feature = "schemas")]
+mod schemas;
 mod settings;
 mod shared_data;
 mod site;
