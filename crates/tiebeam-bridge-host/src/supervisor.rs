@@ -111,7 +111,8 @@ impl Holdings {
         let (assigned, node) = (placement::assign(runs, candidates), Arc::clone(&self.runner.context.name));
         let (former, is_edge) = (std::mem::take(&mut self.unplaced), self.runner.context.cluster.role() == Role::Edge);
         for (name, mark) in runs.marks.iter().filter(|(name, _)| !runs.owners.contains_key(*name)) {
-            let since = *self.unplaced.entry(name.clone()).or_insert(former.get(name).copied().unwrap_or_else(now));
+            let since = former.get(name).copied().unwrap_or_else(now);
+            self.unplaced.insert(name.clone(), since);
             // A core would give the bridge up again.
             let is_overdue =
                 now().since(since) >= CLAIM_DELAY && (is_edge || !placement::has_edge(candidates, &mark.kind));

@@ -59,7 +59,8 @@ impl Pool {
         loop {
             let is_committing = AtomicBool::new(false);
             let guard = self.guard.clone().timeout(left());
-            let Err(error) = guard.call_classified(outcome, || self.attempt(work, &is_committing)).await else {
+            let Err(error) = guard.call_classified(outcome, || Box::pin(self.attempt(work, &is_committing))).await
+            else {
                 self.set_failure(None);
                 return Ok(());
             };

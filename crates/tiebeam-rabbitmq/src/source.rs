@@ -93,7 +93,8 @@ impl Source {
         let (notify, is_handled) = oneshot::channel();
         output.acknowledge_to(Ack::new(move |all_handled| _ = notify.send(all_handled)));
         let lost = |_| BridgeError(format!("broker {} takes no acknowledgements", self.broker));
-        received.and(emitted.send((last, is_handled)).map_err(lost))
+        let sent = emitted.send((last, is_handled)).map_err(lost);
+        received.and(sent)
     }
 }
 

@@ -141,3 +141,18 @@ fn blameless(error: GraphError) -> GraphError {
         other => other,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Later versions must find and read the nodes that earlier ones have left in a database.
+    #[test]
+    fn position_matches_golden_bytes() {
+        let positions = Positions::new("routes/00000000000000ff".to_owned(), "123456789");
+        let source = positions.source(&Origin { topic: "flights".into(), incarnation: 40, partition: 2 });
+        let position = serde_json::to_string(&Position { source, next: 7, refused: [5].into() }).unwrap();
+        assert_eq!(position, r#"{"source":"routes/00000000000000ff/40/2","next":7,"refused":[5]}"#);
+        assert_eq!(positions.statement, 0xe306_9283);
+    }
+}

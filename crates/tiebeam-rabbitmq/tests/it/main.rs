@@ -3,6 +3,7 @@
 //! ```sh
 //! scripts/rabbitmq_server.py cargo test -p tiebeam-rabbitmq -- --ignored --test-threads 1
 //! ```
+#![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod connections;
 mod declarations;

@@ -75,7 +75,7 @@ impl<'a> Node<'a> {
 
     /// Returns the items of a list, or a single value as a list.
     fn list(self, keyword: &str) -> Option<&'a [Value]> {
-        self.get(keyword).map(|value| value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice))
+        self.get(keyword).map(|value| value.as_array().map_or_else(|| std::slice::from_ref(value), Vec::as_slice))
     }
 
     fn union(self) -> Option<&'a [Value]> {

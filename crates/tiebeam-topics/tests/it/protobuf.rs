@@ -99,7 +99,7 @@ async fn value_that_is_nested_too_deep_for_consumers_is_refused() {
     #[derive(Clone, PartialEq, prost::Message)]
     struct Tree {
         #[prost(message, repeated, tag = "1")]
-        children: Vec<Tree>,
+        children: Vec<Self>,
     }
     let nested = |depth| (0..depth).fold(Tree::default(), |child, _| Tree { children: vec![child] });
     let (_cluster, topics) = start().await;
