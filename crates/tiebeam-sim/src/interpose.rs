@@ -7,7 +7,8 @@
 //! `syscall` is needed for two reasons. Older versions of the crate `getrandom`, which ring uses, call it by number.
 //! And the standard library waits with `futex`. When a tokio runtime is idle, it waits there until its next timer is
 //! due. On a simulated thread it doesn't wait; instead the time of the timer is recorded, and [`take_wake_deadline_nanos`] returns it.
-//! So the simulation knows when the node must run next.
+//! So the simulation knows when the node must run next. A dependency may make tokio wait through `parking_lot`, which
+//! names a duration instead of a time, and asks the clock whether its wait is over.
 //!
 //! Only the wait of a parking runtime is simulated ([`parks`]). A wait for another thread is real. The functions
 //! neither allocate nor lock, and simulated calls never fail.
@@ -38,6 +39,8 @@ thread_local! {
     static IS_PARKING: Cell<bool> = const { Cell::new(false) };
     /// When the parked runtime would have woken.
     static IDLE: Cell<Option<u64>> = const { Cell::new(None) };
+    /// The next reading of the clock, by which `parking_lot` learns that its wait is over.
+    static END_OF_WAIT: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
 /// Makes this thread a simulated one. Its clocks stand still, and its entropy follows from `seed`.
@@ -149,7 +152,7 @@ pub unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, time: *mut libc::
     };
     let nanos = match clock {
         libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE => world.wall,
-        _ => world.monotonic,
+        _ => END_OF_WAIT.take().unwrap_or(world.monotonic),
     };
     let tv_sec = i64::try_from(nanos / 1_000_000_000).unwrap_or(i64::MAX);
     let tv_nsec = i64::try_from(nanos % 1_000_000_000).unwrap_or(0);
@@ -193,13 +196,17 @@ pub unsafe extern "C" fn syscall(
 /// `until` must come from the caller of `futex`: it is null or readable.
 unsafe fn intercept_wait(operation: c_long, until: *const libc::timespec) -> bool {
     let operation = c_int::try_from(operation).unwrap_or(0) & libc::FUTEX_CMD_MASK;
-    if operation != libc::FUTEX_WAIT_BITSET || until.is_null() || WORLD.get().is_none() {
-        return false;
-    }
+    let is_timed_wait = matches!(operation, libc::FUTEX_WAIT | libc::FUTEX_WAIT_BITSET) && !until.is_null();
+    let Some(world) = WORLD.get().filter(|_| is_timed_wait) else { return false };
     // SAFETY: the pointer is not null, so the caller passed a time.
     let until = unsafe { until.read() };
     let nanos = u64::try_from(until.tv_sec).unwrap_or(0).saturating_mul(1_000_000_000);
-    IDLE.set(Some(nanos.saturating_add(u64::try_from(until.tv_nsec).unwrap_or(0))));
+    let mut nanos = nanos.saturating_add(u64::try_from(until.tv_nsec).unwrap_or(0));
+    if operation == libc::FUTEX_WAIT {
+        nanos = nanos.saturating_add(world.monotonic);
+        END_OF_WAIT.set(Some(nanos));
+    }
+    IDLE.set(Some(nanos));
     true
 }
 
