@@ -20,7 +20,6 @@ from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, Proto
 from confluent_kafka.serialization import MessageField, SerializationContext
 from core_nodes import PATIENCE_S, CoreNodes, core_nodes, free_ports
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory, timestamp_pb2
-from report import Report
 
 CORES = (1, 2, 3)
 COUNT = 1_000
@@ -53,7 +52,7 @@ def order_class(item_type: Any = Field.TYPE_STRING, has_note: bool = False) -> A
 
 class Test:
     def __init__(self, nodes: CoreNodes, brokers: str) -> None:
-        self.nodes, self.brokers, self.report = nodes, brokers, Report()
+        self.nodes, self.brokers, self.is_wrong = nodes, brokers, False
         for topic in ("orders", "people"):
             self.run("topic", "create", topic, "--set", "confluent.value.schema.validation=true")
 
@@ -65,7 +64,8 @@ class Test:
         return SchemaRegistryClient({"url": f"http://127.0.0.1:{self.nodes.ports[core]}/schema-registry"})
 
     def expect(self, what: str, holds: bool) -> None:
-        self.report.add(f"wrong: {what}", int(not holds), "", 0)
+        print(f"{'right' if holds else 'WRONG'}: {what}", flush=True)
+        self.is_wrong |= not holds
 
     def write(self, topic: str, values: list[Any]) -> list[int]:
         """Returns the codes of the errors."""
@@ -128,7 +128,7 @@ def main() -> int:
         test = Test(nodes, ",".join(brokers))
         test.check_protobuf()
         test.check_json()
-    return int(test.report.missed)
+    return int(test.is_wrong)
 
 
 if __name__ == "__main__":

@@ -132,7 +132,7 @@ impl Registry {
                 let stored = &draft.parsed.stored;
                 txn.compare.push(Compare::changed(Key::LastId.path(), last_revision));
                 txn.then.extend([Key::Id(id).put(stored), Key::Hash(&draft.hash).put(&id), Key::LastId.put(&id)]);
-                txn.then.extend(stored.references.iter().map(|to| Key::Referenced(to.id).put(&true)));
+                txn.then.extend(stored.references.iter().map(|to| Key::Referenced(&to.subject, to.version).put(&true)));
             }
             if self.commit(&txn).await? {
                 return Ok(added);
@@ -178,7 +178,7 @@ impl Registry {
                     return Err(Error::NotDeleted);
                 }
                 // Clients find a reference by its subject and its version.
-                if Key::Referenced(version.id).get::<bool>(&self.cache.kv).await?.0.is_some() {
+                if Key::Referenced(subject, version.version).get::<bool>(&self.cache.kv).await?.0.is_some() {
                     return Err(Error::Referenced(version.version));
                 }
             }

@@ -24,6 +24,8 @@ type Answer = Result<Json<Value>, Error>;
 struct Parameters {
     #[serde(default)]
     deleted: Flag,
+    #[serde(default, alias = "deleted_only")]
+    deleted_only: Flag,
     #[serde(default)]
     permanent: Flag,
     #[serde(default)]
@@ -66,6 +68,10 @@ impl TryFrom<String> for Flag {
 }
 
 impl Parameters {
+    const fn lists(&self, is_deleted: bool) -> bool {
+        if is_deleted { self.deleted.0 || self.deleted_only.0 } else { !self.deleted_only.0 }
+    }
+
     fn page(&self, all: impl Iterator<Item = impl Into<Value>>) -> Json<Value> {
         let limit = self.limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
         Json(all.skip(self.offset).take(limit).collect())
@@ -142,13 +148,13 @@ async fn uses(State(registry): State<Registry>, Path(id): Path<u32>, Query(query
     registry.cache.get(id).await?;
     let subjects = registry.subjects().await?;
     let all = subjects.iter().flat_map(|(subject, versions)| versions.iter().map(move |of| (subject, of)));
-    let uses = all.filter(|(_, of)| of.id == id && (query.deleted.0 || !of.deleted));
+    let uses = all.filter(|(_, of)| of.id == id && query.lists(of.deleted));
     Ok(query.page(uses.map(|(subject, of)| json!({ "subject": subject, "version": of.version }))))
 }
 
 async fn subjects(State(registry): State<Registry>, Query(query): Query<Parameters>) -> Answer {
     let mut subjects = registry.subjects().await?;
-    subjects.retain(|(_, versions)| query.deleted.0 || versions.iter().any(|of| !of.deleted));
+    subjects.retain(|(_, versions)| query.lists(versions.iter().all(|of| of.deleted)));
     Ok(query.page(subjects.into_iter().map(|(name, _)| name).filter(|name| name.starts_with(&query.subject_prefix))))
 }
 
@@ -157,7 +163,8 @@ async fn versions(
     Path(subject): Path<String>,
     Query(query): Query<Parameters>,
 ) -> Answer {
-    Ok(query.page(registry.versions(&subject, query.deleted.0).await?.into_iter().map(|of| of.version)))
+    let versions = registry.versions(&subject, query.lists(true)).await?;
+    Ok(query.page(versions.into_iter().filter(|of| query.lists(of.deleted)).map(|of| of.version)))
 }
 
 async fn version(

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `ids/ID` | a [`StoredSchema`] |
 //! | `hashes/HASH` | the id of the schema with this hash |
-//! | `referenced/ID` | `true` if another schema refers to this one |
+//! | `referenced/VERSION/SUBJECT` | `true` if a schema refers to this version |
 //! | `last-id` | the highest id |
 //! | `subjects/SUBJECT` | a list of [`Version`], the oldest first |
 //! | `compatibility/SUBJECT` | the name of a level; without a subject, the default |
@@ -50,7 +50,7 @@ pub(crate) struct Version {
 pub(crate) enum Key<'a> {
     Id(u32),
     Hash(&'a str),
-    Referenced(u32),
+    Referenced(&'a str, u32),
     LastId,
     Subject(&'a str),
     Compatibility(&'a str),
@@ -70,7 +70,7 @@ impl Key<'_> {
         match self {
             Self::Id(id) => format!("{SCHEMAS_PREFIX}ids/{id}"),
             Self::Hash(hash) => format!("{SCHEMAS_PREFIX}hashes/{hash}"),
-            Self::Referenced(id) => format!("{SCHEMAS_PREFIX}referenced/{id}"),
+            Self::Referenced(subject, version) => format!("{SCHEMAS_PREFIX}referenced/{version}/{subject}"),
             Self::LastId => format!("{SCHEMAS_PREFIX}last-id"),
             Self::Subject(subject) => format!("{SCHEMAS_PREFIX}subjects/{subject}"),
             Self::Compatibility(subject) => format!("{SCHEMAS_PREFIX}compatibility/{subject}"),
@@ -124,8 +124,8 @@ mod tests {
         assert_eq!(schema.hash("{}"), hex::encode(Sha256::digest(r#"["JSON","{}",[["a",3]]]"#)));
         let versions = Key::Subject("t-value").put(&[Version { version: 1, id: 7, deleted: false }]);
         assert_eq!(versions, Op::put("tiebeam/schemas/subjects/t-value", r#"[{"version":1,"id":7,"deleted":false}]"#));
-        let others = [Key::Hash("ab"), Key::Referenced(3), Key::LastId, Key::Compatibility("")].map(Key::path);
-        let names = ["hashes/ab", "referenced/3", "last-id", "compatibility/"];
+        let others = [Key::Hash("ab"), Key::Referenced("b", 2), Key::LastId, Key::Compatibility("")].map(Key::path);
+        let names = ["hashes/ab", "referenced/2/b", "last-id", "compatibility/"];
         assert_eq!(others, names.map(|name| format!("tiebeam/schemas/{name}")));
     }
 }

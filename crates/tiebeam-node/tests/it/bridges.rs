@@ -98,7 +98,8 @@ impl Sink for Memory {
 
 impl Memory {
     async fn start_node(&self, dir: &tempfile::TempDir) -> Node {
-        let config = Config::load(&dir.path().join("node.toml"), []).unwrap();
+        let mut config = Config::load(&dir.path().join("node.toml"), []).unwrap();
+        config.apps.insert("memory".to_owned(), toml::Table::new());
         let node = Node::start(config, vec![Arc::new(self.clone())]).await.unwrap();
         site::until_upgraded(&node).await;
         node

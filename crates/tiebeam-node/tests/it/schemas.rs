@@ -78,6 +78,7 @@ async fn versions_must_be_compatible_and_ids_outlast_them() {
         ("DELETE /subjects/a?permanent=true", Value::Null, "/error_code", json!(40405)),
         ("DELETE /subjects/a/versions/2", Value::Null, "", json!(2)),
         ("GET /subjects/a/versions", Value::Null, "", json!([1, 3])),
+        ("GET /subjects/a/versions?deleted=false&deleted_only=true", Value::Null, "", json!([2])),
         ("DELETE /subjects/a", Value::Null, "", json!([1, 3])),
         ("DELETE /subjects/a?permanent=True", Value::Null, "", json!([1, 2, 3])),
         ("DELETE /subjects/b%2Fc.proto", Value::Null, "", json!([1])),
