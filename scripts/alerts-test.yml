@@ -124,6 +124,27 @@ tests:
               todo: Their headers in the dead-letter topic have the errors. Fix the cause, then redrive them with tiebeam group, queue or route.
   - interval: 1m
     input_series:
+      - {series: 'tiebeam_bridge_up{instance="a", bridge="failing"}', values: 0x20}
+      - {series: 'tiebeam_bridge_up{instance="a", bridge="good"}', values: 1x20}
+      - {series: 'tiebeam_bridge_dead_letters_total{instance="a", bridge="failing"}', values: 0+1x20}
+      - {series: 'tiebeam_bridge_dead_letters_total{instance="a", bridge="good"}', values: 7x20}
+    alert_rule_test:
+      - alertname: TiebeamBridgeDown
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {instance: a, bridge: failing}
+            exp_annotations:
+              summary: Bridge failing on a copies no records
+              todo: tiebeam bridge status has its last error.
+      - alertname: TiebeamBridgeDeadLetters
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {instance: a, bridge: failing}
+            exp_annotations:
+              summary: Bridge failing on a gives up records
+              todo: Their headers in its dead-letter topic have the errors.
+  - interval: 1m
+    input_series:
       - {series: 'tiebeam_actor_crashes_total{instance="failing"}', values: 0+6x20}
       - {series: 'tiebeam_actor_crashes_total{instance="good"}', values: 500+1x20}
       - {series: 'tiebeam_agent_failures_total{instance="failing"}', values: 0+1x20}

@@ -230,6 +230,17 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} on {{ $labels.instance }} gives up records of {{ $labels.topic }}"
           todo: Their headers in the dead-letter topic have the errors. Fix the cause, then redrive them with tiebeam group, queue or route.
+      - alert: TiebeamBridgeDown
+        expr: tiebeam_bridge_up == 0
+        for: 2m
+        annotations:
+          summary: "Bridge {{ $labels.bridge }} on {{ $labels.instance }} copies no records"
+          todo: tiebeam bridge status has its last error.
+      - alert: TiebeamBridgeDeadLetters
+        expr: increase(tiebeam_bridge_dead_letters_total[5m]) > 0
+        annotations:
+          summary: "Bridge {{ $labels.bridge }} on {{ $labels.instance }} gives up records"
+          todo: Their headers in its dead-letter topic have the errors.
       - alert: TiebeamActorsCrashing
         expr: increase(tiebeam_actor_crashes_total[5m]) > 10
         for: 1m

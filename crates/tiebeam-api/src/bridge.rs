@@ -13,6 +13,14 @@ pub const BRIDGES_PREFIX: &str = "tiebeam/bridges/";
 #[doc(hidden)]
 pub const DECLARED_PREFIX: &str = "tiebeam/bridges/declared/";
 
+/// The prefix of the keys that exist for the bridges which aren't paused.
+#[doc(hidden)]
+pub const ENABLED_PREFIX: &str = "tiebeam/bridges/runs/enabled/";
+
+/// The prefix of the names of the consumer groups that hold the positions of bridges.
+#[doc(hidden)]
+pub const GROUP_PREFIX: &str = "tiebeam.bridge.";
+
 /// The prefix of the keys in which bridges keep their own state.
 #[doc(hidden)]
 pub const STATE_PREFIX: &str = "tiebeam/bridge-state/";

@@ -17,7 +17,7 @@ const ERROR_BYTES_MAX: usize = 1_024;
 /// The failures in a row that open the circuit breaker.
 pub(crate) const FAILURES_MAX: u32 = 5;
 
-/// A connected run that has lasted this long ends a series of failures, even if it had nothing to copy.
+/// A connected run that has lasted this long ends a series of failures, if it has nothing to copy.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
 
 /// What a node reports about one bridge, in JSON.
@@ -62,10 +62,14 @@ const fn done(counts: &Counts) -> u64 {
     counts.copied + counts.skipped + counts.dead_letters
 }
 
+fn is_idle(counts: &Counts) -> bool {
+    counts.is_connected && counts.lags.values().all(|lag| *lag == 0)
+}
+
 impl Failures {
     /// Ends the series of failures if the present run works. To connect isn't enough, since each write may fail.
     fn review(&mut self, counts: &Counts) {
-        let is_stable = |began: Instant| counts.is_connected && now().since(began) >= STABLE_AFTER;
+        let is_stable = |began: Instant| is_idle(counts) && now().since(began) >= STABLE_AFTER;
         if self.run.is_some_and(|(began, before)| done(counts) > before || is_stable(began)) {
             self.in_a_row = 0;
         }
@@ -98,8 +102,9 @@ impl Activity {
         failures.review(&counts);
         let state = match failures.in_a_row {
             FAILURES_MAX.. => BridgeState::Failing,
-            _ if counts.is_connected => BridgeState::Running,
+            0 if counts.is_connected => BridgeState::Running,
             0 => BridgeState::Starting,
+            _ if is_idle(&counts) => BridgeState::Running,
             _ => BridgeState::Retrying,
         };
         // Without a connection nobody knows how many records the other system has.
@@ -170,5 +175,8 @@ mod tests {
         assert_eq!(serde_json::to_string(&activity.snapshot()).unwrap(), golden);
         assert_eq!(activity.fail("edge-1", 6, "broken"), 1);
         assert_eq!(activity.snapshot().state, BridgeState::Retrying);
+        // Records wait, and the other system takes the connection but none of them.
+        activity.progress.set_lag("orders", Some(13));
+        assert_eq!(connect(), BridgeState::Retrying);
     }
 }

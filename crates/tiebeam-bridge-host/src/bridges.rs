@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures::future::try_join_all;
 use tiebeam_admin::Problem;
 use tiebeam_api::bridge::{AppliedBridge, BridgeSpec, DECLARED_PREFIX, STATE_PREFIX};
-use tiebeam_bridge::{dead_letter_topic, group};
+use tiebeam_api::route::RouteStart;
+use tiebeam_bridge::{dead_letter_topic, group, is_internal};
 use tiebeam_kv::{Compare, Keys, Op, Revision, Txn, TxnReply};
 use tiebeam_topics::catalog::{TopicError, is_event_topic};
-use tiebeam_topics::{GroupError, ReadError, delay};
+use tiebeam_topics::{GroupError, ReadError, Start};
 use tiebeam_wire::ClusterVersion;
 use tiebeam_world::error_chain;
 
@@ -48,7 +50,10 @@ impl Bridges {
             None if kv.list(DECLARED_PREFIX).await?.len() >= BRIDGES_MAX => {
                 return Err(Problem::conflict(format!("the cluster has {BRIDGES_MAX} bridges, the limit")));
             }
-            None => applied.version = 1,
+            None => {
+                self.begin(&spec).await?;
+                applied.version = 1;
+            }
         }
         if applied.changed {
             let (kind, at_ms) = (ends(&spec).1.kind().to_owned(), cluster.clock().now_ms());
@@ -98,10 +103,13 @@ impl Bridges {
         let invalid = |reason: String| Problem::invalid(format!("the bridge is not valid: {reason}"));
         spec.check().map_err(|error| invalid(error.to_string()))?;
         let Checked { remote, secrets } = self.ask_connector(spec).await?.map_err(invalid)?;
-        if let Some(topic) = stored::topic(&spec.to).filter(|to| is_event_topic(to) || delay::target_of(to).is_some()) {
+        if let Some(topic) = stored::topic(&spec.to).filter(|to| is_event_topic(to)) {
             return Err(invalid(format!("to.topic: only the cluster writes to {topic}")));
         }
         if let Some(topic) = stored::topic(ends(spec).0) {
+            if is_internal(topic) {
+                return Err(invalid(format!("the topic {topic} belongs to the cluster")));
+            }
             if topic == dead_letter_topic(&spec.name) {
                 return Err(invalid(format!("{topic} holds its own dead letters")));
             }
@@ -109,6 +117,23 @@ impl Bridges {
         }
         self.0.read_secrets(secrets).await.map_err(|error| invalid(error.0))?;
         Ok(remote)
+    }
+
+    /// Sets the position of a new bridge, before it is stored, so that it misses no record that is published later.
+    async fn begin(&self, spec: &BridgeSpec) -> Result<(), Problem> {
+        let not_stored = |reason: String| Problem::unavailable(format!("bridge {} isn't stored: {reason}", spec.name));
+        let Some(topic) = stored::topic(&spec.from) else { return Ok(()) };
+        // An earlier attempt may have left offsets behind.
+        self.remove_offsets(spec).await.map_err(not_stored)?;
+        if spec.start == Some(RouteStart::End) {
+            let (topics, group) = (&self.0.topics, group(&spec.name));
+            let (meta, ends) = (topics.find_latest(topic).await?, topics.cursor(topic, Start::End, None).await?);
+            let commits = meta.partitions.iter().zip(ends.0.into_values());
+            let commits =
+                commits.map(|(partition, end)| topics.commit_offset(partition, &group, None, end, STOP_TIMEOUT));
+            try_join_all(commits.collect::<Vec<_>>()).await.map_err(|error| not_stored(error_chain(&error)))?;
+        }
+        Ok(())
     }
 
     /// Lets a node with the connector check `spec`.
@@ -185,10 +210,11 @@ impl Bridges {
 
 /// Refuses a change after which the bridge's position would mean something else. The pattern of sources may change.
 fn check_change(former: &BridgeSpec, spec: &BridgeSpec) -> Result<(), Problem> {
-    let kinds = |spec: &BridgeSpec| (spec.from.kind().to_owned(), spec.to.kind().to_owned());
+    let kinds = |spec: &BridgeSpec| (spec.from.kind().to_owned(), spec.to.kind().to_owned(), spec.start);
     if kinds(former) == kinds(spec) && (spec.from.kind() == "topics" || ends(former).0 == ends(spec).0) {
         return Ok(());
     }
-    let (name, reason) = (&spec.name, "keeps its position, so its kind, its direction and its topic can't change");
+    let (name, reason) =
+        (&spec.name, "keeps its position, so its kind, its direction, its start and its topic can't change");
     Err(Problem::conflict(format!("bridge {name} {reason}; hint: tiebeam bridge delete {name}")))
 }

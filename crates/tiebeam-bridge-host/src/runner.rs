@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use serde_json::Value;
-use tiebeam_bridge::{BridgeContext, BridgeError, DRAIN_TIMEOUT, Secrets, group};
+use tiebeam_bridge::{Bridge, BridgeContext, BridgeError, DRAIN_TIMEOUT, Secrets, group};
 use tiebeam_kv::settings::Settings;
 use tiebeam_kv::{Compare, Lease, Op, Revision, Txn, TxnReply};
 use tiebeam_resilience::Backoff;
@@ -78,9 +78,12 @@ impl Runner {
         let (name, activity) = (&bridge.spec.name, Arc::new(Activity::new(bridge.version)));
         let _listed = self.local.activities.list(name, Arc::clone(&activity));
         tracing::info!(bridge = name, version = bridge.version, "bridge starts");
+        // Only once, since a connector may remember something of its earlier runs.
+        let prepared = self.local.connectors.prepare(&bridge.spec).map_err(|error| BridgeError(error.0));
         loop {
             activity.begin_run();
-            let Err(error) = self.run(bridge, &activity, stop.clone()).await else { return };
+            let run = async { self.run(prepared.clone()?, bridge, &activity, stop.clone()).await };
+            let Err(error) = run.await else { return };
             let failures = activity.fail(&self.context.name, self.context.cluster.clock().now_ms(), &error.0);
             if failures <= FAILURES_MAX {
                 tracing::warn!(bridge = name, %error, failures, "bridge has failed, and will run again");
@@ -96,11 +99,11 @@ impl Runner {
     /// Runs a bridge once. Returns `Ok` only after `stop`.
     async fn run(
         &self,
+        bridge: Arc<dyn Bridge>,
         stored: &StoredBridge,
         activity: &Activity,
         stop: watch::Receiver<bool>,
     ) -> Result<(), BridgeError> {
-        let bridge = self.local.connectors.prepare(&stored.spec).map_err(|error| BridgeError(error.0))?;
         let context = BridgeContext {
             name: stored.spec.name.clone(),
             id: stored.id,

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tiebeam_admin::Problem;
-use tiebeam_api::bridge::{BridgeEnd, BridgeSpec, DECLARED_PREFIX};
+use tiebeam_api::bridge::{BridgeEnd, BridgeSpec, DECLARED_PREFIX, ENABLED_PREFIX};
 use tiebeam_api::deployment::NAME_BYTES_MAX;
 use tiebeam_kv::{Kv, KvError, Pair, Revision};
 
@@ -74,7 +74,7 @@ pub(crate) fn declared_key(name: &str) -> String {
 }
 
 pub(crate) fn mark_key(name: &str) -> String {
-    format!("{RUNS_PREFIX}enabled/{name}")
+    format!("{ENABLED_PREFIX}{name}")
 }
 
 pub(crate) fn owner_key(name: &str) -> String {

@@ -77,3 +77,10 @@ pub fn group(name: &str) -> String {
 pub fn dead_letter_topic(name: &str) -> String {
     format!("bridge.{name}.dead-letter")
 }
+
+/// Returns whether the cluster itself acts on the records of `topic`, which may not be due or committed. No bridge
+/// reads or writes such a topic.
+#[must_use]
+pub fn is_internal(topic: &str) -> bool {
+    topic == "kafka.transactions" || tiebeam_topics::delay::target_of(topic).is_some()
+}

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use tiebeam_topics::batch::Record;
 use tiebeam_topics::catalog::{PartitionMeta, TopicMeta};
 use tiebeam_topics::{Cursor, Offset, Page, ReadOptions};
 use tokio::sync::{mpsc, watch};
@@ -89,11 +90,41 @@ impl Export<'_> {
         let new = (0..).zip(&partitions).skip(cursor.0.len()).map(async |(number, partition)| {
             let offset = topics.committed_offset(partition, &self.group).await;
             let failed = |reason| BridgeError(format!("partition {number} of {} doesn't answer: {reason}", self.topic));
-            Ok::<_, BridgeError>((number, offset.map_err(failed)?.unwrap_or(Offset::ZERO)))
+            match offset.map_err(failed)? {
+                Some(offset) => Ok::<_, BridgeError>((number, offset)),
+                None => Ok((number, topics.watermarks(partition).await.map_err(failed)?.start)),
+            }
         });
         let new: Vec<_> = new.collect();
         cursor.0.extend(try_join_all(new).await?);
-        topics.read(&self.topic, cursor, &PAGE).await.map_err(|error| BridgeError::new("topic can't be read", &error))
+        let page = topics.read(&self.topic, cursor, &PAGE).await;
+        let page = page.map_err(|error| BridgeError::new("topic can't be read", &error))?;
+        self.report_deleted(&partitions, cursor, &page).await.map(|()| page)
+    }
+
+    /// Leaves a dead letter without a value for each partition in which `page` has skipped deleted records.
+    async fn report_deleted(
+        &self,
+        partitions: &[PartitionMeta],
+        from: &Cursor,
+        page: &Page,
+    ) -> Result<(), BridgeError> {
+        let mut firsts = page.next.0.clone();
+        firsts.extend(page.records.iter().rev().map(|(number, record)| (*number, record.offset)));
+        // Compaction and transactions leave gaps too.
+        for ((number, offset), partition) in from.0.iter().zip(partitions) {
+            let Some(first) = firsts.get(number).filter(|first| *first > offset) else { continue };
+            let marks = self.context.topics.watermarks(partition).await;
+            let start =
+                marks.map_err(|reason| BridgeError(format!("topic can't be read: {reason}")))?.start.min(*first);
+            if start > *offset {
+                let reason =
+                    format!("{} records from here on were deleted before they were copied", start.since(*offset));
+                let notice = Record { offset: *offset, timestamp_ms: -1, ..Record::default() };
+                self.context.dead_letter(&self.topic, *number, notice, &reason).await;
+            }
+        }
+        Ok(())
     }
 
     async fn write_all(
@@ -122,18 +153,38 @@ impl Export<'_> {
         }
     }
 
-    async fn write(&self, sink: &dyn Sink, records: &[Outbound]) -> Result<(), BridgeError> {
-        if records.is_empty() {
-            return Ok(());
+    async fn write(&self, sink: &dyn Sink, mut records: &[Outbound]) -> Result<(), BridgeError> {
+        while !records.is_empty() {
+            let decoded = if sink.needs_json() { Some(self.decode(records).await?) } else { None };
+            let written = decoded.as_deref().unwrap_or(records);
+            let rejections = sink.write(written).await?;
+            let (originals, rest) = records.split_at(written.len());
+            self.settle(originals, rejections).await;
+            records = rest;
         }
-        let rejections = sink.write(records).await?;
+        Ok(())
+    }
+
+    /// Returns the first records, with the values that have a registered schema as JSON.
+    async fn decode(&self, records: &[Outbound]) -> Result<Vec<Outbound>, BridgeError> {
+        let values = records.iter().map(|outbound| outbound.record.value.clone()).collect();
+        let decoded = self.context.topics.schemas().to_json(values).await;
+        let decoded = decoded.map_err(|error| BridgeError(error.to_string()))?;
+        let with_json = |(mut outbound, json): (Outbound, Option<_>)| {
+            outbound.record.value = json.or(outbound.record.value);
+            outbound
+        };
+        Ok(records.iter().cloned().zip(decoded).map(with_json).collect())
+    }
+
+    /// Counts the written records, and makes dead letters of the rejected ones.
+    async fn settle(&self, records: &[Outbound], rejections: Vec<Rejection>) {
         self.context.progress.copied(records.len().saturating_sub(rejections.len()) as u64);
         for Rejection { index, reason } in rejections {
             let Outbound { origin, record } = &records[index];
             let partition = origin.as_ref().map_or(0, |origin| origin.partition);
             self.context.dead_letter(&self.topic, partition, record.clone(), &reason).await;
         }
-        Ok(())
     }
 
     async fn commit_all(&self, mut written: mpsc::Receiver<Span>) -> Result<(), BridgeError> {

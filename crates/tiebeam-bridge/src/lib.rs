@@ -22,7 +22,7 @@ mod sink;
 mod stage;
 
 pub use self::connector::{Bridge, Connector, Declaration, Direction, Local};
-pub use self::context::{BridgeContext, DRAIN_TIMEOUT, dead_letter_topic, group};
+pub use self::context::{BridgeContext, DRAIN_TIMEOUT, dead_letter_topic, group, is_internal};
 pub use self::error::{BridgeError, InvalidBridge};
 pub use self::export::export;
 pub use self::progress::{Counts, Progress};

@@ -50,6 +50,11 @@ pub trait Sink: Send + Sync + 'static {
     /// If the other system can't take them now. Any of them may be stored, and all will be written again.
     fn write<'a>(&'a self, records: &'a [Outbound]) -> BoxFuture<'a, Result<Vec<Rejection>, BridgeError>>;
 
+    /// Returns whether a bridge gives it the JSON of values that were written with a registered schema. Default: no.
+    fn needs_json(&self) -> bool {
+        false
+    }
+
     /// Completes if the connection breaks, so that a bridge without records notices it too.
     fn broken(&self) -> BoxFuture<'_, BridgeError> {
         Box::pin(std::future::pending())

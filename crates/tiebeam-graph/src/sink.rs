@@ -119,6 +119,10 @@ impl Sink for GraphSink {
         })
     }
 
+    fn needs_json(&self) -> bool {
+        true
+    }
+
     fn broken(&self) -> BoxFuture<'_, BridgeError> {
         Box::pin(async move {
             loop {

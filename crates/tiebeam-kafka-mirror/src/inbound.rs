@@ -142,6 +142,9 @@ impl Mirror {
     /// Returns the copy of `source`, which gets at least `count` partitions.
     async fn local_topic(&self, source: &str, count: u32) -> Result<TopicMeta, BridgeError> {
         let (topics, name) = (&self.run.context.topics, self.run.settings.template.render(source));
+        if tiebeam_bridge::is_internal(&name) {
+            return Err(BridgeError(format!("the topic {name} belongs to the cluster")));
+        }
         let found = match topics.find(&name).await {
             Ok(topic) if topic.partitions.len() >= count as usize => return Ok(topic),
             // The answer may be a few seconds old.

@@ -77,7 +77,8 @@ impl Selection {
     pub(crate) fn retain<T>(&self, topics: &mut BTreeMap<String, T>, template: &Template) {
         let Self::Matching(pattern) = self else { return topics.retain(|name, _| self.name() == Some(name)) };
         let is_dead_letters = |name: &str| name.starts_with("bridge.") && name.ends_with(".dead-letter");
-        topics.retain(|name, _| pattern.matches(name) && !name.starts_with("__") && !is_dead_letters(name));
+        let is_internal = |name: &str| name.starts_with("__") || tiebeam_bridge::is_internal(name);
+        topics.retain(|name, _| pattern.matches(name) && !is_internal(name) && !is_dead_letters(name));
         let Template::Around { prefix, suffix } = template else { return };
         if prefix.is_empty() && suffix.is_empty() {
             return;

@@ -46,7 +46,7 @@ pub(crate) struct Import {
     pub(crate) window: usize,
     /// Whether the client has failed to decode a message, which ends the connection each time. The bridge then takes one
     /// message at a time until it has passed that one. Otherwise it would repeat those before it without end, and a
-    /// quorum queue would drop them with it.
+    /// quorum queue would drop them with it. A key keeps this for the bridge's next node.
     pub(crate) is_probing: AtomicBool,
 }
 
@@ -68,6 +68,10 @@ impl Import {
     pub(crate) async fn run(&self, context: &BridgeContext, broker: &Broker) -> Result<(), BridgeError> {
         // A producer has a fixed number of partitions, so the bridge begins again when the topic grows.
         while context.stopped().now_or_never().is_none() {
+            let (key, unstored) =
+                (context.key_prefix() + "probing", |error| BridgeError::new("state can't be kept", &error));
+            let was_probing = context.kv.get(&key).await.map_err(unstored)?.is_some();
+            self.is_probing.fetch_or(was_probing, Ordering::Relaxed);
             let connection = Connection::open(broker, &format!("tiebeam bridge {}", context.name)).await?;
             // The topic's limit is the only one.
             let config = ProducerConfig { batch_bytes_max: LARGE_BATCH_BYTES_MAX, ..ProducerConfig::default() };
@@ -83,6 +87,11 @@ impl Import {
                 Err(error) = run.report_lag(&channel) => Err(error),
             };
             self.is_probing.fetch_or(undecodable.now_or_never() == Some(true), Ordering::Relaxed);
+            match (was_probing, self.is_probing.load(Ordering::Relaxed)) {
+                (false, true) => _ = context.kv.put(&key, Vec::new()).await.map_err(unstored)?,
+                (true, false) => _ = context.kv.delete(key).await.map_err(unstored)?,
+                _ => {}
+            }
             copied?;
             run.connection.close().await;
         }
@@ -156,7 +165,12 @@ impl Run<'_> {
             let (tag, mut record) = (delivery.delivery_tag, message::to_record(delivery, &self.import.key));
             let identity = window::identity(&record);
             let mut receipt = None;
-            if identity.is_some_and(|identity| window.contains(identity)) || exporters.have_sent(&record).await? {
+            let is_duplicate = identity.is_some_and(|identity| window.contains(identity));
+            let has_returned = !is_duplicate && exporters.have_sent(&record).await?;
+            if has_returned && record.header("x-death").is_some() {
+                let reason = "it came from this topic, and a consumer has rejected it or it has expired";
+                self.context.dead_letter(&self.import.topic, 0, record, reason).await;
+            } else if is_duplicate || has_returned {
                 self.context.progress.skipped(1);
             } else {
                 loops::add_place(&mut record, &place);

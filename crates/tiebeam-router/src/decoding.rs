@@ -5,10 +5,11 @@ use tiebeam_topics::schema::SchemaError;
 
 use crate::rule::{Input, Rule};
 
-/// Sets [`Input::decoded`], if `rule` needs it.
-pub(crate) async fn decode(topics: &Topics, rule: &Rule, inputs: &mut [Input]) -> Result<(), SchemaError> {
+/// Sets [`Input::decoded`], if `rule` needs it. Removes the last inputs if their JSON would take too much memory.
+pub(crate) async fn decode(topics: &Topics, rule: &Rule, inputs: &mut Vec<Input>) -> Result<(), SchemaError> {
     if rule.reads_values() {
         let decoded = topics.schemas().to_json(inputs.iter().map(|input| input.record.value.clone()).collect()).await?;
+        inputs.truncate(decoded.len());
         inputs.iter_mut().zip(decoded).for_each(|(input, decoded)| input.decoded = decoded);
     }
     Ok(())

@@ -28,6 +28,9 @@ const RENEWAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The most schemas that one schema refers to, also indirectly.
 pub(crate) const REFERENCES_MAX: usize = 100;
 
+/// The size of converted records at which a conversion stops. One record has at most half of it.
+const CONVERTED_BYTES_MAX: usize = 32 * 1024 * 1024;
+
 /// Larger data is checked on a thread of its own, so that it doesn't hold up other connections.
 const INLINE_BYTES_MAX: usize = 16 * 1024;
 
@@ -144,7 +147,13 @@ impl SchemaCache {
             }
         }
         let convert = move |data: Bytes| schemas.get(&schema_id(&data).ok()?)?.schema.to_json(&data).ok();
-        blocking(move || data.into_iter().map(|data| data.and_then(&convert).map(Bytes::from)).collect()).await
+        let mut bytes = 0;
+        let within_limit = move |data: Option<Bytes>| {
+            let json = (bytes < CONVERTED_BYTES_MAX).then(|| data.and_then(&convert))?;
+            bytes += json.as_ref().map_or(0, Vec::len);
+            Some(json.map(Bytes::from))
+        };
+        blocking(move || data.into_iter().map_while(within_limit).collect()).await
     }
 }
 

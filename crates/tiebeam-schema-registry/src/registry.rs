@@ -61,7 +61,8 @@ impl Registry {
         let mut references = Vec::new();
         // One more than the limit is enough for the parser to refuse them.
         for NewReference { name, subject, version } in new.references.into_iter().flatten().take(REFERENCES_MAX + 1) {
-            let Version { version, id, .. } = match self.version(&subject, &version.to_string(), false).await {
+            // A schema must still be found after a version that it refers to was marked as deleted.
+            let Version { version, id, .. } = match self.version(&subject, &version.to_string(), version > 0).await {
                 Err(error @ Error::Unavailable(_)) => return Err(error),
                 found => found.map_err(|error| Error::InvalidSchema(format!("reference {name:?}: {error}")))?,
             };

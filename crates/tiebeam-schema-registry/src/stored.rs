@@ -94,6 +94,9 @@ impl Key<'_> {
 }
 
 pub(crate) fn check_subject(subject: &str) -> Result<(), Error> {
+    if subject.starts_with(":.") {
+        return Err(Error::InvalidSubject("contexts are not supported".to_owned()));
+    }
     if subject.len() > SUBJECT_BYTES_MAX || subject.contains(char::is_control) {
         let reason = format!("a subject has at most {SUBJECT_BYTES_MAX} bytes, and no control characters");
         return Err(Error::InvalidSubject(reason));

@@ -1,5 +1,6 @@
 //! Schemas in JSON Schema.
 
+mod chains;
 mod compare;
 mod documents;
 
@@ -10,11 +11,15 @@ use self::documents::Documents;
 use crate::error::{InvalidSchema, Mismatch};
 use crate::source::Source;
 
+/// The deepest value for which a schema with unions says why it refuses it. The time for that grows exponentially.
+const EXPLAINED_DEPTH_MAX: usize = 4;
+
 #[derive(Debug)]
 pub(crate) struct JsonSchema {
     root: Value,
     references: Documents,
     validator: Validator,
+    has_unions: bool,
     pub(crate) canonical: String,
 }
 
@@ -25,9 +30,13 @@ impl JsonSchema {
         };
         let mut root = parse(text)?;
         root.sort_all_objects();
+        let is_union = |text: &str| text.contains("anyOf") || text.contains("oneOf");
+        let has_unions = is_union(text) || references.iter().any(|source| is_union(&source.text));
         let references = references.iter().map(|source| Ok((source.name.clone(), parse(&source.text)?)));
         let references = Documents(references.collect::<Result<_, InvalidSchema>>()?);
-        let mut options = jsonschema::options().with_retriever(references.clone());
+        chains::check(&root, &references)?;
+        // Serializers don't check `format`, and a topic must take what they write.
+        let mut options = jsonschema::options().with_retriever(references.clone()).should_validate_formats(false);
         if root.get("$schema").is_none() {
             options = options.with_draft(Draft::Draft7);
         }
@@ -35,11 +44,17 @@ impl JsonSchema {
             "" => InvalidSchema::new(&error),
             path => InvalidSchema::new(format!("{path}: {error}")),
         })?;
-        Ok(Self { canonical: root.to_string(), root, references, validator })
+        Ok(Self { canonical: root.to_string(), root, references, validator, has_unions })
     }
 
     pub(crate) fn validate(&self, payload: &[u8]) -> Result<(), Mismatch> {
         let value: Value = serde_json::from_slice(payload).map_err(not_json)?;
+        if self.validator.is_valid(&value) {
+            return Ok(());
+        }
+        if self.has_unions && depth(&value) > EXPLAINED_DEPTH_MAX {
+            return Err(Mismatch::new("its JSON is not valid under the schema"));
+        }
         // Reasons reach logs, which must not have the values of records.
         let checked = self.validator.validate(&value);
         checked.map_err(|error| Mismatch::new(format!("#{}: {}", error.instance_path(), error.masked())))
@@ -49,6 +64,10 @@ impl JsonSchema {
     pub(crate) fn read(&self, writer: &Self) -> Vec<String> {
         compare::schemas((&self.root, &self.references), (&writer.root, &writer.references))
     }
+}
+
+fn depth(value: &Value) -> usize {
+    chains::children(value).map(|child| 1 + depth(child)).max().unwrap_or(0)
 }
 
 fn not_json(error: serde_json::Error) -> Mismatch {

@@ -19,7 +19,7 @@ use crate::source::Source;
 /// The name of the schema's own file, as in Confluent's clients. The name that a client sends must not change the id.
 const FILE_NAME: &str = "default";
 
-/// The deepest nesting of brackets in a text. The parsers recurse into the values of options.
+/// The deepest nesting of brackets in a text, and the most dots of a name. The parsers recurse into the values of options.
 const BRACKETS_MAX: usize = 100;
 
 #[derive(Debug)]
@@ -42,10 +42,7 @@ impl ProtobufSchema {
             InvalidSchema::new(format!("{reason}{hint}"))
         })?;
         let file = compiler.descriptor_pool().get_file_by_name(FILE_NAME).expect("the file was compiled");
-        // The type of prost would drop custom options.
-        let descriptor = DescriptorPool::global().get_message_by_name("google.protobuf.FileDescriptorProto");
-        let decoded = DynamicMessage::decode(descriptor.expect("it is a well-known type"), &*file.encode_to_vec());
-        let mut decoded = decoded.map_err(InvalidSchema::new)?;
+        let mut decoded = decode_descriptor(&file.encode_to_vec())?;
         decoded.clear_field_by_name("source_code_info");
         Ok(Self { file, serialized: STANDARD.encode(decoded.encode_to_vec()) })
     }
@@ -104,6 +101,10 @@ impl FileResolver for Sources {
             check_brackets(text).map_err(protox::Error::new)?;
             return File::from_source(name, text);
         };
+        // Compilers leave none of these, and nothing would bound their nesting.
+        if decode_descriptor(&descriptor).is_ok_and(|decoded| has_uninterpreted_options(&decoded)) {
+            return Err(protox::Error::new(InvalidSchema::new("its descriptor has uninterpreted options")));
+        }
         // The last value of a field counts, and field 1 is the name.
         string::encode(1, &name.to_owned(), &mut descriptor);
         File::decode_file_descriptor_proto(&*descriptor).map_err(|error| {
@@ -112,14 +113,30 @@ impl FileResolver for Sources {
     }
 }
 
+/// The type of prost would drop custom options.
+fn decode_descriptor(bytes: &[u8]) -> Result<DynamicMessage, InvalidSchema> {
+    let descriptor = DescriptorPool::global().get_message_by_name("google.protobuf.FileDescriptorProto");
+    DynamicMessage::decode(descriptor.expect("it is a well-known type"), bytes).map_err(InvalidSchema::new)
+}
+
+fn has_uninterpreted_options(message: &DynamicMessage) -> bool {
+    message.fields().any(|(field, value)| {
+        let items = value.as_list().unwrap_or_else(|| std::slice::from_ref(value));
+        field.name() == "uninterpreted_option"
+            || items.iter().filter_map(|item| item.as_message()).any(has_uninterpreted_options)
+    })
+}
+
 /// Refuses a text whose brackets are nested too deeply. Those in strings and comments don't count.
 fn check_brackets(text: &str) -> Result<(), InvalidSchema> {
-    let (mut rest, mut depth) = (text.as_bytes(), 0_usize);
+    let (mut rest, mut depth, mut dots) = (text.as_bytes(), 0_usize, 0);
     while let [first, after @ ..] = rest {
         rest = after;
         match (first, after.first()) {
             (b'{' | b'[' | b'<', _) => depth += 1,
             (b'}' | b']' | b'>', _) => depth = depth.saturating_sub(1),
+            (b'.', _) => dots += 1,
+            (b';' | b'=' | b',' | b':', _) => dots = 0,
             (b'/', Some(b'/')) | (b'#', _) => rest = skip_past(rest, b"\n"),
             (b'/', Some(b'*')) => rest = skip_past(&rest[1..], b"*/"),
             (b'"' | b'\'', _) => {
@@ -131,6 +148,9 @@ fn check_brackets(text: &str) -> Result<(), InvalidSchema> {
                 }
             }
             _ => {}
+        }
+        if dots > BRACKETS_MAX {
+            return Err(InvalidSchema::new(format!("one of its names has more than {BRACKETS_MAX} dots")));
         }
         if depth > BRACKETS_MAX {
             return Err(InvalidSchema::new(format!("its brackets are nested more than {BRACKETS_MAX} deep")));

@@ -33,7 +33,7 @@ pub trait SchemaSource: Send + Sync + 'static {
     /// Checks that `data` names a schema of `subject`, and matches it.
     fn check<'a>(&'a self, subject: &'a str, data: &'a [u8]) -> BoxFuture<'a, Result<(), SchemaError>>;
 
-    /// Converts the data of each element that names a registered schema, and can be decoded by it, to JSON.
+    /// As [`Schemas::to_json`].
     fn to_json(&self, data: Vec<Option<Bytes>>) -> BoxFuture<'_, Result<Vec<Option<Bytes>>, SchemaError>>;
 }
 
@@ -70,7 +70,8 @@ impl Schemas {
         Ok(())
     }
 
-    /// Returns the JSON of each element that was written with a registered schema, and `None` for the others.
+    /// Returns the JSON of each element that was written with a registered schema, and `None` for the others. If that
+    /// would take too much memory, it stops early, after at least two elements.
     ///
     /// # Errors
     /// [`SchemaError::Unavailable`].

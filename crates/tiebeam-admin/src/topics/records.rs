@@ -31,7 +31,7 @@ pub(super) async fn read(call: Call, request: ReadRecords) -> Result<RecordsPage
     let options = ReadOptions { records_max, wait: Duration::from_millis(wait_ms.unwrap_or(0)), ..defaults };
     let topics = call.source().topics();
     let cursor = topics.cursor(&topic, start, partition).await?;
-    let Page { mut records, next } = match records_max {
+    let mut page = match records_max {
         // The request only needs the cursor.
         0 => Page { records: Vec::new(), next: cursor },
         _ => topics.read(&topic, &cursor, &options).await?,
@@ -40,8 +40,9 @@ pub(super) async fn read(call: Call, request: ReadRecords) -> Result<RecordsPage
         return Err(Problem::invalid("a filter returns decoded records, so decode can't be false"));
     }
     if decode == Some(true) || filter.is_some() {
-        decode_records(&topics, &mut records).await?;
+        decode_records(&topics, &mut page).await?;
     }
+    let Page { mut records, next } = page;
     if let Some(filter) = filter {
         records = filter.select(records, topics.now_ms()).await?;
     }

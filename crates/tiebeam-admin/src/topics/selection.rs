@@ -5,8 +5,8 @@ use std::time::Duration;
 use tiebeam_states::jsonata::{Environment, Expression};
 use tiebeam_states::random::Random;
 use tiebeam_states::value::{Fields, Value};
-use tiebeam_topics::Topics;
 use tiebeam_topics::batch::Record;
+use tiebeam_topics::{Page, Topics};
 
 use crate::problem::Problem;
 
@@ -21,13 +21,17 @@ pub struct RecordFilter {
     to_boolean: Expression,
 }
 
-/// Replaces the keys and values that were written with a registered schema by their JSON.
+/// Replaces the keys and values that were written with a registered schema by their JSON. If that is very long,
+/// the page ends earlier.
 ///
 /// # Errors
 /// Status 503 if the schemas can't be read.
-pub async fn decode_records(topics: &Topics, records: &mut [(u32, Record)]) -> Result<(), Problem> {
+pub async fn decode_records(topics: &Topics, Page { records, next }: &mut Page) -> Result<(), Problem> {
     let data = records.iter().flat_map(|(_, record)| [record.key.clone(), record.value.clone()]).collect();
     let decoded = topics.schemas().to_json(data).await.map_err(Problem::unavailable)?;
+    for (partition, record) in records.drain(decoded.len() / 2..) {
+        next.0.entry(partition).and_modify(|offset| *offset = record.offset.min(*offset));
+    }
     let parts = records.iter_mut().flat_map(|(_, record)| [&mut record.key, &mut record.value]);
     parts.zip(decoded).filter(|(_, json)| json.is_some()).for_each(|(part, json)| *part = json);
     Ok(())

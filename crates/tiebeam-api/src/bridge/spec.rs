@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::deployment::check::{InvalidSpec, check_name, check_size, read, require};
+use crate::route::RouteStart;
 
 /// A bridge. One end is `topic` or `topics`, and the other one is another system.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -19,6 +20,9 @@ pub struct BridgeSpec {
     pub from: BridgeEnd,
     /// Where it writes.
     pub to: BridgeEnd,
+    /// Where a new bridge from one topic begins. Default: `beginning`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start: Option<RouteStart>,
 }
 
 /// An end of a bridge, as an object with one member: `topic`, `topics`, `rabbitmq`, `kafka` or `graph`.
@@ -30,7 +34,7 @@ impl BridgeSpec {
     /// Describes a bridge.
     #[must_use]
     pub fn new(name: impl Into<String>, from: BridgeEnd, to: BridgeEnd) -> Self {
-        Self { name: name.into(), from, to }
+        Self { name: name.into(), from, to, start: None }
     }
 
     /// Reads and [checks](Self::check) a spec.
@@ -54,6 +58,7 @@ impl BridgeSpec {
             let has_text = end.value().as_str().is_some_and(|text| !text.is_empty());
             require!(has_text || !end.is_local(), format!("{key}.{}", end.kind()), "expected a text that isn't empty");
         }
+        require!(self.start.is_none() || self.from.kind() == "topic", "start", "it only applies to `from.topic`");
         let (from, to) = (self.from.is_local(), self.to.is_local());
         require!(!(from && to), "to", "both ends are topics of this cluster; hint: a route copies between those");
         require!(from || to, "to", "one end must be `topic` or `topics`; hint: use two bridges with a topic between");

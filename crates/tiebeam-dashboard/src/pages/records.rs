@@ -63,7 +63,7 @@ pub(super) async fn read(topics: &Topics, address: &Address, all: &[Partition<'_
 }
 
 async fn decode_and_select(topics: &Topics, mut page: Page, filter: Option<RecordFilter>) -> Result<Page, String> {
-    let decoded = tiebeam_world::timeout(OPTIONAL_TIMEOUT, decode_records(topics, &mut page.records)).await;
+    let decoded = tiebeam_world::timeout(OPTIONAL_TIMEOUT, decode_records(topics, &mut page)).await;
     // Without their schemas, records are shown as bytes.
     let Some(filter) = filter else { return Ok(page) };
     decoded.map_err(|_| "their schemas can't be read".to_owned())?.map_err(|problem| problem.to_string())?;

@@ -9,6 +9,7 @@ use tiebeam_bridge::{
     Bridge, BridgeContext, BridgeError, Connector, Declaration, InvalidBridge, Outbound, Rejection, Sink, export,
     sink_stage,
 };
+use tiebeam_node::topics::Offset;
 use tiebeam_node::topics::batch::Record;
 use tiebeam_node::world::{lock, sleep, timeout};
 use tiebeam_node::{AppError, Application, BoxFuture, Config, Handle, Node};
@@ -76,6 +77,10 @@ impl Bridge for MemoryBridge {
 }
 
 impl Sink for Memory {
+    fn needs_json(&self) -> bool {
+        true
+    }
+
     fn write<'a>(&'a self, records: &'a [Outbound]) -> BoxFuture<'a, Result<Vec<Rejection>, BridgeError>> {
         Box::pin(async move {
             if self.is_down.load(Ordering::Relaxed) {
@@ -190,6 +195,7 @@ async fn mistakes_are_refused_and_failures_open_the_breaker_without_showing_the_
     let (memory, node, _dir) = start().await;
     for (spec, status, text) in [
         (spec("missing", "tiebeam/secrets/a"), 404, "missing"),
+        (spec("tiebeam.delayed.orders", "tiebeam/secrets/a"), 400, "belongs to the cluster"),
         (spec("orders", "hunter2"), 400, "must be the path of a setting"),
         (spec("orders", "tiebeam/secrets/none"), 400, "there is no setting tiebeam/secrets/none"),
         (spec("orders", "tiebeam/secrets/a").replace("password", "pasword"), 400, "to.memory.pasword"),
@@ -234,4 +240,42 @@ async fn stage_opens_its_sink_again_after_a_failure_and_reports_rejections() {
     }
     memory.until_it_has(&["good", "it is poison"]).await;
     running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn position_begins_where_it_is_told_changes_only_in_a_pause_and_skips_nothing_silently() {
+    let (memory, node, _dir) = start().await;
+    let (topics, group) = (node.handle().topics(), "/api/topics/orders/groups/tiebeam.bridge.out");
+    topics.publish("orders", "old").await.unwrap();
+    let from_end = spec("orders", "tiebeam/secrets/a").replacen('{', r#"{"start":"end","#, 1);
+    expect(&node, "POST /api/bridges", &from_end, 200, "").await;
+    topics.publish("orders", "new").await.unwrap();
+    memory.until_it_has(&["new"]).await;
+    expect(&node, &format!("PUT {group}"), r#"{"to":"beginning"}"#, 409, "tiebeam bridge pause out").await;
+    expect(&node, &format!("POST {group}/redrive"), "", 409, "no redrive").await;
+
+    expect(&node, "POST /api/bridges/out/pause", "", 204, "").await;
+    expect(&node, &format!("PUT {group}"), r#"{"to":"1"}"#, 200, "").await;
+    topics.publish("orders", "last").await.unwrap();
+    let partition = &topics.find("orders").await.unwrap().partitions[0];
+    topics.delete_records(partition, Offset::ZERO.advance(2), Duration::from_mins(1)).await.unwrap();
+    expect(&node, "POST /api/bridges/out/resume", "", 204, "").await;
+    memory.until_it_has(&["new", "last"]).await;
+    expect(&node, "GET /api/topics/bridge.out.dead-letter/records", "", 200, "1 records from here on were deleted")
+        .await;
+    node.stop().await;
+}
+
+#[cfg(feature = "schemas")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sink_that_needs_json_gets_it_for_records_with_a_schema() {
+    let (memory, node, _dir) = start().await;
+    let schema = json!({ "schemaType": "PROTOBUF", "schema": "syntax = 'proto3'; message Order { int32 total = 1; }" });
+    expect(&node, "POST /schema-registry/subjects/orders-value/versions", &schema.to_string(), 200, "").await;
+    for record in [Record::new(vec![0, 0, 0, 0, 1, 0, 8, 7]), Record::new("plain")] {
+        node.handle().topics().publish("orders", record).await.unwrap();
+    }
+    expect(&node, "POST /api/bridges", &spec("orders", "tiebeam/secrets/a"), 200, "").await;
+    memory.until_it_has(&[r#"{"total":7}"#, "plain"]).await;
+    node.stop().await;
 }

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use serde_json::{Value, json};
-use tiebeam_node::topics::PublishError;
 use tiebeam_node::topics::batch::Record;
 use tiebeam_node::topics::producer::{ProducerConfig, SendError};
 use tiebeam_node::topics::settings::SettingChanges;
+use tiebeam_node::topics::{Cursor, Offset, PublishError, ReadOptions};
 use tiebeam_node::world::{error_chain, sleep, timeout};
 use tiebeam_node::{Config, Node};
 
@@ -83,6 +83,8 @@ async fn versions_must_be_compatible_and_ids_outlast_them() {
         ("DELETE /subjects/a?permanent=True", Value::Null, "", json!([1, 2, 3])),
         ("DELETE /subjects/b%2Fc.proto", Value::Null, "", json!([1])),
         ("DELETE /subjects/b%2Fc.proto?permanent=true", Value::Null, "/error_code", json!(42206)),
+        ("POST /subjects/cart", importer.clone(), "/version", json!(1)),
+        ("GET /subjects/:.context:a/versions", Value::Null, "/error_code", json!(42208)),
     ] {
         let answer = ask(&node, request, body).await;
         assert_eq!(answer.pointer(field), Some(&expected), "{request}: {answer}");
@@ -171,5 +173,25 @@ async fn readers_and_routes_show_and_filter_records_as_json() {
         }
     };
     timeout(Duration::from_mins(1), routed).await.unwrap();
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn page_ends_early_if_the_json_of_its_records_is_long() {
+    let (node, _dir) = start().await;
+    let text = format!(
+        r#"syntax = "proto3"; message A {{ repeated B b = 1; }} message B {{ bool {} = 1; }}"#,
+        "a".repeat(10_000)
+    );
+    register(&node, "wide-value", &text).await;
+    let topics = node.handle().topics();
+    topics.create("wide", 1).await.unwrap();
+    // 2 kB that are 10 MB of JSON.
+    let record = Record::new([vec![0, 0, 0, 0, 1, 0], [0x0a, 0].repeat(1_000)].concat());
+    topics.publish_all("wide", vec![(None, record); 50]).await.unwrap();
+    let mut page = topics.read("wide", &Cursor([(0, Offset::ZERO)].into()), &ReadOptions::default()).await.unwrap();
+    assert_eq!(page.records.len(), 50);
+    tiebeam_admin::decode_records(topics, &mut page).await.unwrap();
+    assert_eq!((page.records.len(), page.next.to_string()), (4, "0:4".to_owned()));
     node.stop().await;
 }

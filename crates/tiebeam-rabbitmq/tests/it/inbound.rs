@@ -149,13 +149,14 @@ async fn message_that_the_client_cannot_decode_takes_no_others_with_it() {
     publish_numbers(&rabbit, "binary", 10..100).await;
 
     let settings = settings(json!({"queue": "binary", "prefetch": 50}));
-    let bridge = RabbitMq.prepare(&declaration(Inbound, settings)).unwrap();
+    // Each run is on another node.
+    let bridge = || RabbitMq.prepare(&declaration(Inbound, settings.clone())).unwrap();
     for _ in 0..5 {
-        let error = node.spawn("in", bridge.clone()).error().await;
+        let error = node.spawn("in", bridge()).error().await;
         assert!(error.contains("a frame can't be decoded; hint"), "{error}");
     }
     let before = node.read(TOPIC).await.len() as u64;
-    let run = node.spawn("in", bridge);
+    let run = node.spawn("in", bridge());
     until(|| before + run.counts().copied >= 100).await;
     let values: Vec<_> = node.read(TOPIC).await.into_iter().filter_map(|record| record.value).collect();
     assert_eq!(values, (0..100).map(|number| number.to_string()).collect::<Vec<_>>());

@@ -90,12 +90,15 @@ impl<'a> Node<'a> {
         self.get("properties")?.get(name).map(|value| self.at(value))
     }
 
-    /// Follows a `$ref` that is a name, a JSON pointer, or both.
     fn target(self) -> Option<Self> {
-        let reference = self.get("$ref")?.as_str()?;
-        let (name, pointer) = reference.split_once('#').unwrap_or((reference, ""));
-        let document = if name.is_empty() { self.document } else { self.references.find(name)? };
-        Some(Self { value: document.pointer(pointer)?, document, ..self })
+        let (value, document) = self.references.follow(self.get("$ref")?.as_str()?, self.document)?;
+        Some(Self { value, document, ..self })
+    }
+
+    /// Returns the target if the keywords beside the `$ref` don't count, as up to draft 7.
+    fn replacement(self) -> Option<Self> {
+        let draft = self.document.get("$schema").and_then(Value::as_str);
+        self.target().filter(|_| draft.is_none_or(|draft| draft.contains("draft-0")))
     }
 }
 
@@ -115,6 +118,11 @@ impl Comparison {
             return Vec::new();
         }
         self.open.push(pair);
+        if let (read, written @ Some(_)) | (read @ Some(_), written) = (reader.replacement(), writer.replacement()) {
+            let reasons = self.compare(read.unwrap_or(reader), written.unwrap_or(writer), path);
+            self.open.pop();
+            return reasons;
+        }
         let mut reasons = self.keywords(reader, writer, path);
         // The writer's values also match the subschemas that it combines.
         if let Some(target) = writer.target().filter(|_| !reasons.is_empty()) {
@@ -150,6 +158,15 @@ impl Comparison {
             if writer.get(keyword) != Some(value) || !self.has_same_targets(reader.at(value), writer) {
                 reasons.push(format!("{path} has another {keyword} in the reader"));
             }
+        }
+        // What these limit depends on all other keywords.
+        if ["unevaluatedItems", "unevaluatedProperties"].iter().any(|keyword| reader.get(keyword).is_some())
+            && (reader.value != writer.value || !self.has_same_targets(reader, writer))
+        {
+            reasons.push(format!("{path} limits unevaluated members in the reader, so it can't change"));
+        }
+        for written in writer.list("prefixItems").filter(|_| reader.get("prefixItems").is_none()).unwrap_or_default() {
+            reasons.extend(self.compare(reader.child("items"), writer.at(written), &format!("{path}/*")));
         }
         if tuple.is_none() {
             reasons.extend(self.compare(reader.child("items"), writer.child("items"), &format!("{path}/*")));

@@ -19,6 +19,13 @@ impl Documents {
         let named = self.0.iter().filter(|(name, _)| is_named(name));
         named.max_by_key(|(name, _)| name.len()).map(|(_, document)| document)
     }
+
+    /// Follows a `$ref` of `document` that is a name, a JSON pointer, or both. Returns the target and its document.
+    pub(super) fn follow<'a>(&'a self, reference: &str, document: &'a Value) -> Option<(&'a Value, &'a Value)> {
+        let (name, pointer) = reference.split_once('#').unwrap_or((reference, ""));
+        let document = if name.is_empty() { document } else { self.find(name)? };
+        Some((document.pointer(pointer)?, document))
+    }
 }
 
 impl Retrieve for Documents {

@@ -1,4 +1,5 @@
-//! Writes descriptors as the text of a `.proto` file, for people. Options, services and extensions are left out.
+//! Writes descriptors as the text of a `.proto` file. Services, extensions and the options that change no record are
+//! left out.
 
 use prost_reflect::{Cardinality, EnumDescriptor, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, Syntax};
 
@@ -29,7 +30,10 @@ fn message(of: &MessageDescriptor) -> Vec<String> {
 }
 
 fn enumeration(of: &EnumDescriptor) -> Vec<String> {
-    block(&format!("enum {}", of.name()), of.values().map(|value| format!("{} = {};", value.name(), value.number())))
+    let has_aliases = of.enum_descriptor_proto().options.as_ref().is_some_and(|options| options.allow_alias());
+    let values = of.enum_descriptor_proto().value.iter().map(|value| format!("{} = {};", value.name(), value.number()));
+    let option = has_aliases.then(|| "option allow_alias = true;".to_owned());
+    block(&format!("enum {}", of.name()), option.into_iter().chain(values))
 }
 
 fn field(of: &FieldDescriptor) -> String {
@@ -39,7 +43,18 @@ fn field(of: &FieldDescriptor) -> String {
         Cardinality::Optional if oneof(of).is_none() && (is_proto2 || of.containing_oneof().is_some()) => "optional ",
         _ => "",
     };
-    format!("{label}{} {} = {};", type_of(of), of.name(), of.number())
+    let declared = of.field_descriptor_proto();
+    let option = match (&declared.default_value, declared.options.as_ref().and_then(|options| options.packed)) {
+        // A descriptor has the default of bytes escaped, and that of a string as it is.
+        (Some(default), _) if of.kind() == Kind::String => {
+            format!(" [default = \"{}\"]", default.as_bytes().escape_ascii())
+        }
+        (Some(default), _) if of.kind() == Kind::Bytes => format!(" [default = \"{default}\"]"),
+        (Some(default), _) => format!(" [default = {default}]"),
+        (None, Some(packed)) => format!(" [packed = {packed}]"),
+        (None, None) => String::new(),
+    };
+    format!("{label}{} {} = {}{option};", type_of(of), of.name(), of.number())
 }
 
 /// Returns the name of a field's oneof, unless the compiler has made that for an `optional` field.

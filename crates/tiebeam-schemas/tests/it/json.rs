@@ -56,6 +56,12 @@ fn changes_that_break_readers_name_the_property() {
         let node = json!({ "properties": { "item": item, "next": { "$ref": "#/definitions/node" } } });
         json!({ "$ref": "#/definitions/node", "definitions": { "node": node } })
     };
+    let latest = |schema: &Value| {
+        let mut schema = schema.clone();
+        schema["$schema"] = "https://json-schema.org/draft/2020-12/schema".into();
+        schema
+    };
+    let sealed = |properties: &Value| latest(&json!({ "properties": properties, "unevaluatedProperties": false }));
     let not = |of: &Value| json!({ "not": { "$ref": "#/definitions/a" }, "definitions": { "a": of } });
     for (old, new, reason) in [
         (closed(&json!({ "a": text })), closed(&json!({ "a": text, "b": number })), ""),
@@ -75,6 +81,13 @@ fn changes_that_break_readers_name_the_property() {
         (json!({ "pattern": "a" }), json!({ "pattern": "b" }), "another pattern"),
         (json!({ "oneOf": [text, number] }), json!({ "oneOf": [text] }), "none of the reader's alternatives"),
         (not(&text), not(&number), "another not"),
+        (
+            latest(&json!({ "prefixItems": [number], "items": text })),
+            latest(&json!({ "items": text })),
+            "is written as",
+        ),
+        (sealed(&json!({ "a": text, "b": text })), sealed(&json!({ "a": text })), "unevaluated"),
+        (json!({ "$ref": "#/definitions/a", "type": "string", "definitions": { "a": {} } }), text.clone(), "any type"),
     ] {
         assert_reasons(&parse(&new).conflicts_with(&parse(&old), Compatibility::Backward), reason, &new.to_string());
         assert_reasons(&parse(&new).conflicts_with(&parse(&new), Compatibility::Full), "", &new.to_string());
@@ -89,4 +102,23 @@ fn comparison_of_references_that_multiply_ends() {
     };
     let schema = parse(&json!({ "$ref": "#/definitions/0", "definitions": (0..=40).map(level).collect::<Value>() }));
     assert_reasons(&schema.conflicts_with(&schema, Compatibility::Backward), "too complex", "doubling");
+}
+
+#[test]
+fn neither_long_chains_nor_deep_unions_exhaust_a_node() {
+    let chain = |links: usize| {
+        let link = |n: usize| (n.to_string(), json!({ "allOf": [{ "$ref": format!("#/definitions/{}", n + 1) }] }));
+        let last = (links.to_string(), json!({ "items": { "$ref": "#" } }));
+        json!({ "$ref": "#/definitions/0", "definitions": (0..links).map(link).chain([last]).collect::<Value>() })
+    };
+    let deepest = ["[".repeat(127), "]".repeat(127)].concat();
+    assert_eq!(parse(&chain(15)).validate(&framed(deepest.as_bytes())), Ok(()));
+    for links in [16, 9_000] {
+        let refusal = Schema::parse(Format::Json, &chain(links).to_string(), &[]).unwrap_err().to_string();
+        assert!(refusal.contains("follow each other"), "{refusal}");
+    }
+    let node = |kind| json!({ "properties": { "c": { "$ref": "#" }, "k": { "const": kind } } });
+    let wrong = [r#"{"c":"#.repeat(40), r#"{"k":"z"}"#.to_owned(), r#","k":"a"}"#.repeat(40)].concat();
+    assert!(parse(&json!({ "oneOf": [node("a"), node("b")] })).validate(&framed(wrong.as_bytes())).is_err());
+    assert_eq!(parse(&json!({ "format": "email" })).validate(&framed(br#""""#)), Ok(()));
 }

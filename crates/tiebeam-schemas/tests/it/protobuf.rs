@@ -151,3 +151,24 @@ fn deep_records_are_refused_before_the_stack_overflows() {
     let refusal = any.to_json(&nest(b"\x0a\x27type.googleapis.com/google.protobuf.Any", 2)).unwrap_err();
     assert_eq!(refusal.to_string(), "its JSON is nested more than 64 deep");
 }
+
+#[test]
+fn outline_keeps_the_options_that_records_depend_on() {
+    let schema = parse(
+        r#"syntax = "proto2"; enum E { option allow_alias = true; B = 1; A = 0; C = 1; }
+           message M { optional int32 a = 1 [default = 7]; repeated int32 b = 2 [packed = true];
+                       optional string c = 3 [default = "é\""]; optional bytes d = 4 [default = "\xff"]; }"#,
+    );
+    assert_eq!(parse(&schema.outline().unwrap()).canonical(), schema.canonical());
+}
+
+#[test]
+fn options_with_long_names_are_refused_before_they_overflow_the_stack() {
+    let head = r#"syntax = "proto2"; import "google/protobuf/descriptor.proto";
+        message A { optional A a = 1; optional int32 v = 2; } extend google.protobuf.FileOptions { optional A x = 5000; }"#;
+    let with_parts = |count| format!("{head} option (x){}.v = 1;", ".a".repeat(count));
+    parse(&with_parts(20));
+    assert!(refusal(&with_parts(100_000)).contains("more than 100 dots"));
+    // File options with one empty uninterpreted option.
+    assert!(refusal("QgO6PgA=").contains("uninterpreted"));
+}
