@@ -111,7 +111,7 @@ test-integrations: rabbitmq-integration
 rabbitmq-integration: ## test the bridges against a real RabbitMQ, and move 100,000 messages through a topic under faults
 	cargo build --locked -p tiebeam-cli
 	if scripts/setup-rabbitmq.sh; then \
-		scripts/rabbitmq_server.py cargo test --locked -p tiebeam-rabbitmq -- --ignored --test-threads 1 && \
+		scripts/rabbitmq_server.py cargo test --locked -p tiebeam-rabbitmq -- --test-threads 1 && \
 		scripts/rabbitmq-bridge.py --binary $(TARGET)/debug/tiebeam --messages 100000 --rounds 0; \
 		else echo "skipped: bridges to RabbitMQ, because there is no broker"; fi
 
@@ -138,7 +138,7 @@ mirror-integration: ## mirror topics from and to Tansu and between two clusters 
 graph-integration: ## test queries against a real graph database, and write the flights to it under kills; ARGS="--flights 50000"
 	cargo build --locked -p tiebeam-cli
 	if scripts/setup-graph.sh; then \
-		scripts/graph_server.py cargo test --locked -p tiebeam-graph -- --ignored && \
+		scripts/graph_server.py cargo test --locked -p tiebeam-graph && \
 		scripts/graph-flights.py $(TARGET)/debug/tiebeam $(ARGS); \
 		else echo "skipped: the graph database, because there is no server"; fi
 

@@ -13,8 +13,8 @@ pub(crate) async fn column(graph: &Graph, query: impl Into<Query>) -> Value {
 }
 
 #[tokio::test]
-#[ignore = "needs ArcadeDB: make graph-integration"]
 async fn parameters_come_back_as_they_were_sent() {
+    skip_without_server!();
     let value = json!({
         "text": "'}) DETACH DELETE n // $x ü 🛫", "long": "x".repeat(200_000), "none": null, "yes": true,
         "numbers": [i64::MIN, -17, 0, 128, i64::MAX, 1.0, -2.5e300], "nested": [{ "a": [] }, {}],
@@ -24,8 +24,8 @@ async fn parameters_come_back_as_they_were_sent() {
 }
 
 #[tokio::test]
-#[ignore = "needs ArcadeDB: make graph-integration"]
 async fn times_are_texts_in_iso_8601() {
+    skip_without_server!();
     let graph = arcadedb().get("db");
     for (function, text) in [
         ("date", "1969-07-20"),
@@ -46,8 +46,8 @@ async fn times_are_texts_in_iso_8601() {
 }
 
 #[tokio::test]
-#[ignore = "needs ArcadeDB: make graph-integration"]
 async fn nodes_relations_and_paths_keep_their_directions() {
+    skip_without_server!();
     #[derive(Debug, PartialEq, Deserialize)]
     struct City {
         name: String,
@@ -73,8 +73,8 @@ async fn nodes_relations_and_paths_keep_their_directions() {
 }
 
 #[tokio::test]
-#[ignore = "needs ArcadeDB: make graph-integration"]
 async fn statement_whose_result_is_too_large_or_of_another_type_is_rolled_back() {
+    skip_without_server!();
     let graph = arcadedb().get("db");
     let rows = |count: usize, text: &str| {
         let statement = "CREATE (:Bounded) WITH 1 AS one UNWIND range(1, $count) AS i RETURN $text AS n";
@@ -90,8 +90,8 @@ async fn statement_whose_result_is_too_large_or_of_another_type_is_rolled_back()
 }
 
 #[tokio::test]
-#[ignore = "needs ArcadeDB: make graph-integration"]
 async fn concurrent_transactions_each_take_effect_once_unless_they_abort() {
+    skip_without_server!();
     let graph = &arcadedb().get("db");
     graph.run("CREATE (:Counter {n: 0})").await.unwrap();
     let add = |amount: i64| {

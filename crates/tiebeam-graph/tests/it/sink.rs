@@ -74,8 +74,8 @@ async fn record_is_not_blamed_for_a_race_or_for_missing_rights() {
 }
 
 #[tokio::test]
-#[ignore = "needs ArcadeDB: make graph-integration"]
 async fn wrong_statement_rejects_no_record() {
+    skip_without_server!();
     let graph = arcadedb().get("db");
     let error = GraphSink::open(&graph, "UNWIND $records AS r CREAT ()").await.unwrap_err().0;
     assert!(error.starts_with("statement is wrong") && error.contains("SyntaxError"), "{error}");
@@ -88,8 +88,8 @@ async fn wrong_statement_rejects_no_record() {
 }
 
 #[tokio::test]
-#[ignore = "needs ArcadeDB: make graph-integration"]
 async fn replay_repeats_no_effect_and_loses_no_dead_letter() {
+    skip_without_server!();
     let graph = arcadedb().get("db");
     let statement = summing(&graph, "Replayed").await;
     let first = [records(0, 0, &["1", "0", "2", "{"]), records(1, 5, &["4"])].concat();
@@ -110,8 +110,8 @@ async fn replay_repeats_no_effect_and_loses_no_dead_letter() {
 }
 
 #[tokio::test]
-#[ignore = "needs ArcadeDB: make graph-integration"]
 async fn overlapping_runs_write_each_record_once() {
+    skip_without_server!();
     let graph = arcadedb().get("db");
     let statement = "UNWIND $records AS r CREATE (:Overlapped {n: r.offset})";
     let all = records(0, 0, &["1"; 300]);
@@ -128,8 +128,8 @@ async fn overlapping_runs_write_each_record_once() {
 }
 
 #[tokio::test]
-#[ignore = "needs ArcadeDB: make graph-integration"]
 async fn statement_sees_key_headers_and_time_and_null_for_a_tombstone() {
+    skip_without_server!();
     let graph = arcadedb().get("db");
     let statement = "UNWIND $records AS r \
                      CREATE (:Seen {key: r.key, by: r.headers.by, at: r.timestamp, gone: r.value IS NULL})";

@@ -43,8 +43,8 @@ async fn idempotent_task_repeats_an_unconfirmed_commit() {
 }
 
 #[tokio::test]
-#[ignore = "needs ArcadeDB: make graph-integration"]
 async fn statements_of_a_task_commit_together_and_only_if_the_journal_takes_their_result() {
+    skip_without_server!();
     let graphs = arcadedb();
     let create = json!({ "Statement": "CREATE (:Task {key: $idempotency_key})" });
     let echo = |text: &str| json!({ "Statement": "RETURN $text AS n", "Parameters": { "text": text } });

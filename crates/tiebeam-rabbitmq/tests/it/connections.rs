@@ -22,8 +22,8 @@ async fn error(broker: Broker) -> String {
 }
 
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn client_logs_in_over_tls_with_a_password_or_a_certificate() {
+    skip_without_broker!();
     let rabbit = Rabbit::connect().await;
     rabbit.declare("tls", table([])).await;
     let trusting = with_tls("localhost").with_ca(pem("ca.pem"));
@@ -36,8 +36,8 @@ async fn client_logs_in_over_tls_with_a_password_or_a_certificate() {
 }
 
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn wrong_certificates_and_passwords_are_refused() {
+    skip_without_broker!();
     let cases = [
         (with_tls("localhost"), "UnknownIssuer"),
         (with_tls("localhost").with_ca(pem("other-ca.pem")), "UnknownIssuer"),
@@ -54,8 +54,8 @@ async fn wrong_certificates_and_passwords_are_refused() {
 }
 
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn idle_sink_notices_that_the_broker_has_closed_its_connection() {
+    skip_without_broker!();
     let sink = Destination::exchange(broker(), "").open().await.unwrap();
     let (error, ()) = tokio::join!(within_a_minute(sink.broken()), control(&["close_all_connections", "test"]));
     assert!(error.0.ends_with("connection is lost: CONNECTION_FORCED - test"), "{error}");

@@ -17,8 +17,8 @@ async fn publish_numbers(rabbit: &Rabbit, exchange: &str, numbers: Range<u64>) {
 }
 
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn duplicate_has_the_same_id_and_routing_key_and_body() {
+    skip_without_broker!();
     let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
     rabbit.declare("twice", table([])).await;
     for _ in 0..2 {
@@ -34,8 +34,8 @@ async fn duplicate_has_the_same_id_and_routing_key_and_body() {
 }
 
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn next_run_recovers_the_window_from_all_partitions_behind_the_records_of_others() {
+    skip_without_broker!();
     let (node, rabbit) = (Node::start(3).await, Rabbit::connect().await);
     rabbit.declare("window", table([("x-queue-type", string("quorum"))])).await;
     let settings = settings(json!({"queue": "window", "prefetch": 10, "duplicate_window": 300}));
@@ -53,8 +53,8 @@ async fn next_run_recovers_the_window_from_all_partitions_behind_the_records_of_
 
 /// The former run knows nothing of what the new one stores, so without fencing it would store the message again.
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn former_run_that_still_consumes_stores_nothing() {
+    skip_without_broker!();
     let (node, rabbit) = (Node::start(2).await, Rabbit::connect().await);
     rabbit.declare("former", table([])).await;
     let settings = settings(json!({"queue": "former", "timeout": "3s"}));
@@ -69,8 +69,8 @@ async fn former_run_that_still_consumes_stores_nothing() {
 }
 
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn topic_that_does_not_answer_holds_back_the_queue_and_gets_no_acknowledgement() {
+    skip_without_broker!();
     let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
     rabbit.declare("slow", table([])).await;
     let mut run = node.run(Inbound, settings(json!({"queue": "slow", "prefetch": 10}))).await;
@@ -84,8 +84,8 @@ async fn topic_that_does_not_answer_holds_back_the_queue_and_gets_no_acknowledge
 }
 
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn message_that_is_too_large_becomes_dead_letters_with_its_whole_body() {
+    skip_without_broker!();
     let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
     rabbit.declare("large", table([])).await;
     let largest: Vec<u8> = (0..=250).cycle().take(16 << 20).collect();
@@ -101,8 +101,8 @@ async fn message_that_is_too_large_becomes_dead_letters_with_its_whole_body() {
 }
 
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn key_comes_from_the_named_header_and_new_partitions_are_used() {
+    skip_without_broker!();
     let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
     rabbit.declare("keys", table([])).await;
     let mut run = node.run(Inbound, settings(json!({"queue": "keys", "key": "amqp-message-id"}))).await;
@@ -118,8 +118,8 @@ async fn key_comes_from_the_named_header_and_new_partitions_are_used() {
 }
 
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn queue_that_is_missing_or_deleted_or_a_stream_ends_the_run() {
+    skip_without_broker!();
     let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
     rabbit.declare("gone", table([])).await;
     let run = node.run(Inbound, settings(json!({"queue": "gone"}))).await;
@@ -135,8 +135,8 @@ async fn queue_that_is_missing_or_deleted_or_a_stream_ends_the_run() {
 }
 
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn message_that_the_client_cannot_decode_takes_no_others_with_it() {
+    skip_without_broker!();
     let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
     let limits = table([("x-queue-type", string("quorum")), ("x-delivery-limit", AMQPValue::LongInt(4))]);
     rabbit.declare("binary", limits).await;

@@ -1,9 +1,18 @@
-//! The tests that are ignored need a broker, and one of them blocks all its publishers:
+//! Most tests need a broker, and one of them blocks all its publishers:
 //!
 //! ```sh
-//! scripts/rabbitmq_server.py cargo test -p tiebeam-rabbitmq -- --ignored --test-threads 1
+//! scripts/rabbitmq_server.py cargo test -p tiebeam-rabbitmq -- --test-threads 1
 //! ```
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+#![allow(clippy::print_stdout, reason = "tests print a note when they are skipped")]
+
+macro_rules! skip_without_broker {
+    () => {
+        if std::env::var_os("RABBITMQ_PORT").is_none() {
+            return println!("SKIPPED: this test needs RabbitMQ; `make rabbitmq-integration` runs it");
+        }
+    };
+}
 
 mod connections;
 mod declarations;

@@ -22,8 +22,8 @@ fn numbers(count: usize) -> Vec<String> {
 }
 
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn record_becomes_a_persistent_message_with_a_stable_id() {
+    skip_without_broker!();
     let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
     rabbit.declare("native", table([])).await;
     let record = Record::new("a").with_key("k").with_header("tag", "x").with_header("tag", "y");
@@ -45,8 +45,8 @@ async fn record_becomes_a_persistent_message_with_a_stable_id() {
 
 /// Fails if a return is attributed to the wrong message, which is then lost.
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn returned_messages_and_no_others_become_dead_letters() {
+    skip_without_broker!();
     let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
     rabbit.declare("returns", table([("x-queue-type", string("quorum"))])).await;
     let (lost, routed): (Vec<_>, Vec<_>) = numbers(3_000).into_iter().partition(|number| number.ends_with("77"));
@@ -62,8 +62,8 @@ async fn returned_messages_and_no_others_become_dead_letters() {
 }
 
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn record_that_amqp_or_the_broker_cannot_carry_is_rejected_alone() {
+    skip_without_broker!();
     let rabbit = Rabbit::connect().await;
     rabbit.declare("odd", table([])).await;
     let sink = Destination::exchange(broker(), "odd").impersonating().open().await.unwrap();
@@ -94,8 +94,8 @@ async fn record_that_amqp_or_the_broker_cannot_carry_is_rejected_alone() {
 }
 
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn unusual_records_do_not_break_the_connection() {
+    skip_without_broker!();
     let rabbit = Rabbit::connect().await;
     for kind in ["classic", "quorum"] {
         rabbit.declare("unusual", table([("x-queue-type", string(kind))])).await;
@@ -117,8 +117,8 @@ async fn unusual_records_do_not_break_the_connection() {
 }
 
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn full_queue_slows_the_sink_down_and_gets_each_message_once() {
+    skip_without_broker!();
     let rabbit = Rabbit::connect().await;
     let limits = table([("x-max-length", AMQPValue::LongInt(20)), ("x-overflow", string("reject-publish"))]);
     rabbit.declare("full", limits).await;
@@ -140,8 +140,8 @@ async fn full_queue_slows_the_sink_down_and_gets_each_message_once() {
 }
 
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn missing_destination_is_an_error_and_makes_no_dead_letters() {
+    skip_without_broker!();
     let rabbit = Rabbit::connect().await;
     rabbit.declare("missing", table([])).await;
     let destinations = [Destination::exchange(broker(), "missing"), Destination::queue(broker(), "missing")];
@@ -156,8 +156,8 @@ async fn missing_destination_is_an_error_and_makes_no_dead_letters() {
 }
 
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn blocked_connection_is_reported_and_no_second_one_is_opened() {
+    skip_without_broker!();
     let rabbit = Rabbit::connect().await;
     rabbit.declare("blocked", table([])).await;
     let destination = Destination::queue(broker().with_timeout(Duration::from_secs(3)), "blocked");

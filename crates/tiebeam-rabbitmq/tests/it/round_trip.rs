@@ -83,8 +83,8 @@ void
 amqp-bridge=in"#;
 
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn properties_and_typed_headers_are_readable_in_the_topic_and_return_unchanged() {
+    skip_without_broker!();
     let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
     rabbit.declare("all-in", table([])).await;
     rabbit.declare("all-out", table([])).await;
@@ -114,8 +114,8 @@ async fn properties_and_typed_headers_are_readable_in_the_topic_and_return_uncha
 }
 
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn messages_do_not_circle_between_a_topic_and_an_exchange() {
+    skip_without_broker!();
     let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
     rabbit.declare("circle", table([])).await;
     rabbit.declare("circle-audit", table([])).await;
@@ -140,8 +140,8 @@ async fn messages_do_not_circle_between_a_topic_and_an_exchange() {
 }
 
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn another_cluster_with_the_same_names_is_not_taken_for_a_loop() {
+    skip_without_broker!();
     let (first, second, rabbit) = (Node::start(1).await, Node::start(1).await, Rabbit::connect().await);
     rabbit.declare("there", table([])).await;
     rabbit.declare("back", table([])).await;

@@ -35,8 +35,8 @@ async fn start(system: &System, queue: &str) -> (RunningPipeline, impl Fn() -> u
 }
 
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn source_acknowledges_what_is_handled_and_returns_the_rest() {
+    skip_without_broker!();
     let (system, rabbit) = (System::new(NodeId(1), Incarnation(1)), Rabbit::connect().await);
     rabbit.declare("stage", table([])).await;
     let (pipeline, count) = start(&system, "stage").await;
@@ -56,8 +56,8 @@ async fn source_acknowledges_what_is_handled_and_returns_the_rest() {
 }
 
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn source_consumes_again_after_the_broker_has_cancelled_it() {
+    skip_without_broker!();
     let (system, rabbit) = (System::new(NodeId(1), Incarnation(1)), Rabbit::connect().await);
     let (pipeline, count) = start(&system, "again").await;
     for round in 1..=2 {

@@ -64,14 +64,17 @@ const WRAPPERS: [(&str, &str); 6] = [
     ("quinn", "tiebeam-net"),
     ("rustls", "tiebeam-net"),
 ];
-/// Crates that may use a wrapped library all the same: the HTTP clients and the listener for Kafka's clients are
-/// configured with types of rustls, and the dashboard and the gateway add routes to the admin server.
-const WRAPPER_EXCEPTIONS: [(&str, &str); 5] = [
+/// Crates that may use a wrapped library all the same: the clients of other systems and the listener for Kafka's
+/// clients are configured with types of rustls, and three crates add routes to the admin server.
+const WRAPPER_EXCEPTIONS: [(&str, &str); 8] = [
     ("axum", "tiebeam-dashboard"),
     ("axum", "tiebeam-gateway"),
+    ("axum", "tiebeam-schema-registry"),
     ("rustls", "tiebeam-admin-client"),
     ("rustls", "tiebeam-kafka"),
     ("rustls", "tiebeam-http"),
+    ("rustls", "tiebeam-graph"),
+    ("rustls", "tiebeam-rabbitmq"),
 ];
 
 /// Checks every dependency between crates, and what the pure layers use.
