@@ -243,7 +243,7 @@ async fn stage_opens_its_sink_again_after_a_failure_and_reports_rejections() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn position_begins_where_it_is_told_changes_only_in_a_pause_and_skips_nothing_silently() {
+async fn position_begins_at_the_start_changes_only_in_a_pause_and_skips_nothing_silently() {
     let (memory, node, _dir) = start().await;
     let (topics, group) = (node.handle().topics(), "/api/topics/orders/groups/tiebeam.bridge.out");
     topics.publish("orders", "old").await.unwrap();

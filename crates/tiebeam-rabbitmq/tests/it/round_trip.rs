@@ -140,6 +140,19 @@ async fn messages_do_not_circle_between_a_topic_and_an_exchange() {
 }
 
 #[tokio::test]
+async fn message_that_returns_through_a_dead_letter_exchange_is_a_dead_letter() {
+    skip_without_broker!();
+    let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
+    rabbit.declare("expired", table([])).await;
+    let expiry = [("x-message-ttl", AMQPValue::LongInt(0)), ("x-dead-letter-exchange", string("expired"))];
+    rabbit.declare("work", table(expiry)).await;
+    let mut inbound = node.run(Inbound, settings(json!({"queue": "expired"}))).await;
+    let _outbound = node.run(Outbound, settings(json!({"exchange": "work"}))).await;
+    node.publish([Record::new("job").with_key("to.a")]).await;
+    assert_eq!(inbound.handled(1).await, [0, 0, 1]);
+}
+
+#[tokio::test]
 async fn another_cluster_with_the_same_names_is_not_taken_for_a_loop() {
     skip_without_broker!();
     let (first, second, rabbit) = (Node::start(1).await, Node::start(1).await, Rabbit::connect().await);
