@@ -138,7 +138,10 @@ class Test:
 
     def check_dead_letters(self, report: Report, count: int) -> None:
         """A kill may repeat a dead letter."""
-        letters = self.nodes.require("GET", "/api/topics/bridge.routes.dead-letter/records?from=beginning&limit=1000")["records"]
+        letters, start = [], "beginning"
+        while (page := self.nodes.require("GET", f"/api/topics/bridge.routes.dead-letter/records?from={start}"))["records"]:
+            letters += page["records"]
+            start = page["next"]
         headers = [{header["name"]: header["value"] for header in letter["headers"]} for letter in letters]
         origins = {(of["tiebeam-origin-partition"], of["tiebeam-origin-offset"]) for of in headers}
         report.add("faulty records without a dead letter", count - len(origins), "", 0)
@@ -150,7 +153,7 @@ class Test:
         for code, count in collections.Counter(flight["origin"] for flight in flights).items():
             self.nodes.require("PUT", f"/api/workflows/{code}?definition=departures", {"code": code})
             instance = self.nodes.require("GET", f"/api/workflows/{code}?wait_ms={PATIENCE_S * 1000 // 4}")
-            wrong += instance.get("output") != count
+            wrong += instance["result"] != str(count)
         report.add("workflows with a wrong count of departures", wrong, "", 0)
 
 
