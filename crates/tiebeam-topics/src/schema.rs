@@ -28,7 +28,7 @@ pub enum SchemaError {
     Unavailable(String),
 }
 
-/// A registry of schemas.
+/// A schema registry.
 pub trait SchemaSource: Send + Sync + 'static {
     /// Checks that `data` names a schema of `subject`, and matches it.
     fn check<'a>(&'a self, subject: &'a str, data: &'a [u8]) -> BoxFuture<'a, Result<(), SchemaError>>;

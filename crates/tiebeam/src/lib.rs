@@ -64,7 +64,7 @@
 //! The feature `docker` adds the module `docker`, which makes containers children of supervisors.
 //! The feature `protobuf` lets types of `prost` travel between nodes as `Protobuf`, to ports, and through topics.
 //! The features `rabbitmq`, `kafka-bridge` and `graph` add connectors for bridges and pipelines, and `schemas` adds the
-//! registry of schemas. Each includes `node`.
+//! schema registry. Each includes `node`.
 //!
 //! By default this crate runs the actors and [pipelines](pipeline) of one process. The feature `node` adds clusters, in
 //! which actors on different nodes are started, called, linked and monitored in the same way:

@@ -1,4 +1,4 @@
-//! Tests `tiebeam bridge` against real nodes, and who may use the registry of schemas.
+//! Tests `tiebeam bridge` against real nodes, and who may use the schema registry.
 
 use tiebeam_node::wire::Role;
 use tiebeam_node::{AccessRole, token_entry};

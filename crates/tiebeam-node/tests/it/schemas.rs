@@ -1,4 +1,4 @@
-//! Tests the registry of schemas, and the topics that validate their records.
+//! Tests the schema registry, and the topics that validate their records.
 
 use std::time::Duration;
 
