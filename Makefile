@@ -19,8 +19,9 @@ TIME ?= 60
 FUZZ ?=
 NODES ?= 5
 GB ?= 10
+MODELS_PYTHON := ORT_DISABLE_TELEMETRY=1 target/tools/models/python/bin/python
 # Everything that users of the crate `tiebeam` can enable, so that all its examples are compiled.
-FEATURES := tiebeam/node,tiebeam/docker,tiebeam/protobuf,tiebeam/graph,tiebeam/rabbitmq,tiebeam/schemas
+FEATURES := tiebeam/node,tiebeam/docker,tiebeam/protobuf,tiebeam/graph,tiebeam/onnx,tiebeam/rabbitmq,tiebeam/schemas
 
 ##@ Every day
 .PHONY: help verify fix test build-tests doc demo
@@ -141,6 +142,18 @@ graph-integration: ## test queries against a real graph database, and write the 
 		scripts/graph_server.py cargo test --locked -p tiebeam-graph && \
 		scripts/graph-flights.py $(TARGET)/debug/tiebeam $(ARGS); \
 		else echo "skipped: the graph database, because there is no server"; fi
+
+.PHONY: models-integration bench-models
+test-integrations: models-integration
+models-integration: ## use real models through OpenAI's SDK, with too little room and while an edge is killed; then bench-models
+	cargo build --release --locked -p tiebeam-cli
+	if scripts/setup-models.sh; then $(MODELS_PYTHON) scripts/models-test.py $(TARGET)/release/tiebeam && $(MAKE) bench-models; \
+		else echo "skipped: real models, because their engines or files can't be installed"; fi
+
+bench-models: ## measure a model beside its bare engine: the time of a request, the rate, and deadlines at twice that rate
+	scripts/setup-models.sh
+	cargo build --release --locked -p tiebeam-cli
+	$(MODELS_PYTHON) scripts/models-speed.py $(TARGET)/release/tiebeam
 
 backup-integration: ## back up a small cluster under load to a real S3 server, restore it with another size, and compare
 	cargo build --locked -p tiebeam-cli

@@ -145,6 +145,27 @@ tests:
               todo: Their headers in its dead-letter topic have the errors.
   - interval: 1m
     input_series:
+      - {series: 'tiebeam_model_failures_total{instance="a", model="failing"}', values: 0+1x20}
+      - {series: 'tiebeam_model_failures_total{instance="a", model="good"}', values: 7x20}
+      - {series: 'tiebeam_model_requests_total{instance="a", model="failing", outcome="unavailable"}', values: 0+1x20}
+      - {series: 'tiebeam_model_requests_total{instance="a", model="good", outcome="answered"}', values: 0+1x20}
+    alert_rule_test:
+      - alertname: TiebeamModelFailing
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {instance: a, model: failing}
+            exp_annotations:
+              summary: Model failing keeps failing on a
+              todo: tiebeam model list has its last failure.
+      - alertname: TiebeamModelUnavailable
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {instance: a, model: failing, outcome: unavailable}
+            exp_annotations:
+              summary: No node could load model failing for requests to a
+              todo: tiebeam model load says why.
+  - interval: 1m
+    input_series:
       - {series: 'tiebeam_actor_crashes_total{instance="failing"}', values: 0+6x20}
       - {series: 'tiebeam_actor_crashes_total{instance="good"}', values: 500+1x20}
       - {series: 'tiebeam_agent_failures_total{instance="failing"}', values: 0+1x20}

@@ -241,6 +241,16 @@ groups:
         annotations:
           summary: "Bridge {{ $labels.bridge }} on {{ $labels.instance }} gives up records"
           todo: Their headers in its dead-letter topic have the errors.
+      - alert: TiebeamModelFailing
+        expr: increase(tiebeam_model_failures_total[10m]) > 2
+        annotations:
+          summary: "Model {{ $labels.model }} keeps failing on {{ $labels.instance }}"
+          todo: tiebeam model list has its last failure.
+      - alert: TiebeamModelUnavailable
+        expr: increase(tiebeam_model_requests_total{outcome="unavailable"}[5m]) > 0
+        annotations:
+          summary: "No node could load model {{ $labels.model }} for requests to {{ $labels.instance }}"
+          todo: tiebeam model load says why.
       - alert: TiebeamActorsCrashing
         expr: increase(tiebeam_actor_crashes_total[5m]) > 10
         for: 1m

@@ -21,6 +21,7 @@ pub const RESERVED_PREFIXES: &[&str] = &[
     "tiebeam/caches/",
     "tiebeam/deployments/",
     "tiebeam/kafka/groups/",
+    crate::model::MODELS_PREFIX,
     "tiebeam/rights/",
     "tiebeam/routes/",
     "tiebeam/schedules/",

@@ -23,6 +23,7 @@ mod health;
 mod key;
 mod log;
 mod metric;
+pub mod model;
 pub mod openapi;
 pub mod operation;
 pub mod operations;

@@ -68,6 +68,12 @@ pub(crate) struct DevArgs {
     /// Let deployments run this image, such as 'nginx:*'.
     #[arg(long, value_name = "IMAGE")]
     allow_image: Vec<String>,
+    /// Let the nodes run ONNX models with this library of ONNX Runtime.
+    #[arg(long, value_name = "FILE")]
+    onnx_runtime: Option<PathBuf>,
+    /// The memory that the models of each node may reserve, such as 2GiB. Default: half of the machine's.
+    #[arg(long, value_name = "SIZE")]
+    model_memory: Option<String>,
     #[command(subcommand)]
     command: Option<DevCommand>,
 }
@@ -91,10 +97,11 @@ enum DevCommand {
 pub(crate) fn run(args: &DevArgs) -> Result<()> {
     let Some(command) = &args.command else { return start(args) };
     let allows = !args.allow_program.is_empty() || !args.allow_image.is_empty();
-    if args.cores.is_some() || args.edges.is_some() || args.free_ports || args.chaos || allows {
+    let has_models = args.onnx_runtime.is_some() || args.model_memory.is_some();
+    if args.cores.is_some() || args.edges.is_some() || args.free_ports || args.chaos || allows || has_models {
         bail!(
-            "--cores, --edges, --free-ports, --chaos, --allow-program and --allow-image are for tiebeam dev without a \
-             command, which starts the cluster"
+            "--cores, --edges, --free-ports, --chaos, --allow-program, --allow-image, --onnx-runtime and \
+             --model-memory are for tiebeam dev without a command, which starts the cluster"
         );
     }
     let nodes = match command {
@@ -142,7 +149,8 @@ fn start(args: &DevArgs) -> Result<()> {
     let found = local::laid_out(&args.dir).unwrap_or(DEFAULT_NODE_COUNTS);
     let (cores, edges) = (args.cores.unwrap_or(found.0), args.edges.unwrap_or(found.1));
     let ports = if args.free_ports { Ports::Free } else { Ports::Default };
-    let services = services::section(&args.allow_program, &args.allow_image, edges)?;
+    let services = services::section(&args.allow_program, &args.allow_image, edges)?
+        + &services::models(args.onnx_runtime.as_deref(), args.model_memory.as_deref())?;
     std::fs::create_dir_all(&args.dir).with_context(|| format!("directory {} can't be made", args.dir.display()))?;
     let control = Control::claim(&args.dir)?;
     let chaos = if args.chaos { "[chaos]\nallowed = true\n\n" } else { "" };

@@ -18,7 +18,7 @@ use tiebeam_commands::exit::{FAILED, print_error};
 use tiebeam_commands::global::GlobalArgs;
 use tiebeam_commands::{
     actor, alerts, audit, backup, bridge, ca, cache, chaos, cluster, config, deploy, durable, events, http, kv, logs,
-    metrics, pipeline, qa, rights, route, schedule, service, task, topic, upgrade, workflow,
+    metrics, model, pipeline, qa, rights, route, schedule, service, task, topic, upgrade, workflow,
 };
 use tiebeam_node::StartError;
 
@@ -109,6 +109,8 @@ enum Command {
     Route(route::RouteArgs),
     /// Copy records between topics and RabbitMQ, other Kafka brokers or a graph database.
     Bridge(bridge::BridgeArgs),
+    /// Add, load and call models for embeddings, classification and chat.
+    Model(model::ModelArgs),
     /// Call, show and delete durable actors.
     Durable(durable::DurableArgs),
     /// Start workflows by cron expressions and at intervals.
@@ -209,6 +211,7 @@ fn run(command: Command) -> Result<ExitCode> {
         Command::Rights(command) => return rights::run(command),
         Command::Route(args) => return route::run(args),
         Command::Bridge(args) => return bridge::run(args),
+        Command::Model(args) => return model::run(args),
         Command::Durable(args) => return durable::run(args),
         Command::Schedule(args) => return schedule::run(args),
         Command::Service(args) => return service::run(args),

@@ -26,6 +26,7 @@ pub mod http;
 pub mod kv;
 pub mod logs;
 pub mod metrics;
+pub mod model;
 pub mod output;
 pub mod pipeline;
 pub mod qa;

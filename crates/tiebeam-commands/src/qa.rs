@@ -13,8 +13,8 @@ use tiebeam_admin_client::ErrorKind;
 use tiebeam_api::ClusterHealth;
 use tiebeam_api::operations::{
     GetCaller, GetChaos, GetCluster, GetKey, GetMetrics, GetTopic, GetTopicSettings, GetUpgrade, GrantLease,
-    ListAlerts, ListBackupJobs, ListBridges, ListDeadLetters, ListGroups, ListPipelines, ListQueues, ListRoutes,
-    ListServices, ListTopicTransactions, ListTopics, PutKey, RevokeLease,
+    ListAlerts, ListBackupJobs, ListBridges, ListDeadLetters, ListGroups, ListModels, ListPipelines, ListQueues,
+    ListRoutes, ListServices, ListTopicTransactions, ListTopics, PutKey, RevokeLease,
 };
 
 use self::checks::{Finding, Outage, Severity};
@@ -60,7 +60,7 @@ enum Section {
     Workflows,
     /// Backups that have failed, are damaged or are overdue.
     Backups,
-    /// Services without a healthy instance.
+    /// Services without a healthy instance, and models that fail or have no node.
     Services,
     /// Stages that fail, on the node that is asked.
     Pipelines,
@@ -151,9 +151,9 @@ fn severity_label(severity: Severity) -> String {
 }
 
 /// Returns an empty list if the node runs the previous release, which has no routes, queues or schedules.
-fn or_none<T>(listed: Result<Vec<T>, (ErrorKind, anyhow::Error)>) -> Result<Vec<T>> {
+fn or_none<T: Default>(listed: Result<T, (ErrorKind, anyhow::Error)>) -> Result<T> {
     match listed {
-        Err((ErrorKind::NotFound, _)) => Ok(Vec::new()),
+        Err((ErrorKind::NotFound, _)) => Ok(T::default()),
         listed => listed.map_err(|(_, error)| error),
     }
 }
@@ -212,7 +212,7 @@ impl Node {
                 Err((ErrorKind::NotFound | ErrorKind::Conflict, _)) => checks::backups(&[], &ClusterHealth::default()),
                 Err((_, error)) => return Err(error),
             },
-            Section::Services => checks::services(&self.send(ListServices::new())?),
+            Section::Services => self.check_services(outage.keys)?,
             Section::Pipelines => checks::pipelines(&self.send(ListPipelines::new())?),
             Section::Alerts => match self.try_send(ListAlerts::new()) {
                 Ok(list) => checks::alerts(&list),
@@ -222,6 +222,14 @@ impl Node {
             },
             Section::Dashboard => checks::dashboard(&self.dashboard_page("/")?, &self.send(GetChaos::new())?),
         })
+    }
+
+    fn check_services(&self, are_keys_offline: bool) -> Result<Vec<Finding>> {
+        let mut findings = checks::services(&self.send(ListServices::new())?);
+        if !are_keys_offline {
+            findings.extend(checks::models(&or_none(self.try_send(ListModels::new()))?));
+        }
+        Ok(findings)
     }
 
     /// Checks groups, queues, routes and bridges, their dead letters, and the transactions that they wait for.

@@ -96,13 +96,20 @@ impl Allowed {
         }
     }
 
+    /// Checks that the node may run `command` without variables of its own.
+    ///
+    /// # Errors
+    /// Names the program.
+    pub fn permit_command(&self, command: &[String]) -> Result<(), NotAllowed> {
+        let is_allowed = self.programs.iter().any(|pattern| matches_command(pattern, command));
+        is_allowed.then_some(()).ok_or_else(|| NotAllowed::Program(command.first().cloned().unwrap_or_default()))
+    }
+
     fn permit_program(&self, command: &[String], spec: &DeploymentSpec) -> Result<(), NotAllowed> {
         let mut refused_variable = None;
         for pattern in &self.programs {
             let variables = pattern.split_whitespace().map_while(|word| word.split_once('='));
-            let mut words = pattern.split_whitespace().skip(variables.clone().count()).peekable();
-            let mut given = command.iter();
-            if words.peek().is_none() || !words.all(|word| given.next().is_some_and(|given| matches(word, given))) {
+            if !matches_command(pattern, command) {
                 continue;
             }
             // The value of a secret is unknown here, so it needs `NAME=*`.
@@ -120,6 +127,13 @@ impl Allowed {
         }
         Err(refused_variable.unwrap_or_else(|| NotAllowed::Program(command.first().cloned().unwrap_or_default())))
     }
+}
+
+/// Returns whether the words of `pattern` that follow its variables match the first words of `command`.
+fn matches_command(pattern: &str, command: &[String]) -> bool {
+    let mut words = pattern.split_whitespace().skip_while(|word| word.contains('=')).peekable();
+    let mut given = command.iter();
+    words.peek().is_some() && words.all(|word| given.next().is_some_and(|given| matches(word, given)))
 }
 
 fn loads_code(variable: &str) -> bool {

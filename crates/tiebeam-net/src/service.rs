@@ -70,6 +70,8 @@ impl Service {
     pub const ALERTS: Self = Self(35);
     /// Requests for the state of the bridges on a node. From cluster version 3 on.
     pub const BRIDGES: Self = Self(36);
+    /// Calls of models, and requests for their replicas. From cluster version 3 on.
+    pub const MODELS: Self = Self(37);
     /// The first number that applications may use for their own services.
     pub const APPLICATION: Self = Self(1024);
 
@@ -80,7 +82,7 @@ impl Service {
     /// | gossip, actor, share, rpc, certificate, lease, relay, layout, gateway, orchestrator, agent | yes | yes | no |
     /// | metrics, alerts, logs, tasks | yes | yes | no |
     /// | events, caches | yes | yes | no |
-    /// | router, bridges | yes | yes | no |
+    /// | router, bridges, models | yes | yes | no |
     /// | raft, recovery | yes | no | no |
     /// | inspect | yes | no | yes |
     /// | pass | no | no | yes |
@@ -95,7 +97,7 @@ impl Service {
             Self::LAYOUT | Self::GATEWAY | Self::ORCHESTRATOR | Self::AGENT => matches!(role, Role::Core | Role::Edge),
             Self::METRICS | Self::ALERTS | Self::LOGS | Self::TASKS => matches!(role, Role::Core | Role::Edge),
             Self::EVENTS | Self::CACHES => matches!(role, Role::Core | Role::Edge),
-            Self::ROUTER | Self::BRIDGES => matches!(role, Role::Core | Role::Edge),
+            Self::ROUTER | Self::BRIDGES | Self::MODELS => matches!(role, Role::Core | Role::Edge),
             Self::GOSSIP | Self::ACTOR | Self::SHARE | Self::RPC | Self::CERTIFICATE | Self::LEASE | Self::RELAY => {
                 matches!(role, Role::Core | Role::Edge)
             }
@@ -133,6 +135,7 @@ impl Service {
             Self::CACHES => Some("caches"),
             Self::ROUTER => Some("router"),
             Self::BRIDGES => Some("bridges"),
+            Self::MODELS => Some("models"),
             Self::RECOVERY => Some("recovery"),
             Self::METRICS => Some("metrics"),
             Self::ALERTS => Some("alerts"),
@@ -174,6 +177,7 @@ mod tests {
         assert_eq!(row(Service::PASS), [false, false, true]);
         assert_eq!(row(Service::ROUTER), [true, true, false]);
         assert_eq!(row(Service::BRIDGES), [true, true, false]);
+        assert_eq!(row(Service::MODELS), [true, true, false]);
         assert_eq!(row(Service::METRICS), [true, true, false]);
         assert_eq!(row(Service::LAYOUT), [true, true, false]);
         for service in [Service::GATEWAY, Service::ORCHESTRATOR, Service::AGENT, Service::LOGS, Service::TASKS] {

@@ -24,6 +24,7 @@ pub use tiebeam_backup::BackupSection;
 use tiebeam_cluster::quorum::SplitStrategy;
 use tiebeam_cluster::services::WhenCutOff;
 use tiebeam_cluster::{EdgeTopology, Seed};
+pub use tiebeam_model_host::ModelsSection;
 use tiebeam_net::{Cookie, CookieTooShort, DenyList, DenyListEntry, Identity};
 use tiebeam_resources::Thresholds;
 use tiebeam_subsystem::Section;
@@ -68,6 +69,8 @@ pub struct Config {
     pub tasks: TasksSection,
     /// `[services]`
     pub services: ServicesSection,
+    /// `[models]`
+    pub models: ModelsSection,
     /// `[resources]`
     pub resources: Thresholds,
     /// `[chaos]`
@@ -103,6 +106,7 @@ impl fmt::Debug for Config {
             access,
             tasks,
             services,
+            models,
             resources,
             chaos,
             metrics,
@@ -118,7 +122,7 @@ impl fmt::Debug for Config {
         debug.field("tasks", tasks).field("traces", traces).field("https", https).field("topics", topics);
         debug.field("services", services).field("resources", resources).field("metrics", metrics);
         debug.field("log", log).field("background", background).field("otlp_headers", otlp_headers);
-        debug.field("backup", backup).field("apps", &apps.keys()).finish()
+        debug.field("models", models).field("backup", backup).field("apps", &apps.keys()).finish()
     }
 }
 
@@ -360,11 +364,11 @@ pub struct ChaosSection {
 
 impl Config {
     /// Returns the sections that belong to subsystems.
-    fn sections(&self) -> [&dyn Section; 6] {
-        [&self.topics, &self.kafka, &self.tasks, &self.backup, &self.services, &self.metrics]
+    fn sections(&self) -> [&dyn Section; 7] {
+        [&self.topics, &self.kafka, &self.tasks, &self.backup, &self.services, &self.models, &self.metrics]
     }
 
-    /// Returns whether the node runs the instances of deployments.
+    /// Returns whether the node runs the instances of deployments, and loads models.
     pub(crate) fn runs_instances(&self) -> bool {
         self.role() == Role::Edge || self.services.on_core
     }

@@ -11,6 +11,7 @@ use tiebeam_kv::Kv;
 use tiebeam_kv::settings::{LiveSettings, Settings};
 use tiebeam_layout::LayoutManager;
 use tiebeam_log::{Client, Route};
+use tiebeam_models::{Model, Models};
 use tiebeam_resources::ResourceMonitor;
 use tiebeam_rights::Rights;
 use tiebeam_scheduler::Schedules;
@@ -50,6 +51,7 @@ pub struct Handle {
     durable_actors: DurableActors,
     schedules: Schedules,
     gateway: Gateway,
+    models: Models,
     events: Events,
     tasks: Tasks,
     telemetry: Telemetry,
@@ -80,6 +82,7 @@ impl Handle {
         #[cfg(feature = "schemas")]
         topics.topics().schemas().install(tiebeam_schema_registry::SchemaCache::new(context.kv.clone()));
         Self {
+            models: Models::new(context.cluster.clone(), context.kv.clone(), topics.topics().clone()),
             events: Events::new(&context, topics.topics().clone()),
             topics,
             caches: Caches::new(context.kv.clone(), context.cluster.clone()),
@@ -152,6 +155,18 @@ impl Handle {
     #[must_use]
     pub fn graph(&self, name: &str) -> tiebeam_graph::Graph {
         self.graphs.get(name)
+    }
+
+    /// Returns the model `name`. Its calls fail while there is no such model.
+    #[must_use]
+    pub fn model(&self, name: &str) -> Model {
+        self.models.get(name)
+    }
+
+    /// Returns the cluster's models, and their jobs.
+    #[must_use]
+    pub const fn models(&self) -> &Models {
+        &self.models
     }
 
     /// Returns the cluster's schedules, which start workflows by cron expressions and at intervals.

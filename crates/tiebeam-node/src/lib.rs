@@ -70,8 +70,8 @@ pub use app::{AppError, Application};
 pub use client::Client;
 pub use config::{
     AccessSection, BackupSection, ChaosSection, ClusterSection, Config, ConfigError, HttpsSection, JoinSection,
-    KafkaSection, ListenSection, MetricsSection, NAME_BYTES_MAX, NodeSection, OtlpHeadersSection, ServicesSection,
-    TasksSection, TlsSection, TopicsSection, TracesSection,
+    KafkaSection, ListenSection, MetricsSection, ModelsSection, NAME_BYTES_MAX, NodeSection, OtlpHeadersSection,
+    ServicesSection, TasksSection, TlsSection, TopicsSection, TracesSection,
 };
 pub use data_dir::DataDirError;
 pub use embedded::EmbeddedError;

@@ -32,6 +32,7 @@ use tiebeam_durable_host::DurableHost;
 use tiebeam_event_store::EventStore;
 use tiebeam_http::AllowedHosts;
 use tiebeam_http::otlp::{MetricsClient, Signal, SpanExport};
+use tiebeam_model_host::{ModelHost, Serving};
 use tiebeam_orchestrator::Orchestrator;
 use tiebeam_router::Router;
 use tiebeam_scheduler::Scheduler;
@@ -124,6 +125,7 @@ impl Subsystems {
             registry.set_bound_runner(Arc::new(bindings.clone()));
             #[cfg(feature = "graph")]
             registry.set_graph_runner(Arc::new(handle.graphs.clone()));
+            registry.set_model_runner(Arc::new(handle.models().clone()));
             apps.register_workflows(registry);
             workflow_code.extend(registry.names().map(str::to_owned));
         };
@@ -162,6 +164,7 @@ impl Subsystems {
             Box::new(graphs::GraphPools::new(context, handle.graphs.clone())),
             #[cfg(feature = "schemas")]
             Box::new(tiebeam_schema_registry::SchemaRegistry::new(context)),
+            Box::new(models(config, handle)),
             Box::new(bindings),
             Box::new(GatewayRoutes(handle.deployments().clone())),
             Box::new(Logs::new(context)),
@@ -205,6 +208,13 @@ fn durable_host(handle: &Handle, replicas: Option<Replicas>, apps: &Apps) -> Res
     Ok(DurableHost::new(&handle.context, replicas, codes, clients))
 }
 
+fn models(config: &Config, handle: &Handle) -> ModelHost {
+    let serving =
+        Serving { section: &config.models, dir: &config.node.dir, allow_programs: &config.services.allow_programs };
+    let serving = config.runs_instances().then_some(serving);
+    ModelHost::new(&handle.context, handle.models().clone(), handle.topics().clone(), serving)
+}
+
 fn bindings(config: &Config, handle: &Handle) -> Result<BindingHost, StartError> {
     let hosts = AllowedHosts::new(&config.tasks.hosts)?;
     let (topics, actors) = (handle.topics().clone(), handle.durable_actors().clone());
@@ -214,5 +224,6 @@ fn bindings(config: &Config, handle: &Handle) -> Result<BindingHost, StartError>
 fn router(config: &Config, handle: &Handle, workflow_code: BTreeSet<String>) -> Result<Router, StartError> {
     let (topics, workflows) = (handle.topics().clone(), (handle.workflows().clone(), handle.durable_actors().clone()));
     let hosts = AllowedHosts::new(&config.tasks.hosts)?;
-    Ok(Router::new(&handle.context, topics, workflows, workflow_code, handle.deployments().clone(), hosts))
+    let services = (handle.deployments().clone(), handle.models().clone());
+    Ok(Router::new(&handle.context, topics, workflows, workflow_code, services, hosts))
 }

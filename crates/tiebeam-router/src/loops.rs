@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use tiebeam_api::route::{RouteSpec, RouteTarget};
+use tiebeam_api::route::RouteSpec;
 
 use crate::stored::{dead_letter_topic, source_topics};
 
@@ -27,13 +27,12 @@ pub(crate) fn find(new: &RouteSpec, others: &[&RouteSpec]) -> Option<Vec<String>
 }
 
 fn outputs(spec: &RouteSpec) -> impl Iterator<Item = String> {
-    let target = if let RouteTarget::Topic(topic) = &spec.to { Some(topic.clone()) } else { None };
-    target.into_iter().chain([dead_letter_topic(&spec.name)])
+    spec.to.topic().map(str::to_owned).into_iter().chain([dead_letter_topic(&spec.name)])
 }
 
 #[cfg(test)]
 mod tests {
-    use tiebeam_api::route::RouteSource;
+    use tiebeam_api::route::{RouteSource, RouteTarget};
 
     use super::*;
 

@@ -9,6 +9,7 @@ use tiebeam_gateway::Gateway;
 use tiebeam_http::{AllowedHosts, HttpTasks};
 use tiebeam_kv::settings::Settings;
 use tiebeam_metrics::Scrape;
+use tiebeam_models::Models;
 use tiebeam_subsystem::{Branch, Context, Subsystem, Tree, task};
 use tiebeam_topics::Topics;
 use tiebeam_wire::Role;
@@ -30,13 +31,13 @@ impl Router {
         topics: Topics,
         (workflows, actors): (Workflows, DurableActors),
         workflow_code: BTreeSet<String>,
-        gateway: Gateway,
+        (gateway, models): (Gateway, Models),
         hosts: AllowedHosts,
     ) -> Self {
         let (http, settings) = (Arc::new(HttpTasks::new(hosts)), Settings::new(context.kv.clone(), &*context.name));
         let activities = Activities::new(workflow_code);
         activities.serve_on(&context.cluster);
-        let targets = Targets { topics, workflows, actors, gateway, http, settings };
+        let targets = Targets { topics, workflows, actors, gateway, models, http, settings };
         Self(Runner { context: context.clone(), targets, activities })
     }
 }

@@ -94,6 +94,13 @@ impl Routes {
         }
         match &spec.to {
             RouteTarget::Topic(topic) => drop(topics.find_latest(topic).await?),
+            RouteTarget::Model { name, topic } => {
+                topics.find_latest(topic).await?;
+                let declared = tiebeam_models::declaration::Declaration::get(&self.context.kv, name).await;
+                declared.map_err(|error| {
+                    if error.is_retryable() { Problem::unavailable(error) } else { Problem::not_found(error) }
+                })?;
+            }
             RouteTarget::Workflow(name) => {
                 let definition = workflows.definition(name, None).await;
                 if definition.map_err(|error| Problem::unavailable(error_chain(&error)))?.is_none() {
@@ -240,8 +247,8 @@ impl Routes {
 /// Refuses the topics that only the cluster writes to. Delayed records would also enter their topic unseen by the
 /// search for loops.
 fn check_writable(target: &RouteTarget) -> Result<(), Problem> {
-    match target {
-        RouteTarget::Topic(topic) if is_event_topic(topic) || delay::target_of(topic).is_some() => {
+    match target.topic() {
+        Some(topic) if is_event_topic(topic) || delay::target_of(topic).is_some() => {
             Err(Problem::invalid(format!("to.topic: only the cluster writes to {topic}")))
         }
         _ => Ok(()),

@@ -107,7 +107,7 @@ impl Rule {
         }
         let mut record = input.record;
         // In a compacted topic, a record without a value deletes its key, so it must stay as it is.
-        let is_tombstone = value.is_none() && matches!(self.spec.to, RouteTarget::Topic(_));
+        let is_tombstone = value.is_none() && self.spec.to.topic().is_some();
         if let Some(transform) = self.transform.as_ref().filter(|_| !is_tombstone) {
             let result = evaluate("transform", transform, &variables)?.ok_or(RuleError::NoResult)?;
             record.value = Some(result.to_string().into());

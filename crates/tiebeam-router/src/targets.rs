@@ -1,4 +1,4 @@
-//! Sends messages to topics, workflows, actors, services and webhooks, and decides which failures are worth another attempt.
+//! Sends messages to topics, workflows, actors, services, models and webhooks, and decides which failures are worth another attempt.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use tiebeam_durable::{DurableActors, DurableError};
 use tiebeam_gateway::{DeploymentCallError, Gateway};
 use tiebeam_http::{HttpTasks, retry_after};
 use tiebeam_kv::settings::Settings;
+use tiebeam_models::{ModelErrorKind, Models};
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::{PublishError, Topics};
 use tiebeam_workflow::{StartDeployedError, Workflows};
@@ -30,6 +31,7 @@ pub(crate) struct Targets {
     pub(crate) workflows: Workflows,
     pub(crate) actors: DurableActors,
     pub(crate) gateway: Gateway,
+    pub(crate) models: Models,
     pub(crate) http: Arc<HttpTasks>,
     pub(crate) settings: Settings,
 }
@@ -52,14 +54,12 @@ impl Targets {
     /// Sends messages in order, and returns when the target has confirmed them all.
     pub(crate) async fn send(&self, spec: &RouteSpec, messages: Vec<Message>) -> Result<(), SendError> {
         match &spec.to {
-            RouteTarget::Topic(topic) if !messages.is_empty() => {
-                let records = messages.into_iter().map(|of| (None, with_key_header(of.record, of.idempotency_key)));
-                match self.topics.publish_all(topic, records.collect()).await {
-                    Ok(_) => Ok(()),
-                    Err(error @ PublishError::Record { .. }) => Err(permanent(&error)),
-                    Err(error @ PublishError::Schema { .. }) if !error.is_retryable() => Err(permanent(&error)),
-                    Err(error) => Err(retryable(&error)),
+            RouteTarget::Topic(topic) if !messages.is_empty() => self.publish(topic, messages).await,
+            RouteTarget::Model { name, topic } => {
+                for message in messages {
+                    self.publish(topic, vec![self.call_model(name, message).await?]).await?;
                 }
+                Ok(())
             }
             RouteTarget::Actor(method) => {
                 for message in messages {
@@ -74,6 +74,28 @@ impl Targets {
                 Ok(())
             }
         }
+    }
+
+    async fn publish(&self, topic: &str, messages: Vec<Message>) -> Result<(), SendError> {
+        let records = messages.into_iter().map(|of| (None, with_key_header(of.record, of.idempotency_key)));
+        match self.topics.publish_all(topic, records.collect()).await {
+            Ok(_) => Ok(()),
+            Err(error @ PublishError::Record { .. }) => Err(permanent(&error)),
+            Err(error @ PublishError::Schema { .. }) if !error.is_retryable() => Err(permanent(&error)),
+            Err(error) => Err(retryable(&error)),
+        }
+    }
+
+    /// Returns the message with the model's answer as its value. One without a value deletes its key, and stays so.
+    async fn call_model(&self, name: &str, mut message: Message) -> Result<Message, SendError> {
+        let Some(request) = message.record.value.take() else { return Ok(message) };
+        let answer = self.models.get(name).slow().call_bytes(request).await;
+        let failed = |error: tiebeam_models::ModelError| match error.kind() {
+            ModelErrorKind::Invalid => permanent(&error),
+            _ => retryable(&error),
+        };
+        message.record.value = Some(answer.map_err(failed)?);
+        Ok(message)
     }
 
     async fn call_actor(&self, target: &str, Message { idempotency_key, record }: Message) -> Result<(), SendError> {

@@ -32,6 +32,8 @@ pub enum Branch {
     Workflows,
     /// Decides which cores vote and hold replicas, and which nodes run the instances of deployments.
     Orchestration,
+    /// The coordinator of models, their jobs, and their replicas.
+    Models,
     /// The applications.
     Apps,
     /// The instances of deployments. They may be actors that an application offers.
@@ -39,12 +41,13 @@ pub enum Branch {
 }
 
 impl Branch {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::Storage,
         Self::Foundation,
         Self::Messaging,
         Self::Workflows,
         Self::Orchestration,
+        Self::Models,
         Self::Apps,
         Self::Services,
     ];
@@ -56,6 +59,7 @@ impl Branch {
             Self::Messaging => "messaging",
             Self::Workflows => "workflows",
             Self::Orchestration => "orchestration",
+            Self::Models => "models",
             Self::Apps => "apps",
             Self::Services => "services",
         }

@@ -89,7 +89,7 @@ pub use search::{Attributes, Found, JOURNAL_ATTRIBUTE, Search};
 pub use statistics::{DefinitionStatistics, Durations, HourStatistics, Statistics};
 pub use task::{
     AWS_ARN_PREFIX, HTTP_INVOKE, HTTP_INVOKE_WITH_TOKEN, TaskCall, TaskError, TaskRunner, durable_method,
-    graph_database,
+    graph_database, model_name,
 };
 pub use testkit::TestKit;
 pub use tiebeam_resilience::Backoff;

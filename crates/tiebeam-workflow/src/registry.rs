@@ -24,6 +24,7 @@ pub struct Registry {
     task_runner: Option<Arc<dyn TaskRunner>>,
     bound_runner: Option<Arc<dyn BoundRunner>>,
     graph_runner: Option<Arc<dyn TaskRunner>>,
+    model_runner: Option<Arc<dyn TaskRunner>>,
     workflows: Option<Workflows>,
     dispatcher: Dispatcher,
     published_versions: Option<Arc<dyn PublishedVersions>>,
@@ -96,6 +97,16 @@ impl Registry {
     #[doc(hidden)]
     pub fn set_graph_runner(&mut self, runner: Arc<dyn TaskRunner>) {
         self.graph_runner = Some(runner);
+    }
+
+    /// Makes `runner` run the tasks that call a model.
+    #[doc(hidden)]
+    pub fn set_model_runner(&mut self, runner: Arc<dyn TaskRunner>) {
+        self.model_runner = Some(runner);
+    }
+
+    pub(crate) const fn model_runner(&self) -> Option<&Arc<dyn TaskRunner>> {
+        self.model_runner.as_ref()
     }
 
     pub(crate) const fn graph_runner(&self) -> Option<&Arc<dyn TaskRunner>> {

@@ -12,7 +12,7 @@ use tiebeam_states::value::Value;
 use crate::binding::{Dispatched, is_bound};
 use crate::registry::Registry;
 use crate::task::{
-    START_EXECUTION_PREFIX, TaskCall, TaskError, activity_name, durable_method, graph_database, signal_name,
+    START_EXECUTION_PREFIX, TaskCall, TaskError, activity_name, durable_method, graph_database, model_name, signal_name,
 };
 
 impl Registry {
@@ -41,7 +41,8 @@ impl Registry {
     ) -> BoxFuture<'static, Result<Dispatched, TaskError>> {
         let role = credentials.and_then(|of| of.get("RoleArn")?.as_str()).map(str::to_owned);
         let graphs = self.graph_runner().filter(|_| graph_database(&call.resource).is_some());
-        match (graphs.or_else(|| self.task_runner()), self.bound_runner()) {
+        let models = self.model_runner().filter(|_| model_name(&call.resource).is_some());
+        match (graphs.or(models).or_else(|| self.task_runner()), self.bound_runner()) {
             // A test kit has no bound runner, and mocks these tasks too.
             (_, Some(_)) if graphs.is_none() && graph_database(&call.resource).is_some() => {
                 ready(Err(TaskError::new(names::TASK_FAILED, "this node was built without the feature graph"))).boxed()

@@ -92,9 +92,23 @@ const GRAPH_PREFIX: &str = "graph:";
 #[must_use]
 #[doc(hidden)]
 pub fn graph_database(resource: &Resource) -> Option<&str> {
+    name_after(GRAPH_PREFIX, resource)
+}
+
+/// The resource prefix of tasks that call a model. Its name follows.
+const MODEL_PREFIX: &str = "model:";
+
+/// Returns the name of the model that a task calls.
+#[must_use]
+#[doc(hidden)]
+pub fn model_name(resource: &Resource) -> Option<&str> {
+    name_after(MODEL_PREFIX, resource)
+}
+
+fn name_after<'a>(prefix: &str, resource: &'a Resource) -> Option<&'a str> {
     let is_name =
         |name: &&str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
-    resource.name().strip_prefix(GRAPH_PREFIX).filter(is_name)
+    resource.name().strip_prefix(prefix).filter(is_name)
 }
 
 /// The name of the signal that a task waits for; none if it calls something.
@@ -125,7 +139,7 @@ fn unsupported(resource: &Resource) -> Option<String> {
     let shown = tiebeam_states::definition::redacted_url(resource);
     match parsed {
         _ if is_url || is_built_in(parsed) || durable_method(parsed).is_some() => None,
-        _ if graph_database(parsed).is_some() => None,
+        _ if graph_database(parsed).is_some() || model_name(parsed).is_some() => None,
         _ if resource.contains("${") => {
             let name = shown.split("${").nth(1).and_then(|rest| rest.split('}').next()).unwrap_or_default();
             Some(format!("${{{name}}} has no value; hint: --set {name}=VALUE"))
@@ -143,7 +157,7 @@ fn unsupported(resource: &Resource) -> Option<String> {
         _ => Some(format!(
             "resource {shown:?} can't be called; use the URL of an HTTP endpoint, {HTTP_INVOKE}, \
              {START_EXECUTION_PREFIX}.sync:2, an activity, {SIGNAL_PREFIX}NAME, {DURABLE_PREFIX}KIND/METHOD, \
-             {GRAPH_PREFIX}NAME, or a service of AWS with a binding"
+             {GRAPH_PREFIX}NAME, {MODEL_PREFIX}NAME, or a service of AWS with a binding"
         )),
     }
 }

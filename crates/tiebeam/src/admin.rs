@@ -50,6 +50,10 @@ pub mod operations {
     };
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{
+        AddModel, CallModel, GetModelJob, GetModelSpec, ListModels, LoadModel, RemoveModel, SubmitModelJob, UnloadModel,
+    };
+    #[doc(inline)]
+    pub use tiebeam_admin_client::api::operations::{
         ApplyBridge, DeleteBridge, GetBridge, GetBridgeSpec, ListBridges, PauseBridge, ResumeBridge,
     };
     #[doc(inline)]
@@ -72,6 +76,8 @@ pub mod api {
     pub use tiebeam_admin_client::api::deployment;
     #[doc(inline)]
     pub use tiebeam_admin_client::api::durable;
+    #[doc(inline)]
+    pub use tiebeam_admin_client::api::model;
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{
         CallDurableActor, DeleteDurableActor, DiscardDurableDeadLetter, GetDurableActor, GetDurableOverview,

@@ -23,8 +23,8 @@ pub use tiebeam_node::toml;
 #[doc(inline)]
 pub use tiebeam_node::{
     AccessSection, BackupSection, ChaosSection, ClusterSection, Config, ConfigError, DirectoryError, HttpsSection,
-    JoinSection, KafkaSection, ListenSection, MetricsSection, NodeSection, OtlpHeadersSection, ServicesSection,
-    TasksSection, TlsSection, TopicsSection, TracesSection, local,
+    JoinSection, KafkaSection, ListenSection, MetricsSection, ModelsSection, NodeSection, OtlpHeadersSection,
+    ServicesSection, TasksSection, TlsSection, TopicsSection, TracesSection, local,
 };
 #[doc(inline)]
 pub use tiebeam_node::{LogFormat, LogSection};

@@ -108,6 +108,8 @@ pub mod graph;
 mod init;
 #[cfg(feature = "node")]
 pub mod kv;
+#[cfg(feature = "node")]
+pub mod model;
 pub mod pipeline;
 pub mod port;
 mod protocol;
@@ -493,6 +495,10 @@ mod pages {
     #[cfg(all(feature = "graph", feature = "rabbitmq"))]
     #[doc = include_str!("../../../docs/guides/bridges.md")]
     mod bridges {}
+
+    #[cfg(feature = "node")]
+    #[doc = include_str!("../../../docs/guides/models.md")]
+    mod models {}
 
     #[cfg(feature = "protobuf")]
     #[doc = include_str!("../../../docs/guides/clusters.md")]

@@ -3,6 +3,7 @@
 use tiebeam_api::SECRETS_PREFIX;
 use tiebeam_api::binding::BINDINGS_PREFIX;
 use tiebeam_api::bridge::BRIDGES_PREFIX;
+use tiebeam_api::model::MODELS_PREFIX;
 use tiebeam_api::rights::RIGHTS_PREFIX;
 use tiebeam_api::route::ROUTES_PREFIX;
 use tiebeam_kv_client::settings::Setting;
@@ -25,6 +26,7 @@ pub(super) fn is_secret_key(key: &str) -> bool {
         || key.starts_with(ROUTES_PREFIX)
         || key.starts_with(BINDINGS_PREFIX)
         || key.starts_with(BRIDGES_PREFIX)
+        || key.starts_with(MODELS_PREFIX)
         || key.starts_with(RIGHTS_PREFIX)
         || row(CURRENT_SETTINGS).or_else(|| row(FORMER_SETTINGS)).is_some_and(|row| is_secret_row(&row))
         || row(SCHEMAS).is_some_and(|path| is_schema_of_secrets(&path))

@@ -74,6 +74,7 @@ impl RouteSpec {
                 require!(self.concurrency == 1, "concurrency", "it has no effect, since a topic gets batches in order");
             }
             RouteTarget::Workflow(_) => {}
+            RouteTarget::Model { name, .. } => crate::model::check_model_name("to.model.name", name)?,
             RouteTarget::Actor(method) => {
                 let is_name = |name: &str| (1..=WORKFLOW_BYTES_MAX).contains(&name.len());
                 let ends = method.split_once('/').zip(method.rsplit_once('/'));

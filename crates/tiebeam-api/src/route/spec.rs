@@ -60,7 +60,7 @@ pub enum RouteSource {
 
 /// The receiver of a route.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
 #[non_exhaustive]
 pub enum RouteTarget {
     /// Each record is published to this topic.
@@ -76,6 +76,13 @@ pub enum RouteTarget {
     /// Each record is the arguments of a call of a durable actor: `KIND/METHOD` for the actor with the record's key, or
     /// `KIND/KEY/METHOD`.
     Actor(String),
+    /// Each record is a request to a model, on the slow path.
+    Model {
+        /// The model.
+        name: String,
+        /// The topic that gets each answer, with the key and the headers of the record.
+        topic: String,
+    },
 }
 
 /// The first record of a new route.
@@ -111,6 +118,17 @@ impl RouteSpec {
     }
 }
 
+impl RouteTarget {
+    /// Returns the topic to which the route publishes.
+    #[must_use]
+    pub fn topic(&self) -> Option<&str> {
+        match self {
+            Self::Topic(topic) | Self::Model { topic, .. } => Some(topic),
+            _ => None,
+        }
+    }
+}
+
 impl fmt::Display for RouteSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -128,6 +146,7 @@ impl fmt::Display for RouteTarget {
             Self::Workflow(name) | Self::WorkflowCode(name) => write!(f, "workflow {name}"),
             Self::Service(service) => write!(f, "service {}", service.split('/').next().unwrap_or_default()),
             Self::Actor(method) => write!(f, "actor {method}"),
+            Self::Model { name, topic } => write!(f, "model {name}, topic {topic}"),
             Self::Webhook(url) => {
                 let url: http::Uri = url.parse().unwrap_or_default();
                 write!(f, "webhook {}://{}", url.scheme_str().unwrap_or_default(), url.host().unwrap_or_default())?;

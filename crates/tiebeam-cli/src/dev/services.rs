@@ -1,8 +1,11 @@
-//! The programs and images that the nodes of `tiebeam dev` allow.
+//! The programs, images and models that the nodes of `tiebeam dev` may run.
 
-use anyhow::{Result, anyhow};
+use std::path::Path;
+
+use anyhow::{Context as _, Result, anyhow};
+use tiebeam_api::deployment::Memory;
 use tiebeam_node::toml::{self, Table};
-use tiebeam_node::{Section as _, ServicesSection};
+use tiebeam_node::{ModelsSection, Section as _, ServicesSection};
 
 /// The examples of the guide, as a user copies them and as the repository has them.
 const EXAMPLE_PROGRAMS: [&str; 2] = ["python3 greeter.py", "python3 configs/services/*"];
@@ -19,6 +22,23 @@ pub(super) fn section(programs: &[String], images: &[String], edges: usize) -> R
         anyhow!("{option} {:?} can't be used: {}", error.value, error.reason)
     })?;
     Ok(toml::to_string(&Table::from_iter([("services".to_owned(), Table::try_from(section)?.into())]))? + "\n")
+}
+
+/// Returns the section `[models]`, unless it has only defaults.
+pub(super) fn models(onnx_runtime: Option<&Path>, memory: Option<&str>) -> Result<String> {
+    let mut section = ModelsSection::default();
+    if let Some(file) = onnx_runtime {
+        section.onnx_runtime =
+            file.canonicalize().with_context(|| format!("--onnx-runtime {} can't be used", file.display()))?;
+    }
+    if let Some(size) = memory {
+        let memory = serde_json::from_value::<Memory>(size.into());
+        section.memory_bytes = memory.with_context(|| format!("--model-memory {size:?} can't be used"))?.bytes;
+    }
+    if section == ModelsSection::default() {
+        return Ok(String::new());
+    }
+    Ok(toml::to_string(&Table::from_iter([("models".to_owned(), Table::try_from(section)?.into())]))? + "\n")
 }
 
 #[cfg(test)]

@@ -36,6 +36,7 @@ mod kafka_transactions;
 mod kv;
 mod logs;
 mod metrics;
+mod models;
 mod partition;
 mod placement;
 mod pods;

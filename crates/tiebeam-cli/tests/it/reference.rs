@@ -78,6 +78,19 @@ const BRIDGES: [&Declaration; 7] = [
     tiebeam_api::operations::DeleteBridge::DECLARATION,
 ];
 
+/// The operations of models.
+const MODELS: [&Declaration; 9] = [
+    tiebeam_api::operations::ListModels::DECLARATION,
+    tiebeam_api::operations::AddModel::DECLARATION,
+    tiebeam_api::operations::GetModelSpec::DECLARATION,
+    tiebeam_api::operations::LoadModel::DECLARATION,
+    tiebeam_api::operations::UnloadModel::DECLARATION,
+    tiebeam_api::operations::RemoveModel::DECLARATION,
+    tiebeam_api::operations::CallModel::DECLARATION,
+    tiebeam_api::operations::SubmitModelJob::DECLARATION,
+    tiebeam_api::operations::GetModelJob::DECLARATION,
+];
+
 /// The operations of durable actors.
 const DURABLE: [&Declaration; 8] = [
     tiebeam_api::operations::CallDurableActor::DECLARATION,
@@ -246,7 +259,7 @@ fn http_has_every_route_with_its_methods() {
     routes.extend(["/deployments", "/deployment"].map(|page| (page.to_owned(), BTreeSet::from(["GET".to_owned()]))));
     routes.extend(["/telemetry", "/metric"].map(|page| (page.to_owned(), BTreeSet::from(["GET".to_owned()]))));
     routes.insert("/timeline".to_owned(), BTreeSet::from(["GET".to_owned()]));
-    for operation in ROUTES.into_iter().chain(SCHEDULES).chain(DURABLE).chain(ALERTS).chain(BRIDGES) {
+    for operation in ROUTES.into_iter().chain(SCHEDULES).chain(DURABLE).chain(ALERTS).chain(BRIDGES).chain(MODELS) {
         routes.entry(operation.path.to_owned()).or_default().insert(operation.method.to_string());
     }
     routes.insert("/alerts".to_owned(), BTreeSet::from(["GET".to_owned()]));
@@ -254,7 +267,7 @@ fn http_has_every_route_with_its_methods() {
     routes.insert("/durable-kind".to_owned(), ["GET", "POST"].map(str::to_owned).into());
     routes.insert("/schedules".to_owned(), BTreeSet::from(["GET".to_owned()]));
     routes.insert("/schedule".to_owned(), ["GET", "POST"].map(str::to_owned).into());
-    routes.extend(["/routes", "/bridges"].map(|page| (page.to_owned(), BTreeSet::from(["GET".to_owned()]))));
+    routes.extend(["/routes", "/bridges", "/models"].map(|page| (page.to_owned(), BTreeSet::from(["GET".to_owned()]))));
     for (method, path, _) in Dashboard::new(tiebeam_dashboard::pages::all()).routes().declared() {
         routes.entry(path.clone()).or_default().insert(method.to_string());
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use tiebeam_api::bridge::{BridgeState, BridgeView};
+use tiebeam_api::model::{ModelList, ModelReplicaState};
 use tiebeam_api::route::{RouteState, RouteView};
 use tiebeam_api::schedule::ScheduleView;
 use tiebeam_api::{
@@ -315,6 +316,26 @@ pub(super) fn route(route: &RouteView) -> Vec<Finding> {
     if let Some(letters @ 1..) = route.dead_letters {
         let hint = format!("mend the cause, then run tiebeam route redrive {name}");
         findings.push(Finding::warning(format!("route {name} has dead letters: {letters}"), hint));
+    }
+    findings
+}
+
+pub(super) fn models(list: &ModelList) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for model in &list.models {
+        let (name, load) = (&model.name, format!("tiebeam model load {}", model.name));
+        let ready = model.replicas.iter().filter(|replica| replica.state == ModelReplicaState::Ready).count();
+        if list.nodes.iter().all(|node| node.budget_bytes < model.memory_bytes) {
+            findings.push(Finding::problem(format!("no node has a budget for model {name}"), "tiebeam model nodes"));
+        } else if let Some(failure) = model.failures.first().filter(|_| ready < model.replicas_wanted as usize) {
+            let what = format!("model {name} has failed on {}: {}", failure.node, failure.error);
+            findings.push(if ready == 0 { Finding::problem(what, load) } else { Finding::warning(what, load) });
+        } else if model.pinned && ready < model.replicas_wanted as usize {
+            findings.push(Finding::warning(
+                format!("pinned model {name} has {ready} of {} replicas", model.replicas_wanted),
+                load,
+            ));
+        }
     }
     findings
 }

@@ -10,7 +10,7 @@ use tiebeam_subsystem::InvalidValue;
 use tiebeam_wire::Role;
 
 use super::known_keys::most_similar;
-use super::{Config, ConfigError, ServicesSection};
+use super::{Config, ConfigError, ModelsSection, ServicesSection};
 
 /// The longest name of a node or a cluster, in bytes. Names are short because gossip repeats them often.
 pub const NAME_BYTES_MAX: usize = 16;
@@ -169,6 +169,13 @@ impl Config {
         if !self.runs_instances() && (self.services != ServicesSection::default() || !labels.is_empty()) {
             let reason = "node.labels or another key of [services] is set on a core node, so expected true";
             return invalid_value("services.on_core", "false", reason);
+        }
+        if !self.runs_instances() && self.models != ModelsSection::default() {
+            return invalid_value(
+                "services.on_core",
+                "false",
+                "a key of [models] is set on a core node, so expected true",
+            );
         }
         Ok(())
     }

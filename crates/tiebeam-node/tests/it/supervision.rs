@@ -143,7 +143,15 @@ async fn each_process_of_a_core_and_an_edge_is_restarted_under_load_and_nothing_
     let consumer = "/messaging/topics/consumers/billing/orders-0".to_owned();
     until("the consumer runs", async || paths(core.system()).contains(&consumer)).await;
     let branches = |handle: &Handle| paths(handle.system()).into_iter().filter(|path| path.rfind('/') == Some(0));
-    assert!(branches(core).eq(["/storage", "/foundation", "/messaging", "/workflows", "/orchestration", "/apps"]));
+    assert!(branches(core).eq([
+        "/storage",
+        "/foundation",
+        "/messaging",
+        "/workflows",
+        "/orchestration",
+        "/models",
+        "/apps"
+    ]));
     assert!(branches(edge).eq(branches(core).chain(["/services".to_owned()])));
     assert!(paths(edge.system()).contains(&"/apps/shop/stock".to_owned()));
 

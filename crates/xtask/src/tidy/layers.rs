@@ -65,10 +65,11 @@ const WRAPPERS: [(&str, &str); 6] = [
     ("rustls", "tiebeam-net"),
 ];
 /// Crates that may use a wrapped library all the same: the clients of other systems and the listener for Kafka's
-/// clients are configured with types of rustls, and three crates add routes to the admin server.
-const WRAPPER_EXCEPTIONS: [(&str, &str); 8] = [
+/// clients are configured with types of rustls, and four crates add routes to the admin server.
+const WRAPPER_EXCEPTIONS: [(&str, &str); 9] = [
     ("axum", "tiebeam-dashboard"),
     ("axum", "tiebeam-gateway"),
+    ("axum", "tiebeam-model-host"),
     ("axum", "tiebeam-schema-registry"),
     ("rustls", "tiebeam-admin-client"),
     ("rustls", "tiebeam-kafka"),

@@ -13,6 +13,7 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use tiebeam_api::binding::BINDINGS_PREFIX;
 use tiebeam_api::bridge::{BRIDGES_PREFIX, DECLARED_PREFIX, STATE_PREFIX};
+use tiebeam_api::model::MODELS_PREFIX;
 use tiebeam_api::rights::RIGHTS_PREFIX;
 use tiebeam_api::route::ROUTES_PREFIX;
 use tiebeam_api::{RESERVED_PREFIXES, SCHEMAS_PREFIX};
@@ -86,7 +87,7 @@ fn is_saved(key: &str) -> bool {
         Some("groups/") => !OWN_GROUP_KEYS.into_iter().any(is_below),
         // A restored bridge is paused, so that a copy of a cluster takes no messages from the queues of the original.
         Some(BRIDGES_PREFIX) => key.starts_with(DECLARED_PREFIX),
-        Some(ROUTES_PREFIX | BINDINGS_PREFIX | RIGHTS_PREFIX | STATE_PREFIX | SCHEMAS_PREFIX) => true,
+        Some(ROUTES_PREFIX | BINDINGS_PREFIX | RIGHTS_PREFIX | STATE_PREFIX | SCHEMAS_PREFIX | MODELS_PREFIX) => true,
         reserved => reserved.is_none() || key.starts_with(tiebeam_kafka::GROUP_SETTINGS_PREFIX),
     }
 }

@@ -1,0 +1,94 @@
+//! Tests the files of models against a stand-in for the Hugging Face Hub.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::{SocketAddr, TcpListener};
+use std::sync::{Arc, Mutex};
+
+use serde_json::json;
+
+use super::{Cluster, spec};
+use crate::deployments::until;
+
+const COMMIT: &str = "751bff37182d3f1213fa05d7196b954e230abad9";
+
+/// The SHA-256 of `hello`, and Git's name for a file with it.
+const SHA256: &str = "2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824";
+const BLOB: &str = "b6fc4c620b67d95f953a5c1c1230aaab5db5a1b0";
+
+/// The path of each request, and whether it had the token.
+type Requests = Arc<Mutex<Vec<(String, bool)>>>;
+
+/// Serves HTTP. `answer` returns the status with further headers, and the body.
+fn serve(answer: impl Fn(SocketAddr, &str) -> (String, String) + Send + 'static) -> (SocketAddr, Requests) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, requests) = (listener.local_addr().unwrap(), Requests::default());
+    let noted = Arc::clone(&requests);
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().map(Result::unwrap) {
+            let head: Vec<_> =
+                BufReader::new(&stream).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
+            let path = head[0].split(' ').nth(1).unwrap();
+            noted
+                .lock()
+                .unwrap()
+                .push((path.to_owned(), head.iter().any(|line| line == "authorization: Bearer hf_secret")));
+            let (status, body) = answer(address, path);
+            write!(stream, "HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len())
+                .unwrap();
+        }
+    });
+    (address, requests)
+}
+
+/// Lists the repository `a/b` on two pages. Its large file is on another server, and `damaged` isn't what its checksum says.
+fn hub(storage: SocketAddr) -> (SocketAddr, Requests) {
+    serve(move |own, path| {
+        let small = |path: &str| json!({ "type": "file", "path": path, "oid": BLOB, "size": 5 });
+        let large =
+            json!({ "type": "file", "path": "in folder/large", "oid": COMMIT, "size": 5, "lfs": { "oid": SHA256 } });
+        let ok = "200 OK".to_owned();
+        match path.replace(COMMIT, "COMMIT").as_str() {
+            "/api/models/a/b/revision/main" => (ok, json!({ "sha": COMMIT }).to_string()),
+            "/api/models/a/b/tree/COMMIT?recursive=true" => (
+                format!("{ok}\r\nlink: <http://{own}/next>; rel=\"next\""),
+                json!([small("small"), small("damaged")]).to_string(),
+            ),
+            "/next" => (ok, json!([large]).to_string()),
+            "/a/b/resolve/COMMIT/small" => ("307 Moved\r\nlocation: /cache".to_owned(), String::new()),
+            "/cache" => (ok, "hello".to_owned()),
+            "/a/b/resolve/COMMIT/damaged" => (ok, "hullo".to_owned()),
+            "/a/b/resolve/COMMIT/in%20folder/large" => {
+                (format!("302 Found\r\nlocation: http://{storage}/signed"), String::new())
+            }
+            _ => ("401 Unauthorized".to_owned(), String::new()),
+        }
+    })
+}
+
+#[test]
+fn files_are_verified_cached_and_deleted_and_only_the_hub_gets_the_token() {
+    let (storage, downloads) = serve(|_, _| ("200 OK".to_owned(), "hello".to_owned()));
+    let (hub, requests) = hub(storage);
+    let cluster = Cluster::start(1, &format!("hub = 'http://{hub}'"));
+    let (client, folder) = (&cluster.client, cluster.site.path("edge-2/models").join(COMMIT));
+    client.expect(&["config", "set", "tiebeam/secrets/huggingface", "hf_secret"], 0, "");
+    let model = |repository: &str, include: &[&str]| {
+        spec("m", "${FILES}/in folder/large", json!({ "files": { "repository": repository, "include": include } }))
+    };
+    cluster.add(&model("a/c", &["small"]), 1, "check its name");
+    cluster.add(&model("a/b", &["missing"]), 1, "a/b has no file missing");
+    cluster.add(&model("a/b", &["damaged"]), 1, "don't have the checksum");
+    assert!(!folder.join("damaged").exists() && !folder.join("damaged.partial").exists());
+
+    cluster.add(&model("a/b", &["small", "in folder/large"]), 0, "is stored");
+    client.expect(&["model", "unload", "m"], 0, "");
+    assert_eq!(client.answerer("m", "a").0, "hello");
+    assert_eq!(*downloads.lock().unwrap(), [("/signed".to_owned(), false)]);
+    assert!(requests.lock().unwrap().iter().all(|(_, has_token)| *has_token));
+
+    client.expect(&["model", "unload", "m"], 0, "");
+    std::fs::write(folder.join("in folder/large"), "cut").unwrap();
+    assert_eq!(client.answerer("m", "a").0, "hello");
+    client.expect(&["model", "remove", "m"], 0, "");
+    until(|| folder.exists(), |exists| !exists);
+}

@@ -1,0 +1,223 @@
+//! Adds, lists, loads, unloads and removes models, on any node.
+
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use ring::digest::{SHA256, digest};
+use tiebeam_api::model::ModelReplicaState::{Draining, Ready};
+use tiebeam_api::model::{ModelFailure, ModelList, ModelNode, ModelProgress, ModelSpec, ModelView};
+use tiebeam_kv::{KvError, Op, Txn};
+use tiebeam_models::ModelErrorKind::{Invalid, Unavailable};
+use tiebeam_models::declaration::{Declaration, Snapshot};
+use tiebeam_models::protocol::{self, Location, Message, Priority};
+use tiebeam_models::{ModelError, Models};
+use tiebeam_subsystem::Context;
+use tiebeam_world::{error_chain, now, sleep};
+
+use crate::control::{self, Control, REPLY_TIMEOUT, ReplicaReport, Reports, Trial};
+
+/// The number of models of a cluster.
+const MODELS_MAX: usize = 1_000;
+
+/// How long an operation waits for a load before it reports its progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How long it waits for replicas to finish their requests.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long a node may take to read a repository's list of files.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(35);
+
+/// How often an operation looks at the replicas. One on trial counts as idle after twice this time.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The models of the cluster. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Catalog {
+    pub(crate) context: Context,
+    pub(crate) models: Models,
+}
+
+impl Catalog {
+    /// Loads a spec, stores it, and lets it take over.
+    pub(crate) async fn add(&self, spec: ModelSpec, by: &str) -> Result<ModelProgress, ModelError> {
+        let (name, kv) = (spec.name.clone(), &self.context.kv);
+        self.check(&spec).await.map_err(|error| error.kind().because(format!("the model is not valid: {error}")))?;
+        let not_added = |error: ModelError| error.kind().because(format!("model {name} isn't changed: {error}"));
+        let snapshot = self.resolve(&spec).await.map_err(not_added)?;
+        let (build, by, at_ms) =
+            (build(&spec, snapshot.as_ref()), by.to_owned(), self.context.cluster.clock().now_ms());
+        let mut declaration = Declaration { build, snapshot, load_ms: 0, by, at_ms, spec };
+        let replicas = self.wait_for_load(&declaration).await.map_err(not_added)?;
+        let progress = progress(&replicas);
+        if progress.done {
+            declaration.load_ms = replicas.iter().map(|(_, replica)| replica.load_ms).min().unwrap_or(0);
+            self.models.jobs().create().await.map_err(not_added)?;
+            kv.txn(&Txn::of(vec![Op::put(Declaration::key(&name), declaration.encode())]))
+                .await
+                .map_err(unavailable)?;
+            let not_switched = |error| {
+                Unavailable.because(format!("model {name} is stored, but its former version may still answer: {error}"))
+            };
+            self.locate(&name).await.map_err(not_switched)?;
+        }
+        Ok(progress)
+    }
+
+    pub(crate) async fn load(&self, name: &str) -> Result<ModelProgress, ModelError> {
+        let declaration = Declaration::get(&self.context.kv, name).await?;
+        let loaded = self.wait_for_load(&declaration).await;
+        let replicas = loaded.map_err(|error| Unavailable.because(format!("model {name} isn't loaded: {error}")))?;
+        self.locate(name).await.map(|_| progress(&replicas))
+    }
+
+    pub(crate) async fn unload(&self, name: &str) -> Result<(), ModelError> {
+        if Declaration::get(&self.context.kv, name).await?.spec.pinned {
+            return Err(Invalid.because(format!("model {name} is pinned; hint: add it again with pinned = false")));
+        }
+        self.drain(name).await.map_err(|error| Unavailable.because(format!("model {name} isn't unloaded yet: {error}")))
+    }
+
+    pub(crate) async fn remove(&self, name: &str) -> Result<(), ModelError> {
+        let kv = &self.context.kv;
+        Declaration::get(kv, name).await?;
+        if let Some(user) = Declaration::list(kv).await?.iter().find(|of| of.spec.fallback.as_deref() == Some(name)) {
+            return Err(
+                Invalid.because(format!("model {name} is the fallback of {}; hint: change that first", user.spec.name))
+            );
+        }
+        kv.delete(Declaration::key(name)).await.map_err(unavailable)?;
+        self.drain(name).await.map_err(|error| {
+            Unavailable.because(format!("model {name} is removed, and will be unloaded later: {error}"))
+        })
+    }
+
+    pub(crate) async fn list(&self) -> Result<ModelList, ModelError> {
+        let (declarations, reports) = futures::join!(Declaration::list(&self.context.kv), self.reports());
+        let mut list = ModelList::default();
+        list.models = declarations?.into_iter().map(|declaration| view(declaration, &reports)).collect();
+        for (_, report) in reports.by_node {
+            let mut node = ModelNode::default();
+            (node.node, node.budget_bytes, node.reserved_bytes) =
+                (report.node, report.budget_bytes, report.reserved_bytes);
+            list.nodes.push(node);
+        }
+        list.nodes.sort_by(|a, b| a.node.cmp(&b.node));
+        list.unanswered = reports.unanswered.into_iter().map(|(_, node)| node).collect();
+        Ok(list)
+    }
+
+    async fn check(&self, spec: &ModelSpec) -> Result<(), ModelError> {
+        spec.check().map_err(|error| Invalid.because(error))?;
+        let mut others = Declaration::list(&self.context.kv).await?;
+        others.retain(|other| other.spec.name != spec.name);
+        if others.len() >= MODELS_MAX {
+            return Err(Invalid.because(format!("the cluster has {MODELS_MAX} models, the limit")));
+        }
+        let alike = || others.iter().filter(|other| other.spec.task == spec.task);
+        if let Some(fallback) = spec.fallback.as_ref().filter(|name| alike().all(|other| other.spec.name != **name)) {
+            return Err(Invalid.because(format!("fallback: there is no model {fallback} with the task {}", spec.task)));
+        }
+        match others.iter().find(|of| of.spec.fallback.as_ref() == Some(&spec.name) && of.spec.task != spec.task) {
+            Some(user) => {
+                Err(Invalid.because(format!("task: it is the fallback of {}, which has another one", user.spec.name)))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Lets a node that loads models read the repository. Others may have no way to the hub.
+    async fn resolve(&self, spec: &ModelSpec) -> Result<Option<Snapshot>, ModelError> {
+        if spec.files.as_ref().is_none_or(|files| files.repository.is_none()) {
+            return Ok(None);
+        }
+        let Some((node, _)) = self.reports().await.by_node.into_iter().next() else {
+            return Err(Unavailable.because(crate::placement::NO_NODE));
+        };
+        control::ask(&self.context.cluster, node, &Control::Resolve(spec.clone()), RESOLVE_TIMEOUT).await
+    }
+
+    /// Returns the replicas of a declaration when all are ready, or after a while.
+    async fn wait_for_load(&self, declaration: &Declaration) -> Result<Vec<(String, ReplicaReport)>, ModelError> {
+        let (began, mut is_first) = (now(), true);
+        loop {
+            let request = protocol::encode(&Control::Try { declaration: declaration.clone(), is_first }, b"");
+            let trial: Trial = protocol::ask_coordinator(&self.context.cluster, request).await?;
+            let replicas = trial.map_err(|reason| Invalid.because(reason))?;
+            if progress(&replicas).done || now().since(began) >= PROGRESS_INTERVAL {
+                return Ok(replicas);
+            }
+            is_first = false;
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Makes the replicas of a model match its stored declaration.
+    async fn locate(&self, name: &str) -> Result<Location, ModelError> {
+        let request = Message::Locate { model: name.to_owned(), priority: Priority::Fast, is_refresh: false };
+        protocol::ask_coordinator(&self.context.cluster, protocol::encode(&request, b"")).await
+    }
+
+    /// Unloads the replicas of a model, and waits until they have ended.
+    async fn drain(&self, name: &str) -> Result<(), ModelError> {
+        let (cluster, deadline) = (&self.context.cluster, now() + DRAIN_TIMEOUT);
+        let (Reports { by_node, unanswered }, unload) =
+            (self.reports().await, Control::Unload { model: name.to_owned(), build: None });
+        try_join_all(by_node.iter().map(|(node, _)| control::ask::<()>(cluster, *node, &unload, REPLY_TIMEOUT)))
+            .await?;
+        if let Some((_, silent)) = unanswered.first() {
+            return Err(Unavailable.because(format!("{} doesn't answer: {}", silent.node, silent.reason)));
+        }
+        let is_draining = |replica: &ReplicaReport| replica.model == name && replica.state == Draining;
+        while let Some((_, busy)) =
+            self.reports().await.by_node.iter().find(|(_, of)| of.replicas.iter().any(is_draining))
+        {
+            if now() >= deadline {
+                return Err(Unavailable.because(format!("it still answers requests on {}", busy.node)));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    async fn reports(&self) -> Reports {
+        control::reports(&self.context.cluster, |_| REPLY_TIMEOUT * 3).await
+    }
+}
+
+/// Returns the hash of what a loaded replica depends on.
+fn build(spec: &ModelSpec, snapshot: Option<&Snapshot>) -> String {
+    let ModelSpec { name, version, task, memory, files, onnx, server, .. } = spec;
+    let json =
+        serde_json::to_vec(&(name, version, task, memory, files, onnx, server, snapshot)).expect("it has no maps");
+    hex::encode(&digest(&SHA256, &json).as_ref()[..12])
+}
+
+fn progress(replicas: &[(String, ReplicaReport)]) -> ModelProgress {
+    let mut progress = ModelProgress::default();
+    progress.done = replicas.iter().all(|(_, replica)| replica.state == Ready);
+    progress.replicas = replicas.iter().map(|(node, replica)| replica.view(node)).collect();
+    progress.downloaded_bytes = replicas.iter().map(|(_, replica)| replica.downloaded_bytes).sum();
+    progress
+}
+
+fn view(Declaration { build, snapshot, by, at_ms, spec, .. }: Declaration, reports: &Reports) -> ModelView {
+    let mut view = ModelView::default();
+    for (_, report) in &reports.by_node {
+        view.replicas.extend(report.replicas.iter().filter(|of| of.model == spec.name).map(|of| of.view(&report.node)));
+        for of in report.failures.iter().filter(|failure| failure.build == build) {
+            let mut failure = ModelFailure::default();
+            (failure.node, failure.error) = (report.node.clone(), of.error.clone());
+            view.failures.push(failure);
+        }
+    }
+    (view.task, view.engine, view.commit) =
+        (spec.task.to_string(), spec.engine().to_owned(), snapshot.map(|of| of.commit));
+    (view.memory_bytes, view.replicas_wanted, view.pinned) = (spec.memory.bytes, spec.replicas, spec.pinned);
+    (view.name, view.version, view.by, view.at_ms) = (spec.name, spec.version, by, at_ms);
+    view
+}
+
+fn unavailable(error: KvError) -> ModelError {
+    Unavailable.because(error_chain(&error))
+}

@@ -1,0 +1,136 @@
+//! What the coordinator and the admin operations ask nodes, in the format of [`protocol`].
+
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tiebeam_api::UnansweredNode;
+use tiebeam_api::model::{ModelReplica, ModelReplicaState, ModelSpec};
+use tiebeam_cluster::{Cluster, Member};
+use tiebeam_models::ModelError;
+use tiebeam_models::declaration::Declaration;
+use tiebeam_models::protocol::{self, Priority};
+use tiebeam_wire::NodeId;
+
+/// How long a node may take for a request that only reads or changes its memory.
+pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Control {
+    /// Asks the coordinator to load a declaration that need not be stored. The reply is a [`Trial`].
+    Try { declaration: Declaration, is_first: bool },
+    /// Asks for a [`Report`], or none if the node loads no models.
+    Report,
+    /// Asks for the snapshot of a model's repository.
+    Resolve(ModelSpec),
+    /// Starts a replica, or updates the one with this build.
+    Load { declaration: Declaration, priority: Priority, is_trial: bool },
+    /// Drains the replica of a model with this build, or all of them.
+    Unload { model: String, build: Option<String> },
+    /// Lets the node try again at once to load this model.
+    Forget(String),
+}
+
+/// The models of a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Report {
+    pub(crate) node: String,
+    pub(crate) budget_bytes: u64,
+    pub(crate) reserved_bytes: u64,
+    pub(crate) replicas: Vec<ReplicaReport>,
+    pub(crate) failures: Vec<FailureReport>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ReplicaReport {
+    pub(crate) model: String,
+    pub(crate) build: String,
+    pub(crate) version: String,
+    pub(crate) state: ModelReplicaState,
+    pub(crate) memory_bytes: u64,
+    pub(crate) is_pinned: bool,
+    /// Whether its declaration isn't known to be stored.
+    pub(crate) is_trial: bool,
+    pub(crate) requests: u64,
+    /// 0 while it is in use.
+    pub(crate) idle_ms: u64,
+    pub(crate) downloaded_bytes: u64,
+    pub(crate) load_ms: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct FailureReport {
+    pub(crate) model: String,
+    pub(crate) build: String,
+    pub(crate) error: String,
+    /// Whether it is too early for another attempt.
+    pub(crate) is_paused: bool,
+}
+
+/// The replicas of a declaration with the names of their nodes, or why it has none.
+pub(crate) type Trial = Result<Vec<(String, ReplicaReport)>, String>;
+
+/// The reports of the nodes that load models.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Reports {
+    pub(crate) by_node: Vec<(NodeId, Report)>,
+    pub(crate) unanswered: Vec<(NodeId, UnansweredNode)>,
+}
+
+impl ReplicaReport {
+    pub(crate) fn view(&self, node: &str) -> ModelReplica {
+        let mut view = ModelReplica::default();
+        (view.node, view.version) = (node.to_owned(), self.version.clone());
+        (view.state, view.requests) = (self.state, self.requests);
+        view
+    }
+}
+
+pub(crate) async fn ask<A: DeserializeOwned>(
+    cluster: &Cluster,
+    node: NodeId,
+    request: &Control,
+    timeout: Duration,
+) -> Result<A, ModelError> {
+    Ok(protocol::ask(cluster, node, protocol::encode(request, b""), timeout).await??.0)
+}
+
+/// Asks all nodes that are up, each for as long as `timeout` says.
+pub(crate) async fn reports(cluster: &Cluster, timeout: impl Fn(NodeId) -> Duration) -> Reports {
+    let one = |member: Member| {
+        let (cluster, timeout) = (cluster.clone(), timeout(member.node));
+        async move { (ask::<Option<Report>>(&cluster, member.node, &Control::Report, timeout).await, member) }
+    };
+    let requests: Vec<_> = cluster.members().into_iter().filter(|member| member.live).map(one).collect();
+    let mut reports = Reports::default();
+    for (report, Member { node, name, .. }) in futures::stream::iter(requests).buffered(128).collect::<Vec<_>>().await {
+        match report {
+            Ok(report) => reports.by_node.extend(report.map(|report| (node, report))),
+            Err(error) => reports.unanswered.push((node, UnansweredNode { node: name, reason: error.to_string() })),
+        }
+    }
+    reports
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_and_reports_match_golden_bytes() {
+        let unload = Control::Unload { model: "m".into(), build: None };
+        let requests = serde_json::to_string(&[Control::Report, unload, Control::Forget("m".into())]).unwrap();
+        assert_eq!(requests, r#"["report",{"unload":{"model":"m","build":null}},{"forget":"m"}]"#);
+        let golden = concat!(
+            r#"{"node":"edge-1","budget_bytes":2,"reserved_bytes":1,"replicas":[{"model":"m","build":"0f","version":"1","#,
+            r#""state":"ready","memory_bytes":1,"is_pinned":true,"is_trial":false,"requests":3,"idle_ms":4,"#,
+            r#""downloaded_bytes":5,"load_ms":6}],"failures":[{"model":"n","build":"1f","error":"no","is_paused":true}]}"#
+        );
+        assert_eq!(serde_json::to_string(&serde_json::from_str::<Report>(golden).unwrap()).unwrap(), golden);
+    }
+}

@@ -1,0 +1,106 @@
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use tiebeam_admin::Operations;
+use tiebeam_dashboard::Pages;
+use tiebeam_deployments::Allowed;
+use tiebeam_kv::settings::Settings;
+use tiebeam_metrics::Scrape;
+use tiebeam_models::Models;
+use tiebeam_subsystem::{Branch, Context, Subsystem, Tree, task};
+use tiebeam_topics::Topics;
+use tiebeam_wire::Role;
+
+use crate::catalog::Catalog;
+use crate::coordinator::Coordinator;
+use crate::file_cache::FileCache;
+use crate::hub::Hub;
+use crate::life_cycle::LifeCycle;
+use crate::section::ModelsSection;
+use crate::server::{self, Server};
+use crate::supervisor::Local;
+
+/// The subsystem of models. Every node serves their operations, cores coordinate them, and edges load them.
+pub struct ModelHost {
+    catalog: Catalog,
+    topics: Topics,
+    server: Server,
+    pending_jobs: Arc<AtomicU64>,
+}
+
+/// What a node needs to load models.
+#[derive(Clone, Copy, Debug)]
+pub struct Serving<'a> {
+    /// Its settings.
+    pub section: &'a ModelsSection,
+    /// Its data directory.
+    pub dir: &'a Path,
+    /// The patterns of the programs that it allows.
+    pub allow_programs: &'a [String],
+}
+
+impl ModelHost {
+    /// Makes the subsystem of a node, which loads models if it is `serving`.
+    #[must_use]
+    pub fn new(context: &Context, models: Models, topics: Topics, serving: Option<Serving<'_>>) -> Self {
+        let local = serving.map(|Serving { section, dir, allow_programs }| {
+            let hub = Hub::new(&section.hub, Settings::new(context.kv.clone(), &*context.name));
+            let files = FileCache::new(hub, dir, context.resources.clone());
+            let allowed = Allowed { programs: allow_programs.to_vec(), ..Allowed::default() };
+            Local::new(LifeCycle { context: context.clone(), section: section.clone(), allowed, files })
+        });
+        let server = Server { coordinator: Coordinator::new(context.cluster.clone(), context.kv.clone()), local };
+        server.clone().serve_on(&context.cluster);
+        Self { catalog: Catalog { context: context.clone(), models }, topics, server, pending_jobs: Arc::default() }
+    }
+
+    fn is_core(&self) -> bool {
+        self.catalog.context.cluster.role() == Role::Core
+    }
+}
+
+impl fmt::Debug for ModelHost {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ModelHost").finish_non_exhaustive()
+    }
+}
+
+impl Subsystem for ModelHost {
+    fn supervise(&mut self, tree: &Tree) {
+        let branch = tree.branch(Branch::Models);
+        if let Some(local) = &self.server.local {
+            branch.child(local.child());
+        }
+        if self.is_core() {
+            let (coordinator, models) = (self.server.coordinator.clone(), self.catalog.models.clone());
+            let (topics, pending) = (self.topics.clone(), Arc::clone(&self.pending_jobs));
+            branch.child(task("coordinator", move || coordinator.clone().keep_pinned()));
+            branch
+                .child(task("jobs", move || crate::worker::run(models.clone(), topics.clone(), Arc::clone(&pending))));
+        }
+    }
+
+    fn measure(&self, scrape: &mut Scrape) {
+        self.catalog.models.measure(scrape);
+        if self.is_core() {
+            let pending = self.pending_jobs.load(Ordering::Relaxed);
+            scrape.gauge("tiebeam_model_pending_jobs", "The cluster's jobs that have no result yet.", pending);
+        }
+        if let Some(local) = &self.server.local {
+            let report = server::report(local);
+            scrape.gauge("tiebeam_model_budget_bytes", "The memory that models may reserve.", report.budget_bytes);
+            scrape.gauge("tiebeam_model_reserved_bytes", "The memory that they have reserved.", report.reserved_bytes);
+            local.replicas.measure(scrape);
+        }
+    }
+
+    fn operations(&self) -> Operations {
+        crate::operations::operations(&self.catalog).merge(crate::openai::operations(&self.catalog))
+    }
+
+    fn pages(&self) -> Pages {
+        crate::page::pages(self.catalog.clone())
+    }
+}

@@ -1,0 +1,74 @@
+use std::fmt::Display;
+
+use serde::{Deserialize, Serialize};
+
+/// Why a model gave no answer.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+#[error("{message}")]
+pub struct ModelError {
+    kind: ModelErrorKind,
+    message: String,
+}
+
+/// The kinds of [`ModelError`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum ModelErrorKind {
+    /// There is no such model or job.
+    NotFound,
+    /// The request is wrong, or exceeds a limit.
+    Invalid,
+    /// The model can't answer by the deadline, and hasn't begun to.
+    Overloaded,
+    /// The deadline has passed.
+    Timeout,
+    /// No node can load the model, or the cluster doesn't answer.
+    Unavailable,
+    /// The engine has failed or ended while it had the request.
+    Engine,
+}
+
+impl ModelError {
+    /// Returns the kind.
+    #[must_use]
+    pub const fn kind(&self) -> ModelErrorKind {
+        self.kind
+    }
+
+    /// Returns whether the same request may succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        !matches!(self.kind, ModelErrorKind::NotFound | ModelErrorKind::Invalid)
+    }
+
+    pub(crate) fn of_model(self, model: &str) -> Self {
+        if self.kind == ModelErrorKind::NotFound { self } else { self.kind.because(format!("model {model}: {self}")) }
+    }
+}
+
+impl ModelErrorKind {
+    /// Makes an error of this kind.
+    #[doc(hidden)]
+    pub fn because(self, reason: impl Display) -> ModelError {
+        ModelError { kind: self, message: reason.to_string() }
+    }
+
+    /// Returns the name of the kind in metrics and in errors over HTTP.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::NotFound => "not_found",
+            Self::Invalid => "invalid",
+            Self::Overloaded => "overloaded",
+            Self::Timeout => "timeout",
+            Self::Unavailable => "unavailable",
+            Self::Engine => "engine_failed",
+        }
+    }
+}
+
+/// Describes a failure of keys or topics.
+pub(crate) fn unavailable(error: impl std::error::Error) -> ModelError {
+    ModelErrorKind::Unavailable.because(tiebeam_world::error_chain(&error))
+}

@@ -1,0 +1,30 @@
+use std::path::PathBuf;
+
+/// Why a model can't be loaded, or can't process a text.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum OnnxError {
+    /// The library is missing or too old.
+    #[error("ONNX Runtime can't be loaded: {0}")]
+    Library(String),
+    /// A file of the model is missing or invalid.
+    #[error("{} can't be loaded: {reason}", path.display())]
+    File {
+        /// The file.
+        path: PathBuf,
+        /// The problem.
+        reason: String,
+    },
+    /// A text has more tokens than the model takes.
+    #[error("it has more than {0} tokens, the limit of the model")]
+    TooLong(usize),
+    /// The tokenizer or the model has failed.
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl<R> From<ort::Error<R>> for OnnxError {
+    fn from(error: ort::Error<R>) -> Self {
+        Self::Failed(error.to_string())
+    }
+}

@@ -1,0 +1,18 @@
+//! Runs text models with ONNX Runtime: embeddings and classifiers.
+//!
+//! # Contract
+//!
+//! - Everything here blocks its thread.
+//! - The library of ONNX Runtime is loaded with the first model, and stays loaded. It sends no telemetry.
+//! - A text gets the same vector in any batch, except in models that quantize their activations.
+
+mod error;
+mod model;
+mod pooling;
+mod runs;
+mod tokenizer;
+
+pub use self::error::OnnxError;
+pub use self::model::{Head, Model};
+pub use self::pooling::normalize;
+pub use self::tokenizer::{LongText, Tokenizer};

@@ -1,0 +1,56 @@
+use std::fmt;
+use std::path::Path;
+
+use tokenizers::{EncodeOptions, TruncationParams};
+
+use crate::error::OnnxError;
+
+/// What happens to a text with more tokens than the model takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LongText {
+    /// Its end is left out.
+    Truncate,
+    /// It is an error.
+    Refuse,
+}
+
+/// Turns texts into the tokens of a model.
+pub struct Tokenizer {
+    inner: tokenizers::Tokenizer,
+    options: EncodeOptions,
+    tokens_max: usize,
+}
+
+impl Tokenizer {
+    /// Reads a `tokenizer.json`. The file's own padding and truncation don't apply.
+    ///
+    /// # Errors
+    /// [`OnnxError::File`].
+    pub fn load(path: &Path, tokens_max: usize, long_text: LongText) -> Result<Self, OnnxError> {
+        let inner = tokenizers::from_file(path);
+        let inner = inner.map_err(|error| OnnxError::File { path: path.to_owned(), reason: error.to_string() })?;
+        // One token more than the limit shows that a text is too long.
+        let truncation = TruncationParams::new(tokens_max + usize::from(long_text == LongText::Refuse));
+        Ok(Self { inner, options: EncodeOptions::default().without_padding().with_truncation(truncation), tokens_max })
+    }
+
+    /// Returns the tokens of `text`, with the special ones that the model expects.
+    ///
+    /// # Errors
+    /// [`OnnxError::TooLong`], or [`OnnxError::Failed`] if the text has no token.
+    pub fn encode(&self, text: &str) -> Result<Vec<u32>, OnnxError> {
+        let encodings = self.inner.encode(text, &self.options).wait();
+        let encodings = encodings.map_err(|error| OnnxError::Failed(error.to_string()))?;
+        match encodings.first().map(tokenizers::Encoding::ids).unwrap_or_default() {
+            [] => Err(OnnxError::Failed("it has no token".to_owned())),
+            tokens if tokens.len() > self.tokens_max => Err(OnnxError::TooLong(self.tokens_max)),
+            tokens => Ok(tokens.to_vec()),
+        }
+    }
+}
+
+impl fmt::Debug for Tokenizer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tokenizer").field("tokens_max", &self.tokens_max).finish_non_exhaustive()
+    }
+}
