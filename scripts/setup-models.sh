@@ -4,7 +4,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 readonly DIR=$PWD/target/tools/models
-readonly PACKAGES=(onnxruntime==1.32.0 onnx openai tokenizers huggingface_hub gguf)
+readonly PACKAGES=(onnxruntime==1.32.0 onnx openai 'tokenizers<1' huggingface_hub gguf)
 
 fail() {
     echo "setup-models: $*" >&2
