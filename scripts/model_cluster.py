@@ -98,8 +98,8 @@ def processes_below(process: int) -> list[int]:
 
 
 def resident_mib(process: int) -> float:
-    """Returns the memory that a process and its children have of their own, or 0 if one of them ends meanwhile."""
+    """Returns the resident memory of a process and its children, with mapped files, or 0 if one of them ends meanwhile."""
     with contextlib.suppress(OSError, IndexError):
         states = [Path(f"/proc/{member}/status").read_text() for member in processes_below(process)]
-        return sum(int(re.findall(r"RssAnon:\s+(\d+)", state)[0]) for state in states) / 1024
+        return sum(int(re.findall(r"VmRSS:\s+(\d+)", state)[0]) for state in states) / 1024
     return 0

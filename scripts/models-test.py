@@ -28,6 +28,7 @@ from report import Report
 TEXTS = ["Hello", "", "Größe: 5 m², 東京 🚂", "The train to Lyon leaves at nine.\r\n", "A long text about trains. " * 80]
 QUESTION: Any = [{"role": "user", "content": "What is the capital of France?"}]
 JOBS, ROTATION_S = 600, 30
+RESULTS = "tiebeam.model-results"
 
 
 def use_sdk(models: Models, client: openai.OpenAI, report: Report) -> None:
@@ -46,6 +47,9 @@ def use_sdk(models: Models, client: openai.OpenAI, report: Report) -> None:
         except error:
             pass
     report.add("wrong lists or errors", wrong, "", 0)
+    models.add({**minilm("cutting"), "onnx": {"truncate": True, "tokens_max": 12}})
+    cut = client.embeddings.create(model="cutting", input=["word " * 1_000_000, " " * 1_000 + "word " * 20]).data
+    report.add("texts that are cut wrongly", sum(bare.embed("word " * 10) @ item.embedding < 0.999 for item in cut), "", 0)
     if not LLAMA_SERVER.exists():
         return print("skipped: chat, because there is no llama-server")
     models.add(smol("smol"))
@@ -112,6 +116,9 @@ def share_edges(models: Models, client: openai.OpenAI, report: Report) -> list[s
     report.add("  longest wait", max(map(max, waits)), "s")
     report.add("  most that an edge has reserved", reserved, "MiB", BUDGET_MIB)
     report.add("  most that an edge and its servers have used", resident, "MiB", BUDGET_MIB)
+    for spec in specs:
+        models.run("unload", spec["name"])
+    report.add("  most that an edge keeps without models", max(map(resident_mib, edges.values())), "MiB", 150)
     return [spec["name"] for spec in specs]
 
 
@@ -122,7 +129,8 @@ def kill_edge(models: Models, names: list[str], report: Report) -> None:
         return str(models.ask("POST", f"/api/models/{name}/jobs", request)["id"])
 
     def finished() -> int:
-        return int(models.ask("GET", "/api/topics/tiebeam.model-results")["partitions"][0]["end_offset"])
+        topics = [topic["name"] for topic in models.ask("GET", "/api/topics")]
+        return int(models.ask("GET", f"/api/topics/{RESULTS}")["partitions"][0]["end_offset"]) if RESULTS in topics else 0
 
     def kill() -> None:
         follow("jobs finish", finished, JOBS // 10)

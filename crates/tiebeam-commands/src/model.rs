@@ -88,7 +88,7 @@ enum ModelCommand {
         job: bool,
     },
     /// Print the result of a job, or that it is pending.
-    #[command(after_help = "Example: tiebeam model result 019b68a3c1f2-17 --wait")]
+    #[command(after_help = "Example: tiebeam model result 019b68a3c1f2-17-smol --wait")]
     Result {
         /// The id of the job.
         id: String,
@@ -195,13 +195,19 @@ fn describe(answer: &Value) -> String {
 
 fn list(output: Output, list: &ModelList) -> Result<()> {
     warn_of_silent_nodes(list);
-    show(output, &["name", "version", "task", "engine", "memory", "replicas", "last failure"], &list.models, |of| {
-        let replicas = if of.replicas.is_empty() { "not loaded".to_owned() } else { states(&of.replicas) };
-        let replicas = if of.pinned { format!("{replicas} (pinned)") } else { replicas };
-        let failure = of.failures.first().map(|of| format!("{}: {}", of.node, of.error)).unwrap_or_default();
-        let memory = Memory { bytes: of.memory_bytes }.to_string();
-        [of.name.clone(), of.version.clone(), of.task.clone(), of.engine.clone(), memory, replicas, failure]
-    })
+    show(
+        output,
+        &["name", "version", "task", "engine", "memory", "replicas", "jobs", "last failure"],
+        &list.models,
+        |of| {
+            let replicas = if of.replicas.is_empty() { "not loaded".to_owned() } else { states(&of.replicas) };
+            let replicas = if of.pinned { format!("{replicas} (pinned)") } else { replicas };
+            let failure = of.failures.first().map(|of| format!("{}: {}", of.node, of.error)).unwrap_or_default();
+            let jobs = of.pending_jobs.map_or_else(|| "unknown".to_owned(), |jobs| jobs.to_string());
+            let memory = Memory { bytes: of.memory_bytes }.to_string();
+            [of.name.clone(), of.version.clone(), of.task.clone(), of.engine.clone(), memory, replicas, jobs, failure]
+        },
+    )
 }
 
 fn nodes(output: Output, list: &ModelList) -> Result<()> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::{self, AbortHandle};
 use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _};
-use tiebeam_models::protocol::{CallHead, POLL_INTERVAL, PartHead, Priority, Reply};
+use tiebeam_models::protocol::{CallHead, PartHead, Priority, Reply};
 use tiebeam_models::request::Request;
 use tiebeam_models::{ModelError, ModelErrorKind};
 use tiebeam_wire::Instant;
@@ -53,11 +53,11 @@ impl Calls {
         lock(&self.open).insert(id, Call { build, parts: Some(parts.boxed()), abort, fetched: now() });
     }
 
-    /// Returns what has come of an answer, or an empty part after a while.
-    pub(crate) async fn next(&self, id: u64) -> Reply<PartHead> {
+    /// Returns what has come of an answer, or an empty part after `wait`.
+    pub(crate) async fn next(&self, id: u64, wait: Duration) -> Reply<PartHead> {
         let taken = lock(&self.open).get_mut(&id).and_then(|call| call.parts.take());
         let Some(mut parts) = taken else { return Ok((PartHead::Absent, Bytes::new())) };
-        let (mut next, mut bytes) = (timeout(POLL_INTERVAL, parts.next()).await.ok(), Vec::new());
+        let (mut next, mut bytes) = (timeout(wait, parts.next()).await.ok(), Vec::new());
         while let Some(Some(Ok(Part::More(more)))) = &next {
             bytes.extend_from_slice(more);
             next = if bytes.len() < PART_BYTES_MAX { parts.next().now_or_never() } else { None };
@@ -107,8 +107,14 @@ async fn answer(mut used: Use, head: CallHead, body: Bytes) -> Result<Parts, Mod
     };
     let request = Request { endpoint: head.endpoint, is_stream: head.is_stream, body };
     let parts = replica.submit(request, Some(deadline).filter(|_| is_fast)).await?;
-    // The replica stays loaded as long as the stream lives.
-    Ok(parts.inspect(move |_| _ = &used).boxed())
+    // This future keeps the replica loaded as long as the stream lives.
+    let interrupted = async move {
+        if is_fast || used.interrupt.wait_for(|is_due| *is_due).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+        drop(used);
+    };
+    Ok(parts.take_until(interrupted).boxed())
 }
 
 /// Divides a large last part.

@@ -25,6 +25,9 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 /// How long it waits for replicas to finish their requests.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// How long it waits for the state of a node or a queue.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// How long a node may take to read a repository's list of files.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(35);
 
@@ -44,7 +47,7 @@ impl Catalog {
         let (name, kv) = (spec.name.clone(), &self.context.kv);
         self.check(&spec).await.map_err(|error| error.kind().because(format!("the model is not valid: {error}")))?;
         let not_added = |error: ModelError| error.kind().because(format!("model {name} isn't changed: {error}"));
-        let snapshot = self.resolve(&spec).await.map_err(not_added)?;
+        let snapshot = self.resolve(spec.clone()).await.map_err(not_added)?;
         let (build, by, at_ms) =
             (build(&spec, snapshot.as_ref()), by.to_owned(), self.context.cluster.clock().now_ms());
         let mut declaration = Declaration { build, snapshot, load_ms: 0, by, at_ms, spec };
@@ -52,7 +55,6 @@ impl Catalog {
         let progress = progress(&replicas);
         if progress.done {
             declaration.load_ms = replicas.iter().map(|(_, replica)| replica.load_ms).min().unwrap_or(0);
-            self.models.jobs().create().await.map_err(not_added)?;
             kv.txn(&Txn::of(vec![Op::put(Declaration::key(&name), declaration.encode())]))
                 .await
                 .map_err(unavailable)?;
@@ -93,9 +95,14 @@ impl Catalog {
     }
 
     pub(crate) async fn list(&self) -> Result<ModelList, ModelError> {
-        let (declarations, reports) = futures::join!(Declaration::list(&self.context.kv), self.reports());
+        let pending = tiebeam_world::timeout(REPORT_TIMEOUT, self.models.jobs().pending());
+        let (declarations, reports, pending) =
+            futures::join!(Declaration::list(&self.context.kv), self.reports(), pending);
         let mut list = ModelList::default();
         list.models = declarations?.into_iter().map(|declaration| view(declaration, &reports)).collect();
+        if let Ok(Ok(pending)) = pending {
+            list.models.iter_mut().for_each(|of| of.pending_jobs = pending.get(&of.name).copied().unwrap_or(Some(0)));
+        }
         for (_, report) in reports.by_node {
             let mut node = ModelNode::default();
             (node.node, node.budget_bytes, node.reserved_bytes) =
@@ -126,15 +133,27 @@ impl Catalog {
         }
     }
 
-    /// Lets a node that loads models read the repository. Others may have no way to the hub.
-    async fn resolve(&self, spec: &ModelSpec) -> Result<Option<Snapshot>, ModelError> {
-        if spec.files.as_ref().is_none_or(|files| files.repository.is_none()) {
+    /// Lets a node that loads models read the repository, since others may have no way to the hub. A version keeps its
+    /// commit, even if its branch has moved.
+    async fn resolve(&self, mut spec: ModelSpec) -> Result<Option<Snapshot>, ModelError> {
+        let source = |of: &ModelSpec| {
+            of.files.clone().and_then(|files| Some((files.repository?, files.revision, of.version.clone())))
+        };
+        if source(&spec).is_none() {
             return Ok(None);
+        }
+        match Declaration::get(&self.context.kv, &spec.name).await {
+            Ok(former) if former.build == build(&spec, former.snapshot.as_ref()) => return Ok(former.snapshot),
+            Ok(former) if source(&former.spec) == source(&spec) => {
+                spec.files.get_or_insert_default().revision = former.snapshot.map(|snapshot| snapshot.commit);
+            }
+            Err(error) if error.is_retryable() => return Err(error),
+            _ => {}
         }
         let Some((node, _)) = self.reports().await.by_node.into_iter().next() else {
             return Err(Unavailable.because(crate::placement::NO_NODE));
         };
-        control::ask(&self.context.cluster, node, &Control::Resolve(spec.clone()), RESOLVE_TIMEOUT).await
+        control::ask(&self.context.cluster, node, &Control::Resolve(spec), RESOLVE_TIMEOUT).await
     }
 
     /// Returns the replicas of a declaration when all are ready, or after a while.
@@ -181,7 +200,7 @@ impl Catalog {
     }
 
     async fn reports(&self) -> Reports {
-        control::reports(&self.context.cluster, |_| REPLY_TIMEOUT * 3).await
+        control::reports(&self.context.cluster, |_| REPORT_TIMEOUT).await
     }
 }
 
@@ -208,6 +227,7 @@ fn view(Declaration { build, snapshot, by, at_ms, spec, .. }: Declaration, repor
         for of in report.failures.iter().filter(|failure| failure.build == build) {
             let mut failure = ModelFailure::default();
             (failure.node, failure.error) = (report.node.clone(), of.error.clone());
+            failure.unresolved = of.is_unresolved;
             view.failures.push(failure);
         }
     }

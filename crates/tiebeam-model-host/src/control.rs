@@ -58,6 +58,8 @@ pub(crate) struct ReplicaReport {
     pub(crate) requests: u64,
     /// 0 while it is in use.
     pub(crate) idle_ms: u64,
+    /// Whether it has had a request in the last moments.
+    pub(crate) is_called: bool,
     pub(crate) downloaded_bytes: u64,
     pub(crate) load_ms: u64,
 }
@@ -70,6 +72,8 @@ pub(crate) struct FailureReport {
     pub(crate) error: String,
     /// Whether it is too early for another attempt.
     pub(crate) is_paused: bool,
+    /// Whether the last attempt to load has failed. Otherwise the error is of the past.
+    pub(crate) is_unresolved: bool,
 }
 
 /// The replicas of a declaration with the names of their nodes, or why it has none.
@@ -129,7 +133,8 @@ mod tests {
         let golden = concat!(
             r#"{"node":"edge-1","budget_bytes":2,"reserved_bytes":1,"replicas":[{"model":"m","build":"0f","version":"1","#,
             r#""state":"ready","memory_bytes":1,"is_pinned":true,"is_trial":false,"requests":3,"idle_ms":4,"#,
-            r#""downloaded_bytes":5,"load_ms":6}],"failures":[{"model":"n","build":"1f","error":"no","is_paused":true}]}"#
+            r#""is_called":true,"downloaded_bytes":5,"load_ms":6}],"failures":[{"model":"n","build":"1f","error":"no","is_paused":true,"#,
+            r#""is_unresolved":true}]}"#
         );
         assert_eq!(serde_json::to_string(&serde_json::from_str::<Report>(golden).unwrap()).unwrap(), golden);
     }

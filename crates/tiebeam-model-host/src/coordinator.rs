@@ -53,13 +53,13 @@ impl Coordinator {
         let declaration = declaration?;
         let plan = placement::plan(&declaration, Purpose::Serve, &reports.by_node);
         if plan.load.is_empty() && plan.unload.is_empty() {
-            return Ok(location(declaration, &plan, &reports));
+            return location(declaration, &plan, &reports);
         }
         let _placing = self.placing.lock().await;
         let (declaration, reports) = futures::join!(self.read(model), self.reports(now()));
         let declaration = declaration?;
         let plan = self.place(&declaration, Purpose::Serve, priority, &reports).await;
-        Ok(location(declaration, &plan, &reports))
+        location(declaration, &plan, &reports)
     }
 
     /// As [`locate`](Self::locate), for a caller whose location still works.
@@ -144,7 +144,12 @@ impl Coordinator {
     }
 }
 
-fn location(declaration: Declaration, plan: &Plan, reports: &Reports) -> Location {
+/// Fails if the model may be on a node that gave no report, so that callers keep the locations which they have.
+fn location(declaration: Declaration, plan: &Plan, reports: &Reports) -> Result<Location, ModelError> {
+    if let Some((_, silent)) = reports.unanswered.first().filter(|_| plan.replicas.is_empty()) {
+        let reason = format!("{} doesn't answer, and no other node can load it", silent.node);
+        return Err(ModelErrorKind::Unavailable.because(reason));
+    }
     let replicas = plan.replicas.iter().map(|(node, of)| Replica {
         node: *node,
         is_ready: of.state == ModelReplicaState::Ready,
@@ -154,5 +159,5 @@ fn location(declaration: Declaration, plan: &Plan, reports: &Reports) -> Locatio
         none if none.is_empty() => Err(placement::explain(&declaration, Purpose::Serve, &reports.by_node)),
         replicas => Ok(replicas),
     };
-    Location { declaration, replicas }
+    Ok(Location { declaration, replicas })
 }

@@ -48,7 +48,8 @@ pub(crate) trait Engine: Send + Sync + 'static {
     /// Checks a request, and divides it into inputs.
     fn prepare(&self, request: Request) -> BoxFuture<'static, Result<Prepared<Self::Work>, ModelError>>;
 
-    /// Runs some inputs of each request. An error fails all of these requests.
+    /// Runs some inputs of each request. An error fails all of these requests, unless its kind is `Unavailable`: then
+    /// the engine never had them, and their callers send them again.
     fn run(&self, batch: Vec<(Arc<Self::Work>, Range<usize>)>) -> BoxFuture<'static, Result<(), ModelError>>;
 
     /// Waits until the engine has crashed or hangs, and returns the reason.

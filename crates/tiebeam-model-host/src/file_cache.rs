@@ -1,6 +1,7 @@
 //! The files that a node has downloaded: `models/COMMIT/PATH` in its data directory.
 //!
-//! A file gets its name when it is complete and has its checksum. It is verified again at its first load after each start.
+//! A file gets its name when it is complete and has its checksum. It is verified again at its first load after each start,
+//! and after it has changed.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -8,6 +9,7 @@ use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::SystemTime;
 
 use http_body_util::BodyExt as _;
 use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
@@ -28,8 +30,8 @@ pub(crate) struct FileCache {
     pub(crate) hub: Hub,
     dir: PathBuf,
     resources: ResourceMonitor,
-    /// Whether each file is verified. Its lock is held while it is fetched.
-    verified: Mutex<BTreeMap<PathBuf, Arc<tokio::sync::Mutex<bool>>>>,
+    /// The time of change that each file had when it was verified. Its lock is held while it is fetched.
+    verified: Mutex<BTreeMap<PathBuf, Arc<tokio::sync::Mutex<Option<SystemTime>>>>>,
     /// Keeps deletions away from fetches.
     deleting: tokio::sync::RwLock<()>,
 }
@@ -61,21 +63,24 @@ impl FileCache {
         for file in &snapshot.files {
             let path = self.folder(snapshot).join(&file.path);
             let entry = Arc::clone(lock(&self.verified).entry(path.clone()).or_default());
-            let mut is_verified = entry.lock().await;
-            let (expected, at, trusts_content) = (file.clone(), path.clone(), *is_verified);
-            let is_intact =
-                move || Ok(fs::metadata(&at)?.len() == expected.bytes && (trusts_content || matches(&at, &expected)?));
-            if !blocking_io(is_intact).await.unwrap_or(false) {
+            let mut verified = entry.lock().await;
+            let (expected, at, known) = (file.clone(), path.clone(), *verified);
+            let verify = move || {
+                let (bytes, changed) = fs::metadata(&at).and_then(|of| Ok((of.len(), of.modified()?)))?;
+                Ok((bytes == expected.bytes && (known == Some(changed) || matches(&at, &expected)?)).then_some(changed))
+            };
+            *verified = blocking_io(verify).await.unwrap_or(None);
+            if verified.is_none() {
                 let done = self.download(repository, &snapshot.commit, file, path, downloaded).await;
-                done.map_err(|error| {
-                    format!("{} of {repository} can't be downloaded: {}", file.path, error_chain(&error))
-                })?;
+                let failed =
+                    |error| format!("{} of {repository} can't be downloaded: {}", file.path, error_chain(&error));
+                *verified = Some(done.map_err(failed)?);
             }
-            *is_verified = true;
         }
         Ok(())
     }
 
+    /// Returns the file's time of change.
     async fn download(
         &self,
         repository: &str,
@@ -83,7 +88,7 @@ impl FileCache {
         file: &SnapshotFile,
         path: PathBuf,
         downloaded: &AtomicU64,
-    ) -> io::Result<()> {
+    ) -> io::Result<SystemTime> {
         let (size, used) = (self.resources.capacity().disk_bytes, self.resources.usage().disk_bytes);
         if size > 0 && size.saturating_sub(used) < file.bytes.saturating_add(FREE_BYTES_MIN) {
             return Err(io::Error::other(format!(
@@ -116,7 +121,7 @@ impl FileCache {
         // The file needs no sync: after a power loss it is verified again.
         let expected = file.clone();
         blocking_io(move || match matches(&partial.0, &expected)? {
-            true => fs::rename(&partial.0, path),
+            true => fs::rename(&partial.0, &path).and_then(|()| fs::metadata(path)?.modified()),
             false => Err(io::Error::other(format!("its {bytes} bytes don't have the checksum {}", expected.checksum))),
         })
         .await

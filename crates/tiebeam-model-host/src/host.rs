@@ -1,7 +1,5 @@
 use std::fmt;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use tiebeam_admin::Operations;
 use tiebeam_dashboard::Pages;
@@ -10,7 +8,6 @@ use tiebeam_kv::settings::Settings;
 use tiebeam_metrics::Scrape;
 use tiebeam_models::Models;
 use tiebeam_subsystem::{Branch, Context, Subsystem, Tree, task};
-use tiebeam_topics::Topics;
 use tiebeam_wire::Role;
 
 use crate::catalog::Catalog;
@@ -21,13 +18,13 @@ use crate::life_cycle::LifeCycle;
 use crate::section::ModelsSection;
 use crate::server::{self, Server};
 use crate::supervisor::Local;
+use crate::worker::Workers;
 
 /// The subsystem of models. Every node serves their operations, cores coordinate them, and edges load them.
 pub struct ModelHost {
     catalog: Catalog,
-    topics: Topics,
     server: Server,
-    pending_jobs: Arc<AtomicU64>,
+    workers: Workers,
 }
 
 /// What a node needs to load models.
@@ -44,7 +41,7 @@ pub struct Serving<'a> {
 impl ModelHost {
     /// Makes the subsystem of a node, which loads models if it is `serving`.
     #[must_use]
-    pub fn new(context: &Context, models: Models, topics: Topics, serving: Option<Serving<'_>>) -> Self {
+    pub fn new(context: &Context, models: Models, serving: Option<Serving<'_>>) -> Self {
         let local = serving.map(|Serving { section, dir, allow_programs }| {
             let hub = Hub::new(&section.hub, Settings::new(context.kv.clone(), &*context.name));
             let files = FileCache::new(hub, dir, context.resources.clone());
@@ -53,7 +50,8 @@ impl ModelHost {
         });
         let server = Server { coordinator: Coordinator::new(context.cluster.clone(), context.kv.clone()), local };
         server.clone().serve_on(&context.cluster);
-        Self { catalog: Catalog { context: context.clone(), models }, topics, server, pending_jobs: Arc::default() }
+        let workers = Workers::new(models.clone(), context.kv.clone());
+        Self { catalog: Catalog { context: context.clone(), models }, server, workers }
     }
 
     fn is_core(&self) -> bool {
@@ -74,19 +72,16 @@ impl Subsystem for ModelHost {
             branch.child(local.child());
         }
         if self.is_core() {
-            let (coordinator, models) = (self.server.coordinator.clone(), self.catalog.models.clone());
-            let (topics, pending) = (self.topics.clone(), Arc::clone(&self.pending_jobs));
+            let (coordinator, workers) = (self.server.coordinator.clone(), self.workers.clone());
             branch.child(task("coordinator", move || coordinator.clone().keep_pinned()));
-            branch
-                .child(task("jobs", move || crate::worker::run(models.clone(), topics.clone(), Arc::clone(&pending))));
+            branch.child(task("jobs", move || workers.clone().run()));
         }
     }
 
     fn measure(&self, scrape: &mut Scrape) {
         self.catalog.models.measure(scrape);
         if self.is_core() {
-            let pending = self.pending_jobs.load(Ordering::Relaxed);
-            scrape.gauge("tiebeam_model_pending_jobs", "The cluster's jobs that have no result yet.", pending);
+            self.workers.measure(scrape);
         }
         if let Some(local) = &self.server.local {
             let report = server::report(local);

@@ -106,7 +106,7 @@ impl LifeCycle {
             }
             match owner.reserve(self.budget_bytes()) {
                 Decision::Load => return Ok(true),
-                Decision::NoRoom => return Err("pinned models leave no room for it".to_owned()),
+                Decision::NoRoom => return Err("pinned models or its former version leave no room for it".to_owned()),
                 Decision::Wait(_) => drop(timeout(ROOM_POLL_INTERVAL, changed).await),
             }
         }

@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::extract::rejection::BytesRejection;
 use axum::extract::{DefaultBodyLimit, Path, State};
 use axum::response::{IntoResponse as _, Response};
-use axum::routing::{get, post};
+use axum::routing::{any, get, post};
 use axum::{Json, Router};
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -36,7 +36,10 @@ pub(crate) fn operations(catalog: &Catalog) -> Operations {
         routes.route(endpoint.path(), post(handler))
     };
     let calls = Endpoint::ALL.into_iter().fold(Router::new(), route).layer(DefaultBodyLimit::max(REQUEST_BYTES_MAX));
-    let lists = Router::new().route("/v1/models", get(list)).route("/v1/models/{name}", get(one));
+    let lists = Router::new()
+        .route("/v1/models", get(list))
+        .route("/v1/models/{name}", get(one))
+        .route("/v1/{*other}", any(unknown));
     Operations::default()
         .with_foreign(Role::Operator, calls.with_state(catalog.clone()))
         .with_foreign(Role::Viewer, lists.with_state(catalog.clone()))
@@ -50,6 +53,12 @@ async fn list(State(catalog): State<Catalog>) -> Response {
 
 async fn one(State(catalog): State<Catalog>, Path(name): Path<String>) -> Response {
     Declaration::get(&catalog.context.kv, &name).await.map_or_else(failure, |one| Json(describe(&one)).into_response())
+}
+
+async fn unknown() -> Response {
+    let known = Endpoint::ALL.map(Endpoint::path).join(", ");
+    let error = ModelErrorKind::Invalid.because(format!("of OpenAI's API, a node has only /v1/models, {known}"));
+    (StatusCode::NOT_FOUND, Json(error_object(&error))).into_response()
 }
 
 fn describe(declaration: &Declaration) -> Value {
@@ -92,6 +101,8 @@ async fn call(
                 [("location", format!("/api/model-jobs/{id}")), ("preference-applied", "respond-async".to_owned())];
             Ok((StatusCode::ACCEPTED, headers, Json(json!({ "id": id, "state": "pending" }))).into_response())
         }
+        // The SDKs would try twice more, each time with the whole timeout.
+        Err(error) if options.timeout.is_some() => Ok(([("x-should-retry", "false")], failure(error)).into_response()),
         Err(error) => Err(error),
     }
 }

@@ -4,7 +4,7 @@ use futures::FutureExt as _;
 use maud::{Markup, html};
 use tiebeam_admin::{Access, AccessRole};
 use tiebeam_api::model::{ModelList, ModelReplicaState, ModelView};
-use tiebeam_dashboard::elements::{Tone, count, empty, size, state};
+use tiebeam_dashboard::elements::{Tone, count, empty, size, state, unknown};
 use tiebeam_dashboard::{Group, Page, PageError, Pages, View};
 
 use crate::catalog::Catalog;
@@ -27,7 +27,7 @@ fn models(models: &[ModelView]) -> Markup {
         div.scroll { table {
             thead { tr {
                 th { "Name" } th { "Version" } th { "Task" } th { "Engine" } th.n { "Memory" } th { "Replicas" }
-                th.n { "Requests" } th { "Last failure" }
+                th.n { "Requests" } th.n { "Pending jobs" } th { "Last failure" }
             } }
             tbody { @for model in models { (row(model)) } }
         } }
@@ -50,6 +50,7 @@ fn row(model: &ModelView) -> Markup {
                 }
             }
             td.n { (count(model.replicas.iter().map(|replica| replica.requests).sum::<u64>())) }
+            td.n { (model.pending_jobs.map_or_else(unknown, count)) }
             td { @for failure in &model.failures { div { (failure.node) ": " (failure.error) } } }
         }
     }

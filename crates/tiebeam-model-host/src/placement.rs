@@ -7,7 +7,7 @@ use tiebeam_api::model::ModelReplicaState::Draining;
 use tiebeam_models::declaration::Declaration;
 use tiebeam_wire::NodeId;
 
-use crate::control::{ReplicaReport, Report};
+use crate::control::{FailureReport, ReplicaReport, Report};
 
 /// How long a model must have been idle to lose its room to the second replica of another one.
 const SPARE_IDLE_MS: u64 = 60_000;
@@ -79,24 +79,34 @@ pub(crate) fn explain(declaration: &Declaration, purpose: Purpose, reports: &[(N
 struct Room {
     /// For how long the replicas that must go have been idle; the maximum if none must.
     idle_ms: u64,
-    /// Negative if replicas wait for room already.
+    /// What is free at once. Negative if replicas wait for room already.
     free_bytes: i128,
 }
 
 fn room(declaration: &Declaration, purpose: Purpose, report: &Report) -> Result<Room, String> {
     let Declaration { spec, build, .. } = declaration;
-    if let Some(failure) = report.failures.iter().find(|of| of.build == *build && of.is_paused) {
+    // A trial gives each node one attempt, so that it ends.
+    let excludes = |of: &&FailureReport| of.build == *build && (of.is_paused || purpose == Purpose::Try);
+    if let Some(failure) = report.failures.iter().find(excludes) {
         return Err(failure.error.clone());
     }
     let is_replaced = |of: &ReplicaReport| purpose == Purpose::Serve && of.model == spec.name && !of.is_trial;
     let mut staying: Vec<_> = report.replicas.iter().filter(|of| of.state != Draining && !is_replaced(of)).collect();
     let free_bytes =
         i128::from(report.budget_bytes) - staying.iter().map(|of| i128::from(of.memory_bytes)).sum::<i128>();
-    staying.retain(|replica| !replica.is_pinned);
+    let is_former = |of: &ReplicaReport| of.model == spec.name && !of.is_trial && (of.is_called || of.is_pinned);
+    let has_former = staying.iter().any(|replica| is_former(replica));
+    staying.retain(|replica| !replica.is_pinned && !is_former(replica));
     staying.sort_by_key(|replica| replica.idle_ms);
-    let (mut room, mut bytes) = (Room { idle_ms: u64::MAX, free_bytes }, free_bytes);
+    let draining: i128 =
+        report.replicas.iter().filter(|of| of.state == Draining).map(|of| i128::from(of.memory_bytes)).sum();
+    let (mut room, mut bytes) = (Room { idle_ms: u64::MAX, free_bytes: free_bytes - draining }, free_bytes);
     while bytes < i128::from(spec.memory.bytes) {
         let Some(evicted) = staying.pop() else {
+            if has_former && spec.memory.bytes <= report.budget_bytes {
+                let hint = "add room, or remove the model first";
+                return Err(format!("it has no room beside the former version, which is in use; hint: {hint}"));
+            }
             let (budget, left) = (Memory { bytes: report.budget_bytes }, u64::try_from(bytes).unwrap_or(0));
             let pinned = if left < budget.bytes {
                 format!(", of which pinned models leave {}", Memory { bytes: left })
@@ -116,7 +126,6 @@ mod tests {
     use tiebeam_api::model::ModelReplicaState::Ready;
 
     use super::*;
-    use crate::control::FailureReport;
 
     fn model(replicas: u32) -> Declaration {
         let spec = json!({ "name": "m", "task": "chat", "memory": "1KiB", "replicas": replicas });
@@ -143,6 +152,9 @@ mod tests {
         let (busy, idle) = (Some(("a", "a", 0)), Some(("b", "b", 5_000)));
         assert_eq!(plan(&model(1), Purpose::Serve, &nodes(&[busy, idle, None])).load, [NodeId(3)]);
         assert_eq!(plan(&model(1), Purpose::Serve, &nodes(&[busy, idle])).load, [NodeId(2)]);
+        let mut reports = nodes(&[busy, None]);
+        reports[0].1.replicas[0].state = Draining;
+        assert_eq!(plan(&model(1), Purpose::Serve, &reports).load, [NodeId(2)]);
     }
 
     #[test]
@@ -161,11 +173,25 @@ mod tests {
     }
 
     #[test]
+    fn trial_evicts_no_former_version_in_use_and_tries_no_node_twice() {
+        let mut reports = nodes(&[Some(("m", "old", 0)), None]);
+        reports[1].1.failures.push(FailureReport { build: "new".into(), ..FailureReport::default() });
+        assert_eq!(plan(&model(1), Purpose::Try, &reports).load, [NodeId(1)]);
+        reports[0].1.replicas[0].is_called = true;
+        assert_eq!(plan(&model(1), Purpose::Try, &reports), Plan::default());
+    }
+
+    #[test]
     fn pinned_models_and_recent_failures_exclude_a_node_and_are_named() {
         let mut reports = nodes(&[Some(("a", "a", 9_000)), None]);
         reports[0].1.replicas[0].is_pinned = true;
-        let failure =
-            FailureReport { model: "m".into(), build: "new".into(), error: "no file".into(), is_paused: true };
+        let failure = FailureReport {
+            model: "m".into(),
+            build: "new".into(),
+            error: "no file".into(),
+            is_paused: true,
+            is_unresolved: true,
+        };
         reports[1].1.failures.push(failure);
         assert_eq!(plan(&model(1), Purpose::Serve, &reports), Plan::default());
         let reason = explain(&model(1), Purpose::Serve, &reports);

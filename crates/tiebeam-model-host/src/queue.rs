@@ -30,6 +30,9 @@ const PREEMPTIONS_MAX: u32 = 3;
 /// After an idle engine has refused requests for this long, it takes one, since its estimate may be outdated.
 const PROBE_AFTER: Duration = Duration::from_secs(5);
 
+/// The number of answers from which on a server's own time counts against a deadline.
+const SERVER_SAMPLES_MIN: u64 = 8;
+
 /// How an engine works.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
@@ -183,9 +186,8 @@ impl<T: Clone> Queue<T> {
         let (busy, mut ahead): (_, Duration) = (running.clone().count(), running.map(left).sum());
         let finish = |entry: &Entry<T>, position: usize, ahead: Duration| {
             let wait = if busy + position < concurrency { Duration::ZERO } else { ahead / concurrency as u32 };
-            // Only the estimate can refuse a request that needn't wait, and the times of a server vary widely.
-            let own = if wait.is_zero() || is_preemptible { Speed::best } else { Speed::cautious };
-            wait + own(speed, entry.cost_due())
+            let is_batched = !wait.is_zero() && !is_preemptible;
+            wait + if is_batched { speed.cautious(entry.cost_due()) } else { self.least_time(entry) }
         };
         ahead += speed.cautious(self.fast.range(..position).map(|other| other.cost_left).sum());
         let needed = finish(entry, position, ahead);
@@ -202,12 +204,19 @@ impl<T: Clone> Queue<T> {
         Ok(())
     }
 
+    /// Returns a time that a request seldom beats. How long a server takes depends on the answer, which nobody knows, so
+    /// a few long ones prove nothing.
+    fn least_time(&self, entry: &Entry<T>) -> Duration {
+        let is_known = !self.limits.is_preemptible || self.speed.samples >= SERVER_SAMPLES_MIN;
+        if is_known { self.speed.best(entry.cost_due()) } else { Duration::ZERO }
+    }
+
     pub(crate) fn step(&mut self, now: Instant) -> Step<T> {
         if self.running.len() >= self.limits.concurrency {
             return self.preempt();
         }
-        let is_late = |entry: &mut Entry<T>| self.speed.best(entry.cost_due()) / 2 >= entry.time_left(now);
-        if let Some(late) = self.fast.pop_front_if(is_late) {
+        let is_late = self.fast.front().is_some_and(|first| self.least_time(first) / 2 >= first.time_left(now));
+        if let Some(late) = self.fast.pop_front_if(|_| is_late) {
             return Step::Expire(late.payload);
         }
         let line = if self.fast.is_empty() { &mut self.slow } else { &mut self.fast };

@@ -20,14 +20,17 @@ use crate::control::{FailureReport, ReplicaReport, Report};
 use crate::metrics::{self, ModelMetrics};
 use crate::scheduler::Submit;
 
-/// How long a node doesn't load a model after its first failure there, its second, and so on.
+/// How long a node doesn't load a model after its first failed load there, its second, and so on.
 const FAILURE_PAUSE: Backoff = Backoff { first: Duration::from_secs(2), max: Duration::from_secs(60) };
 
 /// How long a failure is remembered.
-const FAILURE_KEPT_FOR: Duration = Duration::from_secs(600);
+const FAILURE_KEPT_FOR: Duration = Duration::from_hours(24);
 
 /// How long a replica on trial stays after its operation has last asked for it.
 const TRIAL_KEPT_FOR: Duration = Duration::from_secs(30);
+
+/// For how long a request protects a replica against the trial of its next version.
+const CALLED_FOR: Duration = Duration::from_secs(2);
 
 /// The replicas of this node. Cheap to clone.
 #[derive(Clone, Default)]
@@ -52,6 +55,10 @@ struct Slot {
     is_trial: bool,
     downloaded: Arc<AtomicU64>,
     status: watch::Sender<Status>,
+    /// When a request last ended.
+    called: Option<Instant>,
+    /// Is set when the requests of the slow path must not delay its end.
+    interrupt: watch::Sender<bool>,
 }
 
 /// What the requests of a replica wait for.
@@ -65,10 +72,9 @@ pub(crate) enum Status {
 struct Failure {
     model: String,
     error: String,
+    /// The number of failed loads in a row; 0 if the error is that of a crash, or a load has succeeded since.
     count: u32,
     paused_until: Instant,
-    /// Whether a replica has become ready since.
-    is_over: bool,
 }
 
 /// The right to change a replica. Dropping it removes the replica, and frees its room.
@@ -88,6 +94,8 @@ pub(crate) struct Use {
     priority: Priority,
     /// Is closed when the replica has ended.
     pub(crate) status: watch::Receiver<Status>,
+    /// Becomes true when a request of the slow path is to go to another replica.
+    pub(crate) interrupt: watch::Receiver<bool>,
     /// How long it will take at least until the replica is ready.
     pub(crate) load_time_left: Duration,
 }
@@ -102,6 +110,16 @@ impl Slot {
     fn touch(&mut self, priority: Priority) {
         self.usage.used = now();
         self.usage.used_fast = Some(now()).filter(|_| priority == Priority::Fast).or(self.usage.used_fast);
+    }
+
+    fn is_called(&self) -> bool {
+        self.usage.requests > 0 || self.called.is_some_and(|at| now().since(at) < CALLED_FOR)
+    }
+
+    /// Lets it end after the requests of the fast path.
+    fn drain(&mut self) {
+        self.enter(Draining);
+        self.interrupt.send_replace(true);
     }
 
     /// A replica that drains stays in that state.
@@ -129,8 +147,15 @@ impl Replicas {
             let (status, metrics) =
                 (watch::Sender::new(Status::Starting), table.metrics.entry(declaration.spec.name.clone()).or_default());
             let (replicas, metrics, declaration) = (self.clone(), Arc::clone(metrics), declaration.clone());
-            let slot =
-                Slot { declaration: declaration.clone(), usage, is_trial, downloaded: Arc::clone(&downloaded), status };
+            let slot = Slot {
+                declaration: declaration.clone(),
+                usage,
+                is_trial,
+                downloaded: Arc::clone(&downloaded),
+                status,
+                called: None,
+                interrupt: watch::Sender::new(false),
+            };
             table.slots.insert(id, slot);
             owner = Some(Owner { replicas, id, declaration, is_trial, downloaded, metrics });
         }
@@ -160,6 +185,7 @@ impl Replicas {
             id: slot.usage.id,
             priority,
             status: slot.status.subscribe(),
+            interrupt: slot.interrupt.subscribe(),
             load_time_left,
         })
     }
@@ -171,11 +197,7 @@ impl Replicas {
 
     /// Lets the selected replicas finish their requests and end.
     pub(crate) fn drain(&self, is_selected: impl Fn(&Declaration) -> bool) {
-        lock(&self.table)
-            .slots
-            .values_mut()
-            .filter(|slot| is_selected(&slot.declaration))
-            .for_each(|slot| slot.enter(Draining));
+        lock(&self.table).slots.values_mut().filter(|slot| is_selected(&slot.declaration)).for_each(Slot::drain);
         self.changed.notify_waiters();
     }
 
@@ -190,7 +212,7 @@ impl Replicas {
 
     pub(crate) fn is_empty(&self) -> bool {
         let table = lock(&self.table);
-        table.slots.is_empty() && table.metrics.is_empty()
+        table.slots.is_empty() && table.metrics.is_empty() && table.failures.is_empty()
     }
 
     /// Drains the replicas up to `last_id` that aren't `declared`, in case the request for that was lost.
@@ -201,7 +223,7 @@ impl Replicas {
                 Some(declaration) => (slot.is_trial, slot.usage.is_pinned) = (false, declaration.spec.pinned),
                 // It may have been stored since the declarations were read.
                 None if now.since(slot.usage.used) < TRIAL_KEPT_FOR => {}
-                None => slot.enter(Draining),
+                None => slot.drain(),
             }
         }
         failures.retain(|_, failure| now.since(failure.paused_until) < FAILURE_KEPT_FOR);
@@ -221,7 +243,8 @@ impl Replicas {
 
     pub(crate) fn report(&self, node: &str, budget_bytes: u64) -> Report {
         let (table, now) = (lock(&self.table), now());
-        let replica = |Slot { declaration, usage, is_trial, downloaded, .. }: &Slot| ReplicaReport {
+        let replica = |slot @ Slot { declaration, usage, is_trial, downloaded, .. }: &Slot| ReplicaReport {
+            is_called: slot.is_called(),
             model: declaration.spec.name.clone(),
             build: declaration.build.clone(),
             version: declaration.spec.version.clone(),
@@ -236,7 +259,7 @@ impl Replicas {
         };
         let failure = |(build, of): (&String, &Failure)| {
             let (model, build, error) = (of.model.clone(), build.clone(), of.error.clone());
-            FailureReport { model, build, error, is_paused: now < of.paused_until }
+            FailureReport { model, build, error, is_paused: now < of.paused_until, is_unresolved: of.count > 0 }
         };
         Report {
             node: node.to_owned(),
@@ -248,7 +271,7 @@ impl Replicas {
                 .map(|of| of.usage.memory_bytes)
                 .sum(),
             replicas: table.slots.values().map(replica).collect(),
-            failures: table.failures.iter().filter(|(_, failure)| !failure.is_over).map(failure).collect(),
+            failures: table.failures.iter().map(failure).collect(),
         }
     }
 
@@ -288,8 +311,13 @@ impl Owner {
     /// Reserves the replica's memory if it may, and otherwise drains those that are in its way.
     pub(crate) fn reserve(&self, budget_bytes: u64) -> Decision {
         let Table { slots, metrics, .. } = &mut *lock(&self.replicas.table);
-        let all: Vec<_> = slots.values().map(|slot| slot.usage).collect();
-        let decision = budget::decide(&slots[&self.id].usage, &all, budget_bytes, now());
+        let (waiter, is_trial) = (slots[&self.id].usage, slots[&self.id].is_trial);
+        let is_former = |of: &Slot| {
+            is_trial && !of.is_trial && of.declaration.spec.name == self.declaration.spec.name && of.is_called()
+        };
+        let all: Vec<_> =
+            slots.values().map(|of| Usage { is_pinned: of.usage.is_pinned || is_former(of), ..of.usage }).collect();
+        let decision = budget::decide(&waiter, &all, budget_bytes, now());
         for (id, slot) in slots {
             match &decision {
                 Decision::Load if *id == self.id => {
@@ -307,13 +335,17 @@ impl Owner {
                 }
                 _ => {}
             }
+            if waiter.is_urgent() && decision != Decision::Load && slot.usage.state == Draining {
+                slot.drain();
+            }
         }
         decision
     }
 
     pub(crate) fn set_ready(&self, replica: Arc<dyn Submit>, load_time: Duration) {
         self.metrics.load_seconds.record(load_time.as_secs_f64());
-        lock(&self.replicas.table).failures.entry(self.declaration.build.clone()).and_modify(|of| of.is_over = true);
+        // A crash stays known, since its replica is usually back before anybody looks.
+        lock(&self.replicas.table).failures.entry(self.declaration.build.clone()).and_modify(|of| of.count = 0);
         self.with(|slot| {
             (slot.usage.load_time, slot.usage.used) = (load_time, now());
             slot.enter(Ready);
@@ -326,17 +358,17 @@ impl Owner {
         self.with(|slot| drop(slot.status.send_replace(Status::Refused(error))));
     }
 
-    /// Notes that the replica has failed. Only the first crash of an engine causes no pause.
+    /// Notes that the replica has failed. A crash causes no pause: one request must not keep all others from a model.
     pub(crate) fn fail(&self, error: String) {
         self.metrics.failures.fetch_add(1, Ordering::Relaxed);
         let (was_ready, build) =
             (self.with(|slot| matches!(*slot.status.borrow(), Status::Ready(_))), &self.declaration.build);
         let table = &mut *lock(&self.replicas.table);
-        let count = table.failures.get(build).map_or(0, |former| former.count) + 1;
-        let pause = FAILURE_PAUSE.delay(count - 1, tiebeam_world::random());
-        let paused_until = if was_ready && count == 1 { now() } else { now() + pause };
+        let count = if was_ready { 0 } else { table.failures.get(build).map_or(0, |former| former.count) + 1 };
+        let pause = count.checked_sub(1).map(|attempt| FAILURE_PAUSE.delay(attempt, tiebeam_world::random()));
+        let paused_until = now() + pause.unwrap_or_default();
         let model = self.declaration.spec.name.clone();
-        table.failures.insert(build.clone(), Failure { model, error, count, paused_until, is_over: false });
+        table.failures.insert(build.clone(), Failure { model, error, count, paused_until });
         table.slots.entry(self.id).and_modify(|slot| slot.enter(Draining));
     }
 }
@@ -353,6 +385,7 @@ impl Drop for Use {
     fn drop(&mut self) {
         if let Some(slot) = lock(&self.replicas.table).slots.get_mut(&self.id) {
             slot.touch(self.priority);
+            slot.called = Some(now());
             slot.usage.requests -= 1;
             slot.usage.fast_requests -= u64::from(self.priority == Priority::Fast);
             if slot.usage.requests == 0 && slot.usage.state == Draining {

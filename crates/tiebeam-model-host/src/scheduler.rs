@@ -106,7 +106,7 @@ impl<E: Engine> Scheduler<E> {
     fn finish(&self, id: u64, result: Result<(), ModelError>, requests: &[Errors]) {
         let note = if result.is_ok() { Queue::complete } else { Queue::abandon };
         lock(&self.queue).iter_mut().for_each(|queue| note(queue, id, now()));
-        if let Err(error) = result {
+        if let Some(error) = result.err().filter(|error| error.kind() != ModelErrorKind::Unavailable) {
             requests.iter().for_each(|errors| drop(errors.send(error.clone())));
         }
     }
@@ -144,7 +144,7 @@ fn overloaded(refusal: &Refusal) -> ModelError {
     let reason = match refusal {
         Refusal::Full => format!("{REQUESTS_MAX} requests wait for it, the limit"),
         Refusal::TooLate(needed) => {
-            format!("it would take about {} ms, which is past the deadline", needed.as_millis() + 1)
+            format!("it would take about {} ms, too long to reach the caller by the deadline", needed.as_millis() + 1)
         }
         Refusal::DelaysOthers => "it needs its time for the requests that it has".to_owned(),
     };

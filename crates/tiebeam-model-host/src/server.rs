@@ -1,18 +1,23 @@
 //! Answers the requests of other nodes, and of this one, about models.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
 use serde::Serialize;
 use tiebeam_cluster::{Cluster, Service};
-use tiebeam_models::protocol::{self, Message, PartHead, Reply};
+use tiebeam_models::protocol::{self, Message, POLL_INTERVAL, PartHead, Reply};
 use tiebeam_models::{ModelError, ModelErrorKind};
 use tiebeam_world::now;
 
 use crate::control::{Control, Report};
 use crate::coordinator::Coordinator;
 use crate::supervisor::Local;
+
+/// A connection carries few requests above this size, so such a call gets its first reply soon.
+const LONG_BYTES: usize = 31 * 1024;
+const LONG_WAIT: Duration = Duration::from_millis(20);
 
 #[derive(Clone)]
 pub(crate) struct Server {
@@ -43,11 +48,11 @@ impl Server {
                 reply(&self.coordinator.locate(&model, priority, now()).boxed().await)
             }
             (Message::Call(head), Some(local)) => {
-                let id = head.id;
+                let (id, wait) = (head.id, if body.len() > LONG_BYTES { LONG_WAIT } else { POLL_INTERVAL });
                 local.calls.begin(head, body);
-                part(local.calls.next(id).await)
+                part(local.calls.next(id, wait).await)
             }
-            (Message::Next(id), Some(local)) => part(local.calls.next(id).await),
+            (Message::Next(id), Some(local)) => part(local.calls.next(id, POLL_INTERVAL).await),
             (Message::Close(id), local) => {
                 local.iter().for_each(|local| local.calls.close(id));
                 reply(&Ok(()))

@@ -19,7 +19,7 @@ use crate::protocol::{CallHead, Location, Priority};
 use crate::request::Request;
 
 /// The longest time that a request may have, and the default on the slow path.
-pub const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
+const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 
 /// The pauses before a request looks for a replica again.
 const RETRY: Backoff = Backoff { first: Duration::from_millis(2), max: Duration::from_secs(1) };
@@ -32,7 +32,7 @@ const LOST_NODES_MAX: u32 = 2;
 pub struct CallOptions {
     /// Its path.
     pub priority: Priority,
-    /// The time until its deadline. Default: the model's on the fast path, and [`TIMEOUT_MAX`] on the slow one.
+    /// The time until its deadline. Default: the model's on the fast path, and an hour on the slow one.
     pub timeout: Option<Duration>,
     /// Whether the caller does something else with a request that is refused.
     pub has_alternative: bool,
@@ -129,8 +129,8 @@ impl Caller {
         mut location: Arc<Location>,
         attempt: Attempt<'_>,
     ) -> Result<BoxStream<'static, Result<Bytes, ModelError>>, ModelError> {
-        let CallOptions { priority, has_alternative, .. } = attempt.options;
-        let (is_patient, mut lost, mut round) = (priority == Priority::Slow && !has_alternative, 0, 0_u32);
+        let priority = attempt.options.priority;
+        let (is_patient, mut lost, mut round) = (priority == Priority::Slow, 0, 0_u32);
         loop {
             attempt.request.endpoint.check(location.declaration.spec.task)?;
             location.replicas.as_ref().map_err(|reason| Unavailable.because(reason))?;
@@ -161,7 +161,11 @@ impl Caller {
         let (CallOptions { priority, has_alternative, .. }, mut interruption) = (attempt.options, Interruption::Absent);
         while let Some(in_flight) = entry.choose(location, &tried) {
             tried.push(in_flight.node);
-            let permit = self.permits.acquire(in_flight.node, priority, body.len()).await;
+            let permit = self.permits.acquire(in_flight.node, &location.declaration.spec.name, priority);
+            let Ok(permit) = timeout(attempt.left() / 2, permit).await else {
+                interruption = Interruption::Refused(Overloaded.because("too many requests wait for it"));
+                continue;
+            };
             let (id, build) = (tiebeam_world::random(), location.declaration.build.clone());
             let timeout_us = attempt.left().as_micros() as u64;
             let head = CallHead { id, build, endpoint, is_stream, priority, timeout_us, has_alternative };

@@ -17,16 +17,21 @@ use crate::protocol::{self, CallHead, Message, POLL_INTERVAL, PartHead, Priority
 /// How long a node may take to reply, after which it counts as lost.
 const REPLY_TIMEOUT: Duration = POLL_INTERVAL.saturating_add(Duration::from_secs(4));
 
-/// The calls of each path from this node to another; further ones wait. A connection carries 960 requests, and must
-/// keep room for those of keys and topics.
-const NODE_CALLS_MAX: usize = 320;
+/// The calls from this node to another; further ones wait. A connection carries 960 requests, and must keep room for
+/// those of keys and topics.
+const NODE_CALLS_MAX: usize = 768;
 
-/// The size above which a connection counts a request as long, of which it carries a fifth as many.
-const SHORT_BYTES_MAX: usize = 31 * 1024;
+/// How many of those may be for one path of one model.
+const MODEL_CALLS_MAX: usize = 256;
 
 /// Limits the calls to each node. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Permits(Arc<Mutex<BTreeMap<(NodeId, Priority), Weak<Semaphore>>>>);
+pub(crate) struct Permits(Arc<Mutex<BTreeMap<Share, Weak<Semaphore>>>>);
+
+/// A node, or one path of one model there.
+type Share = (NodeId, Option<(String, Priority)>);
+
+type Permit = [Option<OwnedSemaphorePermit>; 2];
 
 /// A call that a replica has. Dropping it ends the call there.
 #[derive(Debug)]
@@ -35,7 +40,7 @@ pub(crate) struct Exchange {
     in_flight: InFlight,
     /// The id of the call, from its sending until its end.
     open: Option<u64>,
-    _permit: Option<OwnedSemaphorePermit>,
+    _permit: Permit,
 }
 
 /// Why a part didn't come.
@@ -50,22 +55,25 @@ pub(crate) enum Interruption {
 }
 
 impl Permits {
-    pub(crate) async fn acquire(&self, node: NodeId, priority: Priority, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        let permits = {
-            let mut all = lock(&self.0);
-            all.get(&(node, priority)).and_then(Weak::upgrade).unwrap_or_else(|| {
-                let permits = Arc::new(Semaphore::new(NODE_CALLS_MAX));
-                all.retain(|_, permits| permits.strong_count() > 0);
-                all.insert((node, priority), Arc::downgrade(&permits));
-                permits
-            })
-        };
-        permits.acquire_many_owned(if bytes > SHORT_BYTES_MAX { 5 } else { 1 }).await.ok()
+    pub(crate) async fn acquire(&self, node: NodeId, model: &str, priority: Priority) -> Permit {
+        let of_model =
+            self.semaphore((node, Some((model.to_owned(), priority))), MODEL_CALLS_MAX).acquire_owned().await;
+        [of_model.ok(), self.semaphore((node, None), NODE_CALLS_MAX).acquire_owned().await.ok()]
+    }
+
+    fn semaphore(&self, share: Share, permits: usize) -> Arc<Semaphore> {
+        let mut all = lock(&self.0);
+        all.get(&share).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let semaphore = Arc::new(Semaphore::new(permits));
+            all.retain(|_, semaphore| semaphore.strong_count() > 0);
+            all.insert(share, Arc::downgrade(&semaphore));
+            semaphore
+        })
     }
 }
 
 impl Exchange {
-    pub(crate) const fn new(cluster: Cluster, in_flight: InFlight, permit: Option<OwnedSemaphorePermit>) -> Self {
+    pub(crate) const fn new(cluster: Cluster, in_flight: InFlight, permit: Permit) -> Self {
         Self { cluster, in_flight, open: None, _permit: permit }
     }
 
@@ -89,7 +97,7 @@ impl Exchange {
 
     async fn ask(&mut self, request: Bytes) -> Result<Bytes, Interruption> {
         let reply = protocol::ask(&self.cluster, self.in_flight.node, request, REPLY_TIMEOUT).await;
-        let reply = reply.map_err(Interruption::Lost)?;
+        let reply = reply.inspect_err(|_| self.in_flight.report_lost()).map_err(Interruption::Lost)?;
         if !matches!(reply, Ok((PartHead::More, _))) {
             self.open = None;
         }

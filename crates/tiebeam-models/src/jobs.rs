@@ -1,35 +1,36 @@
-//! The slow path's jobs: a queue of requests, a topic of results, and for each finished job a key with the offset of its
-//! result. The id of a job is the timestamp and the offset of its record, so a submission is one write.
+//! The slow path's jobs: a queue of requests for each model, one topic of results, and for each finished job a key with
+//! the offset of its result. The id of a job says where its record is, so a submission is one write.
 
+use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::{StreamExt as _, stream};
 use serde::Serialize;
 use serde_json::value::RawValue;
-use tiebeam_api::model::{MODELS_PREFIX, ModelJob, ModelJobState};
+use tiebeam_api::model::{MODELS_PREFIX, ModelJob, ModelJobState, check_model_name};
 use tiebeam_kv::{Compare, Keys, Kv, Op, Revision, Txn};
 use tiebeam_topics::batch::Record;
-use tiebeam_topics::catalog::{NewTopic, TopicError};
-use tiebeam_topics::queue::{DELIVERIES_MAX, Queue, QueueOptions};
+use tiebeam_topics::catalog::{NewTopic, TopicError, TopicMeta};
+use tiebeam_topics::queue::{DELIVERIES_MAX, Queue, QueueError, QueueOptions};
 use tiebeam_topics::settings::SettingChanges;
 use tiebeam_topics::{Cursor, Offset, PublishError, ReadError, ReadOptions, Topics};
 
 use crate::error::ModelErrorKind::{Invalid, NotFound, Overloaded, Unavailable};
 use crate::error::{ModelError, unavailable};
 
-/// The topic of the requests.
-pub const JOBS_TOPIC: &str = "tiebeam.model-jobs";
+/// The name of a model follows this in the topic of its requests.
+const JOBS_PREFIX: &str = "tiebeam.model-jobs.";
 
 /// The topic of the results. A record has the id of its job as its key, and a [`ModelJob`] as its value.
-pub const RESULTS_TOPIC: &str = "tiebeam.model-results";
-
-/// The header of a job's record that names its model.
-pub const MODEL_HEADER: &str = "model";
+const RESULTS_TOPIC: &str = "tiebeam.model-results";
 
 /// How long a job and its result are kept, from its submission.
-const RETENTION_MS: i64 = 7 * 24 * 3_600_000;
+pub const RETENTION: Duration = Duration::from_hours(7 * 24);
+const RETENTION_MS: i64 = RETENTION.as_millis() as i64;
 
-/// The number of jobs that are kept. Each has a key, and keys are in the memory of the cores.
+/// The number of a model's jobs that are kept. Each has a key, and keys are in the memory of the cores.
 const JOBS_MAX: u64 = 1_000_000;
 
 /// The size of a result, and that of a batch which holds one.
@@ -46,6 +47,17 @@ pub struct Jobs {
     pub(crate) topics: Topics,
 }
 
+/// Identifies a job. Its text sorts by time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JobId {
+    /// The timestamp of its record.
+    pub submitted_ms: i64,
+    /// The offset of its record.
+    pub offset: Offset,
+    /// Its model.
+    pub model: String,
+}
+
 /// A [`ModelJob`] whose result is written as the model gave it.
 #[derive(Serialize)]
 struct Finished<'a> {
@@ -58,80 +70,86 @@ struct Finished<'a> {
 }
 
 impl Jobs {
-    /// Returns the queue from which workers take the jobs.
+    /// Returns the queue from which workers take the jobs of a model.
     #[must_use]
-    pub fn queue(&self) -> Queue {
-        self.topics.queue(JOBS_TOPIC, "workers")
+    pub fn queue(&self, model: &str) -> Queue {
+        self.topics.queue(&jobs_topic(model), "workers")
     }
 
-    /// Creates the topics and the queue, unless they exist.
+    /// Creates that queue, unless it exists. It begins with the oldest job.
     ///
     /// # Errors
-    /// If the cluster doesn't answer.
-    pub async fn create(&self) -> Result<(), ModelError> {
-        for name in [RESULTS_TOPIC, JOBS_TOPIC] {
-            if let Err(TopicError::NotFound(_)) = self.topics.find_latest(name).await {
-                let topic =
-                    NewTopic { name: name.to_owned(), partitions: 1, replicas: None, retention: Default::default() };
-                let settings =
-                    SettingChanges::new().set("retention.ms", RETENTION_MS).set("max.message.bytes", BATCH_BYTES_MAX);
-                self.topics.create_with_settings(topic, settings).await.map_err(unavailable)?;
-            }
-        }
-        // A job is delivered again while its model has no room, so deliveries don't count failures.
-        self.queue()
-            .create(QueueOptions::default().lease(LEASE).deliveries_max(DELIVERIES_MAX))
-            .await
-            .map_err(unavailable)
+    /// If its topic doesn't answer.
+    pub async fn create_queue(&self, model: &str) -> Result<(), ModelError> {
+        // The worker decides when a job has failed, since it must get a result.
+        let options = QueueOptions::default().lease(LEASE).deliveries_max(DELIVERIES_MAX);
+        self.queue(model).create(options).await.map_err(unavailable)
     }
 
-    pub(crate) async fn submit(&self, model: &str, request: Bytes) -> Result<String, ModelError> {
-        let topic = match self.topics.find(JOBS_TOPIC).await {
-            Err(TopicError::NotFound(_)) => {
-                self.create().await?;
-                self.topics.find_latest(JOBS_TOPIC).await
+    /// Returns the models that have had jobs, with the number of those without a result if their queue answers.
+    ///
+    /// # Errors
+    /// If the key store doesn't answer.
+    pub async fn pending(&self) -> Result<BTreeMap<String, Option<u64>>, ModelError> {
+        let count = |model: String| {
+            let queue = self.queue(&model);
+            async move {
+                match queue.status().await {
+                    Err(QueueError::Topic(TopicError::NotFound(_))) => None,
+                    status => {
+                        Some((model, status.ok().map(|of| of.counts.ready + of.counts.leased + of.counts.delayed)))
+                    }
+                }
             }
-            topic => topic,
         };
-        let kept = self.topics.watermarks(&topic.map_err(unavailable)?.partitions[0]).await;
-        let kept = kept.map_err(|reason| Unavailable.because(reason))?;
+        let (prefix, keys) = (queue_key(""), self.kv.list(&queue_key("")).await.map_err(unavailable)?);
+        let counts: Vec<_> = keys.iter().map(|pair| count(pair.key[prefix.len()..].to_owned())).collect();
+        Ok(stream::iter(counts).buffer_unordered(32).collect::<Vec<_>>().await.into_iter().flatten().collect())
+    }
+
+    pub(crate) async fn submit(&self, model: &str, request: Bytes) -> Result<JobId, ModelError> {
+        let topic = self.find_or_create(&jobs_topic(model)).await?;
+        let kept = self.topics.watermarks(&topic.partitions[0]).await.map_err(|reason| Unavailable.because(reason))?;
         if kept.end.since(kept.start) >= JOBS_MAX {
             let hint = "a route sends a topic to a model without this limit";
-            return Err(Overloaded.because(format!("the cluster keeps {JOBS_MAX} jobs, the limit; hint: {hint}")));
+            return Err(Overloaded.because(format!("it has had {JOBS_MAX} jobs in 7 days, the limit; hint: {hint}")));
         }
-        let timestamp_ms = self.topics.now_ms();
-        let record = Record { timestamp_ms, ..Record::new(request).with_header(MODEL_HEADER, model.to_owned()) };
+        if kept.end == Offset::ZERO {
+            self.create_queue(model).await?;
+            self.kv.put(&queue_key(model), Vec::new()).await.map_err(unavailable)?;
+        }
+        let submitted_ms = self.topics.now_ms();
+        let record = Record { timestamp_ms: submitted_ms, ..Record::new(request) };
         let positions =
-            self.topics.publish_all(JOBS_TOPIC, vec![(Some(0), record)]).await.map_err(|error| match error {
+            self.topics.publish_all(&topic.name, vec![(Some(0), record)]).await.map_err(|error| match error {
                 PublishError::Record { .. } => Invalid.because(tiebeam_world::error_chain(&error)),
                 _ => unavailable(error),
             })?;
-        Ok(job_id(timestamp_ms, positions[0].offset))
+        Ok(JobId { submitted_ms, offset: positions[0].offset, model: model.to_owned() })
     }
 
-    pub(crate) async fn get(&self, id: &str) -> Result<ModelJob, ModelError> {
-        let missing = || NotFound.because(format!("there is no job {id:?}; a job is kept for 7 days"));
-        let (submitted_ms, offset) = parse_id(id).ok_or_else(missing)?;
-        if submitted_ms < self.topics.now_ms() - RETENTION_MS {
+    pub(crate) async fn get(&self, id: &JobId) -> Result<ModelJob, ModelError> {
+        let (mut job, missing) = (ModelJob::default(), || JobId::missing(&id.to_string()));
+        job.id = id.to_string();
+        if id.submitted_ms < self.topics.now_ms() - RETENTION_MS {
             return Err(missing());
         }
         if let Some(pair) = self.kv.get(&result_key(id)).await.map_err(unavailable)? {
             let offset = str::from_utf8(&pair.value).ok().and_then(|text| Offset::new(text.parse().ok()?));
             let record = self.read(RESULTS_TOPIC, offset.ok_or_else(missing)?).await?;
-            let record = record.filter(|record| record.key.as_deref() == Some(id.as_bytes())).ok_or_else(missing)?;
+            let record =
+                record.filter(|record| record.key.as_deref() == Some(job.id.as_bytes())).ok_or_else(missing)?;
             return serde_json::from_slice(&record.value.unwrap_or_default()).map_err(unavailable);
         }
-        self.read(JOBS_TOPIC, offset).await?.filter(|job| job.timestamp_ms == submitted_ms).ok_or_else(missing)?;
-        let mut job = ModelJob::default();
-        id.clone_into(&mut job.id);
-        Ok(job)
+        let record = self.read(&jobs_topic(&id.model), id.offset).await?;
+        record.filter(|record| record.timestamp_ms == id.submitted_ms).map(|_| job).ok_or_else(missing)
     }
 
     /// Returns whether a job has its result.
     ///
     /// # Errors
     /// If the key store doesn't answer.
-    pub async fn is_finished(&self, id: &str) -> Result<bool, ModelError> {
+    pub async fn is_finished(&self, id: &JobId) -> Result<bool, ModelError> {
         Ok(self.kv.get(&result_key(id)).await.map_err(unavailable)?.is_some())
     }
 
@@ -139,8 +157,9 @@ impl Jobs {
     ///
     /// # Errors
     /// If the cluster doesn't answer.
-    pub async fn finish(&self, id: &str, outcome: Result<Bytes, ModelError>) -> Result<(), ModelError> {
-        let record = Record::new(encode_result(id, &outcome)).with_key(id.to_owned());
+    pub async fn finish(&self, id: &JobId, outcome: Result<Bytes, ModelError>) -> Result<(), ModelError> {
+        let record = Record::new(encode_result(&id.to_string(), &outcome)).with_key(id.to_string());
+        self.find_or_create(RESULTS_TOPIC).await?;
         let positions = self.topics.publish_all(RESULTS_TOPIC, vec![(Some(0), record)]).await.map_err(unavailable)?;
         let put = Op::put(result_key(id), positions[0].offset.to_string());
         let compare = vec![Compare::changed(result_key(id), Revision(0))];
@@ -152,12 +171,23 @@ impl Jobs {
     /// # Errors
     /// If the key store doesn't answer.
     pub async fn expire(&self) -> Result<(), ModelError> {
-        let oldest = job_id((self.topics.now_ms() - RETENTION_MS).max(0), Offset::default());
+        let oldest = format!("{:012x}", (self.topics.now_ms() - RETENTION_MS).max(0));
         let expired = Keys::Range(result_key(""), result_key(&oldest));
         while let Some(last) = self.kv.range(&expired, "", 1_000).await.map_err(unavailable)?.pairs.pop() {
             self.kv.delete(Keys::Range(result_key(""), format!("{} ", last.key))).await.map_err(unavailable)?;
         }
         Ok(())
+    }
+
+    async fn find_or_create(&self, name: &str) -> Result<TopicMeta, ModelError> {
+        match self.topics.find(name).await {
+            Err(TopicError::NotFound(_)) => {}
+            found => return found.map_err(unavailable),
+        }
+        let topic = NewTopic { name: name.to_owned(), partitions: 1, replicas: None, retention: Default::default() };
+        let settings =
+            SettingChanges::new().set("retention.ms", RETENTION_MS).set("max.message.bytes", BATCH_BYTES_MAX);
+        Ok(self.topics.create_with_settings(topic, settings).await.map_err(unavailable)?.meta.clone())
     }
 
     async fn read(&self, topic: &str, offset: Offset) -> Result<Option<Record>, ModelError> {
@@ -173,19 +203,39 @@ impl Jobs {
     }
 }
 
-/// Returns the id of the job whose record has this timestamp and offset. Ids sort by their time.
-#[must_use]
-pub fn job_id(timestamp_ms: i64, offset: Offset) -> String {
-    format!("{timestamp_ms:012x}-{offset}")
+impl JobId {
+    pub(crate) fn parse(text: &str) -> Result<Self, ModelError> {
+        let parse = || {
+            let (submitted_ms, rest) = text.split_once('-')?;
+            let (offset, model) = rest.split_once('-')?;
+            let (submitted_ms, offset) =
+                (i64::from_str_radix(submitted_ms, 16).ok()?, Offset::new(offset.parse().ok()?)?);
+            check_model_name("model", model).ok().map(|()| Self { submitted_ms, offset, model: model.to_owned() })
+        };
+        parse().filter(|id| id.to_string() == text).ok_or_else(|| Self::missing(text))
+    }
+
+    fn missing(text: &str) -> ModelError {
+        NotFound.because(format!("there is no job {text:?}; a job is kept for 7 days"))
+    }
 }
 
-fn parse_id(id: &str) -> Option<(i64, Offset)> {
-    let (timestamp_ms, offset) = id.split_once('-')?;
-    let parsed = (i64::from_str_radix(timestamp_ms, 16).ok()?, Offset::new(offset.parse().ok()?)?);
-    (job_id(parsed.0, parsed.1) == id).then_some(parsed)
+impl fmt::Display for JobId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:012x}-{}-{}", self.submitted_ms, self.offset, self.model)
+    }
 }
 
-fn result_key(id: &str) -> String {
+fn jobs_topic(model: &str) -> String {
+    format!("{JOBS_PREFIX}{model}")
+}
+
+/// Returns the key that says that a model has a queue. Workers would otherwise have to list all topics.
+fn queue_key(model: &str) -> String {
+    format!("{MODELS_PREFIX}queues/{model}")
+}
+
+fn result_key(id: &(impl fmt::Display + ?Sized)) -> String {
     format!("{MODELS_PREFIX}results/{id}")
 }
 
@@ -211,9 +261,11 @@ mod tests {
     /// Later versions must read these keys and bytes.
     #[test]
     fn ids_and_results_match_golden_bytes() {
-        let id = job_id(0x19b_0000_0001, Offset::new(17).unwrap());
-        assert_eq!(result_key(&id), "tiebeam/models/results/019b00000001-17");
-        assert_eq!([&id, "19b00000001-17", "019b00000001-+17"].map(|id| parse_id(id).is_some()), [true, false, false]);
+        let id = JobId { submitted_ms: 0x19b_0000_0001, offset: Offset::new(17).unwrap(), model: "a-b".to_owned() };
+        assert_eq!(result_key(&id), "tiebeam/models/results/019b00000001-17-a-b");
+        assert_eq!([jobs_topic("a"), queue_key("a")], ["tiebeam.model-jobs.a", "tiebeam/models/queues/a"]);
+        assert_eq!(JobId::parse("019b00000001-17-a-b"), Ok(id));
+        assert!(["019b00000001-+17-a", "019b00000001-17-", "a"].into_iter().all(|id| JobId::parse(id).is_err()));
         let encode = |outcome| String::from_utf8(encode_result("a", &outcome)).unwrap();
         assert_eq!(encode(Ok("[0.10]".into())), r#"{"id":"a","state":"succeeded","result":[0.10]}"#);
         assert_eq!(encode(Err(Invalid.because("no"))), r#"{"id":"a","state":"failed","error":"no"}"#);

@@ -31,6 +31,6 @@ mod stage;
 mod tasks;
 
 #[doc(hidden)]
-pub use self::call::{Answer, CallOptions, TIMEOUT_MAX};
+pub use self::call::{Answer, CallOptions};
 pub use self::error::{ModelError, ModelErrorKind};
 pub use self::model::{Model, Models};

@@ -180,6 +180,11 @@ impl Load {
 }
 
 impl InFlight {
+    /// Makes the replica the last choice until the coordinator confirms it.
+    pub(crate) fn report_lost(&self) {
+        self.report(u32::MAX.into());
+    }
+
     /// Notes how many requests the replica has beside this one.
     pub(crate) fn report(&self, requests: u64) {
         lock(&self.entry.state).loads.entry(self.node).or_default().set_total(requests + 1);

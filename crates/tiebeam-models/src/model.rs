@@ -16,7 +16,7 @@ use crate::call::{Answer, CallOptions, Caller};
 use crate::declaration::Declaration;
 use crate::error::{ModelError, ModelErrorKind};
 use crate::exchange::Permits;
-use crate::jobs::Jobs;
+use crate::jobs::{JobId, Jobs};
 use crate::locations::Locations;
 use crate::protocol::Priority;
 use crate::request::Request;
@@ -63,6 +63,7 @@ impl Models {
     /// [`ModelErrorKind::NotFound`] if there is no such job, or it is older than 7 days.
     pub fn job<'a>(&'a self, id: &'a str, wait: Duration) -> BoxFuture<'a, Result<ModelJob, ModelError>> {
         Box::pin(async move {
+            let id = &JobId::parse(id)?;
             let (deadline, job) = (now() + wait, self.jobs.get(id).await?);
             while job.state == ModelJobState::Pending && now() < deadline {
                 sleep(JOB_POLL_INTERVAL.min(deadline.since(now()))).await;
@@ -112,14 +113,6 @@ impl Model {
     #[must_use]
     pub const fn slow(mut self) -> Self {
         self.options.priority = Priority::Slow;
-        self
-    }
-
-    /// Lets a call on the slow path fail instead of waiting if the model has no room.
-    #[must_use]
-    #[doc(hidden)]
-    pub const fn with_alternative(mut self) -> Self {
-        self.options.has_alternative = true;
         self
     }
 
@@ -180,7 +173,7 @@ impl Model {
         let submitted = async move {
             let (jobs, name) = (&self.models.jobs, &self.name);
             let request = Request::for_model(&Declaration::get(&jobs.kv, name).await?.spec, request)?;
-            jobs.submit(name, request.body).await
+            jobs.submit(name, request.body).await.map(|id| id.to_string())
         };
         Box::pin(async move { submitted.await.map_err(|error| error.of_model(&self.name)) })
     }

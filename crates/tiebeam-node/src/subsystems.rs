@@ -212,7 +212,7 @@ fn models(config: &Config, handle: &Handle) -> ModelHost {
     let serving =
         Serving { section: &config.models, dir: &config.node.dir, allow_programs: &config.services.allow_programs };
     let serving = config.runs_instances().then_some(serving);
-    ModelHost::new(&handle.context, handle.models().clone(), handle.topics().clone(), serving)
+    ModelHost::new(&handle.context, handle.models().clone(), serving)
 }
 
 fn bindings(config: &Config, handle: &Handle) -> Result<BindingHost, StartError> {

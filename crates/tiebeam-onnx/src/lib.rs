@@ -3,16 +3,19 @@
 //! # Contract
 //!
 //! - Everything here blocks its thread.
-//! - The library of ONNX Runtime is loaded with the first model, and stays loaded. It sends no telemetry.
+//! - The library of ONNX Runtime is loaded with the first model, and stays loaded. Its telemetry is turned off;
+//!   only the variable `ORT_DISABLE_TELEMETRY=1` also prevents an event at its start.
 //! - A text gets the same vector in any batch, except in models that quantize their activations.
 
 mod error;
+mod memory;
 mod model;
 mod pooling;
 mod runs;
 mod tokenizer;
 
 pub use self::error::OnnxError;
+pub use self::memory::release_memory;
 pub use self::model::{Head, Model};
 pub use self::pooling::normalize;
 pub use self::tokenizer::{LongText, Tokenizer};

@@ -5,6 +5,9 @@ use tokenizers::{EncodeOptions, TruncationParams};
 
 use crate::error::OnnxError;
 
+/// More than a token of ordinary text has.
+const BYTES_PER_TOKEN_MAX: usize = 32;
+
 /// What happens to a text with more tokens than the model takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LongText {
@@ -39,6 +42,15 @@ impl Tokenizer {
     /// # Errors
     /// [`OnnxError::TooLong`], or [`OnnxError::Failed`] if the text has no token.
     pub fn encode(&self, text: &str) -> Result<Vec<u32>, OnnxError> {
+        // Tokenizing takes many times the memory of a text, and the beginning of a long one usually decides.
+        let beginning = &text[..text.floor_char_boundary(self.tokens_max * BYTES_PER_TOKEN_MAX)];
+        match self.encode_all(beginning) {
+            Ok(tokens) if beginning.len() < text.len() && tokens.len() < self.tokens_max => self.encode_all(text),
+            tokens => tokens,
+        }
+    }
+
+    fn encode_all(&self, text: &str) -> Result<Vec<u32>, OnnxError> {
         let encodings = self.inner.encode(text, &self.options).wait();
         let encodings = encodings.map_err(|error| OnnxError::Failed(error.to_string()))?;
         match encodings.first().map(tokenizers::Encoding::ids).unwrap_or_default() {

@@ -46,8 +46,10 @@ pub struct ModelView {
     pub at_ms: i64,
     /// Its replicas, also those of a former or a coming version.
     pub replicas: Vec<ModelReplica>,
-    /// The last failure on each node on which it hasn't been loaded since.
+    /// The last failure on each node, for a day.
     pub failures: Vec<ModelFailure>,
+    /// Its jobs that have no result yet; none if their queue doesn't answer.
+    pub pending_jobs: Option<u64>,
 }
 
 /// A model on one node.
@@ -90,6 +92,8 @@ pub struct ModelFailure {
     pub node: String,
     /// The reason.
     pub error: String,
+    /// Whether the node's last attempt to load it has failed.
+    pub unresolved: bool,
 }
 
 /// A node that can load models.

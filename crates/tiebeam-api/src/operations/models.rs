@@ -96,7 +96,7 @@ crate::operations! {
 
     /// Returns a job, with its result if it has one.
     GetModelJob: GET "/api/model-jobs/{id}" -> Json<ModelJob> {
-        role: Operator,
+        role: Viewer,
         path {
             /// The id of the job.
             id: String,

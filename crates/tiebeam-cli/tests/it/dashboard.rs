@@ -10,7 +10,7 @@ use crate::site::{NodeFile, Site};
 const PAGES: [&str; 9] =
     ["/", "/actors", "/topics", "/keys", "/settings", "/services", "/workflows", "/dead-letters", "/analytics"];
 
-fn send(http: SocketAddr, request: &str, headers: &str, body: &str) -> TcpStream {
+pub(crate) fn send(http: SocketAddr, request: &str, headers: &str, body: &str) -> TcpStream {
     let mut stream = TcpStream::connect(http).unwrap();
     let length = body.len();
     write!(stream, "{request} HTTP/1.1\r\nHost: {http}\r\nContent-Length: {length}\r\n{headers}\r\n{body}").unwrap();

@@ -11,7 +11,7 @@ use tiebeam_api::model::{ModelList, ModelReplicaState};
 use tiebeam_node::wire::Role;
 use tiebeam_node::{AccessRole, token_entry};
 
-use crate::dashboard::http_request;
+use crate::dashboard::{http_request, send};
 use crate::deployments::until;
 use crate::site::{NodeFile, Process, Site};
 
@@ -185,29 +185,48 @@ fn request_that_would_be_late_is_refused_or_goes_to_the_fallback_or_becomes_a_jo
     let (client, hurry) = (&cluster.client, "tiebeam-timeout-ms: 1500\r\n");
     cluster.add(&spec("small", "small", json!({})), 0, "is stored");
     cluster.add(&spec("large", "large", json!({})), 0, "is stored");
-    client.answerer("large", "sleep 2");
-    assert_answer(&client.chat("large", "a", hurry), 429, "past the deadline");
+    let long = json!({ "model": "large", "messages": [{ "content": "sleep 600" }] }).to_string();
+    let holder = send(client.0.http, "POST /v1/chat/completions", "tiebeam-timeout-ms: 600000\r\n", &long);
+    client.until_requests(1);
+    let refusal = until(|| client.chat("large", "a", hurry), |answer| !answer.starts_with("HTTP/1.1 504"));
+    assert_answer(&refusal, 429, "x-should-retry: false");
     let accepted = client.chat("large", "later", &format!("{hurry}Prefer: respond-async\r\n"));
     assert_answer(&accepted, 202, "location: /api/model-jobs/");
-    let job: Value = serde_json::from_str(accepted.split_once("\r\n\r\n").unwrap().1).unwrap();
-    client.expect(&["model", "result", job["id"].as_str().unwrap(), "--wait"], 0, " later");
 
-    cluster.add(&spec("large", "large", json!({ "version": "2", "fallback": "small" })), 0, "is stored");
-    client.answerer("large", "sleep 2");
-    let answer = client.chat("large", "a", hurry);
-    assert_answer(&answer, 200, "tiebeam-model: small");
-    assert_answer(&answer, 200, r#""model": "small""#);
+    cluster.add(&spec("large", "large", json!({ "fallback": "small" })), 0, "is stored");
+    let answer = until(|| client.chat("large", "a", hurry), |answer| answer.starts_with("HTTP/1.1 200"));
+    assert!(answer.contains("tiebeam-model: small") && answer.contains(r#""model": "small""#), "{answer}");
     client.expect(&["model", "remove", "small"], 1, "is the fallback of large");
 
+    // The server is free for the job once the client has hung up.
+    drop(holder);
+    let job: Value = serde_json::from_str(accepted.split_once("\r\n\r\n").unwrap().1).unwrap();
+    client.expect(&["model", "result", job["id"].as_str().unwrap(), "--wait"], 0, " later");
     assert_answer(&client.chat("small", "sleep 600", hurry), 504, "no answer within 1.5s");
     client.until_requests(0);
     let metrics = http_request(client.0.http, "GET /metrics", "", "");
-    assert_answer(&metrics, 200, r#"tiebeam_model_requests_total{model="large",outcome="overloaded"} 3"#);
+    assert_answer(&metrics, 200, r#"tiebeam_model_requests_total{model="small",outcome="timeout"} "#);
+}
+
+#[test]
+fn jobs_of_one_model_hold_up_neither_the_jobs_nor_the_requests_of_others() {
+    let cluster = Cluster::start(2, "");
+    let client = &cluster.client;
+    ["a", "b", "c"].into_iter().for_each(|name| cluster.add(&spec(name, name, json!({})), 0, "is stored"));
+    let submit = |model: &str, text| http_request(client.0.http, &format!("POST /api/models/{model}/jobs"), "", text);
+    (0..100).for_each(|_| assert_answer(&submit("b", "sleep 600"), 200, "pending"));
+    let job = client.expect(&["model", "call", "c", "soon", "--job"], 0, "-c");
+    client.expect(&["model", "result", job.trim(), "--wait"], 0, " soon");
+    submit("c", "sleep 600");
+    until(|| client.list(), |list| list.models[1..].iter().all(|of| of.replicas.iter().any(|of| of.requests > 0)));
+    assert_eq!(client.answerer("a", "a").0, "a");
+    until(|| client.list(), |list| list.models[1].pending_jobs == Some(100));
+    client.expect(&["model", "remove", "b"], 0, "is removed");
 }
 
 #[test]
 fn crash_of_an_engine_fails_only_its_request_and_ends_a_stream_with_an_error() {
-    let cluster = Cluster::start(2, "");
+    let cluster = Cluster::start(1, "");
     let client = &cluster.client;
     cluster.add(&spec("m", "m", json!({})), 0, "is stored");
     assert_answer(&client.chat("m", "refuse", ""), 400, "that is too long");
@@ -218,15 +237,21 @@ fn crash_of_an_engine_fails_only_its_request_and_ends_a_stream_with_an_error() {
         answer.lines().filter_map(|line| line.strip_prefix("data: ")).map(str::to_owned).collect::<Vec<_>>()
     };
     assert_eq!(stream("a pause b"), ["a", "pause", "b", "[DONE]"]);
-    let before = client.answerer("m", "a");
-    assert_answer(&client.chat("m", "crash", ""), 502, "engine_failed");
-    assert_ne!(client.answerer("m", "a"), before);
+    for _ in 0..4 {
+        thread::scope(|scope| {
+            _ = [(); 3].map(|()| scope.spawn(|| (0..5).for_each(|_| drop(client.answerer("m", "sleep 0.02")))));
+            assert_answer(&client.chat("m", "crash", ""), 502, "engine_failed");
+        });
+    }
     let events = stream("a pause crash b");
     assert!(events.len() == 3 && events[2].contains(r#""code":"engine_failed""#), "{events:?}");
 
-    let job = client.expect(&["model", "call", "m", "refuse", "--job"], 0, "-0");
+    let job = client.expect(&["model", "call", "m", "refuse", "--job"], 0, "-0-m");
     client.expect(&["model", "result", job.trim(), "--wait"], 1, "that is too long");
-    client.expect(&["model", "result", &job.trim().replace("-0", "-7")], 1, "there is no job");
+    client.expect(&["model", "result", &job.trim().replace("-0-", "-7-")], 1, "there is no job");
+    let job = client.expect(&["model", "call", "m", "crash", "--job"], 0, "-1-m");
+    client.expect(&["model", "result", job.trim(), "--wait"], 1, "has failed");
+    assert_answer(&http_request(client.0.http, "POST /v1/responses", "", "{}"), 404, "/v1/chat/completions");
     assert_answer(&http_request(client.0.http, "POST /v1/embeddings", "", r#"{"model":"m"}"#), 400, "its task is chat");
     cluster.add(&spec("n", "n", json!({ "server": { "command": ["sh", "${PORT}"] } })), 1, "allow_programs");
 }
@@ -269,11 +294,11 @@ fn workflows_and_routes_call_models() {
     for topic in ["texts", "vectors"] {
         client.expect(&["topic", "create", topic], 0, "");
     }
-    let route = |name: &str, topic: &str| json!({ "name": "r", "from": { "topic": "texts" }, "to": { "model": { "name": name, "topic": topic } } });
+    let route = |name: &str, topic: &str| json!({ "name": "r", "from": { "topic": "texts" }, "transform": "[text]", "to": { "model": { "name": name, "topic": topic } } });
     assert_answer(&post("/api/routes", route("n", "vectors")), 404, "there is no model");
     assert_answer(&post("/api/routes", route("m", "texts")), 409, "texts");
     assert_answer(&post("/api/routes", route("m", "vectors")), 200, "");
-    client.expect(&["topic", "publish", "texts", "--key", "k", r#"["abcd"]"#], 0, "");
+    client.expect(&["topic", "publish", "texts", "--key", "k", r#"{"text":"abcd"}"#], 0, "");
     let read = || http_request(client.0.http, "GET /api/topics/vectors/records?from=beginning", "", "");
     until(read, |records| records.contains(r#"embedding\": [4]"#) && records.contains(r#""key":"k""#));
 }

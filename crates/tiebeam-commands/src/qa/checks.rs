@@ -327,7 +327,9 @@ pub(super) fn models(list: &ModelList) -> Vec<Finding> {
         let ready = model.replicas.iter().filter(|replica| replica.state == ModelReplicaState::Ready).count();
         if list.nodes.iter().all(|node| node.budget_bytes < model.memory_bytes) {
             findings.push(Finding::problem(format!("no node has a budget for model {name}"), "tiebeam model nodes"));
-        } else if let Some(failure) = model.failures.first().filter(|_| ready < model.replicas_wanted as usize) {
+        } else if let Some(failure) =
+            model.failures.iter().find(|of| of.unresolved).filter(|_| ready < model.replicas_wanted as usize)
+        {
             let what = format!("model {name} has failed on {}: {}", failure.node, failure.error);
             findings.push(if ready == 0 { Finding::problem(what, load) } else { Finding::warning(what, load) });
         } else if model.pinned && ready < model.replicas_wanted as usize {

@@ -42,6 +42,8 @@ struct Texts {
     tokenizer: Tokenizer,
     labels: Vec<String>,
     width: usize,
+    /// Lets one large request be read at a time, which takes many times its size.
+    reading: Arc<tokio::sync::Mutex<()>>,
 }
 
 pub(crate) struct Work {
@@ -67,7 +69,13 @@ struct Classes {
 
 impl Onnx {
     pub(crate) async fn start(spec: ModelSpec, onnx: OnnxSpec, setup: Setup) -> Result<Self, String> {
-        blocking(move || Self::load(&spec, &onnx, &setup)).await.map_err(|error| error.to_string())?
+        let load = move || {
+            let loaded = Self::load(&spec, &onnx, &setup);
+            // Loading takes memory for a moment, also if it fails.
+            tiebeam_onnx::release_memory();
+            loaded
+        };
+        blocking(load).await.map_err(|error| error.to_string())?
     }
 
     fn load(spec: &ModelSpec, onnx: &OnnxSpec, setup: &Setup) -> Result<Self, String> {
@@ -105,7 +113,7 @@ impl Onnx {
         let (batch_size_max, batch_wait) = (onnx.batch.size_max as usize, onnx.batch.wait.duration());
         let limits =
             Limits { concurrency: 1, batch_size_max, batch_wait, batch_cost: BATCH_COST, is_preemptible: false };
-        let texts = Arc::new(Texts { name: spec.name.clone(), tokenizer, labels, width });
+        let texts = Arc::new(Texts { name: spec.name.clone(), tokenizer, labels, width, reading: Arc::default() });
         Ok(Self { texts, model: Arc::new(Mutex::new(Some(model))), limits, warm_up, panicked: Arc::default() })
     }
 }
@@ -125,7 +133,8 @@ impl Engine for Onnx {
         let texts = Arc::clone(&self.texts);
         Box::pin(async move {
             let (reader, is_small) = (Arc::clone(&texts), request.body.len() <= INLINE_BYTES_MAX);
-            let read = move || reader.read(&request);
+            let turn = if is_small { None } else { Some(Arc::clone(&texts.reading).lock_owned().await) };
+            let read = move || (reader.read(&request), turn).0;
             let (tokens, format) = if is_small { read()? } else { blocking(read).await.map_err(failed)?? };
             let (count, total) = (tokens.len(), tokens.iter().map(Vec::len).sum());
             let (sender, mut receiver) = mpsc::unbounded_channel();
@@ -165,7 +174,11 @@ impl Engine for Onnx {
 
     fn stop(&self) -> BoxFuture<'_, ()> {
         let model = Arc::clone(&self.model);
-        blocking(move || drop(lock(&model).take())).map(drop).boxed()
+        let unload = move || {
+            drop(lock(&model).take());
+            tiebeam_onnx::release_memory();
+        };
+        blocking(unload).map(drop).boxed()
     }
 }
 

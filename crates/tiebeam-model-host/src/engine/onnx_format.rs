@@ -20,6 +20,8 @@ struct Body {
     /// The caller's node has read these. OpenAI's `user` only labels a request.
     #[serde(rename = "model")]
     _model: Option<IgnoredAny>,
+    #[serde(rename = "stream")]
+    _stream: Option<IgnoredAny>,
     #[serde(rename = "user")]
     _user: Option<IgnoredAny>,
 }
@@ -66,6 +68,9 @@ pub(super) fn read(request: &Request, width: usize) -> Result<(Vec<String>, Form
     let body: Body = body.map_err(|error| Invalid.because(format!("the request is not valid: {error}")))?;
     if request.endpoint == Endpoint::Classify && (body.encoding_format.is_some() || body.dimensions.is_some()) {
         return Err(Invalid.because("encoding_format and dimensions only apply to embeddings"));
+    }
+    if request.is_stream {
+        return Err(Invalid.because("only a chat can be streamed"));
     }
     let dimensions = body.dimensions.unwrap_or(width);
     if !(1..=width).contains(&dimensions) {
@@ -127,7 +132,10 @@ mod tests {
         let item = |index: usize, embedding: Value| {
             Ok(json!({ "object": "embedding", "index": index, "embedding": embedding }))
         };
-        assert_eq!(answer(&json!({ "input": vec!["a"; INPUTS_MAX] }), &[]), item(INPUTS_MAX - 1, json!([0.6, 0.8])));
+        assert_eq!(
+            answer(&json!({ "input": vec!["a"; INPUTS_MAX], "stream": false }), &[]),
+            item(INPUTS_MAX - 1, json!([0.6, 0.8]))
+        );
         assert_eq!(
             answer(&json!({ "input": "a", "dimensions": 1, "encoding_format": "base64" }), &[]),
             item(0, json!("AACAPw=="))

@@ -42,6 +42,9 @@ const START_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const HEALTH_FAILURES_MAX: u32 = 3;
 const HEALTH_INTERVAL: Duration = Duration::from_secs(5);
 
+/// How long a server may take to exit after it has broken a connection.
+const EXIT_WAIT: Duration = Duration::from_secs(2);
+
 /// Servers close idle connections after 5 s, and a request that meets such a close would fail.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -149,11 +152,16 @@ impl Engine for Server {
         Box::pin(async move {
             for (work, _) in batch {
                 // The connection closes with this future, at which the server stops computing.
-                tokio::select! {
+                let forwarded = tokio::select! {
                     biased;
-                    forwarded = forward(&client, &url, &work) => forwarded?,
+                    forwarded = forward(&client, &url, &work) => forwarded,
                     () = work.parts.closed() => return Err(ModelErrorKind::Timeout.because("the caller has gone")),
+                };
+                if forwarded.as_ref().is_err_and(|error| error.kind() == ModelErrorKind::Engine) {
+                    // The server may be ending, and must get no further request until that is known.
+                    sleep(EXIT_WAIT).await;
                 }
+                forwarded??;
             }
             Ok(())
         })
@@ -192,20 +200,21 @@ fn name_model(name: &str, request: Request) -> Result<(Request, u32), ModelError
     Ok((Request { body: serde_json::to_vec(&members).map_err(invalid)?.into(), ..request }, cost))
 }
 
-async fn forward(client: &Client<HttpConnector, Full<Bytes>>, url: &str, work: &Work) -> Result<(), ModelError> {
+/// The outer error is one of the connection, and the inner one is the server's answer.
+async fn forward(
+    client: &Client<HttpConnector, Full<Bytes>>,
+    url: &str,
+    work: &Work,
+) -> Result<Result<(), ModelError>, ModelError> {
     let failed = |error: &dyn std::error::Error| {
         ModelErrorKind::Engine.because(format!("its server has failed: {}", error_chain(error)))
     };
     let request = http::Request::post(format!("{url}{}", work.request.endpoint.path()));
     let request = request.header(header::CONTENT_TYPE, "application/json").body(Full::new(work.request.body.clone()));
-    let response = client.request(request.map_err(|error| failed(&error))?).await;
-    if let Err(error) = &response
-        && error.is_connect()
-    {
-        // If the server has just ended, the replica ends meanwhile, and the request goes to the next one.
-        sleep(Duration::from_secs(1)).await;
-    }
-    let (head, mut body) = response.map_err(|error| failed(&error))?.into_parts();
+    let (head, mut body) = match client.request(request.map_err(|error| failed(&error))?).await {
+        Err(error) if error.is_connect() => return Err(ModelErrorKind::Unavailable.because(error)),
+        response => response.map_err(|error| failed(&error))?.into_parts(),
+    };
     let mut last = Bytes::new();
     if work.request.is_stream && head.status.is_success() {
         while let Some(frame) = body.frame().await {
@@ -216,10 +225,10 @@ async fn forward(client: &Client<HttpConnector, Full<Bytes>>, url: &str, work: &
         last = Limited::new(body, ANSWER_BYTES_MAX).collect().await.map_err(|error| failed(&*error))?.to_bytes();
     }
     if !head.status.is_success() {
-        return Err(refusal(head.status, &last));
+        return Ok(Err(refusal(head.status, &last)));
     }
     drop(work.parts.send(Ok(Part::Last(last))).await);
-    Ok(())
+    Ok(Ok(()))
 }
 
 fn refusal(status: StatusCode, body: &[u8]) -> ModelError {

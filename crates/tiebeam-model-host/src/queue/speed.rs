@@ -9,13 +9,15 @@ pub(super) struct Speed {
     deviation: f64,
     /// Follows a faster batch at once, and slower ones gradually.
     best: f64,
+    pub(super) samples: u64,
 }
 
 impl Speed {
     /// Adds a sample, with the weights of TCP's estimate of the round-trip time (RFC 6298).
     pub(super) fn record(&mut self, cost: u64, time: Duration) {
         let sample = time.as_secs_f64() / cost.max(1) as f64;
-        if self.mean == 0.0 {
+        self.samples += 1;
+        if self.samples == 1 {
             (self.mean, self.best) = (sample, sample);
         }
         self.deviation += ((sample - self.mean).abs() - self.deviation) / 4.0;

@@ -62,6 +62,15 @@ fn outdated_estimate_does_not_refuse_for_ever() {
 }
 
 #[test]
+fn idle_server_refuses_by_its_own_time_only_after_many_slow_answers() {
+    let mut queue = queue(SERVER);
+    assert_eq!(add(&mut queue, 1, &[100], Some(50), 0), Ok(()));
+    queue.retain(|_| false);
+    (1..SERVER_SAMPLES_MIN).for_each(|_| queue.record(10, Duration::from_millis(10)));
+    assert_eq!(add(&mut queue, 1, &[100], Some(50), 0), Err(Refusal::TooLate(Duration::from_millis(100))));
+}
+
+#[test]
 fn batch_waits_for_more_unless_it_is_full_or_a_deadline_is_near() {
     let mut queue = queue(Limits { batch_wait: Duration::from_millis(20), ..BATCHING });
     add(&mut queue, 1, &[1], Some(1_000), 0).unwrap();

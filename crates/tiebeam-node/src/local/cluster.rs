@@ -94,6 +94,8 @@ impl LocalCluster {
         let child = Command::new(&self.programs[index])
             .args(["node", "run", "--exit-with-stdin", "--config"])
             .arg(&node.config)
+            // Microsoft's builds of ONNX Runtime otherwise report their start.
+            .env("ORT_DISABLE_TELEMETRY", "1")
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(log)

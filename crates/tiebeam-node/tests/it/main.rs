@@ -17,6 +17,7 @@ mod kafka;
 mod kafka_clients;
 mod local;
 mod metrics;
+mod models;
 mod pipelines;
 mod program;
 mod queue_workers;

@@ -87,8 +87,13 @@ fn files_are_verified_cached_and_deleted_and_only_the_hub_gets_the_token() {
     assert!(requests.lock().unwrap().iter().all(|(_, has_token)| *has_token));
 
     client.expect(&["model", "unload", "m"], 0, "");
-    std::fs::write(folder.join("in folder/large"), "cut").unwrap();
+    std::fs::write(folder.join("in folder/large"), "hullo").unwrap();
     assert_eq!(client.answerer("m", "a").0, "hello");
+    let asked = requests.lock().unwrap().len();
+    let mut pinned = model("a/b", &["small", "in folder/large"]);
+    pinned["pinned"] = true.into();
+    cluster.add(&pinned, 0, "is stored");
+    assert_eq!(requests.lock().unwrap().len(), asked, "a version keeps its commit");
     client.expect(&["model", "remove", "m"], 0, "");
     until(|| folder.exists(), |exists| !exists);
 }
