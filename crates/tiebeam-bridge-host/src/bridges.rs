@@ -24,6 +24,9 @@ const BRIDGES_MAX: usize = 256;
 /// How long a change waits until a former version has stopped. A bridge drains or loses its lease in less time.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// How long the lock of a change outlasts a node that dies.
+const LOCK_LEASE: Duration = Duration::from_secs(10);
+
 /// How often a change looks whether it has stopped.
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -33,9 +36,27 @@ pub(crate) struct Bridges(pub(crate) Runner);
 
 impl Bridges {
     pub(crate) async fn apply(&self, spec: BridgeSpec, by: &str) -> Result<AppliedBridge, Problem> {
-        let (kv, cluster, name) = (&self.0.context.kv, &self.0.context.cluster, spec.name.clone());
-        cluster.version().require(ClusterVersion::V3, "bridges").map_err(Problem::conflict)?;
+        let (kv, name) = (&self.0.context.kv, spec.name.clone());
+        self.0.context.cluster.version().require(ClusterVersion::V3, "bridges").map_err(Problem::conflict)?;
         let remote = self.check(&spec).await?;
+        // Of two callers that create a bridge, the second one would otherwise reset the position of the first.
+        let lease = kv.lease(LOCK_LEASE).await?;
+        let stored =
+            match tiebeam_world::timeout(STOP_TIMEOUT, kv.lock(&format!("tiebeam/bridge.{name}"), &lease)).await {
+                Ok(Ok(_)) => Box::pin(self.store(spec, remote, by)).await,
+                Ok(Err(error)) => Err(error.into()),
+                Err(_) => Err(Problem::conflict(format!("bridge {name} is being changed; hint: try again"))),
+            };
+        // If this fails, the lock is released when the lease expires.
+        let _ = lease.revoke().await;
+        let (applied, revision) = stored?;
+        // This also waits if nothing has changed, since the caller may be trying again.
+        self.wait_for_stop(&name, revision, "stored").await.map(|()| applied)
+    }
+
+    /// Returns the revision up to which claims are for a former version.
+    async fn store(&self, spec: BridgeSpec, remote: String, by: &str) -> Result<(AppliedBridge, Revision), Problem> {
+        let (kv, cluster, name) = (&self.0.context.kv, &self.0.context.cluster, spec.name.clone());
         let (pair, mark) = futures::try_join!(self.revision(declared_key(&name)), self.revision(mark_key(&name)))?;
         let former = if pair == Revision(0) { None } else { Some(stored::get(kv, &name).await?.0) };
         let mut applied = AppliedBridge::default();
@@ -62,8 +83,7 @@ impl Bridges {
             then.extend((!applied.paused).then(|| Op::put(mark_key(&name), kind)));
             revision = self.change(&name, [(declared_key(&name), pair), (mark_key(&name), mark)], then).await?;
         }
-        // This also waits if nothing has changed, since the caller may be trying again.
-        self.wait_for_stop(&name, revision, "stored").await.map(|()| applied)
+        Ok((applied, revision))
     }
 
     pub(crate) async fn pause(&self, name: &str) -> Result<(), Problem> {

@@ -4,6 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use serde_json::{Value, json};
 use tiebeam_bridge::{
     Bridge, BridgeContext, BridgeError, Connector, Declaration, InvalidBridge, Outbound, Rejection, Sink, export,
@@ -248,8 +250,12 @@ async fn position_begins_at_the_start_changes_only_in_a_pause_and_skips_nothing_
     let (topics, group) = (node.handle().topics(), "/api/topics/orders/groups/tiebeam.bridge.out");
     topics.publish("orders", "old").await.unwrap();
     let from_end = spec("orders", "tiebeam/secrets/a").replacen('{', r#"{"start":"end","#, 1);
-    expect(&node, "POST /api/bridges", &from_end, 200, "").await;
-    topics.publish("orders", "new").await.unwrap();
+    // The bridge begins at the first success, although others apply it at the same time.
+    let mut applies: FuturesUnordered<_> =
+        (0..8).map(|_| expect(&node, "POST /api/bridges", &from_end, 200, "")).collect();
+    applies.next().await;
+    let (published, _) = tokio::join!(topics.publish("orders", "new"), applies.count());
+    published.unwrap();
     memory.until_it_has(&["new"]).await;
     expect(&node, &format!("PUT {group}"), r#"{"to":"beginning"}"#, 409, "tiebeam bridge pause out").await;
     expect(&node, &format!("POST {group}/redrive"), "", 409, "no redrive").await;
