@@ -223,7 +223,9 @@ impl<T: Clone> Queue<T> {
         let Some(first) = line.front() else { return Step::Wait(None) };
         let (Limits { batch_size_max, batch_wait, batch_cost, is_preemptible, .. }, time_left) =
             (self.limits, first.time_left(now));
-        let cost_max = self.speed.cost_within(BATCH_TIME_MAX.min(time_left / 2)).max(BATCH_COST_MIN);
+        // Later requests join the first one only as far as that stays in time.
+        let cost_in_time = self.speed.cost_within(time_left).max(batch_cost + first.cost_left);
+        let cost_max = self.speed.cost_within(BATCH_TIME_MAX).max(BATCH_COST_MIN).min(cost_in_time);
         let (inputs, cost) = line
             .iter()
             .take(batch_size_max)

@@ -95,7 +95,7 @@ mod tests {
             r#"{"build":"0f","snapshot":{"commit":"75","files":[{"path":"m.onnx","bytes":9,"checksum":"ab"}]},"#,
             r#""load_ms":200,"by":"local","at_ms":1000,"spec":{"name":"m","version":"1","#,
             r#""task":"embedding","memory":"1GiB","replicas":1,"pinned":false,"timeout":"1m","files":{"repository":"a/b"},"#,
-            r#""onnx":{"file":"m.onnx","tokens_max":512,"truncate":false,"threads":0,"batch":{"size_max":32,"wait":"0s"}}}}"#
+            r#""onnx":{"file":"m.onnx","tokens_max":512,"truncate":false,"threads":0,"batch":{"size_max":32,"wait":"0ms"}}}}"#
         );
         let declaration: Declaration = serde_json::from_str(golden).unwrap();
         assert_eq!(String::from_utf8(declaration.encode()).unwrap(), golden);

@@ -298,7 +298,11 @@ fn workflows_and_routes_call_models() {
     assert_answer(&post("/api/routes", route("n", "vectors")), 404, "there is no model");
     assert_answer(&post("/api/routes", route("m", "texts")), 409, "texts");
     assert_answer(&post("/api/routes", route("m", "vectors")), 200, "");
-    client.expect(&["topic", "publish", "texts", "--key", "k", r#"{"text":"abcd"}"#], 0, "");
+    assert_answer(
+        &post("/api/topics/texts/records", json!({ "records": [{ "key": "k", "value": r#"{"text":"abcd"}"# }] })),
+        200,
+        "",
+    );
     let read = || http_request(client.0.http, "GET /api/topics/vectors/records?from=beginning", "", "");
     until(read, |records| records.contains(r#"embedding\": [4]"#) && records.contains(r#""key":"k""#));
 }

@@ -27,7 +27,7 @@ impl Speed {
 
     /// Returns a time that work of this cost seldom exceeds.
     pub(super) fn cautious(&self, cost: u64) -> Duration {
-        Duration::from_secs_f64(self.mean.mul_add(1.15, self.deviation) * cost as f64)
+        Duration::from_secs_f64(self.cautious_rate() * cost as f64)
     }
 
     /// Returns a time that such work seldom beats.
@@ -35,8 +35,12 @@ impl Speed {
         Duration::from_secs_f64(self.best * cost as f64)
     }
 
-    /// Returns the cost of the work that fits into `time`.
+    /// Returns the cost of the work that seldom takes longer than `time`.
     pub(super) fn cost_within(&self, time: Duration) -> u64 {
-        (time.as_secs_f64() / self.mean) as u64
+        (time.as_secs_f64() / self.cautious_rate()) as u64
+    }
+
+    fn cautious_rate(&self) -> f64 {
+        self.mean * 1.15 + self.deviation
     }
 }
