@@ -122,10 +122,7 @@ impl Subsystems {
         let (context, apps) = (&handle.context, Apps::new(apps, &config.apps, handle));
         let (mut workflow_code, bindings) = (BTreeSet::new(), bindings(config, handle)?);
         let register = |registry: &mut Registry| {
-            registry.set_bound_runner(Arc::new(bindings.clone()));
-            #[cfg(feature = "graph")]
-            registry.set_graph_runner(Arc::new(handle.graphs.clone()));
-            registry.set_model_runner(Arc::new(handle.models().clone()));
+            set_task_runners(registry, handle, &bindings);
             apps.register_workflows(registry);
             workflow_code.extend(registry.names().map(str::to_owned));
         };
@@ -206,6 +203,13 @@ fn durable_host(handle: &Handle, replicas: Option<Replicas>, apps: &Apps) -> Res
     });
     let clients = (handle.durable_actors().clone(), handle.workflows().clone(), open);
     Ok(DurableHost::new(&handle.context, replicas, codes, clients))
+}
+
+fn set_task_runners(registry: &mut Registry, handle: &Handle, bindings: &BindingHost) {
+    registry.set_bound_runner(Arc::new(bindings.clone()));
+    #[cfg(feature = "graph")]
+    registry.set_graph_runner(Arc::new(handle.graphs.clone()));
+    registry.set_model_runner(Arc::new(handle.models().clone()));
 }
 
 fn models(config: &Config, handle: &Handle) -> ModelHost {
