@@ -20,8 +20,8 @@ from collections.abc import Callable
 from model_cluster import Bare, minilm, model_cluster
 from report import Report
 
-ROUNDS, ROUND_S, CALLERS = 5, 3, 64
-BATCH_SIZES = [1, 8, 16, 32, 64]
+ROUNDS, ROUND_S, CALLERS = 9, 1.5, 64
+BATCH_SIZES = [8, 16, 32, 64]
 DEADLINE_MS, OVERLOAD_S = 200, 20
 
 # All have the same number of tokens, so that the bare engine needs no padding.
@@ -62,9 +62,9 @@ def latencies(address: tuple[str, int], bare: Bare) -> tuple[float, float]:
 
         own: list[float] = []
         ours: list[float] = []
-        for _ in range(20):
-            own += [seconds(lambda: bare.session.run(None, inputs)) for _ in range(50)]
-            ours += [seconds(call) for _ in range(50)]
+        for _ in range(100):
+            own += [seconds(lambda: bare.session.run(None, inputs)) for _ in range(10)]
+            ours += [seconds(call) for _ in range(10)]
     return statistics.median(own), statistics.median(ours)
 
 
@@ -130,7 +130,9 @@ def main(binary: str) -> int:
         best, size = max(zip(bare_rates, BATCH_SIZES, strict=True))
         report.add(f"best rate of the bare engine, in batches of {size}", best, "texts/s")
         report.add(f"  ours, with {CALLERS} callers", rate, "texts/s")
-        report.add("  what ours lacks", 100 * (1 - rate / best), "%", 10)
+        # The speed of a machine drifts, so rates are compared within a round.
+        ratio = statistics.median(rates[-1] / rates[BATCH_SIZES.index(size)] for rates in rounds)
+        report.add("  what ours lacks", 100 * (1 - ratio), "%", 10)
 
         outcomes = asyncio.run(overload(address, 2 * max(rate, best)))
         refused = [took for status, took in outcomes if status == 429]

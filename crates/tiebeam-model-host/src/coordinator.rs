@@ -30,6 +30,9 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often the replicas of pinned models are checked.
 const PINNED_INTERVAL: Duration = Duration::from_secs(3);
 
+/// Reports, and when they were asked for.
+type Gathered = (Instant, Arc<Reports>);
+
 /// The coordinator of a core. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Coordinator {
@@ -37,8 +40,7 @@ pub(crate) struct Coordinator {
     kv: Kv,
     /// Is held from the reading of a declaration and of the reports until the nodes have got the plan.
     placing: Arc<tokio::sync::Mutex<()>>,
-    /// The last reports, and when they were asked for.
-    reports: Arc<tokio::sync::Mutex<Option<(Instant, Arc<Reports>)>>>,
+    reports: Arc<tokio::sync::Mutex<Option<Gathered>>>,
     silent_since: Arc<Mutex<BTreeMap<NodeId, Instant>>>,
 }
 

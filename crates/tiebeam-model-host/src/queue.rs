@@ -179,7 +179,9 @@ impl<T: Clone> Queue<T> {
 
     /// Checks the deadlines, if `entry` took `position` among the requests of the fast path.
     fn check(&self, entry: &Entry<T>, position: usize, now: Instant) -> Result<(), Refusal> {
-        let (Limits { concurrency, is_preemptible, .. }, speed) = (self.limits, &self.speed);
+        let (Limits { concurrency, batch_cost, is_preemptible, .. }, speed) = (self.limits, &self.speed);
+        // A request whose deadline is near runs in a batch of its own, so each counts as one.
+        let alone = |entry: &Entry<T>| speed.cautious(entry.cost_left + batch_cost);
         let running = self.running.iter().filter(|batch| batch.preemptible.is_none());
         // A batch that is overdue is expected to take as much longer again.
         let left = |batch: &Batch<T>| speed.cautious(batch.cost).abs_diff(now.since(batch.began));
@@ -187,19 +189,19 @@ impl<T: Clone> Queue<T> {
         let finish = |entry: &Entry<T>, position: usize, ahead: Duration| {
             let wait = if busy + position < concurrency { Duration::ZERO } else { ahead / concurrency as u32 };
             let is_batched = !wait.is_zero() && !is_preemptible;
-            wait + if is_batched { speed.cautious(entry.cost_due()) } else { self.least_time(entry) }
+            wait + if is_batched { alone(entry) } else { self.least_time(entry) }
         };
-        ahead += speed.cautious(self.fast.range(..position).map(|other| other.cost_left).sum());
+        ahead += speed.cautious(self.fast.range(..position).map(|other| other.cost_left + batch_cost).sum());
         let needed = finish(entry, position, ahead);
         if needed > entry.time_left(now) {
             return Err(Refusal::TooLate(needed));
         }
-        let added = speed.cautious(entry.cost_left);
+        let added = alone(entry);
         for (position, later) in self.fast.iter().enumerate().skip(position) {
             if finish(later, position + 1, ahead + added) > later.time_left(now) {
                 return Err(Refusal::DelaysOthers);
             }
-            ahead += speed.cautious(later.cost_left);
+            ahead += alone(later);
         }
         Ok(())
     }

@@ -27,10 +27,13 @@ pub(crate) trait Submit: Send + Sync {
 
 type Errors = mpsc::UnboundedSender<ModelError>;
 
+/// A request in the queue. Its channel is closed when its caller has gone.
+type Waiting<E> = (Arc<<E as Engine>::Work>, Errors);
+
 pub(crate) struct Scheduler<E: Engine> {
     pub(crate) engine: E,
     /// None once the engine has ended.
-    queue: Mutex<Option<Queue<(Arc<E::Work>, Errors)>>>,
+    queue: Mutex<Option<Queue<Waiting<E>>>>,
     changed: Notify,
     metrics: Arc<ModelMetrics>,
 }
@@ -96,7 +99,7 @@ impl<E: Engine> Scheduler<E> {
         }
     }
 
-    fn step(&self) -> Step<(Arc<E::Work>, Errors)> {
+    fn step(&self) -> Step<Waiting<E>> {
         lock(&self.queue).as_mut().map_or(Step::Wait(None), |queue| {
             queue.retain(|(_, errors)| !errors.is_closed());
             queue.step(now())

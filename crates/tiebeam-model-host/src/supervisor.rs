@@ -53,7 +53,9 @@ impl Local {
     /// Runs a replica. If the process doesn't, the replica ends at once.
     pub(crate) fn start(&self, owner: Owner) {
         let starts = lock(&self.starts).clone();
-        drop(starts.map(|starts| starts.send(owner)));
+        if let Some(starts) = starts {
+            drop(starts.send(owner));
+        }
     }
 
     /// Runs each replica in a task of its own, until no new ones come and all have ended.

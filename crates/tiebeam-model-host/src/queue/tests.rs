@@ -100,7 +100,8 @@ fn fast_path_interrupts_a_slow_request_of_a_server_three_times() {
 
 #[test]
 fn at_twice_the_capacity_admitted_requests_meet_their_deadlines_and_the_engine_stays_busy() {
-    let mut queue = queue(Limits { batch_size_max: 32, ..BATCHING });
+    let mut queue = Queue::new(Limits { batch_size_max: 32, batch_cost: 5, ..BATCHING });
+    queue.record(10, Duration::from_millis(15));
     let (mut running, mut answered) = (None::<(u64, u64, Vec<u64>)>, 0);
     for ms in 0..10_000 {
         if let Some((id, _, deadlines)) = running.take_if(|(_, end, _)| *end == ms) {
@@ -115,11 +116,14 @@ fn at_twice_the_capacity_admitted_requests_meet_their_deadlines_and_the_engine_s
         match queue.step(at(ms)) {
             // The engine's speed varies by a tenth.
             Step::Run(id, pieces) => {
-                running =
-                    Some((id, ms + pieces.len() as u64 * (9 + id % 3), pieces.iter().map(|piece| piece.0).collect()))
+                running = Some((
+                    id,
+                    ms + 5 + pieces.len() as u64 * (9 + id % 3),
+                    pieces.iter().map(|piece| piece.0).collect(),
+                ))
             }
             step => assert_eq!(step, Step::Wait(None)),
         }
     }
-    assert!(answered >= 980, "{answered}");
+    assert!(answered >= 850, "{answered}");
 }
