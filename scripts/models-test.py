@@ -129,7 +129,7 @@ def kill_edge(models: Models, names: list[str], report: Report) -> None:
         return str(models.ask("POST", f"/api/models/{name}/jobs", request)["id"])
 
     def finished() -> int:
-        topics = [topic["name"] for topic in models.ask("GET", "/api/topics")]
+        topics = [topic["topic"] for topic in models.ask("GET", "/api/topics")]
         return int(models.ask("GET", f"/api/topics/{RESULTS}")["partitions"][0]["end_offset"]) if RESULTS in topics else 0
 
     def kill() -> None:

@@ -22,7 +22,7 @@ pub(crate) const REQUESTS_MAX: usize = 4_096;
 const BATCH_TIME_MAX: Duration = Duration::from_millis(50);
 
 /// The cost that a batch may have whatever it takes. Smaller ones waste the engine.
-const BATCH_COST_MIN: u64 = 128;
+const BATCH_COST_MIN: u64 = 272;
 
 /// How often a request of the slow path may be interrupted. It would otherwise never end.
 const PREEMPTIONS_MAX: u32 = 3;
