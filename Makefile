@@ -145,9 +145,9 @@ graph-integration: ## test queries against a real graph database, and write the 
 
 .PHONY: models-integration bench-models
 test-integrations: models-integration
-models-integration: ## use real models through OpenAI's SDK, with too little room and while an edge is killed; then bench-models
+models-integration: ## use real models through OpenAI's SDK, with too little room and while an edge is killed
 	cargo build --release --locked -p tiebeam-cli
-	if scripts/setup-models.sh; then $(MODELS_PYTHON) scripts/models-test.py $(TARGET)/release/tiebeam && $(MAKE) bench-models; \
+	if scripts/setup-models.sh; then $(MODELS_PYTHON) scripts/models-test.py $(TARGET)/release/tiebeam; \
 		else echo "skipped: real models, because their engines or files can't be installed"; fi
 
 bench-models: ## measure a model beside its bare engine: the time of a request, the rate, and deadlines at twice that rate

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Uses real models on three cores and two edges: through OpenAI's SDK, with too little room, and while an edge is killed.
 
-    target/tools/models/python/bin/python scripts/models-test.py target/debug/tiebeam
+    target/tools/models/python/bin/python scripts/models-test.py target/release/tiebeam
 
 Run scripts/setup-models.sh before. Exits with 1 if a figure misses its target.
 """
