@@ -155,6 +155,19 @@ bench-models: ## measure a model beside its bare engine: the time of a request, 
 	cargo build --release --locked -p tiebeam-cli
 	$(MODELS_PYTHON) scripts/models-speed.py $(TARGET)/release/tiebeam
 
+.PHONY: kubernetes-integration
+test-integrations: kubernetes-integration
+kubernetes-integration: ## take a cluster through its life on a real Kubernetes, under load and killing the operator; needs root
+	cargo build --release --locked -p tiebeam-cli
+	cargo build --release --locked -p tiebeam-operator
+	@# The previous release, from which the cluster is upgraded.
+	mkdir -p target/previous && git archive 51780a2 | tar -x -C target/previous
+	cd target/previous && cargo build --locked -p tiebeam-cli --no-default-features --target-dir target
+	if [ "$$(id -u)" = 0 ] && [ -d /sys/fs/cgroup/memory ] && command -v containerd >/dev/null && command -v micromamba >/dev/null; then \
+		scripts/kubernetes-test.py --operator $(TARGET)/release/tiebeam-operator --binary $(TARGET)/release/tiebeam \
+		--previous target/previous/target/debug/tiebeam $(ARGS); \
+		else echo "skipped: Kubernetes, because it needs root, cgroup v1, containerd and micromamba"; fi
+
 backup-integration: ## back up a small cluster under load to a real S3 server, restore it with another size, and compare
 	cargo build --locked -p tiebeam-cli
 	if scripts/setup-s3.sh; then scripts/backup-test.py --bin $(TARGET)/debug/tiebeam --gb 0.1 --workflows 1000 --cores 1 3; \
@@ -220,6 +233,16 @@ ifndef BINARY
 		-C target-feature=+crt-static -C link-arg=-Wl,--icf=all,--pack-dyn-relocs=relr
 endif
 	scripts/image.sh $(or $(BINARY),$(TARGET)/release/tiebeam)
+
+.PHONY: operator-image kubernetes-manifests
+operator-image: ## build the image of the Kubernetes operator, tiebeam-operator:latest, FROM scratch
+	cargo rustc --release --locked -p tiebeam-operator -- -C target-feature=+crt-static
+	scripts/image.sh $(TARGET)/release/tiebeam-operator tiebeam-operator:latest
+
+kubernetes-manifests: ## write the operator's resource definitions and its plain manifests again; needs helm
+	cargo run -q --locked -p tiebeam-operator -- crds >$(TARGET)/crds.json
+	mv $(TARGET)/crds.json cluster/kubernetes/chart/crds/tiebeam.json
+	helm template tiebeam cluster/kubernetes/chart --namespace tiebeam >cluster/kubernetes/operator.yaml
 
 prometheus-image: ## build the image tiebeam-prometheus:latest from Debian's package
 	scripts/prometheus-image.sh

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the container image from a static binary. Needs Docker and no registry.
+# Builds the container image from a static binary, that of the operator if it is called tiebeam-operator. Needs Docker and no registry.
 #
 #   scripts/image.sh BINARY [IMAGE]
 set -euo pipefail
@@ -20,8 +20,10 @@ docker version >/dev/null 2>&1 || fail "no Docker Engine answers; hint: start it
 context=$(mktemp -d)
 trap 'rm -rf "$context"' EXIT
 mkdir "$context/data"
-strip -o "$context/tiebeam" "$binary"
+program=tiebeam dockerfile=Dockerfile
+[ "${binary##*/}" != tiebeam-operator ] || program=tiebeam-operator dockerfile=Dockerfile.operator
+strip -o "$context/$program" "$binary"
 # The directory of mktemp is for its owner alone, and so would be the files in the image.
-chmod 755 "$context/tiebeam" "$context/data"
-docker build --quiet --file "$here/cluster/Dockerfile" --tag "$image" "$context" >/dev/null
+chmod 755 "$context/$program" "$context/data"
+docker build --quiet --file "$here/cluster/$dockerfile" --tag "$image" "$context" >/dev/null
 echo "image $image: $(($(docker image inspect --format '{{.Size}}' "$image") / 1000000)) MB"

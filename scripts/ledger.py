@@ -3,15 +3,27 @@
 import sys
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from typing import Any, Protocol
 
-from core_nodes import CoreNodes, until
+from core_nodes import until
 
 TOPIC = "events"
 DEFINITION = {
     "StartAt": "Pause",
     "States": {"Pause": {"Type": "Wait", "Seconds": 1, "Next": "Done"}, "Done": {"Type": "Pass", "End": True}},
 }
+
+
+class Nodes(Protocol):
+    """The HTTP API of a cluster."""
+
+    @property
+    def serving(self) -> Sequence[int]: ...
+
+    def ask(self, core: int, /, method: str, path: str, body: object = None) -> tuple[int, Any]: ...
+
+    def require(self, method: str, path: str, body: object = None) -> Any: ...
 
 
 class Load(threading.Thread):
@@ -42,13 +54,13 @@ class Load(threading.Thread):
 class Ledger:
     """Creates a topic and a definition, and starts the loads. Each write of records has one for every partition."""
 
-    def __init__(self, nodes: CoreNodes, partitions: int) -> None:
+    def __init__(self, nodes: Nodes, partitions: int, pause_s: float = 0.03) -> None:
         self.nodes, self.partitions = nodes, range(partitions)
-        nodes.run("topic", "create", TOPIC, "--partitions", str(partitions))
+        nodes.require("PUT", f"/api/topics/{TOPIC}", {"partitions": partitions})
         nodes.require("PUT", "/api/definitions/pause", DEFINITION)
-        self.keys = Load(lambda n: nodes.require("PUT", f"/api/kv/load/{n}", n), 0.03)
-        self.records = Load(self.publish, 0.004 * partitions)
-        self.workflows = Load(lambda n: nodes.require("PUT", f"/api/workflows/w{n}?definition=pause", {"n": n}), 0.03)
+        self.keys = Load(lambda n: nodes.require("PUT", f"/api/kv/load/{n}", n), pause_s)
+        self.records = Load(self.publish, pause_s / 7.5 * partitions)
+        self.workflows = Load(lambda n: nodes.require("PUT", f"/api/workflows/w{n}?definition=pause", {"n": n}), pause_s)
         self.loads = (self.keys, self.records, self.workflows)
         self.reported = [0 for _ in self.loads]
         for load in self.loads:
@@ -66,14 +78,6 @@ class Ledger:
         self.reported = [first + len(new) for first, new in zip(self.reported, waits, strict=True)]
         return max(map(max, waits))
 
-    def stored_records(self) -> set[str]:
-        values: set[str] = set()
-        position = "beginning"
-        while (page := self.nodes.require("GET", f"/api/topics/{TOPIC}/records?from={position}&limit=1000"))["records"]:
-            values.update(record["value"] for record in page["records"])
-            position = page["next"]
-        return values
-
     def check(self) -> None:
         """Ends the loads, and ends the test if something is lost."""
         for load in self.loads:
@@ -82,17 +86,35 @@ class Ledger:
             load.join()
             if load.failure:
                 sys.exit(load.failure)
+        self.find(self.nodes, self.acknowledged())
+
+    def acknowledged(self) -> list[range]:
+        """Returns the numbers of the keys, the writes of records and the workflows so far."""
+        return [load.acknowledged() for load in self.loads]
+
+    def find(self, nodes: Nodes, acknowledged: list[range]) -> None:
+        """Ends the test if a cluster lacks something of what was acknowledged."""
 
         def read(path: str, field: str) -> object:
-            return (self.nodes.ask(self.nodes.serving[0], "GET", path)[1] or {}).get(field)
+            return (nodes.ask(nodes.serving[0], "GET", path)[1] or {}).get(field)
 
-        until("all workflows have ended", lambda: self.nodes.require("GET", "/api/workflows?status=running") == [])
-        records = {f"{n}/{partition}" for n in self.records.acknowledged() for partition in self.partitions}
+        until("all workflows have ended", lambda: nodes.require("GET", "/api/workflows?status=running") == [])
+        keys, writes, workflows = acknowledged
+        records = {f"{n}/{partition}" for n in writes for partition in self.partitions}
         lost = {
-            "keys": [str(n) for n in self.keys.acknowledged() if read(f"/api/kv/load/{n}", "value") != str(n)],
-            "records": sorted(records - self.stored_records()),
-            "workflows": [str(n) for n in self.workflows.acknowledged() if read(f"/api/workflows/w{n}", "status") != "completed"],
+            "keys": [str(n) for n in keys if read(f"/api/kv/load/{n}", "value") != str(n)],
+            "records": sorted(records - stored_records(nodes)),
+            "workflows": [str(n) for n in workflows if read(f"/api/workflows/w{n}", "status") != "completed"],
         }
         if any(lost.values()):
             sys.exit("\n".join(f"wrong: {len(items)} {what} are lost, such as {items[:10]}" for what, items in lost.items() if items))
-        print(f"all {len(self.keys.waits_s)} keys, {len(records)} records and {len(self.workflows.waits_s)} workflows are there")
+        print(f"all {len(keys)} keys, {len(records)} records and {len(workflows)} workflows are there")
+
+
+def stored_records(nodes: Nodes) -> set[str]:
+    values: set[str] = set()
+    position = "beginning"
+    while (page := nodes.require("GET", f"/api/topics/{TOPIC}/records?from={position}&limit=1000"))["records"]:
+        values.update(record["value"] for record in page["records"])
+        position = page["next"]
+    return values

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Gives all crates a version, as in `scripts/set-version.sh 0.1.0`: in Cargo.toml, beside the paths of the crates there, and in
-# the lockfiles. Everything of ours compiles anew after it.
+# Gives all crates a version, as in `scripts/set-version.sh 0.1.0`: in Cargo.toml, beside the paths of the crates there, in
+# the lockfiles, and in the Helm chart. Everything of ours compiles anew after it.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 [[ "${1:-}" =~ ^[0-9]+\.[0-9]+\.[0-9]+(-[0-9A-Za-z.-]+)?$ ]] || { echo "usage: scripts/set-version.sh VERSION, as in 0.1.0" >&2; exit 2; }
@@ -8,4 +8,5 @@ old=$(sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"$/\1/p' Cargo.t
 sed -i -E "/^\[workspace.package\]/,/^\[/s/^version = .*/version = \"$1\"/; s/^(tiebeam[a-z-]* = \{ version = )\"[^\"]*\"/\1\"$1\"/" Cargo.toml
 # Entries of our own crates have no source; an entry's version follows its name.
 sed -i -E "/^name = \"(tiebeam.*|xtask)\"$/{n;s/^version = \"${old//./\\.}\"$/version = \"$1\"/}" Cargo.lock testbed/Cargo.lock testbed/fuzz/Cargo.lock
+sed -i -E "s/^(version|appVersion): .*/\1: $1/" cluster/kubernetes/chart/Chart.yaml
 echo "version $old is now $1"

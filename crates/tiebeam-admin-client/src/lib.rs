@@ -31,6 +31,8 @@ mod events;
 mod http_transport;
 #[doc(hidden)]
 pub mod proxy;
+#[cfg(feature = "rpc")]
+pub mod rpc;
 mod transport;
 mod trust;
 

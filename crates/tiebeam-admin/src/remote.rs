@@ -6,7 +6,6 @@
 //! [`Remote`] is the node's side. [`AdminClient`] is the administrator's, and [`Proxy`] serves it as HTTP on the
 //! administrator's machine.
 
-mod client;
 mod proxy;
 
 use std::collections::BTreeMap;
@@ -15,21 +14,18 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, BodyDataStream, Bytes, HttpBody};
-use axum::http::{HeaderMap, Request};
+use axum::http::Request;
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use serde::{Deserialize, Serialize};
+use tiebeam_admin_client::rpc::messages::{AnswerHead, ClientMessage, Piece, VERSION, header_pairs};
+pub use tiebeam_admin_client::rpc::{AdminClient, AnswerBody, ProxyError};
 use tiebeam_wire::codec;
 use tiebeam_world::lock;
 use tokio::sync::{mpsc, oneshot};
 use tower::ServiceExt;
 
-pub use self::client::{AdminClient, AnswerBody, ProxyError};
 pub use self::proxy::Proxy;
 use crate::access::{Admin, CertifiedUser};
-
-/// The version byte of requests and of pieces.
-const VERSION: u8 = 1;
 
 /// The maximum number of bytes of one piece.
 const PIECE_BYTES_MAX: usize = 1024 * 1024;
@@ -39,31 +35,6 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The maximum number of answers that are open at once. Further requests fail if their answer has several pieces.
 const OPEN_ANSWERS_MAX: usize = 256;
-
-/// A message of an [`AdminClient`]. The order of variants and fields is the format.
-#[derive(Debug, Serialize, Deserialize)]
-enum ClientMessage {
-    /// An HTTP request.
-    Request { method: String, path: String, headers: Vec<(String, Bytes)>, body: Bytes },
-    /// Requests the next piece of an open answer.
-    NextPiece { answer: u64 },
-}
-
-/// The first part of an answer.
-#[derive(Debug, Serialize, Deserialize)]
-struct AnswerHead {
-    status: u16,
-    headers: Vec<(String, Bytes)>,
-    piece: Piece,
-}
-
-/// A piece of an answer's body.
-#[derive(Debug, Serialize, Deserialize)]
-struct Piece {
-    bytes: Bytes,
-    /// The number of the open answer; none with the last piece.
-    answer: Option<u64>,
-}
 
 /// Receives the next piece of an answer, and whether it is the last one.
 type PieceSender = oneshot::Sender<Result<(Bytes, bool), String>>;
@@ -183,10 +154,6 @@ impl Remote {
     fn open(&self) -> MutexGuard<'_, OpenAnswers> {
         lock(&self.open)
     }
-}
-
-fn header_pairs(headers: &HeaderMap) -> Vec<(String, Bytes)> {
-    headers.iter().map(|(name, value)| (name.to_string(), Bytes::copy_from_slice(value.as_bytes()))).collect()
 }
 
 /// Cuts the body of an answer into pieces.

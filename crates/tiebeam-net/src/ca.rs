@@ -124,7 +124,11 @@ impl Authority {
         Ok(Self::generate(cluster)?.0)
     }
 
-    fn generate(cluster: &str) -> Result<(Self, String), AuthorityError> {
+    /// Creates an authority, and returns it with its private key in PEM, for callers that store it themselves.
+    ///
+    /// # Errors
+    /// [`AuthorityError::Identity`] if `cluster` is not a valid name.
+    pub fn generate(cluster: &str) -> Result<(Self, String), AuthorityError> {
         crate::identity::check_name("cluster name", cluster)?;
         let key = generate_key()?;
         let mut params = CertificateParams::new(Vec::new())?;
@@ -152,6 +156,16 @@ impl Authority {
         let issuer = Issuer::from_ca_cert_der(&certificate, key_pair(&pem::private_key(&read("ca.key")?)?)?)?;
         let cluster = cluster_of(&certificate).ok_or(rcgen::Error::CouldNotParseCertificate)?;
         Ok(Self { cluster, pem, issuer })
+    }
+
+    /// Reads any authority's certificate and private key from PEM, in order to issue certificates for `cluster`.
+    ///
+    /// # Errors
+    /// [`AuthorityError::Pem`] or [`AuthorityError::Certificate`].
+    pub fn from_pem(cluster: &str, certificate: &[u8], key: &[u8]) -> Result<Self, AuthorityError> {
+        let der = pem::certificates(certificate)?.swap_remove(0);
+        let issuer = Issuer::from_ca_cert_der(&der, key_pair(&pem::private_key(key)?)?)?;
+        Ok(Self { cluster: cluster.to_owned(), pem: input::text(certificate).map_err(PemError::Text)?, issuer })
     }
 
     /// Issues a certificate with a new key for `identity`. It is valid from an hour ago for [`CERTIFICATE_DAYS`].

@@ -72,6 +72,13 @@ impl Validity {
         Self { from_ms: ms(validity.not_before), until_ms: ms(validity.not_after) }
     }
 
+    /// Reads the period of the first certificate in PEM; none if there is no certificate.
+    #[must_use]
+    pub fn of_pem(text: &[u8]) -> Option<Self> {
+        let certificates = crate::pem::certificates(text).ok()?;
+        Some(Self::of(&X509Certificate::from_der(certificates.first()?).ok()?.1))
+    }
+
     /// Returns how much of the period is left at `wall_ms`; zero after its end.
     #[must_use]
     pub fn left(self, wall_ms: i64) -> Duration {

@@ -107,8 +107,8 @@ pub enum ProgramError {
 }
 
 impl Program {
-    /// Makes a program whose command line is `[--config FILE]`, or `replay --to ADDRESS` to check its workflow code
-    /// against a cluster before it is deployed.
+    /// Makes a program whose command line is `[node run] [--config FILE]`, or `replay --to ADDRESS` to check its
+    /// workflow code against a cluster before it is deployed.
     pub fn from_args() -> Self {
         Self::with_args(std::env::args_os().skip(1))
     }
@@ -289,7 +289,9 @@ fn parse(arguments: impl Iterator<Item = OsString>) -> Arguments {
     if arguments.iter().any(|argument| argument == "-h" || argument == "--help") {
         return Arguments::Help;
     }
-    let mut arguments = arguments.into_iter().peekable();
+    // With these words, the image of a program can take the place of the image of `tiebeam`.
+    let arguments = arguments.strip_prefix(&["node", "run"].map(OsString::from)).unwrap_or(&arguments);
+    let mut arguments = arguments.iter().cloned().peekable();
     if arguments.next_if(|first| first == "replay").is_some() {
         return Replay::parse(arguments).map_or_else(Arguments::Invalid, Arguments::Replay);
     }
@@ -329,6 +331,7 @@ mod tests {
         assert_eq!(parsed(""), Arguments::Run { config: None });
         assert_eq!(parsed("--config a.toml"), Arguments::Run { config: Some("a.toml".into()) });
         assert_eq!(parsed("--config=a.toml"), parsed("--config a.toml"));
+        assert_eq!(parsed("node run --config a.toml"), parsed("--config a.toml"));
         assert_eq!(parsed("--config a.toml --help"), Arguments::Help);
         assert_eq!(parsed("--config"), invalid("--config needs the path of a file"));
         assert_eq!(parsed("--config=a --config=b"), invalid("--config is given twice"));

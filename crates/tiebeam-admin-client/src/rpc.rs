@@ -1,19 +1,24 @@
-//! The administrator's side of requests over the cluster's own connections.
+//! Requests over the cluster's own connections, with an administrator's certificate. Needs the feature `rpc`.
+
+#[doc(hidden)]
+pub mod messages;
 
 use std::sync::Arc;
 
-use axum::body::Bytes;
-use axum::http::{HeaderValue, Request, Response, StatusCode, header};
+use bytes::Bytes;
+use http::{HeaderValue, Request, Response, StatusCode, header};
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use serde::de::DeserializeOwned;
-use tiebeam_admin_client::{Body, Client, Error, ErrorKind, Transport};
 use tiebeam_api::operations::{AddCore, GetCluster, GetHealth, RemoveNode, StepDown};
 use tiebeam_api::{ClusterView, CoreChange, Health, Operation};
 use tiebeam_net::{AdminConnector, Peer, Refusal, RequestError, Service};
 use tiebeam_wire::codec;
 
-use super::{AnswerHead, ClientMessage, Piece, VERSION, header_pairs};
+use self::messages::{AnswerHead, ClientMessage, Piece, VERSION, header_pairs};
+use crate::client::Client;
+use crate::error::{Error, ErrorKind};
+use crate::transport::{Body, Transport};
 
 /// Sends an administrator's requests to a node from any machine. Cheap to clone.
 ///
@@ -183,7 +188,8 @@ fn transport_error(error: ProxyError) -> Error {
 }
 
 fn failed(status: StatusCode, body: &[u8]) -> ProxyError {
-    let reason = crate::problem::reason(body).unwrap_or_else(|| String::from_utf8_lossy(body).into_owned());
+    let problem: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
+    let reason = problem["error"].as_str().map_or_else(|| String::from_utf8_lossy(body).into_owned(), str::to_owned);
     ProxyError::Failed { status, reason }
 }
 
@@ -198,7 +204,8 @@ pub struct AnswerBody {
 }
 
 impl AnswerBody {
-    pub(super) fn into_stream(self) -> impl Stream<Item = Result<Bytes, ProxyError>> {
+    /// Returns the remaining bytes as a stream.
+    pub fn into_stream(self) -> impl Stream<Item = Result<Bytes, ProxyError>> {
         futures::stream::try_unfold(self, |mut body| async move { Ok(body.next().await?.map(|bytes| (bytes, body))) })
     }
 

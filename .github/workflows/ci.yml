@@ -1,0 +1,97 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+    tags: ["v*"]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 100
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup default 1.95.0 && rustup component add clippy rustfmt
+      # The build takes more room than a runner has beside its SDKs.
+      - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
+      - run: .ci/run
+
+  build:
+    if: github.ref_type == 'tag'
+    needs: test
+    strategy:
+      matrix:
+        include:
+          - { runner: ubuntu-24.04, architecture: amd64 }
+          - { runner: ubuntu-24.04-arm, architecture: arm64 }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 90
+    permissions:
+      contents: read
+      packages: write
+    env:
+      ARCHITECTURE: ${{ matrix.architecture }}
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup default 1.95.0
+      - name: Check that the tag is the version
+        run: grep -qx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - name: Build the command with all its features
+        run: |
+          cargo build --release --locked -p tiebeam-cli
+          tar -czf "tiebeam-$GITHUB_REF_NAME-linux-$ARCHITECTURE.tar.gz" LICENSE-* -C target/release tiebeam
+      - name: Build the static programs and their images
+        run: |
+          make image operator-image
+          tar -czf "tiebeam-operator-$GITHUB_REF_NAME-linux-$ARCHITECTURE.tar.gz" LICENSE-* -C target/release tiebeam-operator
+      - name: Push the images
+        env:
+          TOKEN: ${{ github.token }}
+        run: |
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          for name in tiebeam tiebeam-operator; do
+            image=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/$name:${GITHUB_REF_NAME#v}-$ARCHITECTURE
+            docker tag "$name:latest" "$image"
+            docker push "$image"
+          done
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.architecture }}
+          path: "*.tar.gz"
+
+  release:
+    needs: build
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+      packages: write
+    env:
+      GH_TOKEN: ${{ github.token }}
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/download-artifact@v5
+        with:
+          path: release
+          merge-multiple: true
+      - name: Give the images of both architectures one name
+        run: |
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          for name in tiebeam tiebeam-operator; do
+            image=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/$name:${GITHUB_REF_NAME#v}
+            docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
+          done
+      - name: Publish the programs and the chart
+        run: |
+          image=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/tiebeam-operator:${GITHUB_REF_NAME#v}
+          sed -i "s|^image: .*|image: $image|; /^# .make operator-image/d" cluster/kubernetes/chart/values.yaml
+          helm package cluster/kubernetes/chart --destination release
+          (cd release && sha256sum -- * >../SHA256SUMS)
+          gh release create "$GITHUB_REF_NAME" --generate-notes release/* SHA256SUMS

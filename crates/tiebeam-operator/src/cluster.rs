@@ -1,0 +1,151 @@
+//! Runs the nodes of each `TiebeamCluster` and of its pools.
+//!
+//! A reconciliation reads everything anew, decides and saves the [`state`], makes the [`objects`], and then takes at
+//! most one step for each node. [`scaling`] and [`rollout`] have the rules, without input or output.
+
+mod admin;
+mod credentials;
+mod data;
+mod decide;
+mod membership;
+mod objects;
+mod observed;
+mod pod;
+mod restart;
+mod rollout;
+mod run;
+mod scaling;
+mod state;
+mod status;
+mod template;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use kube::ResourceExt as _;
+use kube::core::PartialObjectMeta;
+use kube::runtime::reflector::ObjectRef;
+use kube::runtime::{Controller, watcher};
+
+use self::run::Run;
+use self::state::Phase;
+use crate::context::{CLUSTER_LABEL, Context, Object};
+use crate::controller;
+use crate::error::{Error, Result};
+use crate::resource::{Pending, TiebeamCluster, TiebeamPool};
+
+/// The time between two reconciliations while something is under way.
+const BUSY_INTERVAL: Duration = Duration::from_secs(2);
+/// The time between two reconciliations otherwise. Changes of specs and pods cause one at once.
+const IDLE_INTERVAL: Duration = Duration::from_secs(15);
+
+/// Reconciles all clusters and pools for ever.
+pub(crate) async fn run(context: &Arc<Context>) {
+    let of_pool = |pool: TiebeamPool| Some(ObjectRef::new(&pool.spec.cluster).within(&pool.namespace()?));
+    let clusters =
+        controller::of::<TiebeamCluster>(context).watches(context.watched(), watcher::Config::default(), of_pool);
+    let clusters =
+        watch::<PersistentVolumeClaim>(watch::<StatefulSet>(watch::<Pod>(clusters, context), context), context);
+    tokio::join!(
+        Box::pin(controller::run(clusters, context, |cluster, context| {
+            async move { reconcile(&cluster, &context).await }.boxed()
+        })),
+        Box::pin(controller::run(controller::of(context), context, |pool, context| async move {
+            check_pool(&pool, &context).await
+        }
+        .boxed())),
+    );
+}
+
+/// Reconciles a cluster whenever one of its objects of this kind changes.
+fn watch<K: Object + Send + 'static>(
+    clusters: Controller<TiebeamCluster>,
+    context: &Context,
+) -> Controller<TiebeamCluster> {
+    let cluster = |object: PartialObjectMeta<K>| {
+        Some(ObjectRef::new(object.labels().get(CLUSTER_LABEL)?).within(&object.namespace()?))
+    };
+    clusters.watches(context.watched(), watcher::Config::default().labels(CLUSTER_LABEL), cluster)
+}
+
+async fn reconcile(cluster: &TiebeamCluster, context: &Context) -> Result<Duration> {
+    if cluster.metadata.deletion_timestamp.is_some() {
+        return Ok(IDLE_INTERVAL);
+    }
+    let result = async { advance(&mut Run::read(context, cluster).await?).await }.boxed().await;
+    if let Err(error) = &result {
+        context.connections.set_available((&cluster.namespace().unwrap_or_default(), &cluster.name_any()), false);
+        let status = cluster.status.clone().unwrap_or_default();
+        context.write_status(cluster, cluster.status.as_ref(), status, Some(&error.pending())).await?;
+    }
+    result
+}
+
+async fn advance(run: &mut Run<'_>) -> Result<Duration> {
+    let (credentials, is_authority_settled) = run.credentials().await?;
+    let (pods, nodes) = run.decide(credentials.revision()).await?;
+    run.save().await?;
+
+    // A pod must not start before its Secret is up to date, so this error ends the run.
+    run.apply_certificates(&credentials).await?;
+    run.note(None, run.apply_services(&pods).await.map(|()| None));
+    run.note(None, run.apply_budgets().await.map(|()| None));
+    for node in run.state.nodes.clone() {
+        run.note(node.pool.as_deref(), run.apply_claim(&node).await.map(|()| None));
+    }
+    // An outdated node gets its template when its turn comes, so that an eviction doesn't upgrade it.
+    for node in &nodes {
+        if !node.is_outdated || !run.observed.sets.contains_key(&node.node.object_name(&run.name)) {
+            run.note(node.node.pool.as_deref(), run.apply_set(&pods, &node.node).await.map(|_| None));
+        }
+    }
+
+    let admin = run.connect(&credentials)?;
+    let health = match &admin {
+        Some(admin) => admin::health(admin).await,
+        None => Err(Error::Waiting("no core is ready".to_owned())),
+    };
+    run.context.connections.set_available((&run.namespace, &run.name), run.unavailable(&health).is_none());
+    // Each further request would wait for its timeout too.
+    let answering = admin.as_ref().filter(|_| health.is_ok());
+    for node in run.state.nodes.clone() {
+        let outcome = run.advance_node(answering, &node).await;
+        run.note(node.pool.as_deref().filter(|pool| run.pools.contains_key(*pool)), outcome);
+    }
+    let leader = health.as_ref().ok().and_then(status::meta_leader);
+    run.restart_next(admin.as_ref(), &pods, rollout::next(&nodes, leader)).await;
+    run.note_unfinished(&pods, &nodes);
+    if !is_authority_settled {
+        run.note(None, Ok(Some(Pending::new("Restarting", "nodes restart in order to change their authority"))));
+    }
+
+    let mut version = None;
+    if let Some(admin) = answering {
+        let outcome = run.watch_replicas(admin).await;
+        run.note(None, outcome);
+        if run.is_restoring() && run.state.group(None).all(|core| core.phase == Phase::Member) {
+            let outcome = run.restore(admin).await;
+            run.note(None, outcome);
+        }
+        version = run.raise_version(admin).await.map_err(|error| run.note(None, Err(error))).ok();
+    }
+    run.note(None, Ok(run.unavailable(&health)));
+    run.save().await?;
+    run.write_statuses(&health, version).await?;
+    Ok(if run.is_busy() { BUSY_INTERVAL } else { IDLE_INTERVAL })
+}
+
+/// Says in a pool's status if it has no cluster. Otherwise the cluster's reconciliation writes that status.
+async fn check_pool(pool: &TiebeamPool, context: &Context) -> Result<Duration> {
+    let (namespace, cluster) = (pool.namespace().unwrap_or_default(), &pool.spec.cluster);
+    if context.api::<TiebeamCluster>(&namespace).get_opt(cluster).await?.is_none() {
+        let mut status = pool.status.clone().unwrap_or_default();
+        (status.details.replicas, status.details.ready_replicas) = (0, 0);
+        let missing = Pending::new("ClusterNotFound", format!("TiebeamCluster {cluster} doesn't exist"));
+        context.write_status(pool, pool.status.as_ref(), status, Some(&missing)).await?;
+    }
+    Ok(4 * IDLE_INTERVAL)
+}

@@ -1,0 +1,61 @@
+//! The two steps that change a cluster's data: its restore from a backup, and raising its version.
+
+use tiebeam_admin_client::Client;
+use tiebeam_admin_client::api::{BackupJobKind, BackupJobStatus};
+use tiebeam_admin_client::operations::{FinalizeUpgrade, GetUpgrade, ListBackupJobs, RestoreBackup};
+
+use super::run::Run;
+use crate::error::{Error, Result, optional};
+use crate::resource::Pending;
+
+/// How long the operator waits after a restore has failed, before it continues it.
+const RETRY_MS: i64 = 30_000;
+
+impl Run<'_> {
+    /// Starts or continues the restore. The cluster's list of jobs is the only record of how far it is.
+    pub(super) async fn restore(&mut self, admin: &Client) -> Result<Option<Pending>> {
+        let Some(id) = self.cluster.spec.restore.as_ref().map(|restore| &restore.backup) else { return Ok(None) };
+        let restoring = Pending::new("Restoring", format!("restoring backup {id}"));
+        let jobs = admin.send(ListBackupJobs::new()).await?;
+        match jobs.iter().find(|job| job.kind == BackupJobKind::Restore && job.backup == *id) {
+            Some(job) if job.status == BackupJobStatus::Succeeded => {
+                self.state.restored = Some(id.clone());
+                self.report("Restored", format!("restored backup {id}")).await;
+            }
+            Some(job) if job.status == BackupJobStatus::Failed && self.now_ms < job.finished_ms + RETRY_MS => {
+                return Ok(Some(Pending::new("Failed", format!("backup {id} can't be restored: {}", job.error))));
+            }
+            // This job, or the backup that a schedule makes of the empty cluster.
+            _ if jobs.iter().any(|job| job.status == BackupJobStatus::Running) => {}
+            _ => {
+                admin.send(RestoreBackup::new(id)).await?;
+                self.report("Restoring", &*restoring.message).await;
+            }
+        }
+        Ok(Some(restoring))
+    }
+
+    /// Returns the cluster's version, after raising it if the spec asks for that and nothing else is under way.
+    pub(super) async fn raise_version(&mut self, admin: &Client) -> Result<u32> {
+        let wanted = self.cluster.spec.upgrade.cluster_version;
+        let view = optional(admin.send(GetUpgrade::new()).await)?;
+        // The release before cluster versions has version 2.
+        let (version, newest) = view.as_ref().map_or((2, 2), |view| (view.version, view.newest));
+        let Some(wanted) = wanted.filter(|wanted| *wanted != version && self.pending(None).is_none()) else {
+            return Ok(version);
+        };
+        let invalid = |why: String| Err(Error::Invalid(format!("upgrade.clusterVersion is {wanted}, but {why}")));
+        let outcome = match view.and_then(|view| view.obstacles.into_iter().next()) {
+            _ if wanted < version => invalid(format!("the cluster has version {version}, which can't be lowered")),
+            _ if wanted != newest => invalid(format!("the newest version of the image is {newest}")),
+            Some(obstacle) => Ok(Some(Pending::new("Blocked", format!("version can't be raised: {obstacle}")))),
+            None => {
+                admin.send(FinalizeUpgrade::new()).await?;
+                self.report("VersionRaised", format!("raised the cluster version to {wanted}")).await;
+                return Ok(wanted);
+            }
+        };
+        self.note(None, outcome);
+        Ok(version)
+    }
+}

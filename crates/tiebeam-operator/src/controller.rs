@@ -1,0 +1,69 @@
+//! Runs the reconciliations of one kind of resource.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::future::BoxFuture;
+use kube::runtime::controller::{self, Action, Controller};
+use kube::runtime::watcher;
+
+use crate::context::{Context, Object, key};
+use crate::error::{Error, Result};
+
+/// The time after which a reconciliation that failed is repeated.
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// The longest time of a reconciliation. One that takes longer waits for a connection that is dead.
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Returns a controller that reconciles a resource whenever it changes.
+pub(crate) fn of<K: Object + Send + Sync + 'static>(context: &Context) -> Controller<K> {
+    let config = controller::Config::default().debounce(Duration::from_millis(200)).concurrency(4);
+    Controller::new(context.watched(), watcher::Config::default()).with_config(config)
+}
+
+/// Runs `reconcile` for ever. It returns the time until its next run.
+pub(crate) async fn run<K: Object + Send + Sync + 'static>(
+    controller: Controller<K>,
+    context: &Arc<Context>,
+    reconcile: impl Fn(K, Arc<Context>) -> BoxFuture<'static, Result<Duration>> + Clone + Send + 'static,
+) {
+    let reconcile = |cached: Arc<K>, context: Arc<Context>| {
+        let reconcile = reconcile.clone();
+        async move {
+            let ([kind, namespace, name], begun) = (key(&*cached), tiebeam_world::now());
+            let api = context.api::<K>(&namespace);
+            let shared = Arc::clone(&context);
+            let work = async move {
+                // The cache may lack the status that the last run has written.
+                let Some(resource) = api.get_opt(&name).await? else { return Ok(RETRY_INTERVAL) };
+                reconcile(resource, shared).await
+            };
+            let late = |_| Err(Error::Waiting(format!("reconciliation took longer than {TIMEOUT:?}")));
+            let result = tiebeam_world::timeout(TIMEOUT, work).await.unwrap_or_else(late);
+            context.metrics.count_reconciliation(&kind, &result, tiebeam_world::now().since(begun));
+            result.map(Action::requeue)
+        }
+    };
+    let mut results =
+        controller.run(reconcile, |_, _, _| Action::requeue(RETRY_INTERVAL), Arc::clone(context)).boxed_local();
+    while let Some(result) = results.next().await {
+        match result {
+            Ok(_) => {}
+            // Each reconciliation schedules another, which finds that the resource is gone.
+            Err(controller::Error::ObjectNotFound(gone)) => {
+                let (kind, namespace) = (K::kind(&()).into_owned(), gone.namespace.clone().unwrap_or_default());
+                if kind == "TiebeamCluster" {
+                    context.connections.remove((&namespace, &gone.name));
+                }
+                context.metrics.set_ready([kind, namespace, gone.name.clone()], None);
+            }
+            Err(controller::Error::ReconcilerFailed(error, resource)) => {
+                tracing::warn!(%resource, %error, "reconciliation failed, trying again");
+            }
+            Err(error) => {
+                tracing::warn!(kind = %K::kind(&()), error = tiebeam_world::error_chain(&error), "watch failed")
+            }
+        }
+    }
+}

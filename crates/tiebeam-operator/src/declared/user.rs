@@ -1,0 +1,147 @@
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt as _;
+use serde_json::json;
+use tiebeam_admin_client::api::rights::{Acl, CLUSTER_NAME, Effect, NewPassword, ResourceType, UserView};
+use tiebeam_admin_client::operations::{AddAcl, DeleteUser, IssueToken, ListAcls, ListUsers, RemoveAcl, SetUser};
+
+use super::{Declared, Target};
+use crate::context::{labels, owned_by};
+use crate::error::{Error, Result, optional};
+use crate::resource::{AclRule, Pending, Status, TiebeamUser, UserDetails};
+use crate::secret;
+
+/// A password is set for SCRAM-SHA-256 and for SCRAM-SHA-512.
+const SCRAM_MECHANISMS: usize = 2;
+
+impl Declared for TiebeamUser {
+    type Details = UserDetails;
+
+    fn target(&self) -> (&str, Option<&str>) {
+        (&self.spec.cluster, self.spec.name.as_deref())
+    }
+
+    fn status(&self) -> Option<&Status<UserDetails>> {
+        self.status.as_ref()
+    }
+
+    async fn correct(&self, target: &Target<'_>, details: &mut UserDetails) -> Result<Option<Pending>> {
+        let Target { context, admin, name } = target;
+        let user = match admin.send(ListUsers::new()).await?.into_iter().find(|user| user.name == *name) {
+            Some(user) if user.role == self.spec.role => user,
+            _ => {
+                let user = admin.send(SetUser::new(name, NewPassword { password: None }).role(self.spec.role)).await?;
+                context.report(self, "Corrected", format!("gave user {name} the role {}", user.role)).await;
+                user
+            }
+        };
+        self.correct_acls(target).await?;
+        details.secret = Some(self.correct_credentials(target, &user).await?);
+        Ok(None)
+    }
+
+    fn owns_object(&self) -> bool {
+        true
+    }
+
+    async fn remove(&self, target: &Target<'_>) -> Result<()> {
+        let Target { admin, name, .. } = target;
+        optional(admin.send(DeleteUser::new(name)).await)?;
+        // The ACLs that deny outlive their user.
+        for acl in optional(admin.send(ListAcls::new().user(name)).await)?.unwrap_or_default() {
+            remove_acl(target, &acl).await?;
+        }
+        Ok(())
+    }
+}
+
+impl TiebeamUser {
+    async fn correct_acls(&self, target: &Target<'_>) -> Result<()> {
+        let Target { context, admin, name } = target;
+        let wanted: Vec<Acl> = self.spec.acls.iter().flat_map(|rule| acls(name, rule)).collect();
+        let stored = admin.send(ListAcls::new().user(name)).await?;
+        let mut missing: Vec<&Acl> = wanted.iter().filter(|acl| !stored.contains(acl)).collect();
+        // An ACL that allows must not take effect before the ones that limit it.
+        missing.sort_by_key(|acl| acl.effect != Effect::Deny);
+        let mut kept = Vec::new();
+        for acl in missing {
+            let add = AddAcl::new(name, acl.action, acl.resource, &acl.name).pattern(acl.pattern).effect(acl.effect);
+            kept.push(admin.send(add).await?);
+            context.report(self, "Corrected", format!("added the ACL: {acl}")).await;
+        }
+        let mut undeclared: Vec<&Acl> =
+            stored.iter().filter(|acl| !wanted.contains(acl) && !kept.contains(acl)).collect();
+        undeclared.sort_by_key(|acl| acl.effect == Effect::Deny);
+        for acl in undeclared {
+            remove_acl(target, acl).await?;
+            context.report(self, "Corrected", format!("removed the ACL: {acl}")).await;
+        }
+        Ok(())
+    }
+
+    /// Gives the user the password and the token of its Secret, and returns the Secret's name.
+    ///
+    /// The Secret loses its token before a new one is issued, and gets a password after the cluster. So a run that ends
+    /// in between is repeated.
+    async fn correct_credentials(
+        &self,
+        Target { context, admin, name }: &Target<'_>,
+        user: &UserView,
+    ) -> Result<String> {
+        let (namespace, secret_name) = (self.namespace().unwrap_or_default(), format!("{}-user", self.name_any()));
+        let found = context.api::<Secret>(&namespace).get_opt(&secret_name).await?;
+        let mut live = found
+            .filter(|secret| secret.owner_references().iter().any(|owner| Some(&owner.uid) == self.uid().as_ref()));
+        let stored = |key| live.as_ref().and_then(|secret| secret::text(secret, key));
+        let (old_password, old_token) = (stored("password"), stored("token"));
+        let password = match &self.spec.password_secret {
+            Some(given) => secret::text(&context.given_secret(&namespace, "passwordSecret", given).await?, "password")
+                .ok_or_else(|| Error::Invalid(format!("Secret {given} has no text under the key password")))?,
+            None => old_password.clone().unwrap_or_else(secret::random),
+        };
+        // A file that was saved by an editor ends with a line end, which is no part of the password.
+        let password = password.trim_end_matches(['\r', '\n']).to_owned();
+        let manifest = |token: Option<&str>| {
+            let values =
+                [("username", &**name), ("password", &password)].into_iter().chain(token.map(|token| ("token", token)));
+            let (labels, owners) = (labels(&self.spec.cluster), owned_by(self));
+            let metadata =
+                json!({ "name": secret_name, "namespace": namespace, "labels": labels, "ownerReferences": owners });
+            json!({ "metadata": metadata, "data": secret::data(values) })
+        };
+        let mut token = old_token.filter(|_| user.tokens == 1);
+        if token.is_none() && live.is_some() {
+            live = context.apply(live.as_ref(), manifest(None)).await?.or(live);
+        }
+        if token.is_none() || old_password.as_ref() != Some(&password) || user.mechanisms.len() < SCRAM_MECHANISMS {
+            admin.send(SetUser::new(name, NewPassword { password: Some(password.clone()) })).await?;
+            context.report(self, "Corrected", format!("set the password of user {name}")).await;
+        }
+        if token.is_none() {
+            token = Some(admin.send(IssueToken::new(name)).await?.token);
+            context.report(self, "Corrected", format!("gave user {name} a new token")).await;
+        }
+        context.apply(live.as_ref(), manifest(token.as_deref())).await?;
+        Ok(secret_name)
+    }
+}
+
+fn acls<'a>(user: &'a str, rule: &'a AclRule) -> impl Iterator<Item = Acl> + 'a {
+    let AclRule { actions, resource, name, pattern, effect } = rule;
+    // The cluster has one name, whatever the rule calls it.
+    let name = if *resource == ResourceType::Cluster { CLUSTER_NAME } else { name };
+    actions.iter().map(move |action| Acl {
+        user: user.to_owned(),
+        effect: *effect,
+        action: *action,
+        resource: *resource,
+        pattern: *pattern,
+        name: name.to_owned(),
+        host: None,
+    })
+}
+
+async fn remove_acl(target: &Target<'_>, acl: &Acl) -> Result<()> {
+    let remove = RemoveAcl::new(&acl.user, acl.action, acl.resource, &acl.name).pattern(acl.pattern).effect(acl.effect);
+    let remove = acl.host.into_iter().fold(remove, RemoveAcl::host);
+    optional(target.admin.send(remove).await).map(drop)
+}

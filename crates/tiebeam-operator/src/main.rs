@@ -1,0 +1,101 @@
+//! The Kubernetes operator of Tiebeam. `docs/operations/kubernetes.md` is its manual.
+//!
+//! - [`resource`] has the custom resources.
+//! - [`cluster`] runs the nodes of a `TiebeamCluster` and its pools.
+//! - [`declared`] keeps topics, workflows, users and backups as their resources declare them.
+//! - [`election`] lets one operator work at a time.
+//!
+//! The operator keeps nothing in memory that it can't read again, so it may be killed at any moment.
+
+mod cluster;
+mod connections;
+mod context;
+mod controller;
+mod declared;
+mod election;
+mod error;
+mod json;
+mod metrics;
+mod resource;
+mod secret;
+
+use std::io::Write as _;
+use std::net::SocketAddr;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use clap::{Args, Parser};
+use tiebeam_world::error_chain;
+use tokio::signal::unix::{SignalKind, signal};
+use tracing_subscriber::EnvFilter;
+
+use crate::context::Context;
+use crate::election::Election;
+use crate::metrics::Metrics;
+
+/// Runs Tiebeam clusters on Kubernetes.
+#[derive(Parser)]
+#[command(version)]
+enum Command {
+    /// Keep the clusters, pools, topics, workflows, users and backups as their resources declare them
+    Run(Options),
+    /// Print the definitions of the custom resources
+    Crds,
+}
+
+#[derive(Args)]
+struct Options {
+    /// Watch all namespaces instead of the operator's own
+    #[arg(long)]
+    all_namespaces: bool,
+    /// The address of /metrics and /healthz
+    #[arg(long, default_value = "0.0.0.0:8080")]
+    listen: SocketAddr,
+    /// The name of the operator's pod, for the election of a leader
+    #[arg(long, env = "POD_NAME")]
+    pod: String,
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> ExitCode {
+    let filter = std::env::var("TIEBEAM_TRACE").unwrap_or_else(|_| "warn,tiebeam_operator=info".to_owned());
+    let logger = tracing_subscriber::fmt().with_env_filter(EnvFilter::new(filter));
+    logger.with_ansi(false).with_writer(std::io::stderr).init();
+    let ended = match Command::parse() {
+        Command::Run(options) => Box::pin(run(options)).await,
+        Command::Crds => {
+            writeln!(std::io::stdout(), "{:#}", resource::definitions()).map_err(|error| error.to_string())
+        }
+    };
+    ended.inspect_err(|error| tracing::error!("{error}")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}
+
+async fn run(Options { all_namespaces, listen, pod }: Options) -> Result<(), String> {
+    let mut terminate =
+        signal(SignalKind::terminate()).map_err(|error| format!("SIGTERM can't be handled: {error}"))?;
+    let client = kube::Client::try_default().await;
+    let client = client.map_err(|error| format!("Kubernetes can't be found: {}", error_chain(&error)))?;
+    let listener = tokio::net::TcpListener::bind(listen).await;
+    let listener = listener.map_err(|error| format!("address {listen} can't be used: {error}"))?;
+    let metrics = Arc::new(Metrics::new());
+    let _server = tiebeam_world::spawn("operator.metrics", Arc::clone(&metrics).serve(listener)).into_guard();
+
+    let election = Election::new(client.clone(), pod.clone());
+    tokio::select! {
+        () = election.win() => tracing::info!(pod, "this operator leads"),
+        _ = terminate.recv() => return Ok(()),
+    }
+    metrics.is_leader.store(true, Ordering::Relaxed);
+    let namespace = (!all_namespaces).then(|| client.default_namespace().to_owned());
+    let context = Arc::new(Context::new(client, namespace, &pod, metrics));
+    // Dropping the controllers cancels their reconciliations.
+    tokio::select! {
+        _ = futures::future::join(cluster::run(&context), declared::run(&context)) => return Err("watches have ended".to_owned()),
+        () = election.lost() => return Err("this operator no longer leads, or can't confirm that it does".to_owned()),
+        _ = terminate.recv() => {}
+    }
+    let resigned = tiebeam_world::timeout(Duration::from_secs(5), election.resign()).await;
+    resigned.map_err(|_| "Kubernetes doesn't answer".to_owned())?.map_err(|error| error.to_string())
+}

@@ -1,0 +1,131 @@
+"""Uses a real Kubernetes and the clusters in it, for the tests of the operator."""
+
+import contextlib
+import http.client
+import json
+import os
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+ROOT = Path(__file__).resolve().parent.parent
+KUBE_UP = ROOT / "scripts/kube-up.sh"
+NAMESPACE = "tiebeam"
+OPERATOR = "app.kubernetes.io/name=tiebeam-operator"
+PATIENCE_S = 600
+
+
+def until(what: str, holds: Callable[[], object], patience_s: float = PATIENCE_S) -> None:
+    deadline = time.monotonic() + patience_s
+    while not holds():
+        if time.monotonic() > deadline:
+            sys.exit(f"wrong: not within {patience_s} s: {what}\n{kubectl('get', 'tiebeam,pods', '--output=wide')}")
+        time.sleep(0.5)
+
+
+def require(holds: object, what: str) -> None:
+    if not holds:
+        sys.exit(f"wrong: {what}")
+
+
+def attempt(*arguments: str, given: object = None) -> subprocess.CompletedProcess[str]:
+    """Runs kubectl, with `given` as JSON on its standard input."""
+    command = ["kubectl", f"--namespace={NAMESPACE}", *arguments]
+    return subprocess.run(command, input=json.dumps(given), capture_output=True, text=True, check=False, timeout=PATIENCE_S)
+
+
+def kubectl(*arguments: str, given: object = None) -> str:
+    done = attempt(*arguments, given=given)
+    require(done.returncode == 0, f"kubectl {' '.join(arguments)}: {done.stderr}")
+    return done.stdout
+
+
+def get(*arguments: str) -> Any:
+    """Returns an object or a list; an empty dictionary if the object doesn't exist."""
+    return json.loads(kubectl("get", "--ignore-not-found", "--output=json", *arguments) or "{}")
+
+
+def pods(selector: str) -> dict[str, Any]:
+    return {pod["metadata"]["name"]: pod for pod in get("pods", f"--selector={selector}").get("items", [])}
+
+
+def resource(kind: str, name: str, spec: object) -> dict[str, Any]:
+    return {"apiVersion": "tiebeam.dev/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": spec}
+
+
+def create(kind: str, name: str, spec: object) -> None:
+    kubectl("apply", "--filename=-", given=resource(kind, name, spec))
+
+
+def patch(name: str, spec: object) -> None:
+    kubectl("patch", name, "--type=merge", "--patch", json.dumps({"spec": spec}))
+
+
+def condition(name: str) -> dict[str, str]:
+    """Returns the condition Ready of `KIND/NAME`, with an empty reason while it describes an earlier spec."""
+    found = get(name)
+    for one in found.get("status", {}).get("conditions", []):
+        if one["type"] == "Ready" and one["observedGeneration"] == found["metadata"]["generation"]:
+            return dict(one)
+    return {"reason": "", "message": ""}
+
+
+def await_reason(name: str, reason: str = "Ready") -> str:
+    """Waits until the condition Ready of `KIND/NAME` has this reason, and returns its message."""
+    until(f"{name} is {reason}", lambda: condition(name)["reason"] == reason)
+    return condition(name)["message"]
+
+
+def operator_process() -> tuple[str, int]:
+    """Returns the pod of the leading operator, and the id of its process on this machine."""
+    name = get("lease/tiebeam-operator")["spec"]["holderIdentity"]
+    container = get(f"pod/{name}")["status"]["containerStatuses"][0]["containerID"].split("//")[1]
+    for groups in Path("/proc").glob("[0-9]*/cgroup"):
+        with contextlib.suppress(OSError):
+            if container in groups.read_text():
+                return name, int(groups.parent.name)
+    sys.exit(f"wrong: the operator in pod {name} doesn't run")
+
+
+def kill_operator() -> None:
+    """Kills the operator without warning. Its pod goes too, or the kubelet would wait longer after each kill."""
+    name, process = operator_process()
+    os.kill(process, signal.SIGKILL)
+    kubectl("delete", f"pod/{name}", "--force")
+
+
+class Service:
+    """The HTTP API of a cluster, as a client inside Kubernetes reaches it."""
+
+    serving = (0,)
+
+    def __init__(self, cluster: str, token: str) -> None:
+        self.address, self.token = get(f"service/{cluster}")["spec"]["clusterIP"], token
+
+    def ask(self, _core: int, /, method: str, path: str, body: object = None) -> tuple[int, Any]:
+        """Returns the status and the decoded answer; status 0 if no node gave one."""
+        connection = http.client.HTTPConnection(self.address, 4000, timeout=1)
+        headers = {"Content-Type": "application/json", "Authorization": f"Bearer {self.token}"}
+        try:
+            # A pod that is gone doesn't refuse a connection, so a client must give up on it by itself.
+            connection.connect()
+            connection.sock.settimeout(30)
+            connection.request(method, path, None if body is None else json.dumps(body), headers)
+            answer = connection.getresponse()
+            return answer.status, json.loads(answer.read() or "null")
+        except (OSError, http.client.HTTPException):
+            return 0, None
+        finally:
+            connection.close()
+
+    def require(self, method: str, path: str, body: object = None) -> Any:
+        """Repeats a request until it succeeds, and returns its answer."""
+        deadline = time.monotonic() + 60
+        while not 200 <= (answered := self.ask(0, method, path, body))[0] < 300:
+            require(time.monotonic() < deadline, f"not within 60 s: {method} {path}: {answered}")
+            time.sleep(0.02)
+        return answered[1]
