@@ -168,6 +168,13 @@ kubernetes-integration: ## take a cluster through its life on a real Kubernetes,
 		--previous target/previous/target/debug/tiebeam $(ARGS); \
 		else echo "skipped: Kubernetes, because it needs root, cgroup v1, containerd and micromamba"; fi
 
+.PHONY: actionlint
+test-integrations: actionlint
+actionlint: ## check the workflows of GitHub Actions; needs micromamba
+	scripts/setup-lints.sh
+	test -x target/tools/actionlint/bin/actionlint || micromamba create -q -y -p $(CURDIR)/target/tools/actionlint -c conda-forge actionlint
+	target/tools/actionlint/bin/actionlint -shellcheck target/tools/lints/shellcheck
+
 backup-integration: ## back up a small cluster under load to a real S3 server, restore it with another size, and compare
 	cargo build --locked -p tiebeam-cli
 	if scripts/setup-s3.sh; then scripts/backup-test.py --bin $(TARGET)/debug/tiebeam --gb 0.1 --workflows 1000 --cores 1 3; \

@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Tests the operator on a real Kubernetes with one machine. Needs root and what `kube-up.sh` needs.
 
-The part `resources` follows the guide. The part `life` takes a cluster through its life under load, kills the operator
-in the middle of each step, prints the longest wait of a write, and then watches the idle operator. The exit status is 0
-only if nothing that was acknowledged is lost.
+The part `resources` follows the guide, and `mistakes` makes those that users make. The part `life` takes a cluster
+through its life under load, kills the operator in the middle of each step, prints the longest wait of a write, and then
+watches the idle operator. The exit status is 0 only if nothing that was acknowledged is lost.
 """
 
 import argparse
@@ -20,22 +20,24 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import kubernetes_mistakes
 import kubernetes_resources
 from kubernetes_cluster import (
     KUBE_UP,
     NAMESPACE,
     ROOT,
     Service,
-    attempt,
     await_reason,
     condition,
     create,
+    evict,
     get,
     kill_operator,
     kubectl,
     operator_process,
     patch,
     pods,
+    refusing,
     require,
     until,
 )
@@ -100,7 +102,7 @@ class Life:
         require(images() == ["tiebeam:previous"] * 4, f"pods have the images {images()}")
 
     def upgrade_from_the_previous_release(self) -> None:
-        patch(CLUSTER, {"image": "tiebeam:next", "settings": {"backup": BACKUP}})
+        patch(CLUSTER, {"image": "tiebeam:next", "cores": {"settings": {"backup": BACKUP}}})
         kill_when("a core has the new image", lambda: "tiebeam:next" in images(CORES))
         await_reason(CLUSTER)
         require(images() == ["tiebeam:next"] * 4, f"pods have the images {images()}")
@@ -111,13 +113,13 @@ class Life:
 
     def roll_back_an_image_that_cores_refuse(self) -> None:
         """Since the version was raised, the previous program refuses the directory of a core."""
-        kubectl("scale", "tiebeampool/workers", "--replicas=0")
+        patch("tiebeampool/workers", {"image": "tiebeam:next"})
         await_reason("tiebeampool/workers")
-        patch(CLUSTER, {"image": "tiebeam:previous", "settings": {"backup": None}})
+        patch(CLUSTER, {"image": "tiebeam:previous", "cores": {"settings": None}})
         kill_when("a core has the previous image", lambda: "tiebeam:previous" in images(CORES))
         await_reason(CLUSTER, "RolledBack")
-        require(images() == ["tiebeam:next"] * 3, f"pods have the images {images()}")
-        patch(CLUSTER, {"image": "tiebeam:next", "settings": {"backup": BACKUP}})
+        require(images() == ["tiebeam:next"] * 4, f"pods have the images {images()}")
+        patch(CLUSTER, {"image": "tiebeam:next", "cores": {"settings": {"backup": BACKUP}}})
         await_reason(CLUSTER)
 
     def grow_to_five_cores(self) -> None:
@@ -135,11 +137,6 @@ class Life:
         require(self.voters() == [1, 2, 3] and len(claims) == len(pods(CORES)) == 3, "the cores that have left are still there")
 
     def evict_each_core(self) -> None:
-        def evict(pod: str) -> bool:
-            eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}}
-            path = f"/api/v1/namespaces/{NAMESPACE}/pods/{pod}/eviction"
-            return attempt("create", "--raw", path, "--filename=-", given=eviction).returncode == 0
-
         before, names = uids(), list(pods(CORES))
         until("the first eviction", lambda: evict(names[0]))
         require(not evict(names[1]), "the disruption budget allows two cores to go at once")
@@ -155,10 +152,13 @@ class Life:
         kill_when("the operator has noticed", lambda: condition(CLUSTER)["reason"] != "Ready")
         until("there is a new volume", lambda: get("persistentvolumeclaim/ledger-core-2").get("spec", {}).get("volumeName", old) != old)
         await_reason(CLUSTER)
-        until(
-            "all replicas are in sync",
-            lambda: not any(g["conditions"] for g in self.service.require("GET", "/api/cluster/health")["groups"]),
-        )
+
+        def is_in_sync() -> bool:
+            groups = self.service.require("GET", "/api/cluster/health")["groups"]
+            states = [replica["state"] for group in groups for replica in group["replicas"] if replica["node"] == 2]
+            return len(states) == len(groups) > 0 and set(states) == {"in_sync"}
+
+        until("core 2 has a replica of each group again", is_in_sync)
 
     def replace_a_founder(self) -> None:
         patch(CLUSTER, {"replaceNodes": [1]})
@@ -172,11 +172,16 @@ class Life:
                 lines = answer.read().decode().splitlines()
             return next(float(line.split()[-1]) for line in lines if line.startswith("tiebeam_net_certificate_left_ratio"))
 
-        before, certificate = uids(), get("secret/ledger-core-2")["data"]["tls.crt"]
-        # A certificate is valid from an hour before it is issued, so one for three hours has three quarters of its life left.
-        patch(CLUSTER, {"tls": {"certificateHours": 3}})
-        until("a certificate is renewed", lambda: get("secret/ledger-core-2")["data"]["tls.crt"] != certificate)
-        kill_operator()
+        def certificates() -> list[str]:
+            return [get(f"secret/ledger-core-{core}")["data"]["tls.crt"] for core in (2, 3)]
+
+        before, old = uids(), certificates()
+        # All are renewed within milliseconds, so Kubernetes holds the operator up halfway.
+        with refusing("ledger-core-3"):
+            # A certificate is valid from an hour before it is issued, so one for three hours has three quarters of its life left.
+            patch(CLUSTER, {"tls": {"certificateHours": 3}})
+            kill_when("a certificate is renewed", lambda: certificates()[0] != old[0])
+            require(certificates()[1] == old[1], "all certificates were renewed before the operator could be killed")
         until("all nodes use new certificates", lambda: all(life_left(pod) <= 0.75 for pod in pods(NODES).values()))
         require(uids() == before, "a pod has restarted for its certificate")
 
@@ -251,9 +256,8 @@ class Life:
             require(to_nodes, "the audit log of the nodes has nothing of the operator")
             return [f"{entry['verb']} {entry['requestURI']} {entry['auditID']}" for entry in entries] + to_nodes
 
-        kubectl("scale", "tiebeampool/workers", "--replicas=1")
         create("TiebeamTopic", TOPIC, {"cluster": "ledger", "partitions": 3, "settings": {"cleanup.policy": ["delete"]}})
-        create("TiebeamWorkflow", "done", {"cluster": "ledger", "definition": "{StartAt: Done, States: {Done: {Type: Succeed}}}"})
+        create("TiebeamWorkflow", "done", {"cluster": "ledger", "definition": "StartAt: Done\nStates: {Done: {Type: Succeed}}"})
         create("TiebeamUser", "reader", {"cluster": "ledger", "acls": [{"actions": ["read"], "resource": "topic", "name": TOPIC}]})
         kubectl("wait", "--for=condition=Ready", "tiebeam", "--all", "--timeout=5m")
         # The status follows the health of the cluster within 15 s.
@@ -270,11 +274,13 @@ class Life:
 
 
 def inside(arguments: argparse.Namespace) -> None:
-    if arguments.only != "life":
+    if arguments.only in (None, "resources"):
         kubernetes_resources.check()
-    if arguments.only != "resources":
-        chart = ["tiebeam", f"{ROOT}/cluster/kubernetes/chart", f"--namespace={NAMESPACE}", "--create-namespace", "--wait"]
-        subprocess.run(["helm", "upgrade", "--install", *chart], check=True, stdout=subprocess.DEVNULL)
+    chart = ["tiebeam", f"{ROOT}/cluster/kubernetes/chart", f"--namespace={NAMESPACE}", "--create-namespace", "--wait"]
+    subprocess.run(["helm", "upgrade", "--install", *chart], check=True, stdout=subprocess.DEVNULL)
+    if arguments.only in (None, "mistakes"):
+        kubernetes_mistakes.check(arguments.dir / "state")
+    if arguments.only in (None, "life"):
         repository = arguments.dir / "state/backups"
         repository.mkdir()
         repository.chmod(0o777)
@@ -289,7 +295,7 @@ def main() -> None:
     parser.add_argument("--binary", required=True, help="the program tiebeam")
     parser.add_argument("--previous", required=True, help="the program tiebeam of the previous release")
     parser.add_argument("--dir", type=lambda path: Path(path).resolve(), default=ROOT / "target/kubernetes", help="for tools and logs")
-    parser.add_argument("--only", choices=["resources", "life"], help="run only this part")
+    parser.add_argument("--only", choices=["resources", "mistakes", "life"], help="run only this part")
     parser.add_argument("--idle", type=int, default=300, help="seconds for which the idle operator is watched")
     parser.add_argument("--keep", action="store_true", help="leave Kubernetes running")
     parser.add_argument("--inside", action="store_true", help=argparse.SUPPRESS)
@@ -299,7 +305,7 @@ def main() -> None:
         return
 
     def kube_up(verb: str, *words: str) -> int:
-        environment = {**os.environ, "KUBE_VOLUMES": "24", "PYTHONUNBUFFERED": "1"}
+        environment = {**os.environ, "KUBE_VOLUMES": "32", "PYTHONUNBUFFERED": "1"}
         return subprocess.run([KUBE_UP, verb, arguments.dir, *words], env=environment, check=False).returncode
 
     require(kube_up("up") == 0, "Kubernetes doesn't start")

@@ -8,7 +8,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -78,6 +78,29 @@ def await_reason(name: str, reason: str = "Ready") -> str:
     """Waits until the condition Ready of `KIND/NAME` has this reason, and returns its message."""
     until(f"{name} is {reason}", lambda: condition(name)["reason"] == reason)
     return condition(name)["message"]
+
+
+def evict(pod: str) -> bool:
+    """Returns whether the disruption budget lets a pod go."""
+    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}}
+    done = attempt("create", "--raw", f"/api/v1/namespaces/{NAMESPACE}/pods/{pod}/eviction", "--filename=-", given=eviction)
+    require(done.returncode == 0 or "disruption budget" in done.stderr, f"eviction of {pod}: {done.stderr}")
+    return done.returncode == 0
+
+
+@contextlib.contextmanager
+def refusing(secret: str) -> Iterator[None]:
+    """Lets Kubernetes refuse all changes of a Secret."""
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": ["secrets"], "resourceNames": [secret]}
+    specs = {
+        "ValidatingAdmissionPolicy": {"matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": "false"}]},
+        "ValidatingAdmissionPolicyBinding": {"policyName": "refusing", "validationActions": ["Deny"]},
+    }
+    for kind, spec in specs.items():
+        kubectl("create", "--filename=-", given={**resource(kind, "refusing", spec), "apiVersion": "admissionregistration.k8s.io/v1"})
+    until("the policy applies", lambda: attempt("label", f"secret/{secret}", "a=b", "--dry-run=server").returncode != 0)
+    yield
+    kubectl("delete", ",".join(specs), "refusing")
 
 
 def operator_process() -> tuple[str, int]:

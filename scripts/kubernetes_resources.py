@@ -31,7 +31,6 @@ def check_refusals() -> None:
     changes: list[tuple[str, str, Any]] = [
         ("two cores", CLUSTER, {"cores": {"replicas": 2}}),
         ("can't shrink below", CLUSTER, {"cores": {"replicas": 1}}),
-        ("volumes can't shrink", CLUSTER, {"cores": {"storage": {"size": "5Gi"}}}),
         ("at least 1Gi", CLUSTER, {"cores": {"storage": {"size": "10 GB"}}}),
         ("only a new cluster", CLUSTER, {"restore": {"backup": "x"}}),
         ("must exceed", CLUSTER, {"upgrade": {"timeoutSeconds": 10}}),
@@ -77,6 +76,13 @@ def check_drift() -> None:
     patch("tiebeamuser/reports", {"role": "viewer"})
     await_reason("tiebeamuser/reports")
     until("the settings are back", lambda: changed_settings() == {"retention.ms": "604800000"})
+    create("TiebeamTopic", "renamed", {"cluster": "shop", "name": "orders"})
+    patch("tiebeamtopic/orders", {"whenDeleted": "Delete"})
+    await_reason("tiebeamtopic/orders")
+    kubectl("delete", "tiebeamtopic/orders")
+    await_reason("tiebeamtopic/renamed")
+    require("one pear" in tiebeam("topic", "consume", "orders"), "renaming a resource has deleted its topic")
+    kubectl("delete", "tiebeamtopic/renamed")
     kubectl("delete", "tiebeamuser/reports")
     require("reports" not in tiebeam("user", "list") + tiebeam("acl", "list"), "a deleted user has kept rights")
     print("a topic, a definition, a user and a Service that have drifted are corrected")
@@ -96,6 +102,10 @@ def check_pool() -> None:
 
 
 def check_deletion() -> None:
+    patch(CLUSTER, {"whenDeleted": "Delete"})
+    await_reason(CLUSTER)
+    # Only the spec at the deletion counts, even if the operator has had no time to see it.
+    patch(CLUSTER, {"whenDeleted": "Retain"})
     kubectl("delete", CLUSTER)
     until("the pods are gone", lambda: not pods("tiebeam.dev/cluster=shop"))
     kubectl("apply", f"--filename={ROOT}/cluster/kubernetes/examples/shop.yaml")

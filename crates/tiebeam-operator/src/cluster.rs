@@ -18,6 +18,7 @@ mod scaling;
 mod state;
 mod status;
 mod template;
+mod volumes;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,12 +31,13 @@ use kube::core::PartialObjectMeta;
 use kube::runtime::reflector::ObjectRef;
 use kube::runtime::{Controller, watcher};
 
+use self::observed::Observed;
 use self::run::Run;
 use self::state::Phase;
 use crate::context::{CLUSTER_LABEL, Context, Object};
 use crate::controller;
 use crate::error::{Error, Result};
-use crate::resource::{Pending, TiebeamCluster, TiebeamPool};
+use crate::resource::{Pending, TiebeamCluster, TiebeamPool, WhenDeleted};
 
 /// The time between two reconciliations while something is under way.
 const BUSY_INTERVAL: Duration = Duration::from_secs(2);
@@ -72,6 +74,11 @@ fn watch<K: Object + Send + 'static>(
 }
 
 async fn reconcile(cluster: &TiebeamCluster, context: &Context) -> Result<Duration> {
+    match (cluster.spec.when_deleted, &cluster.metadata.deletion_timestamp) {
+        (WhenDeleted::Retain, _) => context.remove_finalizer(cluster).await?,
+        (WhenDeleted::Delete, None) => context.add_finalizer(cluster).await?,
+        (WhenDeleted::Delete, Some(_)) => delete_data(cluster, context).await?,
+    }
     if cluster.metadata.deletion_timestamp.is_some() {
         return Ok(IDLE_INTERVAL);
     }
@@ -93,9 +100,6 @@ async fn advance(run: &mut Run<'_>) -> Result<Duration> {
     run.apply_certificates(&credentials).await?;
     run.note(None, run.apply_services(&pods).await.map(|()| None));
     run.note(None, run.apply_budgets().await.map(|()| None));
-    for node in run.state.nodes.clone() {
-        run.note(node.pool.as_deref(), run.apply_claim(&node).await.map(|()| None));
-    }
     // An outdated node gets its template when its turn comes, so that an eviction doesn't upgrade it.
     for node in &nodes {
         if !node.is_outdated || !run.observed.sets.contains_key(&node.node.object_name(&run.name)) {
@@ -112,8 +116,15 @@ async fn advance(run: &mut Run<'_>) -> Result<Duration> {
     // Each further request would wait for its timeout too.
     let answering = admin.as_ref().filter(|_| health.is_ok());
     for node in run.state.nodes.clone() {
+        let pool = node.pool.as_deref().filter(|pool| run.pools.contains_key(*pool));
+        // An outdated pod must not start on an empty volume: it may take itself for the cluster's only core.
+        let is_outdated = nodes.iter().any(|of| of.node.id == node.id && of.is_outdated);
+        run.note(pool, run.apply_claim(answering.filter(|_| !is_outdated), &node).await);
         let outcome = run.advance_node(answering, &node).await;
-        run.note(node.pool.as_deref().filter(|pool| run.pools.contains_key(*pool)), outcome);
+        run.note(pool, outcome);
+    }
+    if let Some(admin) = answering {
+        run.note(None, run.watch_replicas(admin).await);
     }
     let leader = health.as_ref().ok().and_then(status::meta_leader);
     run.restart_next(admin.as_ref(), &pods, rollout::next(&nodes, leader)).await;
@@ -124,8 +135,6 @@ async fn advance(run: &mut Run<'_>) -> Result<Duration> {
 
     let mut version = None;
     if let Some(admin) = answering {
-        let outcome = run.watch_replicas(admin).await;
-        run.note(None, outcome);
         if run.is_restoring() && run.state.group(None).all(|core| core.phase == Phase::Member) {
             let outcome = run.restore(admin).await;
             run.note(None, outcome);
@@ -136,6 +145,18 @@ async fn advance(run: &mut Run<'_>) -> Result<Duration> {
     run.save().await?;
     run.write_statuses(&health, version).await?;
     Ok(if run.is_busy() { BUSY_INTERVAL } else { IDLE_INTERVAL })
+}
+
+/// Deletes the objects that have no owner. Only the spec at this moment decides that, so they have none to go with.
+async fn delete_data(cluster: &TiebeamCluster, context: &Context) -> Result<()> {
+    let name = cluster.name_any();
+    let observed = Observed::read(context, (&cluster.namespace().unwrap_or_default(), &name)).await?;
+    for claim in observed.claims.values() {
+        context.delete(Some(claim)).await?;
+    }
+    context.delete(observed.secrets.get(&format!("{name}-credentials"))).await?;
+    context.delete(observed.config_maps.get(&format!("{name}-state"))).await?;
+    context.remove_finalizer(cluster).await
 }
 
 /// Says in a pool's status if it has no cluster. Otherwise the cluster's reconciliation writes that status.

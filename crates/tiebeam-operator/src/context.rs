@@ -26,8 +26,10 @@ pub(crate) const OPERATOR: &str = "tiebeam-operator";
 pub(crate) const CLUSTER_LABEL: &str = "tiebeam.dev/cluster";
 /// The annotation with a hash of what the operator last applied.
 const APPLIED: &str = "tiebeam.dev/applied";
-/// The reasons of `Ready` that need a person.
-const WARNINGS: [&str; 5] = ["Failed", "Invalid", "RolledBack", "Blocked", "Expired"];
+/// Keeps a resource until the operator has removed what it declares.
+const FINALIZER: &str = "tiebeam.dev/remove";
+/// The reasons of events and of `Ready` that a person should look at.
+const WARNINGS: [&str; 6] = ["Failed", "Invalid", "RolledBack", "Blocked", "Expired", "VolumeReplaced"];
 
 /// A kind of object in a namespace.
 pub(crate) trait Object:
@@ -122,6 +124,29 @@ impl Context {
         }
     }
 
+    pub(crate) async fn add_finalizer<K: Object>(&self, resource: &K) -> Result<()> {
+        let all = resource.finalizers().iter().map(String::as_str).chain([FINALIZER]);
+        if has_finalizer(resource) { Ok(()) } else { self.patch_metadata(resource, "finalizers", all.collect()).await }
+    }
+
+    pub(crate) async fn remove_finalizer<K: Object>(&self, resource: &K) -> Result<()> {
+        let others = resource.finalizers().iter().map(String::as_str).filter(|name| *name != FINALIZER);
+        if has_finalizer(resource) {
+            self.patch_metadata(resource, "finalizers", others.collect()).await
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Merges `value` into a field of an object's metadata, unless the object has changed since it was read.
+    pub(crate) async fn patch_metadata<K: Object>(&self, object: &K, field: &str, value: Value) -> Result<()> {
+        let patch = json!({ "metadata": { "resourceVersion": object.resource_version(), field: value } });
+        let [kind, namespace, name] = key(object);
+        self.metrics.count_write(&kind);
+        self.api::<K>(&namespace).patch(&name, &PatchParams::default(), &Patch::Merge(patch)).await?;
+        Ok(())
+    }
+
     /// Logs something that the operator has done for a resource, and records it as an event.
     pub(crate) async fn report<K: Object>(&self, resource: &K, reason: &'static str, message: impl Into<String>) {
         let Pending { reason, message } = Pending::new(reason, message);
@@ -168,6 +193,10 @@ impl Context {
         }
         Ok(())
     }
+}
+
+pub(crate) fn has_finalizer<K: Object>(resource: &K) -> bool {
+    resource.finalizers().iter().any(|name| name == FINALIZER)
 }
 
 /// Returns the kind, the namespace and the name of a resource.

@@ -10,20 +10,16 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use kube::ResourceExt as _;
-use kube::api::{Patch, PatchParams};
 use kube::runtime::reflector::Store;
 use serde::Serialize;
-use serde_json::json;
 use tiebeam_admin_client::Client;
 
 use crate::connections::Availability;
-use crate::context::{Context, Object};
+use crate::context::{Context, Object, has_finalizer};
 use crate::controller::{self, RETRY_INTERVAL};
 use crate::error::{Error, Result};
 use crate::resource::{Pending, Status, TiebeamBackup, TiebeamCluster, TiebeamTopic, TiebeamUser, TiebeamWorkflow};
 
-/// Keeps a resource until its object is removed from the cluster.
-const FINALIZER: &str = "tiebeam.dev/remove";
 /// The time between two searches for drift.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -84,14 +80,16 @@ async fn run_kind<K: Declared>(context: &Arc<Context>) {
 
 async fn reconcile<K: Declared>(resource: &K, all: &Store<K>, context: &Context) -> Result<Duration> {
     let (namespace, cluster) = (resource.namespace().unwrap_or_default(), resource.target().0);
-    let (is_deleted, rival) = (resource.meta().deletion_timestamp.is_some(), older_rival(resource, all));
+    let (is_deleted, rival) = (resource.meta().deletion_timestamp.is_some(), rival(resource, all));
     let found = context.api::<TiebeamCluster>(&namespace).get_opt(cluster).await?;
     let has_cluster = found.is_some_and(|cluster| cluster.metadata.deletion_timestamp.is_none());
     let must_remove = resource.owns_object() && rival.is_none() && has_cluster;
-    if !is_deleted || !must_remove {
-        set_finalizer(resource, context, must_remove.then_some(FINALIZER)).await?;
+    if !must_remove {
+        context.remove_finalizer(resource).await?;
+    } else if !is_deleted {
+        context.add_finalizer(resource).await?;
     }
-    if is_deleted && !(must_remove && resource.finalizers().iter().any(|name| name == FINALIZER)) {
+    if is_deleted && !(must_remove && has_finalizer(resource)) {
         return Ok(CHECK_INTERVAL);
     }
 
@@ -112,7 +110,7 @@ async fn reconcile<K: Declared>(resource: &K, all: &Store<K>, context: &Context)
             } else if let Err(error) = resource.remove(&target).await {
                 Err(error)
             } else {
-                return set_finalizer(resource, context, None).await.map(|()| CHECK_INTERVAL);
+                return context.remove_finalizer(resource).await.map(|()| CHECK_INTERVAL);
             }
         }
     };
@@ -122,28 +120,17 @@ async fn reconcile<K: Declared>(resource: &K, all: &Store<K>, context: &Context)
     Ok(if pending.is_some_and(is_passing) { RETRY_INTERVAL } else { CHECK_INTERVAL })
 }
 
-/// Returns the name of an older resource that declares the same object. Two would undo each other's changes for ever.
-fn older_rival<K: Declared>(resource: &K, all: &Store<K>) -> Option<String> {
+/// Returns the name of another resource that declares the same object, and counts instead: an older one, or any if this
+/// one is deleted. Two would undo each other's changes for ever.
+fn rival<K: Declared>(resource: &K, all: &Store<K>) -> Option<String> {
     let age = |resource: &K| (resource.creation_timestamp(), resource.name_any());
     let is_rival = |other: &K| {
         other.target().0 == resource.target().0
             && other.meta().namespace == resource.meta().namespace
             && other.object_name() == resource.object_name()
-            && age(other) < age(resource)
+            && other.meta().deletion_timestamp.is_none()
+            && other.uid() != resource.uid()
+            && (age(other) < age(resource) || resource.meta().deletion_timestamp.is_some())
     };
     all.find(is_rival).map(|rival| rival.name_any())
-}
-
-/// Gives a resource the operator's finalizer or none, and keeps those of others.
-async fn set_finalizer<K: Declared>(resource: &K, context: &Context, finalizer: Option<&str>) -> Result<()> {
-    if resource.finalizers().iter().any(|name| name == FINALIZER) == finalizer.is_some() {
-        return Ok(());
-    }
-    let others = resource.finalizers().iter().map(String::as_str).filter(|name| *name != FINALIZER);
-    let finalizers: Vec<&str> = others.chain(finalizer).collect();
-    let patch = json!({ "metadata": { "resourceVersion": resource.resource_version(), "finalizers": finalizers } });
-    context.metrics.count_write(&K::kind(&()));
-    let api = context.api::<K>(&resource.namespace().unwrap_or_default());
-    api.patch(&resource.name_any(), &PatchParams::default(), &Patch::Merge(patch)).await?;
-    Ok(())
 }

@@ -9,9 +9,10 @@ use std::time::Duration;
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ObjectMeta, PostParams};
+use tiebeam_wire::Instant;
 use tiebeam_world::{now, sleep, timeout};
 
-use crate::error::Result;
+use crate::error::{Error, Result};
 
 const LEASE: &str = "tiebeam-operator";
 const READ_INTERVAL: Duration = Duration::from_secs(2);
@@ -33,12 +34,16 @@ impl Election {
         Self { leases: Api::default_namespaced(client.clone()), pods: Api::default_namespaced(client), identity }
     }
 
-    /// Waits until this operator leads.
-    pub(crate) async fn win(&self) {
+    /// Waits until this operator leads. Returns when it began the read that showed it.
+    pub(crate) async fn win(&self) -> Instant {
         loop {
-            match timeout(2 * VALIDITY + MARGIN, self.campaign()).await {
-                Ok(Ok(true)) => return,
-                Ok(Ok(false)) => {}
+            let claim_and_confirm = async {
+                let (has_claimed, begun) = (self.campaign().await?, now());
+                Ok::<_, Error>((has_claimed && self.holds_lease().await? && now() < begun + VALIDITY).then_some(begun))
+            };
+            match timeout(2 * VALIDITY + MARGIN, claim_and_confirm).await {
+                Ok(Ok(Some(confirmed))) => return confirmed,
+                Ok(Ok(None)) => {}
                 Ok(Err(error)) => tracing::warn!(%error, "leader can't be elected, trying again"),
                 Err(_) => tracing::warn!("Kubernetes doesn't answer, trying again"),
             }
@@ -46,12 +51,14 @@ impl Election {
         }
     }
 
+    /// Writes this operator's name into the lease, and waits until no predecessor works. Returns false if another leads.
     async fn campaign(&self) -> Result<bool> {
         let Some(mut lease) = self.leases.get_opt(LEASE).await? else {
             let metadata = ObjectMeta { name: Some(LEASE.to_owned()), ..ObjectMeta::default() };
             self.leases.create(&PostParams::default(), &Lease { metadata, spec: Some(self.claim()) }).await?;
             // The lease of a leader that still works may have been deleted.
-            return self.outwait_predecessor().await;
+            sleep(VALIDITY + MARGIN).await;
+            return Ok(true);
         };
         let holder = holder(&lease).map(str::to_owned);
         if let Some(holder) = holder.as_ref().filter(|holder| **holder != self.identity)
@@ -64,12 +71,10 @@ impl Election {
             self.leases.replace(LEASE, &PostParams::default(), &lease).await?;
         }
         // With its own name in the lease, this may be a restart in the middle of that wait.
-        if holder.is_some() { self.outwait_predecessor().await } else { Ok(true) }
-    }
-
-    async fn outwait_predecessor(&self) -> Result<bool> {
-        sleep(VALIDITY + MARGIN).await;
-        self.holds_lease().await
+        if holder.is_some() {
+            sleep(VALIDITY + MARGIN).await;
+        }
+        Ok(true)
     }
 
     fn claim(&self) -> LeaseSpec {
@@ -81,8 +86,8 @@ impl Election {
     }
 
     /// Returns when this operator may no longer work.
-    pub(crate) async fn lost(&self) {
-        let mut valid_until = now() + VALIDITY;
+    pub(crate) async fn lost(&self, confirmed: Instant) {
+        let mut valid_until = confirmed + VALIDITY;
         loop {
             let confirm = async {
                 loop {

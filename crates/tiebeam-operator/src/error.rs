@@ -21,6 +21,11 @@ pub(crate) enum Error {
 }
 
 impl Error {
+    /// Returns whether Kubernetes doesn't allow a change.
+    pub(crate) fn is_refusal(&self) -> bool {
+        matches!(self, Self::Kubernetes(error) if matches!(&**error, kube::Error::Api(status) if matches!(status.code, 403 | 422)))
+    }
+
     /// Returns the error as the cause of a condition.
     pub(crate) fn pending(&self) -> Pending {
         let reason = match self {

@@ -30,7 +30,9 @@ pub(crate) fn merge(base: &mut Value, patch: &Value) {
                 merge(base.entry(key).or_insert(Value::Null), patch);
             }
         }
-        (Value::Array(base), Value::Array(patch)) if patch.iter().all(|item| item["name"].is_string()) => {
+        (Value::Array(base), Value::Array(patch))
+            if !patch.is_empty() && patch.iter().all(|item| item["name"].is_string()) =>
+        {
             for patch in patch {
                 // A volume may be mounted twice.
                 let is_same = |item: &&mut Value| ["name", "mountPath"].iter().all(|key| item[key] == patch[key]);
@@ -72,6 +74,8 @@ mod tests {
         merge(&mut base, &json!({ "containers": [{ "name": "node", "args": ["b"] }, { "name": "proxy" }], "x": 1 }));
         let containers = json!([{ "name": "node", "args": ["b"], "image": "i" }, { "name": "proxy" }]);
         assert_eq!(base, json!({ "containers": containers, "x": 1 }));
+        merge(&mut base, &json!({ "containers": [] }));
+        assert_eq!(base["containers"], json!([]));
     }
 
     #[test]

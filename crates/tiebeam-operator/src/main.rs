@@ -75,25 +75,30 @@ async fn main() -> ExitCode {
 async fn run(Options { all_namespaces, listen, pod }: Options) -> Result<(), String> {
     let mut terminate =
         signal(SignalKind::terminate()).map_err(|error| format!("SIGTERM can't be handled: {error}"))?;
-    let client = kube::Client::try_default().await;
-    let client = client.map_err(|error| format!("Kubernetes can't be found: {}", error_chain(&error)))?;
+    let mut config =
+        kube::Config::infer().await.map_err(|error| format!("Kubernetes can't be found: {}", error_chain(&error)))?;
+    // The client would repeat an eviction that a disruption budget refuses for minutes. Reconciliations are repeated anyway.
+    config.default_retry = false;
+    let client = kube::Client::try_from(config);
+    let client = client.map_err(|error| format!("Kubernetes can't be used: {}", error_chain(&error)))?;
     let listener = tokio::net::TcpListener::bind(listen).await;
     let listener = listener.map_err(|error| format!("address {listen} can't be used: {error}"))?;
     let metrics = Arc::new(Metrics::new());
     let _server = tiebeam_world::spawn("operator.metrics", Arc::clone(&metrics).serve(listener)).into_guard();
 
     let election = Election::new(client.clone(), pod.clone());
-    tokio::select! {
-        () = election.win() => tracing::info!(pod, "this operator leads"),
+    let confirmed = tokio::select! {
+        confirmed = election.win() => confirmed,
         _ = terminate.recv() => return Ok(()),
-    }
+    };
+    tracing::info!(pod, "this operator leads");
     metrics.is_leader.store(true, Ordering::Relaxed);
     let namespace = (!all_namespaces).then(|| client.default_namespace().to_owned());
     let context = Arc::new(Context::new(client, namespace, &pod, metrics));
     // Dropping the controllers cancels their reconciliations.
     tokio::select! {
         _ = futures::future::join(cluster::run(&context), declared::run(&context)) => return Err("watches have ended".to_owned()),
-        () = election.lost() => return Err("this operator no longer leads, or can't confirm that it does".to_owned()),
+        () = election.lost(confirmed) => return Err("this operator no longer leads, or can't confirm that it does".to_owned()),
         _ = terminate.recv() => {}
     }
     let resigned = tiebeam_world::timeout(Duration::from_secs(5), election.resign()).await;

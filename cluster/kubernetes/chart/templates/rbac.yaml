@@ -14,11 +14,11 @@ metadata:
   {{- end }}
 rules:
   - apiGroups: [tiebeam.dev]
-    resources: [tiebeamclusters, tiebeampools, tiebeambackups]
+    resources: [tiebeampools, tiebeambackups]
     verbs: [get, list, watch]
   # Patches add and remove finalizers.
   - apiGroups: [tiebeam.dev]
-    resources: [tiebeamtopics, tiebeamworkflows, tiebeamusers]
+    resources: [tiebeamclusters, tiebeamtopics, tiebeamworkflows, tiebeamusers]
     verbs: [get, list, watch, patch]
   - apiGroups: [tiebeam.dev]
     resources:
@@ -26,13 +26,13 @@ rules:
     verbs: [patch]
   - apiGroups: [""]
     resources: [pods]
-    verbs: [list, watch, delete]
+    verbs: [list, watch, patch, delete]
   - apiGroups: [""]
     resources: [pods/eviction]
     verbs: [create]
   - apiGroups: [""]
     resources: [configmaps]
-    verbs: [list, create, update]
+    verbs: [list, create, update, delete]
   - apiGroups: [""]
     resources: [secrets, services]
     verbs: [get, list, create, patch, delete]

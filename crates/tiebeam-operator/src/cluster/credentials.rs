@@ -35,6 +35,8 @@ pub(super) struct Credentials {
     signer: Signer,
     /// The authority that the operator has made, which signs unless one is given.
     own: Signer,
+    /// Whether nodes keep their certificates, because some may not trust `signer` yet.
+    is_recovering: bool,
 }
 
 impl Signer {
@@ -83,38 +85,42 @@ impl Signer {
 impl Credentials {
     pub(super) fn read(secret: &Secret) -> Option<Self> {
         let (signer, own) = (Signer::read(secret, "signer")?, Signer::read(secret, "own")?);
-        Some(Self { cookie: secret::text(secret, "cookie")?, trusted: secret::text(secret, "ca.crt")?, signer, own })
+        let is_recovering = secret::text(secret, "recovering").is_some();
+        Some(Self {
+            cookie: secret::text(secret, "cookie")?,
+            trusted: secret::text(secret, "ca.crt")?,
+            signer,
+            own,
+            is_recovering,
+        })
     }
 
     /// Makes new ones. If the cluster's Secret was lost, that of a node still has the cookie and the trusted authorities.
     pub(super) fn generate(cluster: &str, given: Option<Signer>, of_node: Option<&Secret>) -> Result<Self> {
         let (own, kept) = (Signer::generate(cluster)?, |key| secret::text(of_node?, key));
         let (signer, mut trusted) = (given.unwrap_or_else(|| own.clone()), kept("ca.crt").unwrap_or_default());
+        let is_recovering = !trusted.is_empty() && !trusted.contains(&signer.certificate);
         if !trusted.contains(&signer.certificate) {
             trusted += &signer.certificate;
         }
-        Ok(Self { cookie: kept("cookie").unwrap_or_else(secret::random), trusted, signer, own })
+        Ok(Self { cookie: kept("cookie").unwrap_or_else(secret::random), trusted, signer, own, is_recovering })
     }
 
     pub(super) fn data(&self) -> Value {
-        let Self { cookie, trusted, signer, own } = self;
+        let Self { cookie, trusted, signer, own, is_recovering } = self;
         let authorities = [
             ("signer.crt", &signer.certificate),
             ("signer.key", &signer.key),
             ("own.crt", &own.certificate),
             ("own.key", &own.key),
         ];
-        secret::data(
-            [("cookie", cookie), ("ca.crt", trusted)]
-                .into_iter()
-                .chain(authorities)
-                .map(|(key, value)| (key, &**value)),
-        )
+        let all = [("cookie", cookie), ("ca.crt", trusted)].into_iter().chain(authorities);
+        secret::data(all.map(|(key, value)| (key, &**value)).chain(is_recovering.then_some(("recovering", "true"))))
     }
 
     /// Returns a hash that changes with each step from one authority to the next, so that all nodes restart.
     pub(super) fn revision(&self) -> String {
-        json::hash(&(&self.trusted, &self.signer.certificate))
+        json::hash(&(&self.trusted, &self.signer.certificate, self.is_recovering))
     }
 
     /// Returns whether the wanted authority signs, and no other is trusted.
@@ -131,6 +137,8 @@ impl Credentials {
         let wanted = given.unwrap_or(&self.own).clone();
         Ok(if self.is_settled(given) {
             None
+        } else if std::mem::take(&mut self.is_recovering) {
+            Some("nodes restart with certificates of the new authority")
         } else if !self.trusted.contains(&wanted.certificate) {
             self.trusted = format!("{}{}", self.signer.certificate, wanted.certificate);
             Some("nodes restart to trust the new authority")
@@ -151,7 +159,10 @@ impl Credentials {
         tls: &Tls,
         live: Option<&Secret>,
     ) -> Result<(Value, String, bool)> {
-        let issued_for = json::hash(&(&self.signer.certificate, tls.certificate_hours, &tls.renewal));
+        let present =
+            live.and_then(|secret| secret.annotations().get(ISSUED_FOR).cloned()).filter(|_| self.is_recovering);
+        let issued_for =
+            present.unwrap_or_else(|| json::hash(&(&self.signer.certificate, tls.certificate_hours, &tls.renewal)));
         let is_current = |secret: &&Secret| secret.annotations().get(ISSUED_FOR) == Some(&issued_for);
         let kept = live.filter(is_current).and_then(|secret| Signer::read(secret, "tls"));
         let (certificate, key, is_renewed) = match kept.filter(|kept| !is_half_over(&kept.certificate)) {
@@ -249,6 +260,21 @@ mod tests {
             .issue_valid(identity("shop", 1, "core-1", Role::Core), validity)
             .unwrap();
         assert!(renews(&tls, &secret::data([("tls.crt", &*old.certificate), ("tls.key", &old.key)])));
+    }
+
+    #[test]
+    fn after_the_loss_of_the_authority_nodes_keep_their_certificates_until_all_trust_the_new_one() {
+        let lost = Credentials::generate("shop", None, None).unwrap();
+        let node =
+            Node { id: 1, pool: None, location: Location::default(), phase: Phase::Member, waits_since_ms: None };
+        let (data, issued_for, _) = lost.of_node("shop", &node, &Tls::default(), None).unwrap();
+        let of_node = secret_of(&data, &issued_for);
+        let generated = Credentials::generate("shop", None, Some(&of_node)).unwrap();
+        let mut new = Credentials::read(&secret_of(&generated.data(), "")).unwrap();
+        let renews = |with: &Credentials| with.of_node("shop", &node, &Tls::default(), Some(&of_node)).unwrap().2;
+        assert!(new.cookie == lost.cookie && accepts(&new, &lost) && !renews(&new));
+        new.advance("shop", None).unwrap();
+        assert!(accepts(&new, &lost) && renews(&new));
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! The two steps that change a cluster's data: its restore from a backup, and raising its version.
 
-use tiebeam_admin_client::Client;
 use tiebeam_admin_client::api::{BackupJobKind, BackupJobStatus};
 use tiebeam_admin_client::operations::{FinalizeUpgrade, GetUpgrade, ListBackupJobs, RestoreBackup};
+use tiebeam_admin_client::{Client, ErrorKind};
 
 use super::run::Run;
 use crate::error::{Error, Result, optional};
@@ -10,6 +10,9 @@ use crate::resource::Pending;
 
 /// How long the operator waits after a restore has failed, before it continues it.
 const RETRY_MS: i64 = 30_000;
+/// The hint for a restore into the volumes that an earlier resource with the same name has left.
+pub(super) const RETAINED_VOLUMES: &str =
+    "hint: a restore needs another name, or the deletion of the old volume claims";
 
 impl Run<'_> {
     /// Starts or continues the restore. The cluster's list of jobs is the only record of how far it is.
@@ -28,11 +31,27 @@ impl Run<'_> {
             // This job, or the backup that a schedule makes of the empty cluster.
             _ if jobs.iter().any(|job| job.status == BackupJobStatus::Running) => {}
             _ => {
-                admin.send(RestoreBackup::new(id)).await?;
+                admin.send(RestoreBackup::new(id)).await.map_err(|error| match error.kind() {
+                    ErrorKind::Conflict if error.to_string().contains("empty") => {
+                        Error::Invalid(format!("{error}; {RETAINED_VOLUMES}"))
+                    }
+                    _ => error.into(),
+                })?;
                 self.report("Restoring", &*restoring.message).await;
             }
         }
         Ok(Some(restoring))
+    }
+
+    /// Keeps a rollback from returning to an image that can't read a raised version. A single core raises it by itself.
+    fn note_version(&mut self, version: u32) {
+        let image = self.state.group(None).filter_map(|core| self.pod_states.get(&core.id)).find(|pod| pod.is_ready());
+        let image = image.and_then(|pod| pod.image.clone());
+        if let (true, Some(image), Some(stable)) = (version > self.state.version, image, &mut self.state.rollout.stable)
+        {
+            stable.image = image;
+        }
+        self.state.version = self.state.version.max(version);
     }
 
     /// Returns the cluster's version, after raising it if the spec asks for that and nothing else is under way.
@@ -41,6 +60,7 @@ impl Run<'_> {
         let view = optional(admin.send(GetUpgrade::new()).await)?;
         // The release before cluster versions has version 2.
         let (version, newest) = view.as_ref().map_or((2, 2), |view| (view.version, view.newest));
+        self.note_version(version);
         let Some(wanted) = wanted.filter(|wanted| *wanted != version && self.pending(None).is_none()) else {
             return Ok(version);
         };

@@ -7,11 +7,12 @@ use kube::ResourceExt as _;
 use serde_json::json;
 
 use super::credentials::{Credentials, ISSUED_FOR, Signer};
+use super::data::RETAINED_VOLUMES;
 use super::observed::TRUST;
 use super::pod::Pods;
 use super::rollout::{self, Progress};
 use super::run::Run;
-use super::scaling::{locations, resize};
+use super::scaling::{locations, relocate_founders, resize};
 use super::state::{Node, Phase};
 use super::template::{ClusterTemplate, PoolTemplate};
 use crate::error::{Error, Result};
@@ -102,7 +103,10 @@ impl Run<'_> {
             self.pools.iter().filter_map(|(name, pool)| Some((Some(name.clone()), PoolTemplate::of(pool).problem()?)));
         let unknown = self.cluster.spec.replace_nodes.iter().find(|id| **id > self.state.last_id);
         let unknown = unknown.map(|id| format!("replaceNodes has {id}, but the cluster never had such a node"));
-        of_cluster.into_iter().chain(unknown).map(|problem| (None, problem)).chain(of_pools).collect()
+        let restored = self.state.restored.as_ref().zip(self.cluster.spec.restore.as_ref());
+        let restored = restored.filter(|(restored, wanted)| **restored != wanted.backup);
+        let restored = restored.map(|(restored, _)| format!("the volumes have backup {restored}; {RETAINED_VOLUMES}"));
+        of_cluster.into_iter().chain(unknown).chain(restored).map(|problem| (None, problem)).chain(of_pools).collect()
     }
 
     /// Notes since when each member is unready, and makes members of the nodes that need no request to join.
@@ -118,8 +122,11 @@ impl Run<'_> {
 
     fn resize(&mut self, pods: &Pods) -> Vec<(Option<String>, Pending)> {
         let spec = &self.cluster.spec;
-        let mut groups =
-            BTreeMap::from([(None, locations(spec.cores.replicas, &spec.cores.zones, Some(&spec.cores.storage)))]);
+        let cores = locations(spec.cores.replicas, &spec.cores.zones, Some(&spec.cores.storage));
+        relocate_founders(&mut self.state, &cores, |node| {
+            self.pod_states.get(&node.id).is_some_and(|pod| pod.is_unscheduled)
+        });
+        let mut groups = BTreeMap::from([(None, cores)]);
         // The edges of a deleted pool leave.
         let orphans =
             self.state.nodes.iter().filter_map(|node| node.pool.clone()).filter(|pool| !self.pools.contains_key(pool));

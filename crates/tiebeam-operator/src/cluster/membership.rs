@@ -1,10 +1,15 @@
 //! Takes each node that joins or leaves one step further.
 
-use tiebeam_admin_client::Client;
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt as _;
+use serde_json::json;
 use tiebeam_admin_client::operations::{AddCore, DrainHost, GetCluster, GetRebalance, ListHosts, RemoveNode};
+use tiebeam_admin_client::{Client, ErrorKind};
 
+use super::pod::SERVING_LABEL;
 use super::run::Run;
 use super::state::{Node, Phase};
+use crate::context::only;
 use crate::error::{Error, Result, if_supported};
 use crate::resource::Pending;
 
@@ -17,6 +22,13 @@ impl Run<'_> {
         let name = node.name();
         let admin = || admin.ok_or_else(|| Error::Waiting(format!("{name} waits until a core is ready")));
         let scaling = |message: String| Ok(Some(Pending::new("Scaling", message)));
+        let pod = self.observed.pods.get(&node.pod_name(&self.name));
+        let is_serving = |pod: &&Pod| pod.labels().get(SERVING_LABEL).is_some_and(|value| value == "true");
+        if let Some(pod) = pod.filter(is_serving).filter(|_| node.is_core() && node.phase >= Phase::Leaving) {
+            // A removed core is cut off, and the requests of its clients would wait for their timeout.
+            self.context.patch_metadata(pod, "labels", json!({ SERVING_LABEL: "false" })).await?;
+            return scaling(format!("{name} is leaving"));
+        }
         let next = match node.phase {
             Phase::Member => return Ok(None),
             // The status names the pod that isn't ready.
@@ -27,7 +39,7 @@ impl Run<'_> {
                 Phase::Member
             }
             Phase::Leaving if node.is_core() => {
-                admin()?.send(RemoveNode::new(node.id)).await?;
+                remove(admin()?, node.id).await?;
                 self.report("Draining", format!("moving the data of {name} to the other cores")).await;
                 Phase::Draining
             }
@@ -48,17 +60,14 @@ impl Run<'_> {
                 }
                 Phase::Stopping
             }
+            Phase::Stopping if pod.is_some() || self.observed.sets.contains_key(&node.object_name(&self.name)) => {
+                self.stop(node).await?;
+                return scaling(format!("pod {} is stopping", node.pod_name(&self.name)));
+            }
             Phase::Stopping => {
-                let (set, pod) = (node.object_name(&self.name), node.pod_name(&self.name));
-                if self.observed.sets.contains_key(&set) || self.observed.pods.contains_key(&pod) {
-                    self.context.delete(self.observed.sets.get(&set)).await?;
-                    return scaling(format!("pod {pod} is stopping"));
-                }
-                if !node.is_core() {
-                    admin()?.send(RemoveNode::new(node.id)).await?;
-                }
-                self.context.delete(self.observed.claims.get(&set)).await?;
-                self.context.delete(self.observed.secrets.get(&set)).await?;
+                remove(admin()?, node.id).await?;
+                self.context.delete(self.observed.claims.get(&node.object_name(&self.name))).await?;
+                self.context.delete(self.observed.secrets.get(&node.object_name(&self.name))).await?;
                 self.state.nodes.retain(|other| other.id != node.id);
                 self.report("Removed", format!("removed {name} for good")).await;
                 return scaling(format!("{name} was removed"));
@@ -69,8 +78,22 @@ impl Run<'_> {
         scaling(format!("{name} is {}", if next == Phase::Member { "joining" } else { "leaving" }))
     }
 
+    /// Deletes the StatefulSet of a node that holds nothing any more.
+    async fn stop(&self, node: &Node) -> Result<()> {
+        self.context.delete(self.observed.sets.get(&node.object_name(&self.name))).await?;
+        // The pod of a machine that is gone would stay for ever. If it does run, the cluster refuses its id.
+        let is_overdue = |pod: &&Pod| {
+            pod.metadata.deletion_timestamp.as_ref().is_some_and(|end| end.0.as_millisecond() < self.now_ms)
+        };
+        if let Some(pod) = self.observed.pods.get(&node.pod_name(&self.name)).filter(is_overdue) {
+            self.context.metrics.count_write("Pod");
+            self.context.api::<Pod>(&self.namespace).delete(&pod.name_any(), &only(pod).grace_period(0)).await?;
+        }
+        Ok(())
+    }
+
     /// Returns what the cores wait for until their data is in place.
-    pub(super) async fn watch_replicas(&mut self, admin: &Client) -> Result<Option<Pending>> {
+    pub(super) async fn watch_replicas(&self, admin: &Client) -> Result<Option<Pending>> {
         let Some(view) = if_supported(admin.send(GetRebalance::new()).await)? else { return Ok(None) };
         let is_absent =
             |core: &&Node| core.phase == Phase::Member && view.cores.iter().all(|known| known.id != core.id);
@@ -84,6 +107,18 @@ impl Run<'_> {
         }
         Ok((!view.is_done)
             .then(|| Pending::new("Scaling", "replicas are moving; tiebeam cluster rebalance --dry-run lists them")))
+    }
+}
+
+/// Removes a node for good. The cluster refuses that for one that has never run, which needs no removal.
+async fn remove(admin: &Client, id: u64) -> Result<()> {
+    match admin.send(RemoveNode::new(id)).await {
+        Err(error) if error.kind() == ErrorKind::Conflict => {
+            let is_known = admin.send(GetCluster::new()).await?.members.iter().any(|member| member.id == id);
+            let cores = if_supported(admin.send(GetRebalance::new()).await)?.unwrap_or_default().cores;
+            if is_known || cores.iter().any(|core| core.id == id) { Err(error.into()) } else { Ok(()) }
+        }
+        removed => Ok(removed?),
     }
 }
 

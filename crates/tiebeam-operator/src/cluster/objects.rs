@@ -1,13 +1,13 @@
-//! Makes the Services, disruption budgets, Secrets, volume claims and StatefulSets of a cluster.
+//! Makes the Services, disruption budgets, Secrets and StatefulSets of a cluster.
 //!
 //! Each node has a StatefulSet of its own. So Kubernetes starts its pod again while no operator runs, its id needn't be
 //! an ordinal that returns after scaling, and it keeps its template until the operator gives it another.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::credentials::{Credentials, ISSUED_FOR};
-use super::pod::{HTTP_PORT, KAFKA_PORT, Pods, QUIC_PORT, group_labels, node_labels};
+use super::pod::{HTTP_PORT, KAFKA_PORT, NODE_LABEL, Pods, QUIC_PORT, SERVING_LABEL, group_labels, node_labels};
 use super::run::Run;
 use super::state::{Node, Phase};
 use crate::context::CLUSTER_LABEL;
@@ -15,7 +15,8 @@ use crate::error::Result;
 
 impl Run<'_> {
     pub(super) async fn apply_services(&self, pods: &Pods) -> Result<()> {
-        let (name, cores) = (&self.name, group_labels(&self.name, None));
+        let (name, mut cores) = (&self.name, group_labels(&self.name, None));
+        cores[SERVING_LABEL] = json!("true");
         let nodes = json!({
             "clusterIP": "None",
             // Nodes must find each other in order to become ready.
@@ -45,16 +46,25 @@ impl Run<'_> {
     }
 
     pub(super) async fn apply_budgets(&self) -> Result<()> {
-        let budget = |pool: Option<&str>, unavailable: Value, unhealthy: &str| {
-            let name = pool.map_or_else(|| format!("{}-cores", self.name), |pool| format!("{}-pool-{pool}", self.name));
-            let selector = json!({ "matchLabels": group_labels(&self.name, pool) });
-            (
-                name,
-                json!({ "selector": selector, "maxUnavailable": unavailable, "unhealthyPodEvictionPolicy": unhealthy }),
-            )
+        // Kubernetes takes `maxUnavailable` from the StatefulSets whose pods exist, so a missing pod would allow another to
+        // go. A core that isn't added yet counts from when it is ready, which is before it gets data.
+        let counts = |core: &&Node| match core.phase {
+            Phase::Joining => core.id <= self.state.founders || self.is_ready(core),
+            phase => phase != Phase::Stopping,
         };
-        let mut budgets = vec![budget(None, json!(1), "IfHealthyBudget")];
-        budgets.extend(self.pools.keys().map(|pool| budget(Some(pool), json!("25%"), "AlwaysAllow")));
+        let ids: Vec<String> = self.state.group(None).filter(counts).map(|core| core.id.to_string()).collect();
+        let among = json!([{ "key": NODE_LABEL, "operator": "In", "values": ids }]);
+        let selector = json!({ "matchLabels": group_labels(&self.name, None), "matchExpressions": among });
+        let mut budgets = vec![(
+            format!("{}-cores", self.name),
+            json!({ "selector": selector, "minAvailable": ids.len().saturating_sub(1) }),
+        )];
+        for name in self.pools.keys() {
+            let members = self.state.group(Some(name)).filter(|edge| edge.phase == Phase::Member).count();
+            let selector = json!({ "matchLabels": group_labels(&self.name, Some(name)) });
+            let spec = json!({ "selector": selector, "minAvailable": members * 3 / 4, "unhealthyPodEvictionPolicy": "AlwaysAllow" });
+            budgets.push((format!("{}-pool-{name}", self.name), spec));
+        }
         for (name, spec) in &budgets {
             let manifest = json!({ "metadata": self.metadata(name), "spec": spec });
             self.context.apply(self.observed.budgets.get(name), manifest).await?;
@@ -83,39 +93,6 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Creates or enlarges the volume of a node.
-    pub(super) async fn apply_claim(&self, node: &Node) -> Result<()> {
-        let storage = match &node.pool {
-            None => Some(&self.cluster.spec.cores.storage),
-            Some(pool) => self.pools.get(pool).and_then(|pool| pool.spec.storage.as_ref()),
-        };
-        let name = node.object_name(&self.name);
-        let live = self.observed.claims.get(&name);
-        let is_wanted = node.location.has_volume && node.phase != Phase::Stopping;
-        if !is_wanted || live.is_some_and(|claim| claim.metadata.deletion_timestamp.is_some()) {
-            return Ok(());
-        }
-        // A volume that is to be replaced keeps its size.
-        let present = live.and_then(|claim| claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage"));
-        let stays = |class: &Option<String>| {
-            *class == node.location.storage_class
-                && node.phase <= Phase::Member
-                && !self.cluster.spec.replace_nodes.contains(&node.id)
-        };
-        let wanted =
-            storage.filter(|storage| present.is_none() || stays(&storage.class_name)).map(|storage| &storage.size);
-        let Some(size) = wanted.or_else(|| present.map(|size| &size.0)) else { return Ok(()) };
-        let mut metadata = self.durable_metadata(&name);
-        metadata["labels"] = node_labels(&self.name, node);
-        let resources = json!({ "requests": { "storage": size } });
-        let spec = json!({ "accessModes": ["ReadWriteOnce"], "storageClassName": node.location.storage_class, "resources": resources });
-        self.context.apply(live, json!({ "metadata": metadata, "spec": spec })).await?;
-        if live.is_none() && node.phase != Phase::Joining {
-            self.report("VolumeReplaced", format!("{} has lost its volume, and gets an empty one", node.name())).await;
-        }
-        Ok(())
-    }
-
     /// Gives a node's StatefulSet the present template, which its next pod gets. Returns whether Kubernetes knows of it.
     pub(super) async fn apply_set(&self, pods: &Pods, node: &Node) -> Result<bool> {
         let name = node.object_name(&self.name);
@@ -128,7 +105,7 @@ impl Run<'_> {
             "podManagementPolicy": "Parallel",
             "updateStrategy": { "type": "OnDelete" },
             "revisionHistoryLimit": 1,
-            "selector": { "matchLabels": { CLUSTER_LABEL: self.name, "tiebeam.dev/node": node.id.to_string() } },
+            "selector": { "matchLabels": { CLUSTER_LABEL: self.name, NODE_LABEL: node.id.to_string() } },
             "template": template,
         });
         let live = self.observed.sets.get(&name);

@@ -43,6 +43,8 @@ pub(super) struct PodState {
     /// The revision of its pod; without a pod, that of its StatefulSet.
     pub(super) revision: Option<String>,
     pub(super) is_terminating: bool,
+    /// Whether no machine was found for its pod.
+    pub(super) is_unscheduled: bool,
     pub(super) is_running: bool,
     /// Since when it is ready, in milliseconds since 1970; none if it isn't, or is terminating.
     pub(super) ready_since_ms: Option<i64>,
@@ -52,6 +54,7 @@ pub(super) struct PodState {
     pub(super) is_failing: bool,
     /// What it is doing instead of being ready, as the rest of a sentence.
     pub(super) trouble: String,
+    pub(super) image: Option<String>,
     pub(super) address: Option<IpAddr>,
 }
 
@@ -79,10 +82,8 @@ impl Observed {
         let is_left = |metadata: &&ObjectMeta| {
             metadata.owner_references.iter().flatten().any(|owner| owner.kind == "TiebeamCluster" && owner.uid != uid)
         };
-        let mut all = (self.config_maps.values().map(|object| &object.metadata))
-            .chain(self.secrets.values().map(|object| &object.metadata))
-            .chain(self.claims.values().map(|object| &object.metadata))
-            .chain(self.sets.values().map(|object| &object.metadata));
+        let mut all =
+            self.secrets.values().map(|secret| &secret.metadata).chain(self.sets.values().map(|set| &set.metadata));
         all.find(is_left)?.name.as_deref()
     }
 
@@ -116,6 +117,7 @@ impl Observed {
         PodState {
             revision: pod.annotations().get(REVISION).cloned(),
             is_terminating,
+            is_unscheduled: unscheduled.is_some(),
             is_running: container
                 .is_some_and(|container| container.state.as_ref().is_some_and(|state| state.running.is_some())),
             ready_since_ms: ready
@@ -123,6 +125,12 @@ impl Observed {
             has_lost_volume: self.claims.get(&name).is_some_and(is_lost),
             is_failing: failure.is_some(),
             trouble,
+            image: pod
+                .spec
+                .iter()
+                .flat_map(|spec| &spec.containers)
+                .find(|of| of.name == CONTAINER)
+                .and_then(|of| of.image.clone()),
             address: status.pod_ip.as_ref().and_then(|address| address.parse().ok()),
         }
     }

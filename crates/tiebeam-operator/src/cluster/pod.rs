@@ -15,6 +15,11 @@ pub(super) const QUIC_PORT: u16 = 4400;
 pub(super) const HTTP_PORT: u16 = 4000;
 pub(super) const KAFKA_PORT: u16 = 9092;
 
+/// The label with the id of a node.
+pub(super) const NODE_LABEL: &str = "tiebeam.dev/node";
+/// The label of the pods to which Services send clients. It is `false` on a core that leaves.
+pub(super) const SERVING_LABEL: &str = "tiebeam.dev/serving";
+
 /// The annotation with the node's configuration. As a part of the pod, it changes and is rolled back with the image.
 const CONFIGURATION: &str = "tiebeam.dev/node.toml";
 /// The user of the image.
@@ -86,6 +91,7 @@ impl Pods {
                 },
             },
         });
+        template["metadata"]["labels"][SERVING_LABEL] = json!("true");
         for (name, _) in self.listener_secrets(node) {
             let mount = json!({ "name": name, "mountPath": format!("/etc/tiebeam/{name}"), "readOnly": true });
             json::merge(&mut template["spec"]["containers"][0]["volumeMounts"], &json!([mount]));
@@ -205,6 +211,6 @@ pub(super) fn group_labels(cluster: &str, pool: Option<&str>) -> Value {
 pub(super) fn node_labels(cluster: &str, node: &Node) -> Value {
     let mut all = labels(cluster);
     json::merge(&mut all, &group_labels(cluster, node.pool.as_deref()));
-    all["tiebeam.dev/node"] = json!(node.id.to_string());
+    all[NODE_LABEL] = json!(node.id.to_string());
     all
 }

@@ -78,11 +78,12 @@ impl Run<'_> {
     async fn replace_pod(&mut self, pods: &Pods, Progress { node, pod: state, .. }: &Progress) -> Result<Pending> {
         let name = node.pod_name(&self.name);
         let restarting = Pending::new("Restarting", format!("pod {name} is restarting"));
-        let is_observed = self.apply_set(pods, node).await?;
         if node.phase <= Phase::Member {
             // The time for the new pod begins now.
             self.state.node_mut(node.id).waits_since_ms = None;
+            self.save().await?;
         }
+        let is_observed = self.apply_set(pods, node).await?;
         let Some(pod) = self.observed.pods.get(&name).filter(|_| is_observed) else { return Ok(restarting) };
         if state.has_lost_volume {
             self.context.delete(self.observed.claims.get(&node.object_name(&self.name))).await?;
@@ -100,7 +101,7 @@ impl Run<'_> {
         } else {
             self.context.delete(Some(pod)).await?;
         }
-        let why = if state.has_lost_volume { "its volume is lost" } else { "its spec has changed" };
+        let why = if state.has_lost_volume { "its volume is lost" } else { "its pod is outdated" };
         self.report("Restarting", format!("restarting {}, because {why}", node.name())).await;
         Ok(restarting)
     }

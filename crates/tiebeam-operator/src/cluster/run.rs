@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::core::v1::ConfigMap;
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim};
 use kube::ResourceExt as _;
 use kube::api::{ListParams, PostParams};
 use serde_json::{Value, json};
@@ -11,8 +11,7 @@ use super::observed::{Observed, PodState};
 use super::state::{FORMAT, Node, State};
 use crate::context::{Context, labels, owned_by};
 use crate::error::{Error, Result};
-use crate::json;
-use crate::resource::{Pending, TiebeamCluster, TiebeamPool, WhenDeleted};
+use crate::resource::{Pending, TiebeamCluster, TiebeamPool};
 
 /// The key of the state in its ConfigMap.
 const STATE_KEY: &str = "state.json";
@@ -52,18 +51,14 @@ impl<'a> Run<'a> {
     /// Stores the state if it has changed. This fails if somebody else has changed it since it was read.
     pub(super) async fn save(&mut self) -> Result<()> {
         let name = format!("{}-state", self.name);
-        let wanted =
-            json!({ "metadata": self.durable_metadata(&name), "data": { STATE_KEY: json!(self.state).to_string() } });
-        let wanted: ConfigMap = serde_json::from_value(json::without_nulls(wanted)).expect("it is a ConfigMap");
+        let data = json!({ STATE_KEY: json!(self.state).to_string() });
+        let wanted = json!({ "metadata": self.durable_metadata(&name), "data": data });
+        let wanted: ConfigMap = serde_json::from_value(wanted).expect("it is a ConfigMap");
         let api = self.context.api::<ConfigMap>(&self.namespace);
         let saved = match self.observed.config_maps.get(&name) {
-            Some(live) if live.data == wanted.data && live.owner_references() == wanted.owner_references() => {
-                return Ok(());
-            }
+            Some(live) if live.data == wanted.data => return Ok(()),
             Some(live) => {
-                let mut next = ConfigMap { data: wanted.data, ..live.clone() };
-                next.metadata.owner_references = wanted.metadata.owner_references;
-                api.replace(&name, &PostParams::default(), &next).await?
+                api.replace(&name, &PostParams::default(), &ConfigMap { data: wanted.data, ..live.clone() }).await?
             }
             None => api.create(&PostParams::default(), &wanted).await?,
         };
@@ -72,18 +67,16 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Returns the metadata of an object that is deleted with the resource.
+    /// Returns the metadata of an object that Kubernetes deletes with the resource.
     pub(super) fn metadata(&self, name: &str) -> Value {
-        json!({ "name": name, "namespace": self.namespace, "labels": labels(&self.name), "ownerReferences": owned_by(self.cluster) })
+        let mut metadata = self.durable_metadata(name);
+        metadata["ownerReferences"] = owned_by(self.cluster);
+        metadata
     }
 
-    /// Returns the metadata of a volume, or of an object without which the volumes are useless.
+    /// Returns the metadata of a volume, or of an object without which the volumes are useless. It has no owner.
     pub(super) fn durable_metadata(&self, name: &str) -> Value {
-        let mut metadata = self.metadata(name);
-        if self.cluster.spec.when_deleted == WhenDeleted::Retain {
-            metadata["ownerReferences"] = Value::Null;
-        }
-        metadata
+        json!({ "name": name, "namespace": self.namespace, "labels": labels(&self.name) })
     }
 
     pub(super) fn is_ready(&self, node: &Node) -> bool {
@@ -122,10 +115,13 @@ fn stored_state(observed: &Observed, cluster: &str, uid: &str) -> Result<State> 
         |why: &str| Error::Invalid(format!("ConfigMap {name} {why}; the operator changes nothing without it"));
     let has_data = !observed.claims.is_empty() || !observed.sets.is_empty();
     let Some(map) = observed.config_maps.get(&name) else {
-        return if has_data {
-            Err(unusable("is missing, although the cluster has volumes"))
-        } else {
-            Ok(State::default())
+        let is_going = |claim: &PersistentVolumeClaim| claim.metadata.deletion_timestamp.is_some();
+        return match has_data {
+            false => Ok(State::default()),
+            true if observed.sets.is_empty() && observed.claims.values().all(is_going) => {
+                Err(Error::Waiting("the volumes of the deleted cluster with this name still exist".to_owned()))
+            }
+            true => Err(unusable("is missing, although the cluster has volumes")),
         };
     };
     let text = map.data.as_ref().and_then(|data| data.get(STATE_KEY)).ok_or_else(|| unusable("is empty"))?;

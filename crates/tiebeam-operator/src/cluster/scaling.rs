@@ -16,6 +16,22 @@ pub(super) fn locations(replicas: u32, zones: &[String], storage: Option<&Storag
     (0..replicas as usize).map(location).collect()
 }
 
+/// Corrects the locations of founders that no machine takes, as after a mistake in a zone. New cores can't replace them,
+/// because the cluster doesn't exist without them.
+pub(super) fn relocate_founders(state: &mut State, wanted: &[Location], is_unscheduled: impl Fn(&Node) -> bool) {
+    if state.group(None).any(|core| core.phase == Phase::Member) {
+        return;
+    }
+    let (mut free, mut misplaced) = (wanted.to_vec(), Vec::new());
+    for founder in state.nodes.iter_mut().filter(|node| node.id <= state.founders) {
+        match free.iter().position(|location| *location == founder.location) {
+            Some(index) => drop(free.remove(index)),
+            None => misplaced.extend(is_unscheduled(founder).then_some(founder)),
+        }
+    }
+    misplaced.into_iter().zip(free).for_each(|(founder, location)| founder.location = location);
+}
+
 /// Adds a node for each wanted location that has none, and lets the other nodes of the group leave. Returns why one
 /// can't leave yet.
 ///
@@ -58,15 +74,9 @@ pub(super) fn resize(
         let is_founder = node.id <= state.founders;
         let leaving =
             state.group(None).find(|core| node.is_core() && matches!(core.phase, Phase::Leaving | Phase::Draining));
+        let awaited = if unready.is_some() { "ready" } else { "gone" };
         match unready.or(leaving).filter(|_| node.phase == Phase::Member || is_founder) {
-            Some(first) => {
-                waiting = Some(format!(
-                    "{} leaves when {} is {}",
-                    node.name(),
-                    first.name(),
-                    if unready.is_some() { "ready" } else { "gone" }
-                ))
-            }
+            Some(first) => waiting = Some(format!("{} leaves when {} is {awaited}", node.name(), first.name())),
             None => state.node_mut(node.id).phase = Phase::Leaving,
         }
     }
@@ -102,6 +112,17 @@ mod tests {
         assert_eq!(resize_cores(&mut state, 3, &[], &[], 0), "1M 2M 3M 4M 5L");
         assert_eq!(resize_cores(&mut state, 3, &[], &[], 0), "1M 2M 3M 4M 5L");
         assert_eq!(resize_cores(&mut state, 5, &[], &[], 2), "1M 2M 3M 4M 5L 6J", "growth doesn't wait");
+    }
+
+    #[test]
+    fn founder_in_a_zone_that_does_not_exist_is_moved() {
+        let mut state = State::default();
+        resize_cores(&mut state, 3, &["a", "b", "typo"], &[], 0);
+        relocate_founders(&mut state, &locations(3, &["a".into(), "b".into(), "c".into()], None), |node| node.id == 3);
+        assert_eq!(resize_cores(&mut state, 3, &["a", "b", "c"], &[], 0), "1aJ 2bJ 3cJ");
+        settle(&mut state);
+        relocate_founders(&mut state, &locations(3, &["a".into()], None), |_| true);
+        assert_eq!(resize_cores(&mut state, 3, &["a", "b", "c"], &[], 0), "1aM 2bM 3cM", "members keep their volumes");
     }
 
     #[test]

@@ -27,6 +27,8 @@ pub(super) struct State {
     pub(super) nodes: Vec<Node>,
     pub(super) rollout: Rollout<ClusterTemplate>,
     pub(super) pool_rollouts: BTreeMap<String, Rollout<PoolTemplate>>,
+    /// The highest cluster version that was seen.
+    pub(super) version: u32,
     /// The id of the backup that was restored.
     pub(super) restored: Option<String>,
 }

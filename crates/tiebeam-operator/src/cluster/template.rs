@@ -73,10 +73,15 @@ fn check_options(options: &NodeOptions) -> Option<String> {
     let misshapen = objects.iter().find(|path| template.pointer(path).is_some_and(|value| !value.is_object()));
     let is_ours = |key: &&String| key.starts_with("tiebeam.dev/") || key.starts_with("app.kubernetes.io/managed-by");
     let label = template["metadata"]["labels"].as_object().and_then(|labels| labels.keys().find(is_ours));
+    let mut containers = template["spec"]["containers"].as_array().into_iter().flatten();
+    let has_image = containers.any(|container| container["name"] == "node" && !container["image"].is_null());
     unknown
         .map(|key| format!("podTemplate has the field {key}, expected metadata or spec"))
         .or_else(|| misshapen.map(|path| format!("podTemplate{} isn't an object", path.replace('/', "."))))
         .or_else(|| label.map(|label| format!("podTemplate has the label {label}, which the operator sets")))
+        .or_else(|| {
+            has_image.then(|| "podTemplate has an image for the container node; hint: use spec.image".to_owned())
+        })
         .or_else(|| check_settings(&options.settings))
 }
 

@@ -5,7 +5,7 @@ use tiebeam_admin_client::api::rights::{Acl, CLUSTER_NAME, Effect, NewPassword, 
 use tiebeam_admin_client::operations::{AddAcl, DeleteUser, IssueToken, ListAcls, ListUsers, RemoveAcl, SetUser};
 
 use super::{Declared, Target};
-use crate::context::{labels, owned_by};
+use crate::context::{Context, labels, owned_by};
 use crate::error::{Error, Result, optional};
 use crate::resource::{AclRule, Pending, Status, TiebeamUser, UserDetails};
 use crate::secret;
@@ -26,16 +26,21 @@ impl Declared for TiebeamUser {
 
     async fn correct(&self, target: &Target<'_>, details: &mut UserDetails) -> Result<Option<Pending>> {
         let Target { context, admin, name } = target;
-        let user = match admin.send(ListUsers::new()).await?.into_iter().find(|user| user.name == *name) {
-            Some(user) if user.role == self.spec.role => user,
-            _ => {
+        let credentials = self.credentials(context).await?;
+        let found = admin.send(ListUsers::new()).await?.into_iter().find(|user| user.name == *name);
+        let reason = if found.is_some() { "Corrected" } else { "Created" };
+        let user = match found.filter(|user| user.role == self.spec.role) {
+            Some(user) => user,
+            None => {
                 let user = admin.send(SetUser::new(name, NewPassword { password: None }).role(self.spec.role)).await?;
-                context.report(self, "Corrected", format!("gave user {name} the role {}", user.role)).await;
+                context.report(self, reason, format!("gave user {name} the role {}", user.role)).await;
                 user
             }
         };
-        self.correct_acls(target).await?;
-        details.secret = Some(self.correct_credentials(target, &user).await?);
+        let acls = self.correct_acls(target).await;
+        self.correct_credentials(target, &user, credentials).await?;
+        details.secret = Some(self.secret_name());
+        acls?;
         Ok(None)
     }
 
@@ -59,26 +64,49 @@ impl TiebeamUser {
         let Target { context, admin, name } = target;
         let wanted: Vec<Acl> = self.spec.acls.iter().flat_map(|rule| acls(name, rule)).collect();
         let stored = admin.send(ListAcls::new().user(name)).await?;
-        let mut missing: Vec<&Acl> = wanted.iter().filter(|acl| !stored.contains(acl)).collect();
-        // An ACL that allows must not take effect before the ones that limit it.
-        missing.sort_by_key(|acl| acl.effect != Effect::Deny);
-        let mut kept = Vec::new();
-        for acl in missing {
-            let add = AddAcl::new(name, acl.action, acl.resource, &acl.name).pattern(acl.pattern).effect(acl.effect);
-            kept.push(admin.send(add).await?);
-            context.report(self, "Corrected", format!("added the ACL: {acl}")).await;
-        }
-        let mut undeclared: Vec<&Acl> =
-            stored.iter().filter(|acl| !wanted.contains(acl) && !kept.contains(acl)).collect();
-        undeclared.sort_by_key(|acl| acl.effect == Effect::Deny);
-        for acl in undeclared {
-            remove_acl(target, acl).await?;
-            context.report(self, "Corrected", format!("removed the ACL: {acl}")).await;
+        let missing = wanted.iter().filter(|acl| !stored.contains(acl)).map(|acl| (acl, true));
+        let undeclared = stored.iter().filter(|acl| !wanted.contains(acl)).map(|acl| (acl, false));
+        let mut changes: Vec<(&Acl, bool)> = missing.chain(undeclared).collect();
+        // Rights are taken away first, so that a change that fails never leaves the user more than either spec gives.
+        changes.sort_by_key(|(acl, is_missing)| ((acl.effect == Effect::Allow) == *is_missing, !is_missing));
+        for (acl, is_missing) in changes {
+            if is_missing {
+                let add = AddAcl::new(name, acl.action, acl.resource, &acl.name);
+                admin.send(add.pattern(acl.pattern).effect(acl.effect)).await?;
+            } else {
+                remove_acl(target, acl).await?;
+            }
+            let verb = if is_missing { "added" } else { "removed" };
+            context.report(self, "Corrected", format!("{verb} the ACL: {acl}")).await;
         }
         Ok(())
     }
 
-    /// Gives the user the password and the token of its Secret, and returns the Secret's name.
+    fn secret_name(&self) -> String {
+        format!("{}-user", self.name_any())
+    }
+
+    /// Returns the user's Secret, if it exists, and the password that the user is to have.
+    async fn credentials(&self, context: &Context) -> Result<(Option<Secret>, String)> {
+        let (namespace, name) = (self.namespace().unwrap_or_default(), self.secret_name());
+        let live = context.api::<Secret>(&namespace).get_opt(&name).await?;
+        let is_own =
+            |secret: &Secret| secret.owner_references().iter().any(|owner| Some(&owner.uid) == self.uid().as_ref());
+        if live.as_ref().is_some_and(|secret| !is_own(secret)) {
+            return Err(Error::Invalid(format!(
+                "Secret {name}, which is for this user's credentials, belongs to something else"
+            )));
+        }
+        let password = match &self.spec.password_secret {
+            Some(given) => secret::text(&context.given_secret(&namespace, "passwordSecret", given).await?, "password")
+                .ok_or_else(|| Error::Invalid(format!("Secret {given} has no text under the key password")))?,
+            None => live.as_ref().and_then(|secret| secret::text(secret, "password")).unwrap_or_else(secret::random),
+        };
+        // An editor may add a byte-order mark and a line end, which are no part of the password.
+        Ok((live, password.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned()))
+    }
+
+    /// Gives the user the password and the token of its Secret.
     ///
     /// The Secret loses its token before a new one is issued, and gets a password after the cluster. So a run that ends
     /// in between is repeated.
@@ -86,20 +114,11 @@ impl TiebeamUser {
         &self,
         Target { context, admin, name }: &Target<'_>,
         user: &UserView,
-    ) -> Result<String> {
-        let (namespace, secret_name) = (self.namespace().unwrap_or_default(), format!("{}-user", self.name_any()));
-        let found = context.api::<Secret>(&namespace).get_opt(&secret_name).await?;
-        let mut live = found
-            .filter(|secret| secret.owner_references().iter().any(|owner| Some(&owner.uid) == self.uid().as_ref()));
+        (mut live, password): (Option<Secret>, String),
+    ) -> Result<()> {
+        let (namespace, secret_name) = (self.namespace(), self.secret_name());
         let stored = |key| live.as_ref().and_then(|secret| secret::text(secret, key));
         let (old_password, old_token) = (stored("password"), stored("token"));
-        let password = match &self.spec.password_secret {
-            Some(given) => secret::text(&context.given_secret(&namespace, "passwordSecret", given).await?, "password")
-                .ok_or_else(|| Error::Invalid(format!("Secret {given} has no text under the key password")))?,
-            None => old_password.clone().unwrap_or_else(secret::random),
-        };
-        // A file that was saved by an editor ends with a line end, which is no part of the password.
-        let password = password.trim_end_matches(['\r', '\n']).to_owned();
         let manifest = |token: Option<&str>| {
             let values =
                 [("username", &**name), ("password", &password)].into_iter().chain(token.map(|token| ("token", token)));
@@ -121,7 +140,7 @@ impl TiebeamUser {
             context.report(self, "Corrected", format!("gave user {name} a new token")).await;
         }
         context.apply(live.as_ref(), manifest(token.as_deref())).await?;
-        Ok(secret_name)
+        Ok(())
     }
 }
 

@@ -50,11 +50,10 @@ pub(crate) struct Resources {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Storage {
-    /// Its size, which can only grow.
+    /// Its size. Existing volumes grow if their storage class allows it, and never shrink.
     #[serde(default = "default_size")]
     #[schemars(length(max = 32), extend("x-kubernetes-validations" = [
         { "rule": "isQuantity(self) && quantity(self).compareTo(quantity('1Gi')) >= 0", "message": "size must be a quantity of at least 1Gi" },
-        { "rule": "!isQuantity(self) || quantity(self).compareTo(quantity(oldSelf)) >= 0", "message": "volumes can't shrink" },
     ]))]
     pub(crate) size: String,
     /// Its storage class; default: that of Kubernetes. After a change, new nodes replace the present ones.
