@@ -3,7 +3,7 @@
 import subprocess
 from pathlib import Path
 
-from kubernetes_cluster import await_reason, condition, create, evict, get, kubectl, patch, pods, require, until
+from kubernetes_cluster import OPERATOR, await_reason, condition, create, evict, get, kubectl, patch, pods, require, until
 from kubernetes_resources import SMALL
 
 CLUSTER = "tiebeamcluster/lab"
@@ -99,6 +99,8 @@ def check(folder: Path) -> None:
     ask_for_what_cannot_be_had()
     keep_a_pod_from_being_made()
     delete_the_credentials()
+    restarts = [pod["status"]["containerStatuses"][0]["restartCount"] for pod in pods(OPERATOR).values()]
+    require(restarts == [0, 0], f"the two operators have restarted {restarts} times")
     kubectl("delete", CLUSTER)
     kubectl("scale", "deployment/tiebeam-operator", "--replicas=1")
     until("the pods are gone", lambda: not pods(NODES))

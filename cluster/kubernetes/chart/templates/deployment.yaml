@@ -37,7 +37,7 @@ spec:
             - { name: metrics, containerPort: 8080 }
           readinessProbe:
             httpGet: { path: /healthz, port: metrics }
-            periodSeconds: 5
+            periodSeconds: 2
             timeoutSeconds: 5
           livenessProbe:
             httpGet: { path: /healthz, port: metrics }

@@ -78,6 +78,7 @@ impl Pods {
                     "whenUnsatisfiable": "ScheduleAnyway",
                     "labelSelector": { "matchLabels": group_labels(&self.name, node.pool.as_deref()) },
                 }],
+                "serviceAccountName": "default",
                 "enableServiceLinks": false,
                 "automountServiceAccountToken": false,
                 "terminationGracePeriodSeconds": 60,
@@ -97,6 +98,8 @@ impl Pods {
             json::merge(&mut template["spec"]["containers"][0]["volumeMounts"], &json!([mount]));
         }
         json::merge(&mut template, &json!(options.pod_template));
+        // Kubernetes copies the name to this older field, and would copy it back after a rollback.
+        template["spec"]["serviceAccount"] = template["spec"]["serviceAccountName"].clone();
         let mut template = json::without_nulls(template);
         template["metadata"]["annotations"][REVISION] = json!(json::hash(&template));
         Some(template)
