@@ -1,6 +1,7 @@
 //! The routes of OpenAI's API below `/v1/`, so that its SDKs need only another address.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -18,7 +19,7 @@ use tiebeam_api::Role;
 use tiebeam_models::declaration::Declaration;
 use tiebeam_models::protocol::Priority;
 use tiebeam_models::request::{Endpoint, REQUEST_BYTES_MAX, Request};
-use tiebeam_models::{Answer, CallOptions, ModelError, ModelErrorKind};
+use tiebeam_models::{Answer, CallOptions, ModelError, ModelErrorKind, Models};
 
 use crate::catalog::Catalog;
 
@@ -29,9 +30,9 @@ const TIMEOUT_HEADER: &str = "tiebeam-timeout-ms";
 const MODEL_HEADER: &str = "tiebeam-model";
 
 pub(crate) fn operations(catalog: &Catalog) -> Operations {
-    let route = |routes: Router<Catalog>, endpoint: Endpoint| {
-        let handler = async move |State(catalog), headers, body| {
-            call(catalog, endpoint, headers, body).await.unwrap_or_else(failure)
+    let route = |routes: Router<Arc<Models>>, endpoint: Endpoint| {
+        let handler = async move |State(models), headers, body| {
+            call(models, endpoint, headers, body).await.unwrap_or_else(failure)
         };
         routes.route(endpoint.path(), post(handler))
     };
@@ -41,7 +42,8 @@ pub(crate) fn operations(catalog: &Catalog) -> Operations {
         .route("/v1/models/{name}", get(one))
         .route("/v1/{*other}", any(unknown));
     Operations::default()
-        .with_foreign(Role::Operator, calls.with_state(catalog.clone()))
+        // The state is cloned several times for each request, while the engine has left the processor's caches cold.
+        .with_foreign(Role::Operator, calls.with_state(Arc::new(catalog.models.clone())))
         .with_foreign(Role::Viewer, lists.with_state(catalog.clone()))
 }
 
@@ -66,7 +68,7 @@ fn describe(declaration: &Declaration) -> Value {
 }
 
 async fn call(
-    Catalog { models, .. }: Catalog,
+    models: Arc<Models>,
     endpoint: Endpoint,
     headers: HeaderMap,
     body: Result<Bytes, BytesRejection>,

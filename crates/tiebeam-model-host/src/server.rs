@@ -28,10 +28,11 @@ pub(crate) struct Server {
 
 impl Server {
     pub(crate) fn serve_on(self, cluster: &Cluster) {
-        cluster.serve(Service::MODELS, Arc::new(move |_, request| self.clone().answer(request).boxed()));
+        let server = Arc::new(self);
+        cluster.serve(Service::MODELS, Arc::new(move |_, request| Arc::clone(&server).answer(request).boxed()));
     }
 
-    async fn answer(self, request: Bytes) -> Result<Bytes, String> {
+    async fn answer(self: Arc<Self>, request: Bytes) -> Result<Bytes, String> {
         if let Ok((message, body)) = protocol::decode(&request) {
             return Ok(self.call(message, body).await);
         }
