@@ -77,6 +77,26 @@ def keep_a_pod_from_being_made() -> None:
     print("while a pod can't be made no other core is evicted, and the change is rolled back")
 
 
+def restart_with_a_single_replica() -> None:
+    tiebeam("topic", "create", "scratch", "--replicas=1")
+    patch(CLUSTER, {"cores": {"podTemplate": {"metadata": {"annotations": {"restart": "1"}}}}})
+    until("the status names the partition", lambda: "scratch/0" in await_reason(CLUSTER, "Blocked"))
+    patch(CLUSTER, {"upgrade": {"allowOfflinePartitions": True}})
+    await_reason(CLUSTER)
+    tiebeam("topic", "delete", "scratch")
+    print("a partition with one replica blocks a restart, unless the spec allows it")
+
+
+def lose_a_volume() -> None:
+    old = get("persistentvolumeclaim/lab-core-1")["spec"]["volumeName"]
+    kubectl("delete", f"persistentvolume/{old}", "--wait=false")
+    kubectl("patch", f"persistentvolume/{old}", "--type=merge", '--patch={"metadata": {"finalizers": null}}')
+    until("there is a new volume", lambda: get("persistentvolumeclaim/lab-core-1").get("spec", {}).get("volumeName", old) != old)
+    await_reason(CLUSTER)
+    require("pear" in tiebeam("kv", "get", "fruit"), "the key is lost")
+    print("the founder's claim is lost and replaced, and it doesn't found a second cluster")
+
+
 def delete_the_credentials() -> None:
     def secret() -> dict[str, str]:
         return dict(get("secret/lab-core-1")["data"])
@@ -98,6 +118,8 @@ def check(folder: Path) -> None:
     kubectl("delete", f"pod/{get('lease/tiebeam-operator')['spec']['holderIdentity']}")
     ask_for_what_cannot_be_had()
     keep_a_pod_from_being_made()
+    restart_with_a_single_replica()
+    lose_a_volume()
     delete_the_credentials()
     restarts = [pod["status"]["containerStatuses"][0]["restartCount"] for pod in pods(OPERATOR).values()]
     require(restarts == [0, 0], f"the two operators have restarted {restarts} times")

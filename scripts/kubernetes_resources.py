@@ -89,16 +89,23 @@ def check_drift() -> None:
 
 
 def check_pool() -> None:
-    create("TiebeamPool", "workers", {"cluster": "shop", "replicas": 2, "resources": SMALL})
+    settings = {"services": {"allow_programs": ["/tiebeam"]}}
+    create("TiebeamPool", "workers", {"cluster": "shop", "replicas": 2, "resources": SMALL, "settings": settings})
     await_reason("tiebeampool/workers")
     require(len(pods(get("tiebeampool/workers")["status"]["selector"])) == 2, "the pool's selector doesn't find its pods")
+    deployment = {"name": "tail", "count": 2, "program": {"command": ["/tiebeam", "events", "--follow"]}}
+    kubectl("exec", "--stdin", "shop-core-1-0", "--", "/tiebeam", "deploy", "apply", "-", given=deployment)
+    require("edge-5" in tiebeam("deploy", "status", "tail"), "the second edge runs no instance")
     kubectl("scale", "tiebeampool/workers", "--replicas=1")
     await_reason("tiebeampool/workers")
     require(list(pods("tiebeam.dev/pool=workers")) == ["shop-edge-4-0"], "the pool doesn't have one edge")
+    require("instances of edge-5" in kubectl("events", f"--for={CLUSTER}"), "the edge has left without a drain")
+    require("edge-5" not in tiebeam("deploy", "status", "tail"), "the edge has left with its instance")
+    tiebeam("deploy", "delete", "tail")
     kubectl("delete", "tiebeampool/workers")
     until("the cluster has forgotten its edges", lambda: len(get(CLUSTER)["status"]["nodes"]) == 3)
     until("no edge is a member", lambda: "edge-" not in tiebeam("cluster", "members"))
-    print("a pool is scaled by kubectl scale, and its edges leave with it")
+    print("a pool is scaled by kubectl scale, moves its instances, and its edges leave with it")
 
 
 def check_deletion() -> None:

@@ -8,16 +8,18 @@ tokenizing, pooling and HTTP count as added. Exits with 1 if a figure misses its
 """
 
 import asyncio
+import contextlib
 import functools
 import json
+import os
 import random
 import socket
 import statistics
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
-from model_cluster import Bare, minilm, model_cluster
+from model_cluster import Bare, minilm, model_cluster, processes_below
 from report import Report
 
 ROUNDS, ROUND_S, CALLERS = 9, 1.5, 64
@@ -45,6 +47,23 @@ def seconds(work: Callable[[], object]) -> float:
     began = time.perf_counter()
     work()
     return time.perf_counter() - began
+
+
+@contextlib.contextmanager
+def on_one_processor() -> Iterator[None]:
+    """Keeps this process and all below it on one processor. Two processors may differ in speed by more than what we add."""
+
+    def confine(process: int, processors: set[int]) -> None:
+        for thread in os.listdir(f"/proc/{process}/task"):
+            with contextlib.suppress(ProcessLookupError):
+                os.sched_setaffinity(int(thread), processors)
+        for child in processes_below(process)[1:]:
+            confine(child, processors)
+
+    all_processors = os.sched_getaffinity(0)
+    confine(os.getpid(), {min(all_processors)})
+    yield
+    confine(os.getpid(), all_processors)
 
 
 def latencies(address: tuple[str, int], bare: Bare) -> tuple[float, float]:
@@ -121,7 +140,8 @@ def main(binary: str) -> int:
         models.add(minilm("minilm"))
         host, port = models.cluster.host.split(":")
         address = host, int(port)
-        own, ours = latencies(address, bare)
+        with on_one_processor():
+            own, ours = latencies(address, bare)
         report.add("one text: bare engine", own * 1e3, "ms")
         report.add("  what we add", (ours - own) * 1e3, "ms", 1)
 

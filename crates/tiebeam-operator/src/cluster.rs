@@ -47,18 +47,15 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(15);
 /// Reconciles all clusters and pools for ever.
 pub(crate) async fn run(context: &Arc<Context>) {
     let of_pool = |pool: TiebeamPool| Some(ObjectRef::new(&pool.spec.cluster).within(&pool.namespace()?));
-    let clusters =
-        controller::of::<TiebeamCluster>(context).watches(context.watched(), watcher::Config::default(), of_pool);
-    let clusters =
-        watch::<PersistentVolumeClaim>(watch::<StatefulSet>(watch::<Pod>(clusters, context), context), context);
+    let clusters = controller::of(context).watches(context.watched(), watcher::Config::default(), of_pool);
+    let clusters = watch::<Pod>(clusters, context);
+    let clusters = watch::<StatefulSet>(clusters, context);
+    let clusters = watch::<PersistentVolumeClaim>(clusters, context);
+    let for_cluster = |cluster, context: Arc<Context>| async move { reconcile(&cluster, &context).await }.boxed();
+    let for_pool = |pool, context: Arc<Context>| async move { check_pool(&pool, &context).await }.boxed();
     tokio::join!(
-        Box::pin(controller::run(clusters, context, |cluster, context| {
-            async move { reconcile(&cluster, &context).await }.boxed()
-        })),
-        Box::pin(controller::run(controller::of(context), context, |pool, context| async move {
-            check_pool(&pool, &context).await
-        }
-        .boxed())),
+        Box::pin(controller::run(clusters, context, for_cluster)),
+        Box::pin(controller::run(controller::of(context), context, for_pool)),
     );
 }
 
@@ -95,17 +92,7 @@ async fn advance(run: &mut Run<'_>) -> Result<Duration> {
     let (credentials, is_authority_settled) = run.credentials().await?;
     let (pods, nodes) = run.decide(credentials.revision()).await?;
     run.save().await?;
-
-    // A pod must not start before its Secret is up to date, so this error ends the run.
-    run.apply_certificates(&credentials).await?;
-    run.note(None, run.apply_services(&pods).await.map(|()| None));
-    run.note(None, run.apply_budgets().await.map(|()| None));
-    // An outdated node gets its template when its turn comes, so that an eviction doesn't upgrade it.
-    for node in &nodes {
-        if !node.is_outdated || !run.observed.sets.contains_key(&node.node.object_name(&run.name)) {
-            run.note(node.node.pool.as_deref(), run.apply_set(&pods, &node.node).await.map(|_| None));
-        }
-    }
+    run.apply_objects(&credentials, &pods, &nodes).await?;
 
     let admin = run.connect(&credentials)?;
     let health = match &admin {

@@ -8,13 +8,34 @@ use serde_json::json;
 
 use super::credentials::{Credentials, ISSUED_FOR};
 use super::pod::{HTTP_PORT, KAFKA_PORT, NODE_LABEL, Pods, QUIC_PORT, SERVING_LABEL, group_labels, node_labels};
+use super::rollout::Progress;
 use super::run::Run;
 use super::state::{Node, Phase};
 use crate::context::CLUSTER_LABEL;
 use crate::error::Result;
 
 impl Run<'_> {
-    pub(super) async fn apply_services(&self, pods: &Pods) -> Result<()> {
+    /// Makes all of them. Only an error with the certificates ends the run: a pod must not start before its Secret is
+    /// up to date.
+    pub(super) async fn apply_objects(
+        &mut self,
+        credentials: &Credentials,
+        pods: &Pods,
+        nodes: &[Progress],
+    ) -> Result<()> {
+        self.apply_certificates(credentials).await?;
+        self.note(None, self.apply_services(pods).await.map(|()| None));
+        self.note(None, self.apply_budgets().await.map(|()| None));
+        // An outdated node gets its template when its turn comes, so that an eviction doesn't upgrade it.
+        for Progress { node, is_outdated, .. } in nodes {
+            if !is_outdated || !self.observed.sets.contains_key(&node.object_name(&self.name)) {
+                self.note(node.pool.as_deref(), self.apply_set(pods, node).await.map(|_| None));
+            }
+        }
+        Ok(())
+    }
+
+    async fn apply_services(&self, pods: &Pods) -> Result<()> {
         let (name, mut cores) = (&self.name, group_labels(&self.name, None));
         cores[SERVING_LABEL] = json!("true");
         let nodes = json!({
@@ -45,7 +66,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    pub(super) async fn apply_budgets(&self) -> Result<()> {
+    async fn apply_budgets(&self) -> Result<()> {
         // Kubernetes takes `maxUnavailable` from the StatefulSets whose pods exist, so a missing pod would allow another to
         // go. A core that isn't added yet counts from when it is ready, which is before it gets data.
         let counts = |core: &&Node| match core.phase {
@@ -78,7 +99,7 @@ impl Run<'_> {
     }
 
     /// Issues the certificates that are missing or due. Nodes read them again without a restart.
-    pub(super) async fn apply_certificates(&self, credentials: &Credentials) -> Result<()> {
+    async fn apply_certificates(&self, credentials: &Credentials) -> Result<()> {
         for node in self.state.nodes.iter().filter(|node| node.phase != Phase::Stopping) {
             let name = node.object_name(&self.name);
             let live = self.observed.secrets.get(&name);

@@ -106,7 +106,10 @@ impl Pods {
     }
 
     fn container(&self, node: &Node, options: &NodeOptions) -> Value {
-        let probe = |path: &str, period: u32, failures: u32| json!({ "httpGet": { "path": path, "port": "http" }, "periodSeconds": period, "timeoutSeconds": 5, "failureThreshold": failures });
+        let probe = |path: &str, period: u32, failures: u32| {
+            let get = json!({ "path": path, "port": "http" });
+            json!({ "httpGet": get, "periodSeconds": period, "timeoutSeconds": 5, "failureThreshold": failures })
+        };
         let mut ports = vec![
             json!({ "name": "http", "containerPort": HTTP_PORT }),
             json!({ "name": "quic", "containerPort": QUIC_PORT, "protocol": "UDP" }),
@@ -127,7 +130,11 @@ impl Pods {
             // Services stop sending new connections before the node stops accepting them.
             "lifecycle": { "preStop": { "sleep": { "seconds": 2 } } },
             "terminationMessagePolicy": "FallbackToLogsOnError",
-            "securityContext": { "allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true, "capabilities": { "drop": ["ALL"] } },
+            "securityContext": {
+                "allowPrivilegeEscalation": false,
+                "readOnlyRootFilesystem": true,
+                "capabilities": { "drop": ["ALL"] },
+            },
             "volumeMounts": [
                 { "name": "data", "mountPath": "/var/lib/tiebeam" },
                 { "name": "config", "mountPath": "/etc/tiebeam/config", "readOnly": true },
@@ -169,9 +176,19 @@ impl Pods {
         let address = |id: u64| (id.to_string(), format!("{name}-core-{id}-0.{service}:{QUIC_PORT}"));
         let cores: BTreeMap<String, String> = founders(state, node).into_iter().map(address).collect();
         let mut managed = json!({
-            "node": { "id": node.id, "name": node.name(), "role": node.role(), "zone": node.location.zone, "dir": "/var/lib/tiebeam/data" },
+            "node": {
+                "id": node.id,
+                "name": node.name(),
+                "role": node.role(),
+                "zone": node.location.zone,
+                "dir": "/var/lib/tiebeam/data",
+            },
             "listen": { "http": format!("0.0.0.0:{HTTP_PORT}") },
-            "tls": { "ca": "/etc/tiebeam/tls/ca.crt", "cert": "/etc/tiebeam/tls/tls.crt", "key": "/etc/tiebeam/tls/tls.key" },
+            "tls": {
+                "ca": "/etc/tiebeam/tls/ca.crt",
+                "cert": "/etc/tiebeam/tls/tls.crt",
+                "key": "/etc/tiebeam/tls/tls.key",
+            },
             // The seed finds the cluster when its founders were replaced.
             "cluster": { "name": name, "cores": cores, "seeds": [format!("{service}:{QUIC_PORT}")] },
         });

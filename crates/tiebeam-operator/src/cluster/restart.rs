@@ -53,7 +53,7 @@ impl Run<'_> {
             return Ok(None);
         }
         let Some(admin) = admin else {
-            // No core is ready, so a restart takes nothing away. The last copy of some data may be on this volume, though.
+            // No core is ready, so a restart takes nothing away. But this volume may have the last copy of some data.
             return if pod.has_lost_volume {
                 blocked("its volume is to be replaced, and no core is ready")
             } else {

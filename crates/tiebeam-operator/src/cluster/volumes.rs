@@ -52,7 +52,8 @@ impl Run<'_> {
         let mut metadata = self.durable_metadata(&name);
         (metadata["labels"], metadata["annotations"]) = (node_labels(&self.name, node), json!({ LOCATION: location }));
         let resources = json!({ "requests": { "storage": storage.size } });
-        let spec = json!({ "accessModes": ["ReadWriteOnce"], "storageClassName": node.location.storage_class, "resources": resources });
+        let class = &node.location.storage_class;
+        let spec = json!({ "accessModes": ["ReadWriteOnce"], "storageClassName": class, "resources": resources });
         match self.context.apply(live, json!({ "metadata": metadata, "spec": spec })).await {
             Err(error) if live.is_some() && error.is_refusal() => {
                 let hint = "hint: take the size back, or add the nodes to replaceNodes";
