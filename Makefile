@@ -144,16 +144,16 @@ graph-integration: ## test queries against a real graph database, and write the 
 		else echo "skipped: the graph database, because there is no server"; fi
 
 .PHONY: models-integration bench-models
-test-integrations: models-integration
+test-integrations: models-integration bench-models
 models-integration: ## use real models through OpenAI's SDK, with too little room and while an edge is killed
 	cargo build --release --locked -p tiebeam-cli
 	if scripts/setup-models.sh; then $(MODELS_PYTHON) scripts/models-test.py $(TARGET)/release/tiebeam; \
 		else echo "skipped: real models, because their engines or files can't be installed"; fi
 
 bench-models: ## measure a model beside its bare engine: the time of a request, the rate, and deadlines at twice that rate
-	scripts/setup-models.sh
 	cargo build --release --locked -p tiebeam-cli
-	$(MODELS_PYTHON) scripts/models-speed.py $(TARGET)/release/tiebeam
+	if scripts/setup-models.sh; then $(MODELS_PYTHON) scripts/models-speed.py $(TARGET)/release/tiebeam; \
+		else echo "skipped: the speed of models, because their engines or files can't be installed"; fi
 
 .PHONY: kubernetes-integration
 test-integrations: kubernetes-integration
