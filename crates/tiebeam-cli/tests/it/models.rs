@@ -262,15 +262,18 @@ fn requests_and_jobs_survive_the_death_of_their_edge_and_jobs_yield_to_requests(
     cluster.add(&spec("m", "m", json!({ "pinned": true })), 0, "is stored");
     let client = &cluster.client;
     let submit = |text: &str| client.expect(&["model", "call", "m", text, "--job"], 0, "-").trim().to_owned();
-    let jobs = [submit("sleep 4"), submit(&"word ".repeat(20_000))];
-    until(|| client.list(), |list| list.models[0].replicas[0].requests > 0);
+    // Two jobs reach the replica in any order, and the short one would be over at once if it came first.
+    let long = submit("sleep 8");
+    client.until_requests(1);
+    let jobs = [long, submit(&"word ".repeat(20_000))];
+    client.until_requests(2);
     thread::scope(|scope| {
         let request = scope.spawn(|| client.answerer("m", "sleep 5"));
         client.until_requests(3);
         cluster.processes.remove(&client.loaded()["m"]);
         assert_eq!(request.join().unwrap().0, "m");
     });
-    client.expect(&["model", "result", &jobs[0], "--wait"], 0, "sleep 4");
+    client.expect(&["model", "result", &jobs[0], "--wait"], 0, "sleep 8");
     client.expect(&["model", "result", &jobs[1], "--wait"], 0, "word word");
 
     let endless = submit("sleep 600");
