@@ -6,9 +6,9 @@ pub mod messages;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{HeaderValue, Request, Response, StatusCode, header};
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
+use http::{HeaderValue, Request, Response, StatusCode, header};
 use serde::de::DeserializeOwned;
 use tiebeam_api::operations::{AddCore, GetCluster, GetHealth, RemoveNode, StepDown};
 use tiebeam_api::{ClusterView, CoreChange, Health, Operation};

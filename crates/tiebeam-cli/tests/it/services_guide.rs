@@ -48,7 +48,10 @@ fn python_program_is_called_updated_rolled_back_and_woken() {
 
     apply(&DEPLOYMENT.replace("Hello", "Welcome"), Ok("greeter: version 2 runs with 2 instances"));
     // On a busy machine, Python takes longer to start and fail than an instance takes by default to count as healthy.
-    apply(&DEPLOYMENT.replace("GREETING = \"Hello\"", "[update]\nhealthy_after = \"30s\""), Err("rolled back to version 2"));
+    apply(
+        &DEPLOYMENT.replace("GREETING = \"Hello\"", "[update]\nhealthy_after = \"30s\""),
+        Err("rolled back to version 2"),
+    );
     call(ada, Ok("\"Welcome, Ada!"));
     expect(&["deploy", "roll-back", "greeter", "1"], Ok("greeter: version 1 runs with 2 instances"));
     call(ada, Ok("\"Hello, Ada!"));
