@@ -80,7 +80,7 @@ pub(crate) enum PullPolicy {
     Never,
 }
 
-/// What happens to data when its resource is deleted.
+/// Whether the operator keeps or deletes the data of a deleted resource.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub(crate) enum WhenDeleted {
     #[default]
