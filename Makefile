@@ -21,7 +21,7 @@ NODES ?= 5
 GB ?= 10
 MODELS_PYTHON := ORT_DISABLE_TELEMETRY=1 target/tools/models/python/bin/python
 # Everything that users of the crate `tiebeam` can enable, so that all its examples are compiled.
-FEATURES := tiebeam/node,tiebeam/docker,tiebeam/protobuf,tiebeam/graph,tiebeam/onnx,tiebeam/rabbitmq,tiebeam/schemas
+FEATURES := tiebeam/node,tiebeam/docker,tiebeam/protobuf,tiebeam/graph,tiebeam/onnx,tiebeam/rabbitmq,tiebeam/schemas,tiebeam/wasm
 
 ##@ Every day
 .PHONY: help verify fix test build-tests doc demo
@@ -155,6 +155,18 @@ bench-models: ## measure a model beside its bare engine: the time of a request, 
 	if scripts/setup-models.sh; then $(MODELS_PYTHON) scripts/models-speed.py $(TARGET)/release/tiebeam; \
 		else echo "skipped: the speed of models, because their engines or files can't be installed"; fi
 
+.PHONY: modules-integration module-upgrades
+test-integrations: modules-integration
+modules-integration: ## follow the guide of modules with a compiler for WebAssembly, and upgrade and break 10,000 actors on real nodes
+	cargo build --release --locked -p tiebeam-cli
+	if scripts/setup-wasm.sh; then scripts/build-modules.sh && scripts/modules-test.py $(TARGET)/release/tiebeam; \
+		else echo "skipped: modules in Rust, because there is no compiler for WebAssembly"; fi
+
+module-upgrades: ## upgrade 10,000 actors of a module under calls and roll them back, 50 times; pauses and memory
+	scripts/build-modules.sh
+	cargo build --release --locked --manifest-path testbed/bench-actor/Cargo.toml --target-dir $(TARGET)
+	$(TARGET)/release/bench-actor --upgrades 50
+
 .PHONY: kubernetes-integration
 test-integrations: kubernetes-integration
 kubernetes-integration: ## take a cluster through its life on a real Kubernetes, under load and killing the operator; needs root
@@ -286,6 +298,7 @@ bench-peers: ## install what the benchmarks compare with, where that is allowed
 	scripts/bench-peers.sh
 
 bench-actor: ## measure actors beside BEAM, bare tokio, ractor, kameo and tellus; table, and target/bench/actor.json
+	-scripts/build-modules.sh
 	cargo build --release --locked --manifest-path testbed/bench-actor/Cargo.toml --target-dir $(TARGET)
 	$(TARGET)/release/bench-actor
 

@@ -2,6 +2,7 @@
 
 mod call;
 mod cast;
+mod encoded;
 mod remote;
 
 use std::fmt;
@@ -32,6 +33,8 @@ enum AddrInner<A: Actor> {
     Local(Arc<ActorCell<A>>),
     /// The actor is on another node, has ended, or is not an `A`.
     Unresolved(System, Pid),
+    /// The actor was found on this node. It has another type, and decodes its messages itself.
+    Encoded(encoded::Receiver),
 }
 
 /// Addresses the actor that is registered under a name on a node. The name is looked up for each message.
@@ -52,6 +55,8 @@ enum Recipient<'a, A: Actor> {
 enum Target<A: Actor> {
     Local(Arc<ActorCell<A>>),
     Remote(System, NodeId, Dest),
+    /// An actor of this node that has another type, and decodes its messages itself.
+    Encoded(encoded::Receiver),
 }
 
 impl<A: Actor> Addr<A> {
@@ -60,10 +65,11 @@ impl<A: Actor> Addr<A> {
     }
 
     pub(crate) fn new(system: System, pid: Pid) -> Self {
-        match system.process(pid).and_then(downcast) {
-            Some(cell) => Self(AddrInner::Local(cell)),
-            None => Self(AddrInner::Unresolved(system, pid)),
-        }
+        Self(match local_target(&system, pid) {
+            Ok(Target::Local(cell)) => AddrInner::Local(cell),
+            Ok(Target::Encoded(receiver)) => AddrInner::Encoded(receiver),
+            Ok(Target::Remote(..)) | Err(_) => AddrInner::Unresolved(system, pid),
+        })
     }
 
     /// Returns the actor's pid.
@@ -72,6 +78,7 @@ impl<A: Actor> Addr<A> {
         match &self.0 {
             AddrInner::Local(cell) => cell.pid(),
             AddrInner::Unresolved(_, pid) => *pid,
+            AddrInner::Encoded(receiver) => receiver.process.pid(),
         }
     }
 
@@ -146,7 +153,7 @@ impl<A: Actor> Addr<A> {
     pub(crate) const fn local_cell(&self) -> Option<&Arc<ActorCell<A>>> {
         match &self.0 {
             AddrInner::Local(cell) => Some(cell),
-            AddrInner::Unresolved(..) => None,
+            AddrInner::Unresolved(..) | AddrInner::Encoded(_) => None,
         }
     }
 
@@ -154,12 +161,14 @@ impl<A: Actor> Addr<A> {
         match &self.0 {
             AddrInner::Local(cell) => &cell.system,
             AddrInner::Unresolved(system, _) => system,
+            AddrInner::Encoded(receiver) => &receiver.system,
         }
     }
 
     fn target(&self) -> Result<Target<A>, CallError> {
         match &self.0 {
             AddrInner::Local(cell) => Ok(Target::Local(Arc::clone(cell))),
+            AddrInner::Encoded(receiver) => Ok(Target::Encoded(receiver.clone())),
             AddrInner::Unresolved(system, pid) if system.is_local(*pid) => local_target(system, *pid),
             AddrInner::Unresolved(system, pid) => Ok(Target::Remote(system.clone(), pid.node, Dest::Pid(*pid))),
         }
@@ -315,7 +324,8 @@ impl<A: Actor> Recipient<'_, A> {
 
 fn local_target<A: Actor>(system: &System, pid: Pid) -> Result<Target<A>, CallError> {
     let process = system.process(pid).ok_or(CallError::NoProc)?;
-    downcast(process).map(Target::Local).ok_or(CallError::Incompatible)
+    let encoded = || encoded::Receiver::of(system, &process).map(Target::Encoded);
+    downcast(Arc::clone(&process)).map(Target::Local).or_else(encoded).ok_or(CallError::Incompatible)
 }
 
 fn downcast<A: Actor>(process: Arc<dyn Process>) -> Option<Arc<ActorCell<A>>> {
@@ -327,6 +337,7 @@ impl<A: Actor> Clone for Addr<A> {
         Self(match &self.0 {
             AddrInner::Local(cell) => AddrInner::Local(Arc::clone(cell)),
             AddrInner::Unresolved(system, pid) => AddrInner::Unresolved(system.clone(), *pid),
+            AddrInner::Encoded(receiver) => AddrInner::Encoded(receiver.clone()),
         })
     }
 }

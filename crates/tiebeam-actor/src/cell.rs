@@ -8,7 +8,8 @@ use std::sync::{Arc, MutexGuard};
 use crate::credits::Admission;
 use crate::message::{EncodedMessage, table_of};
 use crate::process::{
-    Delivered, InboundMessage, MailboxLimit, MessageCounts, Process, ProcessFlags, ProcessStatus, Rejected,
+    Delivered, EncodedInbox, InboundMessage, MailboxLimit, MessageCounts, Process, ProcessFlags, ProcessStatus,
+    Rejected,
 };
 use crate::raw::actor_cell::ActorCell;
 use crate::raw::body::Body;
@@ -181,11 +182,12 @@ impl<A: Actor> Process for ActorCell<A> {
         }
     }
 
-    fn try_deliver(&self, inbound: InboundMessage, limit: MailboxLimit) -> Result<Delivered, Rejected> {
+    fn try_deliver(&self, mut inbound: InboundMessage, limit: MailboxLimit) -> Result<Delivered, Rejected> {
         if self.exit_reason.get().is_some() {
             return Err(Box::new((inbound.caller, CallError::NoProc)));
         }
-        let Some(entry) = table_of::<A>().entry(inbound.tag) else {
+        let table = table_of::<A>();
+        let Some(entry) = table.entry(inbound.tag).or_else(|| table.entry_of_others(&mut inbound)) else {
             return self.system.handle_unknown_tag(self, inbound);
         };
         let mut delivered = Delivered::WithinLimit;
@@ -259,5 +261,9 @@ impl<A: Actor> Process for ActorCell<A> {
 
     fn as_any(self: Arc<Self>) -> Arc<dyn Any + Send + Sync> {
         self
+    }
+
+    fn encoded_inbox(&self) -> Option<&'static EncodedInbox> {
+        table_of::<A>().encoded_inbox()
     }
 }

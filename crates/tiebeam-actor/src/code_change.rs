@@ -1,6 +1,8 @@
 use std::future::Future;
 
 use crate::raw::actor_cell::Initialize;
+use crate::raw::envelope::{Envelope, Payload};
+use crate::raw::oneshot::{Sender, channel};
 use crate::{Actor, Addr, CallError, Ctx, ExitReason, Starter};
 
 /// The encoded state of an actor, from which another actor can start, possibly one with newer code.
@@ -40,6 +42,37 @@ impl<A: CodeChange> Addr<A> {
     /// As [`Addr::with_state`].
     pub async fn export(&self) -> Result<ExportedState, CallError> {
         self.with_state(|actor| ExportedState { version: A::VERSION, state: actor.export() }).await
+    }
+
+    /// Lets the actor handle the messages that wait now, encodes its state, and stops it with [`ExitReason::Shutdown`].
+    /// It handles nothing after the export. Works only on the actor's own node, and doesn't wait for the end.
+    ///
+    /// # Errors
+    /// [`CallError::NoProc`] if the actor ends before the export, or is on another node.
+    pub async fn export_and_stop(&self) -> Result<ExportedState, CallError> {
+        let (cell, (sender, exported)) = (self.local_cell().ok_or(CallError::NoProc)?, channel());
+        cell.credits.take_beyond_limit()?;
+        cell.push(Envelope::message(ExportAndStop(sender))).map_err(|_| CallError::NoProc)?;
+        exported.await.ok_or(CallError::NoProc)
+    }
+}
+
+struct ExportAndStop(Sender<ExportedState>);
+
+impl<A: CodeChange> Payload<A> for ExportAndStop {
+    async fn handle<'a>(self, actor: &'a mut A, ctx: &'a mut Ctx<A>) {
+        self.0.send(ExportedState { version: A::VERSION, state: actor.export() });
+        ctx.stop(ExitReason::Shutdown);
+    }
+
+    fn is_wanted(&mut self) -> bool {
+        true
+    }
+
+    fn refuse(self, _: CallError) {}
+
+    fn name() -> &'static str {
+        "export"
     }
 }
 

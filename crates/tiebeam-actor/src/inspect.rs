@@ -1,12 +1,12 @@
 //! Inspecting and suspending processes, as OTP's `sys` does. A process handles these requests between two messages,
 //! before all waiting messages, and also while it is suspended.
 
-use crate::message::StateAccess;
+use crate::message::{CallMessage, StateAccess};
 use crate::raw::current;
 use crate::raw::envelope::Envelope;
 use crate::raw::oneshot::{Sender, channel};
 use crate::signal::{Inspection, Signal};
-use crate::{Actor, Addr, CallError, Pid, System, Trace, TraceLimits};
+use crate::{Actor, Addr, CallError, Handler, ImmediateReply, Pid, ReplyTo, System, Trace, TraceLimits};
 
 /// Returns the pid and the type name of the actor whose handler or task runs this code, for example for a log line.
 #[must_use]
@@ -77,6 +77,21 @@ impl<A: Actor> Addr<A> {
         let inspect = StateAccess(move |actor: &mut A| sender.send(access(actor)));
         self.local_cell().ok_or(CallError::NoProc)?.push(Envelope::system(inspect)).map_err(|_| CallError::NoProc)?;
         receiver.await.ok_or(CallError::Unanswered)
+    }
+
+    /// Calls an actor of this node before all waiting messages, and also while it is suspended. There is no timeout.
+    ///
+    /// # Errors
+    /// [`CallError::NoProc`], also for an actor on another node; [`CallError::Exit`] if it ends first.
+    #[doc(hidden)]
+    pub async fn call_first<M: Send + 'static>(&self, message: M) -> Result<A::Reply, CallError>
+    where
+        A: Handler<M>,
+    {
+        let (caller, reply) = channel();
+        let call = CallMessage::<A, M, ImmediateReply> { message, reply_to: ReplyTo::local(caller) };
+        self.local_cell().ok_or(CallError::NoProc)?.push(Envelope::system(call)).map_err(|_| CallError::NoProc)?;
+        reply.await.unwrap_or(Err(CallError::NoProc))
     }
 
     /// Runs `then` in the actor after all messages that wait now. Doesn't run it if the actor ends first.

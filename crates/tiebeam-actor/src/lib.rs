@@ -94,10 +94,14 @@ pub use event_manager::EventManager;
 pub use inspect::current_actor;
 pub use message::MessageTable;
 pub use multi_call::{MultiCall, multi_call};
+#[doc(hidden)]
+pub use offer::Handover;
 pub use offer::{Offer, SpawnError};
 pub use overflow::Overflow;
 pub use pid::{ParsePidError, Pid, Ref};
 pub use pool::Pool;
+#[doc(hidden)]
+pub use process::Encoded;
 pub use process::ProcessStatus;
 pub use reason::ExitReason;
 pub use registry::Registry;

@@ -17,6 +17,7 @@ use tiebeam_wire::message::{EncodeError, Format, Schema};
 use tiebeam_world::{read_lock, write_lock};
 
 use crate::actor::{DeferredReply, Dispatch, ImmediateReply};
+use crate::process::{Encoded, EncodedInbox, InboundMessage};
 use crate::raw::body::Body;
 use crate::raw::envelope::{Envelope, Payload};
 use crate::raw::transfer;
@@ -145,6 +146,8 @@ pub(crate) struct EncodedMessage<A: Actor> {
 pub struct MessageTable<A: Actor> {
     by_tag: BTreeMap<u32, Entry<A>>,
     by_type: TypeIdMap<u32>,
+    /// Set if the actor takes the messages of all other tags as [`Encoded`].
+    others: Option<(Entry<A>, EncodedInbox)>,
 }
 
 /// Describes one message type. Its functions are type-erased, so that local calls don't require serde.
@@ -199,7 +202,7 @@ impl<A: Actor> MessageTable<A> {
     /// Creates an empty table: the actor accepts no messages from other nodes.
     #[must_use]
     pub fn new() -> Self {
-        Self { by_tag: BTreeMap::new(), by_type: TypeIdMap::default() }
+        Self { by_tag: BTreeMap::new(), by_type: TypeIdMap::default(), others: None }
     }
 
     /// Adds messages of type `M`, which the actor's [`Handler`] handles, under `tag`. They can be called and cast.
@@ -309,6 +312,38 @@ impl<A: Actor> MessageTable<A> {
         let previous = self.by_type.insert(TypeId::of::<M>(), tag);
         assert!(previous.is_none(), "message {name} is already in the table of {}", std::any::type_name::<A>());
         self
+    }
+
+    /// Lets the actor take the messages of all other tags as they are encoded.
+    pub(crate) fn with_others(self, inbox: EncodedInbox) -> Self
+    where
+        A: Deferred<Encoded, Reply = Vec<u8>>,
+    {
+        let entry = Entry {
+            tag: 0,
+            name: std::any::type_name::<Encoded>(),
+            schemas: Schemas { message: Schema::STABLE, reply: Schema::STABLE },
+            decode: |bytes, _, reply_to| {
+                let (tag, body) = bytes.split_first_chunk().ok_or(DecodeError::Empty)?;
+                let message = Encoded { tag: u32::from_le_bytes(*tag), body: body.to_vec() };
+                Ok(Envelope::message(CallMessage::<A, _, DeferredReply> { message, reply_to: reply_to.encoded() }))
+            },
+            encode: |_, _, _| None,
+            decode_reply: |_, _| Err(DecodeError::OtherType),
+        };
+        Self { others: Some((entry, inbox)), ..self }
+    }
+
+    /// Returns the entry for a tag that has none of its own. It stands for many tags, so the body then begins with the tag.
+    #[cold]
+    pub(crate) fn entry_of_others(&self, message: &mut InboundMessage) -> Option<&Entry<A>> {
+        let (entry, _) = self.others.as_ref().filter(|_| message.tag < RESERVED_TAGS_MIN)?;
+        message.body = [&message.tag.to_le_bytes(), &*message.body].concat().into();
+        Some(entry)
+    }
+
+    pub(crate) fn encoded_inbox(&self) -> Option<&EncodedInbox> {
+        self.others.as_ref().map(|(_, inbox)| inbox)
     }
 
     pub(crate) fn entry(&self, tag: u32) -> Option<&Entry<A>> {

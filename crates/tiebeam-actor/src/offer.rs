@@ -18,7 +18,9 @@ use tiebeam_wire::message::Encoding;
 
 use crate::remote::runtime_calls::SpawnRefusal;
 use crate::system::Offered;
-use crate::{Actor, ChildError, DynamicSupervisor, ExitReason, Pid, Starter, System};
+use crate::{
+    Actor, CallError, ChildError, CodeChange, DynamicSupervisor, ExitReason, ExportedState, Pid, Starter, System,
+};
 
 /// Identifies a kind of actor that a node starts at the request of other nodes. `Q` is the type of the arguments that
 /// the request carries. Usually a constant that both nodes share.
@@ -155,17 +157,35 @@ impl System {
         offer: &Offer<A, Q>,
         args: impl Fn(Q) -> A::Args + Send + Sync + 'static,
     ) {
-        let (args, encoding) = (Arc::new(args), offer.args);
-        let from_json = start_from_json::<A, Q, _>(Arc::clone(&args));
-        let start = move |system: Self, spawner, body: Bytes| -> BoxFuture<'static, _> {
+        self.insert_offer(offer.name(), offered(offer, Arc::new(args)));
+    }
+
+    /// Offers actors as [`System::offer`] does, whose deployed instances keep their state when they move or are updated.
+    /// Such an instance stops before its successor starts, which then [imports](CodeChange::import) the state.
+    pub fn offer_with_handover<A: CodeChange, Q: DeserializeOwned + Send + 'static>(
+        &self,
+        offer: &Offer<A, Q>,
+        args: impl Fn(Q) -> A::Args + Send + Sync + 'static,
+    ) {
+        let args = Arc::new(args);
+        let offered = offered(offer, Arc::clone(&args));
+        let import = move |starter: Starter, json, state| -> BoxFuture<'static, _> {
             let args = Arc::clone(&args);
-            Box::pin(async move {
-                let args = args(decode(encoding, &body)?);
-                let starter = system.starter().requested_by(Some(spawner));
-                starter.spawn::<A>(args).await.map(drop).map_err(SpawnRefusal::Start)
-            })
+            catching(async move { Ok(starter.import::<A>(state, from_json(&*args, json)?).await?.pid()) })
         };
-        self.insert_offer(offer.name(), Offered { start: Arc::new(start), from_json });
+        let export = |system: &Self, pid| -> BoxFuture<'static, _> {
+            let actor = system.addr::<A>(pid);
+            Box::pin(async move { actor.export_and_stop().await })
+        };
+        let handover = Arc::new(Handover { import: Box::new(import), export });
+        self.insert_offer(offer.name(), Offered { handover: Some(handover), ..offered });
+    }
+
+    /// Returns how the actors of an offer hand over their state, if they do.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn handover_of(&self, offer: &str) -> Option<Arc<Handover>> {
+        self.offered(offer)?.handover?.downcast().ok()
     }
 
     /// Lets other nodes start actors as [`System::offer`] does, but as children of the supervisor that has the name
@@ -197,7 +217,7 @@ impl System {
                 })
             })
         };
-        self.insert_offer(offer.name(), Offered { start: Arc::new(start), from_json });
+        self.insert_offer(offer.name(), Offered { start: Arc::new(start), from_json, handover: None });
     }
 
     /// Withdraws an offer. Actors that run already continue. Returns whether the offer existed.
@@ -216,24 +236,65 @@ impl Starter {
     pub fn spawn_offered(self, offer: &str, args: Value) -> BoxFuture<'static, Result<Pid, ExitReason>> {
         let from_json = self.system().offered(offer).and_then(|offered| offered.from_json.downcast().ok());
         let missing = ExitReason::Other(format!("this node offers no actor {offer:?}"));
-        Box::pin(async move {
+        catching(async move {
             let from_json: Arc<StartFromJson> = from_json.ok_or(missing)?;
-            // The closure that creates the arguments is user code and may panic.
-            let started = AssertUnwindSafe(async { from_json(self, args).await }).catch_unwind().await;
-            started.unwrap_or_else(|panic| Err(ExitReason::panicked(panic)))
+            from_json(self, args).await
         })
     }
 }
 
-type StartFromJson = Box<dyn Fn(Starter, Value) -> BoxFuture<'static, Result<Pid, ExitReason>> + Send + Sync>;
+type Started = BoxFuture<'static, Result<Pid, ExitReason>>;
+
+/// Ends an offered actor with its state, and starts one from such a state and from arguments in JSON.
+pub struct Handover {
+    /// Starts an actor as [`Starter::spawn_offered`] does.
+    pub import: Box<dyn Fn(Starter, Value, ExportedState) -> Started + Send + Sync>,
+    /// Calls [`Addr::export_and_stop`](crate::Addr::export_and_stop).
+    pub export: fn(&System, Pid) -> BoxFuture<'static, Result<ExportedState, CallError>>,
+}
+
+impl fmt::Debug for Handover {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Handover").finish_non_exhaustive()
+    }
+}
+
+fn offered<A: Actor, Q: DeserializeOwned + Send + 'static, F>(offer: &Offer<A, Q>, args: Arc<F>) -> Offered
+where
+    F: Fn(Q) -> A::Args + Send + Sync + 'static,
+{
+    let encoding = offer.args;
+    let from_json = start_from_json::<A, Q, _>(Arc::clone(&args));
+    let start = move |system: System, spawner, body: Bytes| -> BoxFuture<'static, _> {
+        let args = Arc::clone(&args);
+        Box::pin(async move {
+            let args = args(decode(encoding, &body)?);
+            let starter = system.starter().requested_by(Some(spawner));
+            starter.spawn::<A>(args).await.map(drop).map_err(SpawnRefusal::Start)
+        })
+    };
+    Offered { start: Arc::new(start), from_json, handover: None }
+}
+
+/// The closure that creates the arguments is user code and may panic.
+fn catching(start: impl Future<Output = Result<Pid, ExitReason>> + Send + 'static) -> Started {
+    let started = AssertUnwindSafe(start).catch_unwind();
+    started.map(|started| started.unwrap_or_else(|panic| Err(ExitReason::panicked(panic)))).boxed()
+}
+
+fn from_json<Q: DeserializeOwned, Args>(args: impl Fn(Q) -> Args, json: Value) -> Result<Args, ExitReason> {
+    let args = serde_json::from_value(json).map(args);
+    args.map_err(|error| ExitReason::Other(format!("the arguments don't fit the actor: {error}")))
+}
+
+type StartFromJson = Box<dyn Fn(Starter, Value) -> Started + Send + Sync>;
 
 fn start_from_json<A: Actor, Q: DeserializeOwned, F>(args: Arc<F>) -> Arc<StartFromJson>
 where
     F: Fn(Q) -> A::Args + Send + Sync + 'static,
 {
     Arc::new(Box::new(move |starter, json| {
-        let args = serde_json::from_value(json).map(&*args);
-        let args = args.map_err(|error| ExitReason::Other(format!("the arguments don't fit the actor: {error}")));
+        let args = from_json(&*args, json);
         Box::pin(async move { Ok(starter.spawn::<A>(args?).await?.pid()) })
     }))
 }

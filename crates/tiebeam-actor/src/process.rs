@@ -4,8 +4,10 @@ use std::any::Any;
 use std::ops::AddAssign;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, MutexGuard};
+use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use tiebeam_wire::{Instant, TraceContext};
 
 use crate::relations::Relations;
@@ -42,7 +44,27 @@ pub(crate) trait Process: Send + Sync {
     /// Drops the contents of the process, which then never runs again. For the end of the runtime.
     fn abandon(self: Arc<Self>);
     fn as_any(self: Arc<Self>) -> Arc<dyn Any + Send + Sync>;
+    /// Returns how this node sends encoded messages to the actor, if it takes all messages in that form.
+    fn encoded_inbox(&self) -> Option<&'static EncodedInbox>;
 }
+
+/// A message as it travels between nodes: the tag of its type, and its bytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Encoded {
+    /// The tag in the sender's [`MessageTable`](crate::MessageTable).
+    pub tag: u32,
+    /// The message in a format of `tiebeam_wire::message`.
+    pub body: Vec<u8>,
+}
+
+/// Sends [`Encoded`] messages to a process of this node, as its own address would.
+pub(crate) struct EncodedInbox {
+    pub(crate) call: fn(Arc<dyn Process>, Encoded, Duration) -> EncodedReply,
+    pub(crate) cast: fn(Arc<dyn Process>, Encoded) -> BoxFuture<'static, ()>,
+    pub(crate) try_cast: fn(Arc<dyn Process>, Encoded) -> Result<(), CallError>,
+}
+
+pub(crate) type EncodedReply = BoxFuture<'static, Result<Vec<u8>, CallError>>;
 
 impl dyn Process + '_ {
     /// Updates the relations of the process, and creates them if there are none.

@@ -125,8 +125,9 @@ impl<R: Send + 'static> ReplyTo<R> {
         self
     }
 
-    /// Fails the call.
-    pub(crate) fn refuse(mut self, error: CallError) {
+    /// Fails the call. Callers rely on what each error says about whether the message was handled.
+    #[doc(hidden)]
+    pub fn refuse(mut self, error: CallError) {
         match self.take_path() {
             ReplyPath::None => {}
             ReplyPath::Local(caller) => caller.send(Err(error)),
@@ -165,11 +166,20 @@ impl ReplyTo<()> {
         }
     }
 
-    pub(crate) fn with_encoding<R: Serialize + Send + 'static>(mut self, schema: Schema, format: Format) -> ReplyTo<R> {
+    pub(crate) fn with_encoding<R: Serialize + Send + 'static>(self, schema: Schema, format: Format) -> ReplyTo<R> {
+        self.with_encoder(schema, format, Schema::encode::<R>)
+    }
+
+    /// Returns the path of a reply that its sender encodes.
+    pub(crate) fn encoded(self) -> ReplyTo<Vec<u8>> {
+        self.with_encoder(Schema::STABLE, Format::Plain, |_, _, reply| Ok(reply.clone()))
+    }
+
+    fn with_encoder<R: Send + 'static>(mut self, schema: Schema, format: Format, encode: Encode<R>) -> ReplyTo<R> {
         let path = match self.take_path() {
             ReplyPath::Remote(remote) => {
                 let RemoteReply { system, caller, .. } = *remote;
-                ReplyPath::Remote(Box::new(RemoteReply { system, caller, schema, format, encode: Schema::encode::<R> }))
+                ReplyPath::Remote(Box::new(RemoteReply { system, caller, schema, format, encode }))
             }
             ReplyPath::None | ReplyPath::Local(_) => ReplyPath::None,
         };

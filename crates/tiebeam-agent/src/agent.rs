@@ -10,13 +10,12 @@ use futures::future::BoxFuture;
 use tiebeam_actor::Strategy;
 use tiebeam_cluster::{Member, Readiness, Service};
 use tiebeam_deployments::{InstanceReport, InstanceState};
-use tiebeam_gateway::Gateway;
 use tiebeam_metrics::Scrape;
 use tiebeam_subsystem::{Branch, Context, Subsystem, Subtree, Tree, task};
 use tiebeam_wire::Role;
 use tiebeam_world::{lock, sleep, timeout};
 
-use crate::host::{Host, NodeDescription};
+use crate::host::{Clients, Host, NodeDescription};
 use crate::instances::Instances;
 use crate::section::ServicesSection;
 use crate::{assignments, reports};
@@ -33,8 +32,8 @@ pub struct Agent(Arc<Instances>);
 impl Agent {
     /// Makes the agent of a node. It does nothing until the node's tree starts.
     #[must_use]
-    pub fn new(section: &ServicesSection, node: NodeDescription, context: &Context, gateway: Gateway) -> Self {
-        Self(Arc::new(Instances::new(Host::new(section.clone(), node, context.clone(), gateway))))
+    pub fn new(section: &ServicesSection, node: NodeDescription, context: &Context, clients: Clients) -> Self {
+        Self(Arc::new(Instances::new(Host::new(section.clone(), node, context.clone(), clients))))
     }
 
     /// Sets the URL of the node's HTTP API, which programs get as `TIEBEAM_NODE`.
@@ -55,7 +54,7 @@ impl Agent {
             if timeout(Duration::from_millis(self.0.host.section.handover_ms), served_elsewhere).await.is_err() {
                 tracing::warn!("stopping instances that no other node has taken over; see services.handover_ms");
             }
-            let longest = self.0.all().iter().map(|instance| instance.spec.update.stop_timeout.duration()).max();
+            let longest = self.0.all().iter().map(|instance| instance.stop_timeout()).max();
             let _ = timeout(longest.unwrap_or_default() * 2 + STOP_MARGIN, self.0.stop_all()).await;
         })
     }
@@ -120,6 +119,7 @@ impl Subsystem for Agent {
                 InstanceState::Unhealthy(_) => "unhealthy",
                 InstanceState::Failed(_) => "failed",
                 InstanceState::Stopping => "stopping",
+                InstanceState::NotUpgraded(_) => "not-upgraded",
             };
             *counts.entry([assignment.deployment, state.to_owned()]).or_default() += 1;
         }
@@ -129,6 +129,8 @@ impl Subsystem for Agent {
         scrape.counter("tiebeam_agent_failures_total", help, host.failures.load(Ordering::Relaxed));
         let help = "Reports that didn't reach the orchestrator.";
         scrape.counter("tiebeam_agent_failed_reports_total", help, host.failed_reports.load(Ordering::Relaxed));
+        #[cfg(feature = "wasm")]
+        host.modules.measure(scrape);
     }
 }
 

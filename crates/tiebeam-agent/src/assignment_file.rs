@@ -68,6 +68,7 @@ pub(crate) mod tests {
             is_exclusive: false,
             cause: Cause::Missing,
             is_waiting: false,
+            module: None,
         }
     }
 

@@ -49,7 +49,10 @@ async fn update_and_wait(host: &Host, saved: &mut AssignmentFile) -> Result<(), 
     let mut known: BTreeMap<_, _> = current.assigned.into_iter().map(|old| (old.assignment.key(), old)).collect();
     let mut assigned = Vec::new();
     for pair in &page.pairs {
-        match known.remove(&pair.key) {
+        // The version of a module may change.
+        let is_unchanged =
+            |old: &Assigned| serde_json::from_slice(&pair.value).is_ok_and(|new: Assignment| new == old.assignment);
+        match known.remove(&pair.key).filter(is_unchanged) {
             Some(old) => assigned.push(old),
             None => assigned.extend(read_new(kv, &pair.key, &pair.value).await?),
         }

@@ -43,7 +43,12 @@ pub(crate) fn launch(instance: &Instance, container: &ContainerSpec, variables: 
             }
             let pid = starter.spawn::<Container>(spec).await?.pid();
             let address = handle.current().and_then(|running| running.address);
-            Ok(Started { pid, backend: address.map_or_else(Backend::none, Backend::http), listens_at: None })
+            Ok(Started {
+                pid,
+                backend: address.map_or_else(Backend::none, Backend::http),
+                listens_at: None,
+                background: None,
+            })
         }
         .boxed()
     };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tiebeam_api::deployment::DeploymentSpec;
 use tiebeam_deployments::InstanceState;
-use tiebeam_gateway::Failure;
+use tiebeam_gateway::{Backend, Failure};
 use tiebeam_wire::Instant;
 use tokio::net::TcpStream;
 
@@ -45,6 +45,12 @@ impl Health {
             passing_since: None,
             failures: 0,
         }
+    }
+
+    /// Takes the times of the version to which the instance was upgraded.
+    pub(crate) fn follow(&mut self, spec: &DeploymentSpec) {
+        let Self { interval, healthy_after, timeout, .. } = Self::new(spec, self.healthy_at);
+        (self.interval, self.healthy_after, self.timeout) = (interval, healthy_after, timeout);
     }
 
     /// Takes the result of a check, and returns the state; an error if the instance should be restarted.
@@ -99,9 +105,8 @@ pub(crate) async fn check(spec: &DeploymentSpec, started: &Started) -> Result<()
             Err(failure) => Err(format!("GET {path} fails: {failure}{}", listening_hint(spec))),
         };
     }
-    if let Some(request) = &spec.health.call {
-        let answer = backend.call(Bytes::from(request.to_string()), timeout).await;
-        return answer.map(drop).map_err(|failure| format!("health.call fails: {failure}"));
+    if spec.health.call.is_some() {
+        return check_call(spec, backend).await;
     }
     let silent =
         |failure: &dyn std::fmt::Display| format!("its HTTP port doesn't answer: {failure}{}", listening_hint(spec));
@@ -113,6 +118,14 @@ pub(crate) async fn check(spec: &DeploymentSpec, started: &Started) -> Result<()
         None if spec.serves_http() => backend.get("/", timeout).await.map(drop).map_err(|failure| silent(&failure)),
         None => Ok(()),
     }
+}
+
+/// Sends `health.call`, if there is one.
+pub(crate) async fn check_call(spec: &DeploymentSpec, backend: &Backend) -> Result<(), String> {
+    let Some(request) = &spec.health.call else { return Ok(()) };
+    let timeout = spec.health.interval.duration().max(CHECK_TIMEOUT_MIN);
+    let answer = backend.call(Bytes::from(request.to_string()), timeout).await;
+    answer.map(drop).map_err(|failure| format!("health.call fails: {failure}"))
 }
 
 /// The engine accepts a connection and closes it if the container listens at another port, or only on its own loopback.

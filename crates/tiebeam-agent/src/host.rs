@@ -1,13 +1,15 @@
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use tiebeam_deployments::Allowed;
+use tiebeam_durable::DurableActors;
 use tiebeam_gateway::Gateway;
 use tiebeam_resources::process;
 use tiebeam_subsystem::Context;
+use tiebeam_topics::Topics;
 use tiebeam_wire::Instant;
 use tokio::sync::watch;
 
@@ -29,10 +31,21 @@ pub struct NodeDescription {
     pub labels: BTreeMap<String, String>,
 }
 
+/// The parts of its cluster that a node's instances reach.
+#[derive(Clone, Debug)]
+pub struct Clients {
+    /// Passes calls to and from instances.
+    pub gateway: Gateway,
+    /// Takes the records of modules.
+    pub topics: Topics,
+    /// Takes their calls of durable actors.
+    pub durable_actors: DurableActors,
+}
+
 /// The state that the agent's processes and all instances share. It outlives each of them.
 pub(crate) struct Host {
     pub(crate) context: Context,
-    pub(crate) gateway: Gateway,
+    pub(crate) clients: Clients,
     pub(crate) section: ServicesSection,
     pub(crate) node: NodeDescription,
     pub(crate) started_at_ms: i64,
@@ -50,15 +63,17 @@ pub(crate) struct Host {
     /// Held from reading the assignments until the orphans are removed.
     #[cfg(feature = "docker")]
     pub(crate) sweep: tokio::sync::Mutex<()>,
+    #[cfg(feature = "wasm")]
+    pub(crate) modules: crate::module::Modules,
     cpu_times: tokio::sync::Mutex<(Instant, BTreeMap<u32, Duration>)>,
 }
 
 impl Host {
-    pub(crate) fn new(section: ServicesSection, node: NodeDescription, context: Context, gateway: Gateway) -> Self {
+    pub(crate) fn new(section: ServicesSection, node: NodeDescription, context: Context, clients: Clients) -> Self {
         let started_at_ms = tiebeam_world::wall_clock_ms();
         Self {
             context,
-            gateway,
+            clients,
             section,
             node,
             started_at_ms,
@@ -72,13 +87,18 @@ impl Host {
             engine: OnceLock::new(),
             #[cfg(feature = "docker")]
             sweep: tokio::sync::Mutex::default(),
+            #[cfg(feature = "wasm")]
+            modules: crate::module::Modules::default(),
             cpu_times: tokio::sync::Mutex::default(),
         }
     }
 
     pub(crate) fn allowed(&self) -> Allowed {
-        let offers = self.context.system.offers().into_iter().map(str::to_owned).collect();
-        Allowed { programs: self.section.allow_programs.clone(), images: self.section.allow_images.clone(), offers }
+        let (system, section) = (&self.context.system, &self.section);
+        let offers: BTreeSet<_> = system.offers().into_iter().map(str::to_owned).collect();
+        let handovers = offers.iter().filter(|offer| system.handover_of(offer).is_some()).cloned().collect();
+        let (programs, images) = (section.allow_programs.clone(), section.allow_images.clone());
+        Allowed { programs, images, offers, handovers, modules: section.allow_modules }
     }
 
     /// Returns how long a process group has computed, and when that was read.

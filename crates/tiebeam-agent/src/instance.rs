@@ -1,7 +1,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use tiebeam_api::deployment::DeploymentSpec;
 use tiebeam_deployments::{Assignment, InstanceReport, InstanceState, Load};
@@ -19,16 +20,31 @@ const REASON_BYTES_MAX: usize = 1024;
 /// The state of one assignment on this node. It outlives the process that runs it.
 pub(crate) struct Instance {
     pub(crate) host: Arc<Host>,
+    /// Its first assignment and version. An upgrade keeps all that matters for a start.
     pub(crate) assignment: Assignment,
-    /// The revision that stored its version.
-    revision: u64,
     pub(crate) spec: DeploymentSpec,
+    pub(crate) versions: watch::Sender<Versions>,
     pub(crate) phase: watch::Sender<Phase>,
     /// Held from the beginning of a run until nothing of it is left, so that two runs never overlap.
     pub(crate) run_lock: Arc<tokio::sync::Mutex<()>>,
     /// The values that were read last, by variable. They serve restarts while the cores are away.
     pub(crate) secrets: Mutex<BTreeMap<String, String>>,
+    /// Set once a start has taken over from its predecessor. Restarts then need no cores.
+    pub(crate) has_taken_state: AtomicBool,
     report: Mutex<InstanceReport>,
+}
+
+/// The versions of an [`Instance`]. They differ only for a module, whose assignment may get another one.
+#[derive(Clone)]
+pub(crate) struct Versions {
+    /// The version that is assigned.
+    pub(crate) wanted: Arc<Assigned>,
+    /// The last version that all its actors had.
+    pub(crate) running: Arc<Assigned>,
+    /// Why it hasn't got to the wanted version, once it has given up.
+    pub(crate) refusal: Option<String>,
+    /// Whether actors may still have code that is neither of both, after an upgrade that was given up.
+    pub(crate) is_mixed: bool,
 }
 
 /// The life cycle of an [`Instance`]. It only moves forward.
@@ -42,11 +58,46 @@ pub(crate) enum Phase {
 }
 
 impl Instance {
-    pub(crate) fn new(host: Arc<Host>, Assigned { assignment, spec, revision }: Assigned) -> Self {
+    pub(crate) fn new(host: Arc<Host>, assigned: Assigned) -> Self {
+        let (assignment, spec, wanted) = (assigned.assignment.clone(), assigned.spec.clone(), Arc::new(assigned));
+        let versions =
+            watch::Sender::new(Versions { running: Arc::clone(&wanted), wanted, refusal: None, is_mixed: false });
         let (state, load) = (InstanceState::Starting, Load::default());
         let report = Mutex::new(InstanceReport { assignment: assignment.clone(), state, restarts: 0, load });
         let (phase, run_lock, secrets) = (watch::Sender::new(Phase::New), Arc::default(), Mutex::default());
-        Self { host, assignment, revision, spec, phase, run_lock, secrets, report }
+        Self {
+            host,
+            assignment,
+            spec,
+            versions,
+            phase,
+            run_lock,
+            secrets,
+            has_taken_state: AtomicBool::new(false),
+            report,
+        }
+    }
+
+    /// Takes its assignment as it is now.
+    pub(crate) fn reassign(&self, assigned: &Assigned) {
+        let is_changed = self.versions.send_if_modified(|versions| {
+            let is_changed = *versions.wanted != *assigned;
+            if is_changed {
+                (versions.wanted, versions.refusal) = (Arc::new(assigned.clone()), None);
+            }
+            is_changed
+        });
+        if is_changed {
+            self.host.changes.send_replace(());
+        }
+    }
+
+    pub(crate) fn running(&self) -> Arc<Assigned> {
+        Arc::clone(&self.versions.borrow().running)
+    }
+
+    pub(crate) fn stop_timeout(&self) -> Duration {
+        self.running().spec.update.stop_timeout.duration()
     }
 
     /// Returns its id below the supervisor of its deployment. An update may give one number two assignments.
@@ -72,16 +123,21 @@ impl Instance {
 
     pub(crate) fn report(&self) -> InstanceReport {
         let mut report = lock(&self.report).clone();
+        let Versions { wanted, running, refusal, is_mixed } = self.versions.borrow().clone();
+        report.assignment = wanted.assignment.clone();
         if self.phase() >= Phase::Stopping {
             report.state = InstanceState::Stopping;
+        } else if let Some(reason) = refusal {
+            report.state = InstanceState::NotUpgraded(reason);
+        } else if wanted.revision != running.revision || is_mixed {
+            report.state = InstanceState::Starting;
         }
         report
     }
 
     pub(crate) fn set_state(&self, mut state: InstanceState) {
         if let InstanceState::Unhealthy(reason) | InstanceState::Failed(reason) = &mut state {
-            *reason = self.hide_secrets()(std::mem::take(reason));
-            reason.truncate(reason.floor_char_boundary(REASON_BYTES_MAX));
+            *reason = self.public_reason(std::mem::take(reason));
         }
         if std::mem::replace(&mut lock(&self.report).state, state.clone()) == state {
             return;
@@ -94,13 +150,21 @@ impl Instance {
                 self.note(&format!("has failed: {reason}"));
                 self.record_failure(reason);
             }
-            InstanceState::Starting | InstanceState::Stopping => {}
+            InstanceState::Starting | InstanceState::Stopping | InstanceState::NotUpgraded(_) => {}
         }
+    }
+
+    /// Returns a reason as it may be reported.
+    pub(crate) fn public_reason(&self, reason: String) -> String {
+        let mut reason = self.hide_secrets()(reason);
+        reason.truncate(reason.floor_char_boundary(REASON_BYTES_MAX));
+        reason
     }
 
     /// Records the event of a failure. The secrets in `reason` are already hidden.
     fn record_failure(&self, reason: &str) {
-        let (Assignment { deployment, version, .. }, name) = (&self.assignment, self.to_string());
+        let (running, name) = (self.running(), self.to_string());
+        let Assignment { deployment, version, .. } = &running.assignment;
         let occurrence = Occurrence::new("deployment.instance-failed", "instances", &name).in_series(deployment);
         let details = serde_json::json!({ "deployment": deployment, "version": version, "reason": reason });
         self.host.context.aggregator.add(occurrence, details);
@@ -122,13 +186,17 @@ impl Instance {
 
     /// Logs an event of its life cycle, both in the node's log and among its own output.
     pub(crate) fn note(&self, event: &str) {
-        tracing::info!(instance = %self, version = self.assignment.version, "instance {event}");
+        tracing::info!(instance = %self, version = self.running().assignment.version, "instance {event}");
         self.log(&format!("tiebeam: instance {event}"));
     }
 
     /// Keeps a line whose secrets are already hidden.
     pub(crate) fn log(&self, line: &str) {
-        lock(&self.host.logs).push(&self.assignment, self.revision, tiebeam_world::wall_clock_ms(), line);
+        self.log_as(&self.running(), line);
+    }
+
+    pub(crate) fn log_as(&self, version: &Assigned, line: &str) {
+        lock(&self.host.logs).push(&version.assignment, version.revision, tiebeam_world::wall_clock_ms(), line);
     }
 
     /// Returns a function that hides the secrets which the instance has now.

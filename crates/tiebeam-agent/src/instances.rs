@@ -91,9 +91,13 @@ impl Instances {
     }
 
     /// Returns the ids of all assignments, and the assignments that have no instance; `None` while they are unknown.
+    /// The other instances get their assignments as they are now.
     fn compare(&self) -> Option<(BTreeSet<AssignmentId>, Vec<Assigned>)> {
         let (file, by_id) = (self.host.assignments.borrow(), lock(&self.by_id));
         let assigned = &file.as_ref()?.assigned;
+        for assigned in assigned.iter().filter(|assigned| assigned.assignment.module.is_some()) {
+            by_id.get(&assigned.assignment.id).into_iter().for_each(|instance| instance.reassign(assigned));
+        }
         let new = assigned.iter().filter(|assigned| !by_id.contains_key(&assigned.assignment.id));
         Some((assigned.iter().map(|assigned| assigned.assignment.id).collect(), new.cloned().collect()))
     }
@@ -104,6 +108,8 @@ impl Instances {
         lock(&self.by_id).remove(&instance.assignment.id);
         if self.all().iter().all(|other| other.assignment.deployment != *deployment) {
             branch.remove(deployment).await;
+            #[cfg(feature = "wasm")]
+            self.host.modules.forget(deployment);
         }
         self.host.changes.send_replace(());
         Ok(())

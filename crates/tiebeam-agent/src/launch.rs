@@ -1,6 +1,7 @@
-//! The common interface for starting a program, a container or an actor.
+//! The common interface for starting a program, a container, an actor or a module.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
@@ -9,7 +10,9 @@ use tiebeam_actor::{ExitReason, Pid, Starter};
 use tiebeam_api::deployment::ActorSpec;
 use tiebeam_gateway::Backend;
 use tiebeam_ports::PortObserver;
+use tiebeam_world::TaskGuard;
 
+use crate::handover;
 use crate::instance::Instance;
 use crate::variables::Variables;
 
@@ -33,16 +36,20 @@ pub(crate) struct Started {
     pub(crate) backend: Backend,
     /// Where a program must accept connections. A container has none: the engine accepts them in its place.
     pub(crate) listens_at: Option<SocketAddr>,
+    /// Work that lasts as long as the instance, such as the upgrades of a module.
+    #[expect(dead_code, reason = "dropping it ends the work")]
+    pub(crate) background: Option<TaskGuard>,
 }
 
 impl Launch {
-    pub(crate) fn actor(instance: &Instance, actor: &ActorSpec, variables: &Variables) -> Result<Self, String> {
-        let (offer, args) = (actor.offer.clone(), variables.substitute(&actor.args)?);
-        let gateway = instance.host.gateway.clone();
+    pub(crate) fn actor(instance: &Arc<Instance>, actor: &ActorSpec, variables: &Variables) -> Result<Self, String> {
+        let (offer, args) = (actor.offer.clone(), variables.substitute("actor", &actor.args)?);
+        let instance = Arc::clone(instance);
         let start = move |starter: Starter| {
             async move {
-                let pid = starter.spawn_offered(&offer, args).await?;
-                Ok(Started { pid, backend: gateway.actor_backend(&offer, pid), listens_at: None })
+                let pid = handover::start(&instance, starter, &offer, args).await?;
+                let backend = instance.host.clients.gateway.actor_backend(&offer, pid);
+                Ok(Started { pid, backend, listens_at: None, background: None })
             }
             .boxed()
         };

@@ -1,7 +1,7 @@
 //! Runs the instances of deployments that the orchestrator has assigned to this node.
 //!
 //! The [`Agent`] follows the node's assignments, and gives each one a child below the branch `services` of the tree.
-//! That child starts the program, container or actor, checks its health, registers it as a service, and starts it again
+//! That child starts the program, container, actor or module, checks its health, registers it as a service, and starts it again
 //! when it ends.
 //!
 //! # Contract
@@ -13,6 +13,7 @@
 //! - An instance gets calls only while it is healthy. Before it stops, it finishes the calls that it has.
 //! - An exclusive instance starts only under its lease, and is killed when the lease is lost; a program even if the
 //!   node is frozen. The lease is released only after the instance has ended.
+//! - The instance of a module takes a new version while it runs. If that fails, it goes on with the one before.
 //! - Secrets stay in memory, and are hidden in the output of instances and in the reasons why they fail.
 
 mod agent;
@@ -20,6 +21,7 @@ mod assignment_file;
 mod assignments;
 #[cfg(feature = "docker")]
 mod containers;
+mod handover;
 mod health;
 mod host;
 mod instance;
@@ -27,6 +29,8 @@ mod instances;
 mod launch;
 mod load;
 mod logs;
+#[cfg(feature = "wasm")]
+mod module;
 mod program;
 mod redaction;
 mod reports;
@@ -37,5 +41,5 @@ mod variables;
 
 pub use agent::Agent;
 pub use assignment_file::ASSIGNMENTS_FILE;
-pub use host::NodeDescription;
+pub use host::{Clients, NodeDescription};
 pub use section::ServicesSection;

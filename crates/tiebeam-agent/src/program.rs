@@ -43,7 +43,7 @@ pub(crate) fn launch(
                 None if takes_calls => calls(port.clone()),
                 None => Backend::none(),
             };
-            Ok(Started { pid: port.pid(), backend, listens_at })
+            Ok(Started { pid: port.pid(), backend, listens_at, background: None })
         }
         .boxed()
     };

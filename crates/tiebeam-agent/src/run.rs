@@ -22,7 +22,7 @@ use crate::health::{self, Health};
 use crate::instance::{Instance, Phase};
 use crate::launch::{Launch, Start, Started};
 use crate::variables::Variables;
-use crate::{load, program};
+use crate::{handover, load, program};
 
 /// How long a run waits for the last output, which often says why the instance ended.
 const LAST_OUTPUT_WAIT: Duration = Duration::from_millis(50);
@@ -81,7 +81,7 @@ pub(crate) async fn once(instance: &Arc<Instance>, starter: Starter, exits: &Exi
 }
 
 /// Checks that the instance may run, and collects what its start needs.
-async fn prepare(instance: &Instance, lease: &mut Option<Lease>) -> Result<Launch, String> {
+async fn prepare(instance: &Arc<Instance>, lease: &mut Option<Lease>) -> Result<Launch, String> {
     let (host, spec) = (&instance.host, &instance.spec);
     host.allowed().permit(spec).map_err(|error| error.to_string())?;
     // A restart adds nothing to the load that the node has accepted.
@@ -89,6 +89,8 @@ async fn prepare(instance: &Instance, lease: &mut Option<Lease>) -> Result<Launc
         host.context.resources.admit().map_err(|error| error.to_string())?;
         instance.advance(Phase::Admitted);
     }
+    #[cfg(feature = "wasm")]
+    crate::module::choose_version(instance);
     let mut variables = Variables::read(instance).await?;
     if spec.exclusive {
         variables.set_fence(lease.insert(acquire_lease(instance).await?).fence());
@@ -101,6 +103,11 @@ async fn prepare(instance: &Instance, lease: &mut Option<Lease>) -> Result<Launc
         #[cfg(feature = "docker")]
         Some(Workload::Container(container)) if !spec.exclusive => {
             Ok(crate::containers::launch(instance, container, &variables))
+        }
+        #[cfg(feature = "wasm")]
+        Some(Workload::Module(module)) => {
+            let args = variables.substitute("module", &module.args)?;
+            crate::module::launch(instance, args, lease.as_ref().map(Lease::deadline)).await
         }
         _ => Err("this node can't run it".to_owned()),
     }
@@ -135,11 +142,12 @@ async fn start_and_serve(
         () = instance.reached(Phase::Stopping) => return Ok(()),
     };
     instance.note("has started");
-    let (endpoint, checks) = (Mutex::new(instance.host.gateway.endpoint(started.backend.clone())), AtomicU64::new(0));
+    let (endpoint, checks) =
+        (Mutex::new(instance.host.clients.gateway.endpoint(started.backend.clone())), AtomicU64::new(0));
     let measure = async {
-        match instance.spec.actor {
-            Some(_) => load::of_actor(instance, started.pid, &checks).await,
-            None => join(load::of_endpoint(instance, &endpoint), load::of_cpu(instance, cpu_percent)).await.0,
+        match instance.spec.runs_actors() {
+            true => load::of_actor(instance, started.pid, &checks).await,
+            false => join(load::of_endpoint(instance, &endpoint), load::of_cpu(instance, cpu_percent)).await.0,
         }
     };
     let result = tokio::select! {
@@ -168,9 +176,15 @@ async fn follow_health(
     endpoint: &Mutex<Endpoint>,
     checks: &AtomicU64,
 ) -> String {
-    let (Assignment { deployment, instance: number, id, version, .. }, spec) = (&instance.assignment, &instance.spec);
-    let mut health = Health::new(spec, now());
+    let mut running = instance.running();
+    let mut health = Health::new(&running.spec, now());
     loop {
+        let before = std::mem::replace(&mut running, instance.running());
+        let (Assignment { deployment, instance: number, id, version, .. }, spec) = (&running.assignment, &running.spec);
+        if before.revision != running.revision {
+            health.follow(spec);
+            lock(endpoint).set_version(&version.to_string());
+        }
         checks.fetch_add(spec.health.call.is_some().into(), Ordering::Relaxed);
         let result = health::check(spec, started).await;
         let state = match health.record(now(), result) {
@@ -187,18 +201,21 @@ async fn follow_health(
             Err(reason) => return reason,
         };
         instance.set_state(state);
-        sleep(health.pause(now())).await;
+        let mut versions = instance.versions.subscribe();
+        let upgraded = versions.wait_for(|versions| versions.running.revision != running.revision);
+        let _ = timeout(health.pause(now()), async { upgraded.await.is_ok() }).await;
     }
 }
 
 /// Lets the instance finish its calls, and then asks it to end. Each step may take `stop_timeout`.
 async fn stop(instance: &Instance, pid: Pid, mut endpoint: Endpoint) {
-    let (system, stop_timeout) = (&instance.host.context.system, instance.spec.update.stop_timeout.duration());
-    let (deregistration, cleanup) = match instance.spec.actor {
-        Some(_) => (DEREGISTRATION_WAIT, Duration::ZERO),
-        None => (Duration::ZERO, CLEANUP_WAIT),
+    let (system, stop_timeout) = (&instance.host.context.system, instance.stop_timeout());
+    let (deregistration, cleanup) = match instance.spec.runs_actors() {
+        true => (DEREGISTRATION_WAIT, Duration::ZERO),
+        false => (Duration::ZERO, CLEANUP_WAIT),
     };
     let _ = timeout(stop_timeout, join(endpoint.drain(), sleep(deregistration))).await;
+    handover::leave_state(instance, pid).await;
     // A stop goes to any actor, whatever the type of the address.
     let actor = system.addr::<Supervisor>(pid);
     let _ = timeout(stop_timeout + cleanup, actor.stop(ExitReason::Shutdown)).await;

@@ -46,10 +46,16 @@ async fn restart_until_stopped(instance: Arc<Instance>, starter: Starter, exits:
     loop {
         let began = now();
         let Err(reason) = run::once(&instance, starter.clone(), &exits).await else { break };
+        #[cfg(feature = "wasm")]
+        crate::module::note_end(&instance, &reason);
         instance.fail(reason);
         failures = if now().since(began) < STABLE_AFTER { failures + 1 } else { 1 };
-        if timeout(BACKOFF.delay(failures - 1, random()), instance.reached(Phase::Stopping)).await.is_ok() {
-            break;
+        // Another version of a module may mend it.
+        let mut versions = instance.versions.subscribe();
+        tokio::select! {
+            biased;
+            () = instance.reached(Phase::Stopping) => break,
+            _ = timeout(BACKOFF.delay(failures - 1, random()), versions.changed()) => {}
         }
         instance.count_restart();
     }

@@ -22,6 +22,8 @@ pub struct ServicesSection {
     pub allow_programs: Vec<String>,
     /// The images that may run, such as `nginx:*`. Default none.
     pub allow_images: Vec<String>,
+    /// Whether WebAssembly modules may run. Default true, if the program has the feature `wasm`.
+    pub allow_modules: bool,
     /// The socket of the Docker Engine. The node connects to it only for containers that are assigned to it. Default
     /// `/var/run/docker.sock`.
     pub docker_socket: PathBuf,
@@ -40,6 +42,7 @@ impl Default for ServicesSection {
             on_core: false,
             allow_programs: Vec::new(),
             allow_images: Vec::new(),
+            allow_modules: cfg!(feature = "wasm"),
             docker_socket: "/var/run/docker.sock".into(),
             cpu: 0.0,
             memory_bytes: 0,
@@ -58,6 +61,10 @@ impl Section for ServicesSection {
         }
         if let Some(image) = self.allow_images.iter().find(|image| image.contains(char::is_whitespace)) {
             return Err(InvalidValue::new("services.allow_images", image, "expected one image in each entry"));
+        }
+        if self.allow_modules && cfg!(not(feature = "wasm")) {
+            let reason = "this program was built without the feature wasm";
+            return Err(InvalidValue::new("services.allow_modules", "true", reason));
         }
         if !self.docker_socket.is_absolute() {
             let (value, reason) = (self.docker_socket.display().to_string(), "expected the absolute path of a socket");

@@ -21,7 +21,8 @@ pub(crate) struct Variables(BTreeMap<String, Value>);
 impl Variables {
     /// Reads the secrets. Waits for the cores if the instance has never read them.
     pub(crate) async fn read(instance: &Instance) -> Result<Self, String> {
-        let (assignment, context) = (&instance.assignment, &instance.host.context);
+        let (running, context) = (instance.running(), &instance.host.context);
+        let assignment = &running.assignment;
         let settings = Settings::new(context.kv.clone(), &*context.name);
         let mut all: BTreeMap<_, Value> =
             instance.spec.env.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect();
@@ -45,18 +46,18 @@ impl Variables {
         self.0.iter().map(|(name, value)| (name.as_str(), text(value)))
     }
 
-    /// Replaces each string `${NAME}` in `args` by the value of that variable.
-    pub(crate) fn substitute(&self, args: &Value) -> Result<Value, String> {
+    /// Replaces each string `${NAME}` in `args` by the value of that variable. `table` has the arguments.
+    pub(crate) fn substitute(&self, table: &str, args: &Value) -> Result<Value, String> {
         Ok(match args {
             Value::String(text) => match text.strip_prefix("${").and_then(|rest| rest.strip_suffix('}')) {
                 Some(name) => {
-                    self.0.get(name).ok_or_else(|| format!("actor.args has {text}, which isn't set"))?.clone()
+                    self.0.get(name).ok_or_else(|| format!("{table}.args has {text}, which isn't set"))?.clone()
                 }
                 None => args.clone(),
             },
-            Value::Array(items) => items.iter().map(|item| self.substitute(item)).collect::<Result<_, _>>()?,
+            Value::Array(items) => items.iter().map(|item| self.substitute(table, item)).collect::<Result<_, _>>()?,
             Value::Object(fields) => {
-                let fields = fields.iter().map(|(key, value)| Ok((key.clone(), self.substitute(value)?)));
+                let fields = fields.iter().map(|(key, value)| Ok((key.clone(), self.substitute(table, value)?)));
                 Value::Object(fields.collect::<Result<_, String>>()?)
             }
             other => other.clone(),
@@ -95,7 +96,10 @@ mod tests {
     fn whole_strings_are_replaced_once_and_unknown_names_are_refused() {
         let variables = Variables([("KEY".to_owned(), json!("${N}")), ("N".to_owned(), json!(3))].into());
         let args = json!({ "key": "${KEY}", "list": ["${N}", "a ${N}", 1] });
-        assert_eq!(variables.substitute(&args), Ok(json!({ "key": "${N}", "list": [3, "a ${N}", 1] })));
-        assert_eq!(variables.substitute(&json!(["${M}"])), Err("actor.args has ${M}, which isn't set".to_owned()));
+        assert_eq!(variables.substitute("actor", &args), Ok(json!({ "key": "${N}", "list": [3, "a ${N}", 1] })));
+        assert_eq!(
+            variables.substitute("actor", &json!(["${M}"])),
+            Err("actor.args has ${M}, which isn't set".to_owned())
+        );
     }
 }

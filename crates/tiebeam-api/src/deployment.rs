@@ -4,13 +4,15 @@
 //! positional encoding.
 
 pub(crate) mod check;
+mod module;
 mod quantity;
 mod spec;
 #[cfg(test)]
 mod tests;
 mod view;
 
-pub use self::check::{INSTANCES_MAX, InvalidSpec, NAME_BYTES_MAX, SPEC_BYTES_MAX};
+pub use self::check::{INSTANCES_MAX, InvalidSpec, NAME_BYTES_MAX, SPEC_BYTES_MAX, check_name};
+pub use self::module::{ACTOR_MEMORY_BYTES_MAX, Grants, MODULE_BYTES_MAX, ModuleSpec, ModuleView, check_module};
 pub use self::quantity::{Count, Cpu, Memory, TimeSpan};
 pub use self::spec::{
     ActorSpec, ContainerSpec, DeploymentSpec, HealthSpec, PlacementSpec, ProgramSpec, Protocol, ResourcesSpec, ScaleBy,

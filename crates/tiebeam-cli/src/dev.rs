@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
+use tiebeam_commands::deploy::Watch;
 use tiebeam_commands::output::table;
 use tiebeam_node::local::{self, LocalCluster, LocalError, LocalNode, Ports};
 use tiebeam_node::wire::Role;
@@ -74,6 +75,9 @@ pub(crate) struct DevArgs {
     /// The memory that the models of each node may reserve, such as 2GiB. Default: half of the machine's.
     #[arg(long, value_name = "SIZE")]
     model_memory: Option<String>,
+    /// Build and deploy a WebAssembly module at each save: its deployment's file, or a directory with a deployment.toml.
+    #[arg(long, value_name = "PATH")]
+    watch: Vec<PathBuf>,
     #[command(subcommand)]
     command: Option<DevCommand>,
 }
@@ -98,10 +102,11 @@ pub(crate) fn run(args: &DevArgs) -> Result<()> {
     let Some(command) = &args.command else { return start(args) };
     let allows = !args.allow_program.is_empty() || !args.allow_image.is_empty();
     let has_models = args.onnx_runtime.is_some() || args.model_memory.is_some();
-    if args.cores.is_some() || args.edges.is_some() || args.free_ports || args.chaos || allows || has_models {
+    let has_shape = args.cores.is_some() || args.edges.is_some() || args.free_ports;
+    if has_shape || args.chaos || allows || has_models || !args.watch.is_empty() {
         bail!(
-            "--cores, --edges, --free-ports, --chaos, --allow-program, --allow-image, --onnx-runtime and \
-             --model-memory are for tiebeam dev without a command, which starts the cluster"
+            "--cores, --edges, --free-ports, --chaos, --allow-program, --allow-image, --onnx-runtime, \
+             --model-memory and --watch are for tiebeam dev without a command, which starts the cluster"
         );
     }
     let nodes = match command {
@@ -151,6 +156,7 @@ fn start(args: &DevArgs) -> Result<()> {
     let ports = if args.free_ports { Ports::Free } else { Ports::Default };
     let services = services::section(&args.allow_program, &args.allow_image, edges)?
         + &services::models(args.onnx_runtime.as_deref(), args.model_memory.as_deref())?;
+    let watches = args.watch.iter().map(|path| Watch::new(path)).collect::<Result<_>>()?;
     std::fs::create_dir_all(&args.dir).with_context(|| format!("directory {} can't be made", args.dir.display()))?;
     let control = Control::claim(&args.dir)?;
     let chaos = if args.chaos { "[chaos]\nallowed = true\n\n" } else { "" };
@@ -161,7 +167,7 @@ fn start(args: &DevArgs) -> Result<()> {
     let cluster = LocalCluster::new(&args.dir, nodes, program)?;
     let states = cluster.nodes().iter().map(|_| State::Stopped).collect();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(Dev { cluster, states, dir: args.dir.clone() }.run(&control))
+    runtime.block_on(Dev { cluster, states, dir: args.dir.clone() }.run(&control, watches))
 }
 
 /// Returns the address at which Kafka's clients reach `node`. Each core is a broker, so that clients survive the loss of
@@ -218,7 +224,7 @@ impl Signals {
 }
 
 impl Dev {
-    async fn run(mut self, control: &Control) -> Result<()> {
+    async fn run(mut self, control: &Control, mut watches: Vec<Watch>) -> Result<()> {
         self.wait_for_ports().await?;
         // Registered before the first node starts, so that no exit is missed.
         let mut signals = Signals::new()?;
@@ -240,6 +246,7 @@ impl Dev {
                 unready = &mut unready, if is_starting => {
                     is_starting = false;
                     self.print_banner(&unready)?;
+                    watches.drain(..).for_each(|watch| self.follow(watch));
                 }
                 _ = signals.child.recv() => self.report_ended()?,
                 stream = accept(listener.as_ref()) => {
@@ -252,6 +259,11 @@ impl Dev {
             }
         }
         self.stop_all(&mut signals).await
+    }
+
+    fn follow(&self, watch: Watch) {
+        let address = self.cluster.nodes()[0].http;
+        std::thread::spawn(move || watch.run(address).map_err(|error| note(&format!("--watch has ended: {error:#}"))));
     }
 
     fn print_banner(&self, unready: &[LocalNode]) -> Result<()> {

@@ -2,22 +2,24 @@
 
 mod file;
 mod wait;
+mod watch;
 
 use std::io::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use tiebeam_admin_client::ErrorKind;
-use tiebeam_api::deployment::{DeploymentDetails, DeploymentView, LogLineView};
+use tiebeam_api::deployment::{AppliedView, DeploymentDetails, DeploymentView, LogLineView};
 use tiebeam_api::operations::{
     ApplyDeployment, DeleteDeployment, GetDeployment, GetDeploymentLogs, ListDeployments, RollBackDeployment,
-    ScaleDeployment,
+    ScaleDeployment, StoreModule,
 };
 
 use self::wait::{WaitArgs, pause};
+pub use self::watch::Watch;
 use crate::http::{self, Node};
 use crate::output::{Output, printable, show, stdout, time};
 
@@ -118,9 +120,8 @@ fn execute(node: &Node, command: DeployCommand, output: Output) -> Result<()> {
         DeployCommand::Logs(args) => return logs(node, &args, output),
         DeployCommand::Delete { name, wait } => return delete(node, &name, wait, output),
         DeployCommand::Apply { file, wait } => {
-            let spec = file::read(&file)?;
-            let name = spec.name.clone();
-            (node.send(ApplyDeployment::new(spec))?, name, wait)
+            let (applied, name) = apply(node, &file)?;
+            (applied, name, wait)
         }
         DeployCommand::Scale { name, count, wait } => (node.send(ScaleDeployment::new(&name, count))?, name, wait),
         DeployCommand::RollBack { name, version, wait } => {
@@ -140,6 +141,16 @@ fn execute(node: &Node, command: DeployCommand, output: Output) -> Result<()> {
         Output::Json => Ok(writeln!(stdout(), "{}", serde_json::to_string(&applied)?)?),
         Output::Table => Ok(writeln!(stdout(), "{name}{unchanged}: version {version} {state}")?),
     }
+}
+
+/// Stores a file with its module, and returns the name of its deployment too.
+fn apply(node: &Node, file: &Path) -> Result<(AppliedView, String)> {
+    let (spec, module) = file::read(file)?;
+    let name = spec.name.clone();
+    if let Some(module) = module {
+        node.send(StoreModule::new(&name, module))?;
+    }
+    Ok((node.send(ApplyDeployment::new(spec))?, name))
 }
 
 fn delete(node: &Node, name: &str, wait: WaitArgs, output: Output) -> Result<()> {

@@ -1,4 +1,4 @@
-//! The programs, images and actors that a node may run.
+//! The programs, images, actors and modules that a node may run.
 
 use std::collections::BTreeSet;
 
@@ -30,6 +30,12 @@ pub struct Allowed {
     pub images: Vec<String>,
     /// The names of the actors that the node offers.
     pub offers: BTreeSet<String>,
+    /// Those of them that hand their state to their successors.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub handovers: BTreeSet<String>,
+    /// Whether the node runs WebAssembly modules.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub modules: bool,
 }
 
 /// Says why a node doesn't run a spec.
@@ -48,6 +54,9 @@ pub enum NotAllowed {
     /// The node doesn't offer this actor.
     #[error("the node doesn't offer the actor {0}")]
     Actor(String),
+    /// The node runs no modules.
+    #[error("the node doesn't run modules; see services.allow_modules")]
+    Module,
 }
 
 /// Says which pattern of an allow list can't work as it is written.
@@ -92,6 +101,7 @@ impl Allowed {
             }
             Some(Workload::Actor(actor)) if self.offers.contains(&actor.offer) => Ok(()),
             Some(Workload::Actor(actor)) => Err(NotAllowed::Actor(actor.offer.clone())),
+            Some(Workload::Module(_)) => self.modules.then_some(()).ok_or(NotAllowed::Module),
             None => Err(NotAllowed::Program(spec.name.clone())),
         }
     }

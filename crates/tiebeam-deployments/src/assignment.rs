@@ -3,12 +3,15 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use tiebeam_wire::NodeId;
+use tiebeam_api::deployment::DeploymentSpec;
+use tiebeam_wire::{NodeId, checksum};
 
 use crate::keys;
 use crate::resources::Resources;
 
-/// Tells a node to run one instance until the record is deleted. Only `is_waiting` ever changes, from true to false.
+/// Tells a node to run one instance until the record is deleted.
+///
+/// `is_waiting` may change from true to false. For a module the version may change too, which upgrades it in place.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Assignment {
     /// Its id. During an update, a node may have two assignments with the same deployment and instance.
@@ -23,12 +26,32 @@ pub struct Assignment {
     pub version: u64,
     /// The resources that the instance reserves on its node.
     pub resources: Resources,
-    /// Whether its version is exclusive.
+    /// Whether it must stop before its successor starts: its version is exclusive, or it hands over its state.
     pub is_exclusive: bool,
     /// Why it was made.
     pub cause: Cause,
     /// Whether it only reserves its place, until its turn comes or its predecessor has stopped. **Agents ignore it.**
     pub is_waiting: bool,
+    /// Set if the version is a module.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub module: Option<ModuleAssignment>,
+}
+
+/// How the instance of a module gets to its version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ModuleAssignment {
+    /// The checksum of the keys that take effect only at a start. Versions that differ in them need a new instance.
+    pub start_checksum: u32,
+    /// The percentage of its actors that try the version first. `None` for a version that is known to be good.
+    pub canary_percent: Option<u32>,
+}
+
+impl ModuleAssignment {
+    /// Returns `None` unless `spec` is a module.
+    pub(crate) fn of(spec: &DeploymentSpec) -> Option<Self> {
+        let keys = (&spec.module.as_ref()?.args, &spec.env, &spec.secrets, spec.exclusive, Resources::of(spec));
+        Some(Self { start_checksum: checksum::crc32c(&serde_json::to_vec(&keys).ok()?), canary_percent: None })
+    }
 }
 
 impl Assignment {

@@ -18,7 +18,7 @@ pub enum Change {
         /// The new record.
         deployment: Box<Deployment>,
     },
-    /// Deletes a deployment with its versions, if its key still has this revision.
+    /// Deletes a deployment with its versions, modules and states, if its key still has this revision.
     Remove {
         /// The revision on which the decision rests.
         revision: u64,
@@ -49,7 +49,7 @@ impl Change {
         }
     }
 
-    /// Returns its operations: two for `Remove`, and one otherwise.
+    /// Returns its operations: four for `Remove`, and one otherwise.
     ///
     /// # Errors
     /// If a record can't be written as JSON.
@@ -61,7 +61,8 @@ impl Change {
                 vec![Write::Put(keys::deployment(&deployment.name), serde_json::to_vec(deployment)?)]
             }
             Self::Remove { name, .. } => {
-                vec![Write::Delete(keys::deployment(name)), Write::DeletePrefix(keys::versions_of(name))]
+                let prefixes = [keys::versions_of(name), keys::modules_of(name), keys::states_of(name)];
+                [Write::Delete(keys::deployment(name))].into_iter().chain(prefixes.map(Write::DeletePrefix)).collect()
             }
         })
     }

@@ -14,6 +14,12 @@ pub const VERSIONS: &str = "tiebeam/deployments/versions/";
 /// The prefix of the keys of [`Assignment`](crate::Assignment)s.
 pub const ASSIGNMENTS: &str = "tiebeam/deployments/assignments/";
 
+/// The prefix of the keys of modules.
+pub const MODULES: &str = "tiebeam/deployments/modules/";
+
+/// The prefix of the states that instances leave to their successors.
+pub const STATES: &str = "tiebeam/deployments/states/";
+
 /// The prefix of the keys of drained nodes. Their values are empty.
 pub const DRAINED: &str = "tiebeam/deployments/drained/";
 
@@ -36,6 +42,36 @@ pub fn versions_of(name: &str) -> String {
 #[must_use]
 pub fn version(name: &str, number: u64) -> String {
     format!("{VERSIONS}{name}/{number:010}")
+}
+
+/// Returns the prefix of the modules of a deployment.
+#[must_use]
+pub fn modules_of(name: &str) -> String {
+    format!("{MODULES}{name}/")
+}
+
+/// Returns the key of a module, which is stored in [`parts`].
+#[must_use]
+pub fn module(name: &str, sha256: &str) -> String {
+    format!("{MODULES}{name}/{sha256}/")
+}
+
+/// Returns the prefix of the states of a deployment's instances.
+#[must_use]
+pub fn states_of(name: &str) -> String {
+    format!("{STATES}{name}/")
+}
+
+/// Returns the key of the state of an instance, which is stored in [`parts`].
+#[must_use]
+pub fn state(name: &str, instance: u32) -> String {
+    format!("{STATES}{name}/{instance}/")
+}
+
+/// Splits bytes that may exceed a value. `key` itself holds `head`, and the keys below it hold the bytes in order.
+pub fn parts<'a>(key: &'a str, head: &'a [u8], bytes: &'a [u8]) -> impl Iterator<Item = (String, &'a [u8])> {
+    let parts = bytes.chunks(1024 * 1024).enumerate().map(move |(index, part)| (format!("{key}{index:02}"), part));
+    std::iter::once((key.to_owned(), head)).chain(parts)
 }
 
 /// Returns the prefix of the assignments of a node.

@@ -13,7 +13,8 @@
 //!
 //! - The instances that may run on a node reserve at most its capacity, and its allow lists, labels and zone match.
 //! - A healthy instance is stopped only after its replacement is healthy. The exceptions are exclusive instances,
-//!   containers with volumes, and updates for which no node has room.
+//!   those that hand over their state, containers with volumes, and updates for which no node has room.
+//! - An instance of a module is upgraded in place, and never replaced because that has failed.
 //! - An update ends: with the new version, or with the last good one.
 //! - A new planner needs only the records and the next reports. Its timers begin anew, which only delays decisions.
 //! - A planner that hears from no node replaces nothing.
@@ -35,7 +36,7 @@ mod report;
 mod resources;
 
 pub use allowed::{Allowed, InvalidPattern, NotAllowed};
-pub use assignment::{Assignment, AssignmentId, Cause};
+pub use assignment::{Assignment, AssignmentId, Cause, ModuleAssignment};
 pub use change::{Change, Write};
 pub use deployment::{ChangeRefused, Deployment, FailedUpdate, NodeFailure, Rollout, Scaling, VERSIONS_KEPT, Version};
 pub use message::{LOG_LINES_MAX, LogLine, LogRequest, Request};

@@ -83,6 +83,8 @@ pub enum InstanceState {
     Failed(String),
     /// It is being stopped.
     Stopping,
+    /// It serves with the code of another version, since its upgrade has failed for this reason.
+    NotUpgraded(String),
 }
 
 /// The load of an instance since the report before, or over the last seconds.

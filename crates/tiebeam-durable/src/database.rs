@@ -211,7 +211,7 @@ impl Database {
         }
     }
 
-    fn receive(&mut self, Message { to, method, arguments }: Message) {
+    fn receive(&mut self, Message { to, method, arguments, .. }: Message) {
         self.counts(&to.kind).messages += 1;
         let (key, before) = (Key::actor(MAILBOXES, &to), self.mailbox(&to));
         let is_new = before.is_none();
@@ -263,7 +263,7 @@ impl Database {
                 (Invocation { method: timer.method, arguments: timer.arguments }, Some(name.clone()))
             }
         };
-        self.add_dead_letter(Outgoing::Message(Message { to: actor.clone(), method, arguments }), timer, failure.error);
+        self.add_dead_letter(Outgoing::Message(Message::new(actor.clone(), method, arguments)), timer, failure.error);
     }
 
     /// Removes a timer that was handled at `at_ms`, or moves it to its first tick after that time.
@@ -271,7 +271,9 @@ impl Database {
         let next = self.timer(number, name).and_then(|TimerRow { timer, .. }| {
             let ticks = i64::try_from(missed_ticks(&timer, at_ms)).ok()? + 1;
             let due_ms = timer.due_ms.saturating_add(timer.period_ms?.saturating_mul(ticks));
-            Some(TimerRow { timer: Timer { due_ms, ..timer }, attempts: Attempts::first_at(due_ms) })
+            let mut timer = timer;
+            timer.due_ms = due_ms;
+            Some(TimerRow { timer, attempts: Attempts::first_at(due_ms) })
         });
         self.set_timer(actor, number, name, next);
     }

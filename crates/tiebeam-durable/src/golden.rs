@@ -2,6 +2,8 @@
 
 use expect_test::expect;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 use tiebeam_wire::codec;
 
 use crate::effects::{ActorId, Destination, Effects, Message, Publication, Timer, WorkflowStart};
@@ -27,12 +29,17 @@ fn row(value: &impl Serialize) -> String {
     text(&codec::encode(ROW_VERSION, value))
 }
 
+/// Makes a value whose type has no literal outside its crate.
+fn of<T: DeserializeOwned>(json: Value) -> T {
+    serde_json::from_value(json).unwrap()
+}
+
 fn actor() -> ActorId {
     ActorId::new("kind", "key")
 }
 
 fn message() -> Message {
-    Message { to: actor(), method: "m".into(), arguments: "a".into() }
+    Message::new(actor(), "m".into(), "a".into())
 }
 
 fn snapshot() -> Snapshot {
@@ -40,14 +47,14 @@ fn snapshot() -> Snapshot {
 }
 
 fn timer() -> Timer {
-    Timer { due_ms: 2, period_ms: Some(3), method: "m".into(), arguments: "a".into() }
+    of(json!({ "due_ms": 2, "period_ms": 3, "method": "m", "arguments": "a" }))
 }
 
 #[test]
 fn rows_match_golden_bytes() {
     let attempts = Attempts { due_ms: 4, failed: 5, errors: 2, mismatches: 3, error: Some("e".into()) };
-    let record = Publication { topic: "t".into(), key: "k".into(), value: "v".into(), event: Some(2) };
-    let start = WorkflowStart { name: "w".into(), is_deployed: true, id: "i".into(), input: "x".into() };
+    let record: Publication = of(json!({ "topic": "t", "key": "k", "value": "v", "event": 2 }));
+    let start: WorkflowStart = of(json!({ "name": "w", "is_deployed": true, "id": "i", "input": "x" }));
     let lines = [
         text(&Key::actor(ACTORS, &actor()).0),
         text(&Key::due("kind", 2, 3, "name").0),
@@ -94,8 +101,8 @@ fn messages_match_golden_bytes() {
     let (events, inputs, full) = (vec!["e".into()], vec![input.clone()], vec![Destination::Partition(5)]);
     let job =
         Job { actor: actor(), now_ms: 2, snapshot: Some(snapshot()), event_count: 4, events, inputs, pages, full };
-    let effects =
-        Effects { messages: vec![message()], timers: [("t".into(), Some(timer()))].into(), ..Effects::default() };
+    let mut effects = Effects::default();
+    (effects.messages, effects.timers) = (vec![message()], [("t".into(), Some(timer()))].into());
     let steps =
         vec![Step::Done { reply: "r".into(), effects: effects.into() }, Step::Rejected(Reply::Failed("f".into()))];
     let obstacles = [

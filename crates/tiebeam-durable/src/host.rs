@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use tiebeam_actor::{Actor, Addr, ChildSpec, Ctx, Deferred, ExitReason, MessageTable, ReplyTo};
+use tiebeam_actor::{Actor, Addr, ChildSpec, Ctx, Deferred, ExitReason, MessageTable, Pid, ReplyTo, Starter};
 use tiebeam_cluster::Cluster;
 
 use crate::job::{JOB_BYTES, Job, Outcome};
@@ -41,7 +42,35 @@ impl Codes {
 /// no code.
 #[must_use]
 pub fn code_host(id: &str, cluster: &Cluster, codes: &Codes) -> Option<ChildSpec> {
-    (!codes.0.is_empty()).then(|| ChildSpec::actor::<DurableHost>(id, (cluster.clone(), codes.clone())))
+    let (kinds, codes) = (Vec::from_iter(codes.0.keys().map(|kind| (*kind).to_owned())), codes.clone());
+    let run = move |jobs: Vec<Job>| -> BoxFuture<'static, _> {
+        let (codes, mut bytes) = (codes.clone(), 0);
+        let run = move |job: Job| {
+            let (outcome, more) = codes.get(&job.actor.kind).filter(|_| bytes <= JOB_BYTES)?.run(job, None);
+            bytes += more;
+            Some(outcome)
+        };
+        Box::pin(async move { jobs.into_iter().map_while(run).collect() })
+    };
+    (!kinds.is_empty()).then(|| ChildSpec::actor::<DurableHost>(id, (cluster.clone(), kinds, Arc::new(run))))
+}
+
+/// Runs the first jobs of a list, and returns their outcomes.
+#[doc(hidden)]
+pub type RunJobsFn = Arc<dyn Fn(Vec<Job>) -> BoxFuture<'static, Vec<Outcome>> + Send + Sync>;
+
+/// Starts a host of `kinds` whose code isn't part of the program. It gets jobs until it is stopped.
+///
+/// # Errors
+/// If it can't be registered.
+#[doc(hidden)]
+pub fn start_host(
+    starter: Starter,
+    cluster: Cluster,
+    kinds: Vec<String>,
+    run: RunJobsFn,
+) -> BoxFuture<'static, Result<Pid, ExitReason>> {
+    Box::pin(async move { Ok(starter.spawn::<DurableHost>((cluster, kinds, run)).await?.pid()) })
 }
 
 /// Returns the hosts of `kind`, in the order of their pids.
@@ -49,21 +78,20 @@ pub(crate) fn hosts_of(cluster: &Cluster, kind: &str) -> Vec<Addr<DurableHost>> 
     cluster.groups().scope(SCOPE).group(kind).members()
 }
 
-#[derive(Debug)]
-pub(crate) struct DurableHost(Codes);
+pub(crate) struct DurableHost(RunJobsFn);
 
 /// Asks a host to run jobs. The reply has the outcomes of the first ones; it ends when it gets large.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct RunJobs(pub(crate) Vec<Job>);
 
 impl Actor for DurableHost {
-    type Args = (Cluster, Codes);
+    type Args = (Cluster, Vec<String>, RunJobsFn);
 
-    async fn init((cluster, codes): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
-        for kind in codes.0.keys() {
-            cluster.groups().scope(SCOPE).group::<Self>(*kind).join(&ctx.addr()).map_err(ExitReason::other)?;
+    async fn init((cluster, kinds, run): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+        for kind in kinds {
+            cluster.groups().scope(SCOPE).group::<Self>(kind).join(&ctx.addr()).map_err(ExitReason::other)?;
         }
-        Ok(Self(codes))
+        Ok(Self(run))
     }
 
     fn table() -> MessageTable<Self> {
@@ -76,15 +104,7 @@ impl Deferred<RunJobs> for DurableHost {
 
     /// Runs the jobs in a task, so that the partitions use all processors of the host.
     async fn handle_call(&mut self, RunJobs(jobs): RunJobs, reply_to: ReplyTo<Self::Reply>, ctx: &mut Ctx<Self>) {
-        let codes = self.0.clone();
-        ctx.spawn_task(async move {
-            let mut bytes = 0;
-            let run = |job: Job| {
-                let (outcome, more) = codes.get(&job.actor.kind).filter(|_| bytes <= JOB_BYTES)?.run(job, None);
-                bytes += more;
-                Some(outcome)
-            };
-            reply_to.send(jobs.into_iter().map_while(run).collect());
-        });
+        let outcomes = self.0(jobs);
+        ctx.spawn_task(async move { reply_to.send(outcomes.await) });
     }
 }

@@ -27,25 +27,17 @@
 //! - An actor has at most one job at a time.
 //! - Nothing leaves the engine before the rows that it was decided on are committed.
 
-mod actor;
 mod client;
 mod database;
-mod effects;
 mod engine;
-mod error;
 #[cfg(test)]
 mod golden;
 mod host;
-mod job;
-mod json;
-pub mod limits;
 mod outbox;
 mod overlay;
 mod protocol;
-mod runner;
 mod services;
 mod tables;
-mod tx;
 
 pub use actor::{Durable, NoEvent};
 pub use client::DurableActors;
@@ -53,13 +45,21 @@ pub use client::call::{Actors, Call, JsonCall};
 pub use effects::{ActorId, Effects, Message, Publication, Timer, WorkflowStart};
 pub use engine::Engines;
 pub use error::DurableError;
-pub use host::{Codes, code_host};
+pub use host::{Codes, RunJobsFn, code_host, start_host};
 pub use runner::DurableCode;
 pub use services::OpenProducer;
 pub use tiebeam_api::durable::{
     ActorSummary, ActorView, DeadLetter, EventView, KindView, MessageView, OutboxView, Overview, RowView, TimerView,
 };
-pub use tx::Tx;
+pub use tiebeam_durable_code::limits;
+use tiebeam_durable_code::{actor, effects, error, job, json, runner, tx};
+pub use tx::{Tx, WorkflowName};
+
+const _: () = assert!(
+    limits::PARTITIONS == tiebeam_workflow::limits::PARTITIONS
+        && limits::WORKFLOW_ID_BYTES_MAX == tiebeam_workflow::limits::ID_BYTES_MAX
+        && limits::TOPIC_NAME_BYTES_MAX == tiebeam_topics::catalog::TOPIC_NAME_BYTES_MAX
+);
 
 /// The items that generated code uses.
 #[doc(hidden)]

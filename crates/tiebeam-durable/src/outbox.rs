@@ -149,7 +149,7 @@ impl Task {
 
     /// Returns the reason if the start is refused for good.
     async fn start_workflow(&self, row: &Outgoing) -> Result<Option<String>, String> {
-        let Outgoing::Workflow { start: WorkflowStart { name, is_deployed, id, input }, .. } = row else {
+        let Outgoing::Workflow { start: WorkflowStart { name, is_deployed, id, input, .. }, .. } = row else {
             return Ok(None);
         };
         let (workflows, input) = (&self.shared.workflows, input.clone());

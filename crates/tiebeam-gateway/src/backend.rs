@@ -91,7 +91,9 @@ impl Backend {
         Self { protocol: Protocol::None(reason.into()), actor: None }
     }
 
-    pub(crate) fn with_actor(self, actor: Pid) -> Self {
+    /// Registers the instance as this actor, so that actors can send it their own messages.
+    #[must_use]
+    pub fn with_actor(self, actor: Pid) -> Self {
         Self { actor: Some(actor), ..self }
     }
 

@@ -95,6 +95,15 @@ impl Endpoint {
         Ok(())
     }
 
+    /// Changes the version with which an actor is registered, without a gap. Does nothing if it isn't registered.
+    pub fn set_version(&mut self, version: &str) {
+        if let Some((((service, id), _), actor)) = self.registered.as_ref().zip(self.instance.backend.actor) {
+            let spec = InstanceSpec::new(service, id).version(version).when_cut_off(WhenCutOff::ServeStale);
+            // After an error it stays registered as before.
+            let _ = self.services.register(spec, &self.system.addr::<Supervisor>(actor));
+        }
+    }
+
     /// Ends the registration. Calls that are running continue; those that arrive later go to other instances.
     pub fn deregister(&mut self) {
         let Some((name, _guard)) = self.registered.take() else { return };

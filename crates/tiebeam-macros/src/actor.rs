@@ -1,6 +1,7 @@
 //! Expands `#[actor]` on an inherent `impl` block.
 
 mod hooks;
+mod module;
 
 use proc_macro2::TokenStream;
 use quote::{ToTokens, quote};
@@ -11,6 +12,7 @@ use crate::client::{self, combine_errors};
 use crate::message::{Owner, handler};
 use crate::method::{Kind, Marker, Method, ReplyMode, take_marker};
 use hooks::Hooks;
+pub(crate) use module::expand_in_module;
 
 /// The options in `#[actor(..)]`.
 struct Options {
@@ -28,6 +30,13 @@ struct Actor {
 
 /// Expands `#[actor]`. After a mistake the original block is kept, because its absence would cause further errors.
 pub(crate) fn expand(options: TokenStream, item: TokenStream) -> TokenStream {
+    expand_with(item, |block| {
+        Actor::read(options, block)
+            .map(|actor| actor.expand(block, actor.table(&actor.owner(block)), &["Addr", "NamedAddr"]))
+    })
+}
+
+fn expand_with(item: TokenStream, generate: impl FnOnce(&mut ItemImpl) -> Result<TokenStream>) -> TokenStream {
     let mut block: ItemImpl = match syn::parse2(item.clone()) {
         Ok(block) => block,
         Err(error) => {
@@ -36,8 +45,7 @@ pub(crate) fn expand(options: TokenStream, item: TokenStream) -> TokenStream {
             return quote!(#error #item);
         }
     };
-    let generated = Actor::read(options, &mut block).map(|actor| actor.expand(&block));
-    let generated = generated.unwrap_or_else(|error| error.into_compile_error());
+    let generated = generate(&mut block).unwrap_or_else(|error| error.into_compile_error());
     quote!(#block #generated)
 }
 
@@ -126,7 +134,8 @@ impl Actor {
         Owner { name: &self.name, generics: &block.generics, ty: &block.self_ty, vis: &self.options.vis }
     }
 
-    fn expand(&self, block: &ItemImpl) -> TokenStream {
+    /// Generates all items. `table` has those of `impl Actor` that aren't hooks.
+    fn expand(&self, block: &ItemImpl, table: Option<TokenStream>, addresses: &[&str]) -> TokenStream {
         let owner = self.owner(block);
         let (parameters, _, clause) = block.generics.split_for_impl();
         let actor = &block.self_ty;
@@ -135,8 +144,8 @@ impl Actor {
             let message = owner.message_type(method);
             handler(method, method.reply_mode(), &message, actor, &block.generics)
         });
-        let client = (!self.methods.is_empty()).then(|| client::client(&owner, &self.methods));
-        let (hooks, table) = (self.hooks.expand(), self.table(&owner));
+        let client = (!self.methods.is_empty()).then(|| client::client(&owner, &self.methods, addresses));
+        let hooks = self.hooks.expand();
         quote! {
             #(#structs)*
 

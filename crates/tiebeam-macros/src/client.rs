@@ -73,8 +73,8 @@ pub(crate) fn try_name(method: &Method) -> Ident {
     format_ident!("try_{}", method.name)
 }
 
-/// Generates the client trait and its implementations for `Addr` and `NamedAddr`.
-pub(crate) fn client(owner: &Owner<'_>, methods: &[Method]) -> TokenStream {
+/// Generates the client trait and its implementations for the types `addresses`.
+pub(crate) fn client(owner: &Owner<'_>, methods: &[Method], addresses: &[&str]) -> TokenStream {
     let (trait_name, vis, actor, lint_allowances) = (client_name(owner), owner.vis, owner.ty, lint_allowances());
     let (generics, (parameters, arguments, clause)) = (owner.generics, owner.generics.split_for_impl());
     let declared = methods.iter().map(|method| declaration(owner, method));
@@ -84,7 +84,7 @@ pub(crate) fn client(owner: &Owner<'_>, methods: &[Method]) -> TokenStream {
          not wait for room in the mailbox.",
         owner.name
     );
-    let implemented = ["Addr", "NamedAddr"].map(|address| {
+    let implemented = addresses.iter().map(|address| {
         let address = format_ident!("{address}");
         let methods = methods.iter().map(|method| definition(owner, method));
         quote! {

@@ -27,6 +27,12 @@ pub fn actor(options: TokenStream, item: TokenStream) -> TokenStream {
     actor::expand(options.into(), item.into()).into()
 }
 
+/// Makes a type an actor of a WebAssembly module. Documented as `tiebeam_guest::actor`.
+#[proc_macro_attribute]
+pub fn module_actor(options: TokenStream, item: TokenStream) -> TokenStream {
+    actor::expand_in_module(options.into(), item.into()).into()
+}
+
 /// Makes a type a durable actor. Documented as `tiebeam::durable`.
 #[proc_macro_attribute]
 pub fn durable(options: TokenStream, item: TokenStream) -> TokenStream {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tiebeam_actor::System;
 use tiebeam_admin::Bound;
-use tiebeam_agent::{Agent, NodeDescription};
+use tiebeam_agent::{Agent, Clients, NodeDescription};
 use tiebeam_cluster::Cluster;
 use tiebeam_event_store::EventStore;
 use tiebeam_log::{Groups, Starts};
@@ -330,7 +330,9 @@ impl Node {
 fn agent(config: &Config, handle: &Handle) -> Agent {
     let node = &config.node;
     let node = NodeDescription { dir: node.dir.clone(), zone: node.zone.clone(), labels: node.labels.clone() };
-    Agent::new(&config.services, node, &handle.context, handle.deployments().clone())
+    let (gateway, topics) = (handle.deployments().clone(), handle.topics().clone());
+    let clients = Clients { gateway, topics, durable_actors: handle.durable_actors().clone() };
+    Agent::new(&config.services, node, &handle.context, clients)
 }
 
 fn event_store(config: &Config, handle: &Handle, disk: Arc<dyn Disk>) -> EventStore {

@@ -1,5 +1,7 @@
-//! Deployments in backups: one piece for each, with its versions. Assignments and drains name this cluster's nodes, so
-//! they are left out.
+//! Deployments in backups: one piece for each, with its versions, and one for each of its modules. Assignments and
+//! drains name this cluster's nodes, so they are left out, and so are the states that instances hand over.
+
+use std::collections::BTreeSet;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -10,6 +12,7 @@ use tiebeam_subsystem::Context;
 use tiebeam_subsystem::backup::{BackupError, BackupReader, BackupSource, BackupWriter, Restore};
 use tiebeam_wire::ClusterVersion;
 
+use crate::modules;
 use crate::store::{DamagedRecord, decode};
 
 /// Exports the deployments of a cluster to backups, and restores them.
@@ -34,7 +37,12 @@ impl DeploymentBackup {
             }
             deployment.failures.clear();
             let name = deployment.name.clone();
-            let versions = below(keys::versions_of(&name)).map(decode).collect::<Result<_, _>>().map_err(damaged)?;
+            let versions: Result<Vec<Version>, _> = below(keys::versions_of(&name)).map(decode).collect();
+            let versions = versions.map_err(damaged)?;
+            for sha256 in hashes(&versions) {
+                let module = below(keys::module(&name, sha256)).map(|part| &*part.value).collect::<Vec<_>>().concat();
+                to.put(format!("{name}/{sha256}"), module.into()).await?;
+            }
             to.count("deployments", 1);
             to.put(name, encode(&Saved { deployment, versions })?.into()).await?;
         }
@@ -53,10 +61,15 @@ impl DeploymentBackup {
     }
 
     async fn restore_all(&self, from: &dyn BackupReader) -> Result<(), BackupError> {
-        for piece in from.list("") {
+        for piece in from.list("").into_iter().filter(|piece| !piece.name.contains('/')) {
             let damaged = |error| BackupError::Damaged(format!("deployment {} can't be decoded: {error}", piece.name));
             let saved: Saved = serde_json::from_slice(&from.get(&piece.name).await?).map_err(damaged)?;
             let name = &saved.deployment.name;
+            for sha256 in hashes(&saved.versions) {
+                modules::store(&self.0.kv, name, &from.get(&format!("{name}/{sha256}")).await?)
+                    .await
+                    .map_err(failed)?;
+            }
             // The comparison fails if an interrupted restore has written it.
             let mut txn = Txn::put_if(keys::deployment(name), Revision(0), encode(&saved.deployment)?);
             for version in &saved.versions {
@@ -88,6 +101,10 @@ impl BackupSource for DeploymentBackup {
     fn restore<'a>(&'a self, from: &'a dyn BackupReader, _: &'a Restore) -> BoxFuture<'a, Result<(), BackupError>> {
         self.restore_all(from).boxed()
     }
+}
+
+fn hashes(versions: &[Version]) -> BTreeSet<&str> {
+    versions.iter().filter_map(|version| Some(&*version.spec.module.as_ref()?.sha256)).collect()
 }
 
 fn failed(error: KvError) -> BackupError {

@@ -18,6 +18,7 @@ mod inbox;
 mod lag;
 mod leader;
 mod logs;
+mod modules;
 mod operations;
 mod orchestrator;
 mod pages;

@@ -1,10 +1,12 @@
 //! The admin operations of deployments.
 
 use tiebeam_admin::{Call, Operations, Problem};
-use tiebeam_api::deployment::{AppliedView, DeploymentDetails, DeploymentSpec, DeploymentView, HostView};
+use tiebeam_api::deployment::{
+    AppliedView, DeploymentDetails, DeploymentSpec, DeploymentView, HostView, ModuleView, check_module, check_name,
+};
 use tiebeam_api::operations::{
     ApplyDeployment, CancelHostDrain, DeleteDeployment, DrainHost, GetDeployment, GetDeploymentSpec, ListDeployments,
-    ListHosts, RollBackDeployment, ScaleDeployment,
+    ListHosts, RollBackDeployment, ScaleDeployment, StoreModule,
 };
 use tiebeam_deployments::keys;
 use tiebeam_kv::Keys;
@@ -13,12 +15,14 @@ use tiebeam_wire::NodeId;
 use crate::client::Client;
 use crate::events::record_request;
 use crate::logs::logs;
+use crate::modules;
 use crate::records::not_found;
 
 pub(crate) fn operations(client: &Client) -> Operations {
     Operations::default()
         .with_state(client, list)
         .with_state(client, apply)
+        .with_state(client, store_module)
         .with_state(client, details)
         .with_state(client, spec)
         .with_state(client, scale)
@@ -43,6 +47,14 @@ async fn apply(client: Client, call: Call, request: ApplyDeployment) -> Result<A
     }
     let applied = records.apply(&spec, call.caller().name(), client.context.cluster.clock().now_ms()).await;
     applied.inspect(|applied| record_request(&client.context, &call, "deployment.applied", &spec.name, applied))
+}
+
+async fn store_module(client: Client, _: Call, request: StoreModule) -> Result<ModuleView, Problem> {
+    check_name(&request.name).map_err(|error| Problem::invalid(error.to_string()))?;
+    check_module(&request.module).map_err(|reason| Problem::invalid(format!("the module is not valid: {reason}")))?;
+    let mut view = ModuleView::default();
+    view.sha256 = modules::store(client.records()?.0, &request.name, &request.module).await?;
+    Ok(view)
 }
 
 async fn details(client: Client, _: Call, request: GetDeployment) -> Result<DeploymentDetails, Problem> {
@@ -71,6 +83,7 @@ async fn roll_back(client: Client, call: Call, request: RollBackDeployment) -> R
 }
 
 async fn delete(client: Client, call: Call, request: DeleteDeployment) -> Result<(), Problem> {
+    client.records()?.delete_unapplied_modules(&request.name).await?;
     let deleted = client.records()?.update(&request.name, |deployment| {
         deployment.is_deleted = true;
         Ok(())

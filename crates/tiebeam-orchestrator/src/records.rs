@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use serde::Serialize;
 use tiebeam_admin::Problem;
-use tiebeam_api::deployment::{AppliedView, DeploymentSpec, NAME_BYTES_MAX};
+use tiebeam_api::deployment::{AppliedView, DeploymentSpec, NAME_BYTES_MAX, check_name};
 use tiebeam_deployments::{Deployment, Version, keys};
-use tiebeam_kv::{Keys, Kv, Op, Pair, Revision, Txn, TxnReply};
+use tiebeam_kv::{Compare, Keys, Kv, Op, Pair, Revision, Txn, TxnReply};
 
+use crate::modules;
 use crate::store::decode;
 
 /// The number of deployments of a cluster.
@@ -64,6 +65,7 @@ impl Records<'_> {
         for attempt in 0..ATTEMPTS_MAX {
             pause_before(attempt).await;
             let before = self.find(&spec.name).await?;
+            modules::check_stored(self.0, spec).await?;
             let (after, version) = match before.clone() {
                 Some((mut deployment, _)) => {
                     let version = deployment.apply(spec.clone(), by, at_ms).map_err(Problem::conflict)?;
@@ -79,8 +81,10 @@ impl Records<'_> {
             };
             let mut ops = Vec::new();
             if let Some(version) = version {
-                let outdated = self.versions(&spec.name).await?.into_iter().filter(|old| !after.keeps(old.number));
-                ops.extend(outdated.map(|old| Op::Delete(Keys::One(keys::version(&spec.name, old.number)))));
+                let stored = self.versions(&spec.name).await?;
+                let (kept, outdated): (Vec<_>, Vec<_>) = stored.iter().partition(|old| after.keeps(old.number));
+                ops.extend(modules::delete_others(&spec.name, kept.iter().map(|kept| &kept.spec).chain([spec])));
+                ops.extend(outdated.iter().map(|old| Op::Delete(Keys::One(keys::version(&spec.name, old.number)))));
                 ops.push(Op::put(keys::version(&spec.name, version.number), encode(&version)?));
             }
             if let Some(applied) = self.replace(before, &after, ops).await? {
@@ -103,6 +107,15 @@ impl Records<'_> {
             }
         }
         Err(contended(name))
+    }
+
+    /// Deletes the modules that were stored for a deployment which was never applied.
+    pub(crate) async fn delete_unapplied_modules(self, name: &str) -> Result<(), Problem> {
+        if check_name(name).is_ok() {
+            let compare = vec![Compare::changed(keys::deployment(name), Revision(0))];
+            self.0.txn(&Txn { compare, ..Txn::of(vec![Op::Delete(Keys::Prefix(keys::modules_of(name)))]) }).await?;
+        }
+        Ok(())
     }
 
     /// Changes an existing deployment without touching its versions.

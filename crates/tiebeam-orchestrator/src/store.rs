@@ -84,6 +84,7 @@ mod tests {
             is_exclusive: false,
             cause: Cause::Missing,
             is_waiting: false,
+            module: None,
         })
     }
 

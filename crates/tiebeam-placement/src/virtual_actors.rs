@@ -3,6 +3,7 @@
 mod activation_manager;
 mod call;
 mod gateway;
+mod handover;
 mod host;
 mod ring;
 
@@ -11,7 +12,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tiebeam_actor::{Actor, CALL_TIMEOUT, CallError, Dispatch, ExitReason};
+use tiebeam_actor::{Actor, CALL_TIMEOUT, CallError, CodeChange, Dispatch, ExitReason};
 use tiebeam_registry::replicated::ClusterRegistryError;
 use tiebeam_registry::watch::WatchError;
 use tiebeam_wire::{NodeId, Role};
@@ -207,7 +208,7 @@ impl Default for HostingConfig {
 impl HostingConfig {
     pub(crate) fn rules(self, is_singleton: bool) -> Rules {
         let Self { idle, activations_max, waiting_max, .. } = self;
-        Rules { idle: idle.max(IDLE_MIN), activations_max, waiting_max, is_singleton }
+        Rules { idle: idle.max(IDLE_MIN), activations_max, waiting_max, is_singleton, hands_over: false }
     }
 }
 
@@ -233,6 +234,26 @@ impl VirtualActors {
         self.open(kind.name, hosting, false, args, PhantomData::<A>).await
     }
 
+    /// Hosts a kind as [`VirtualActors::host`] does, whose actors keep their state when they move to another node: when
+    /// a host stops, or a new one takes its share. The next activation then [imports](CodeChange::import) the state.
+    ///
+    /// The state is lost if its node dies, if no other node hosts the kind, or if the actor stops because it is idle.
+    /// If the import fails, the node logs an error and calls `init`.
+    ///
+    /// # Errors
+    /// [`HostError`] if this node can't host the kind.
+    pub async fn host_with_handover<A: CodeChange>(
+        &self,
+        kind: &Kind<A>,
+        hosting: HostingConfig,
+        args: impl Fn(Activation) -> A::Args + Send + Sync + 'static,
+    ) -> Result<(), HostError> {
+        let args = Arc::new(args);
+        let handover = handover::Handover::of::<A>(Arc::clone(&args));
+        self.open_with(kind.name, (hosting, false), start::<A>(move |activation| args(activation)), Some(handover))
+            .await
+    }
+
     pub(crate) async fn open<A: Actor>(
         &self,
         kind: &'static str,
@@ -241,14 +262,21 @@ impl VirtualActors {
         args: impl Fn(Activation) -> A::Args + Send + Sync + 'static,
         _: PhantomData<A>,
     ) -> Result<(), HostError> {
+        self.open_with(kind, (hosting, is_singleton), start::<A>(args), None).await
+    }
+
+    async fn open_with(
+        &self,
+        kind: &'static str,
+        (hosting, is_singleton): (HostingConfig, bool),
+        start: host::Start,
+        handover: Option<handover::Handover>,
+    ) -> Result<(), HostError> {
         if hosting.role.is_some_and(|role| role != self.node.me().role) {
             return Ok(());
         }
-        let start: host::Start = Arc::new(move |activation, starter| {
-            let args = args(activation);
-            Box::pin(async move { starter.spawn::<A>(args).await.map(|addr| addr.pid()) })
-        });
-        host::open(&self.node, kind, hosting.rules(is_singleton), start).await
+        let rules = Rules { hands_over: handover.is_some(), ..hosting.rules(is_singleton) };
+        host::open(&self.node, kind, rules, (start, handover)).await
     }
 
     /// Stops hosting a kind, and returns after its actors here have ended and their shards are released. Returns
@@ -275,6 +303,13 @@ impl VirtualActors {
     pub fn activations<A>(&self, kind: &Kind<A>) -> usize {
         self.node.virtual_actors().host(kind.name).map_or(0, |host| host.activations())
     }
+}
+
+fn start<A: Actor>(args: impl Fn(Activation) -> A::Args + Send + Sync + 'static) -> host::Start {
+    Arc::new(move |activation, starter| {
+        let args = args(activation);
+        Box::pin(async move { starter.spawn::<A>(args).await.map(|addr| addr.pid()) })
+    })
 }
 
 impl<A: Actor> VirtualRef<A> {

@@ -9,5 +9,5 @@ pub use tiebeam_node::durable::__private;
 pub use tiebeam_node::durable::{
     ActorId, ActorSummary, ActorView, Actors, Call, DeadLetter, Durable, DurableActors, DurableCode, DurableError,
     Effects, EventView, JsonCall, KindView, Message, MessageView, NoEvent, OutboxView, Overview, Publication, RowView,
-    Timer, TimerView, Tx, WorkflowStart, limits,
+    Timer, TimerView, Tx, WorkflowName, WorkflowStart, limits,
 };

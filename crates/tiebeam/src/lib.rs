@@ -62,6 +62,7 @@
 //!
 //! The feature `backup` includes `node`, and lets nodes write backups to a directory or to S3.
 //! The feature `docker` adds the module `docker`, which makes containers children of supervisors.
+//! The feature `wasm` includes `node`, and lets nodes run deployments of WebAssembly modules.
 //! The feature `protobuf` lets types of `prost` travel between nodes as `Protobuf`, to ports, and through topics.
 //! The features `rabbitmq`, `kafka-bridge` and `graph` add connectors for bridges and pipelines, and `schemas` adds the
 //! schema registry. Each includes `node`.

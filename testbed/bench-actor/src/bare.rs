@@ -21,6 +21,7 @@ pub(crate) async fn measure(shape: Shape, count: u64) -> anyhow::Result<f64> {
         Shape::IdleBytes => load::idle_bytes(count).await,
         Shape::TickerP99 => load::ticker(count).await,
         Shape::Restart => anyhow::bail!("tokio restarts nothing"),
+        Shape::ModuleCallRtt | Shape::ModuleIdleBytes => anyhow::bail!("tokio runs no modules"),
     }
 }
 

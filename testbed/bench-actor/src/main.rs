@@ -15,6 +15,7 @@ mod flood;
 mod ours;
 mod peer;
 mod shape;
+mod upgrades;
 mod watch;
 
 use anyhow::Context;
@@ -42,6 +43,9 @@ struct Options {
     /// Instead, flood a mailbox under each overflow policy.
     #[arg(long)]
     flood: bool,
+    /// Instead, upgrade 10,000 actors of a module and roll them back, this often.
+    #[arg(long, value_name = "ROUNDS", value_parser = clap::value_parser!(u32).range(2..))]
+    upgrades: Option<u32>,
     /// Take one measurement in this process and print it.
     #[arg(long, hide = true, num_args = 2, value_names = ["SHAPE", "PEER"])]
     one: Option<Vec<String>>,
@@ -57,7 +61,7 @@ fn main() -> anyhow::Result<()> {
         // Skip the shutdown, which takes some peers seconds with a million actors.
         std::process::exit(0);
     }
-    if options.crowd || options.flood {
+    if options.crowd || options.flood || options.upgrades.is_some() {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(peer::WORKERS).enable_time().build()?;
         return runtime.block_on(async {
@@ -66,6 +70,9 @@ fn main() -> anyhow::Result<()> {
             }
             if options.flood {
                 tokio::spawn(flood::run()).await??;
+            }
+            if let Some(rounds) = options.upgrades {
+                tokio::spawn(upgrades::run(rounds)).await??;
             }
             Ok(())
         });
@@ -85,7 +92,12 @@ fn main() -> anyhow::Result<()> {
 /// Takes all measurements, each in a process of its own.
 fn measure(shapes: &[Shape], options: &Options) -> anyhow::Result<Vec<Row>> {
     let peers = peer::available();
-    let mut rows: Vec<_> = shapes.iter().map(|shape| shape.row(&peers)).collect();
+    let has_module = ours::module::path("first").exists();
+    if !has_module {
+        eprintln!("bench-actor: modules are skipped: scripts/build-modules.sh hasn't built one");
+    }
+    let shapes = shapes.iter().filter(|shape| has_module || shape.native().is_none());
+    let mut rows: Vec<_> = shapes.map(|shape| shape.row(&peers)).collect();
     bench::run(&mut rows, options.rounds, |shape, peer| {
         let args = ["--one", shape, peer, "--quick"];
         bench::in_a_process_of_its_own(if options.quick { &args } else { &args[..3] })

@@ -3,6 +3,7 @@
 mod call;
 mod cast;
 mod idle;
+pub(crate) mod module;
 mod pairs;
 mod restart;
 mod ring;
@@ -36,6 +37,8 @@ pub(crate) async fn measure(shape: Shape, count: u64) -> anyhow::Result<f64> {
         Shape::Skynet1m => skynet::sum(&system, count).await,
         Shape::IdleBytes => idle::bytes(&system, count).await,
         Shape::Restart => restart::until_named(&system, count).await,
+        Shape::ModuleCallRtt => module::rtt(&system, count).await,
+        Shape::ModuleIdleBytes => module::idle_bytes(&system, count).await,
         Shape::TickerP99 => ticker::jitter(&system, count).await,
     }
 }

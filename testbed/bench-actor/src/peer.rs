@@ -60,7 +60,7 @@ impl Peer {
         match self {
             Self::Tiebeam => true,
             Self::Beam => shape != Shape::CallFromTask,
-            Self::Tokio => !matches!(shape, Shape::Restart),
+            Self::Tokio => shape != Shape::Restart && shape.native().is_none(),
             Self::Ractor | Self::Kameo => CRATE_SHAPES.contains(&shape),
             Self::Tellus => TELLUS_SHAPES.contains(&shape),
         }
@@ -70,7 +70,7 @@ impl Peer {
     pub(crate) fn measure(self, shape: Shape, scale: Scale) -> anyhow::Result<f64> {
         let count = self.count(shape, scale);
         if self == Self::Beam {
-            return beam::measure(shape, count);
+            return beam::measure(shape.native().unwrap_or(shape), count);
         }
         let runtime = Builder::new_multi_thread().worker_threads(WORKERS).enable_time().build()?;
         if let Some(count) = shape.warm_up(count) {

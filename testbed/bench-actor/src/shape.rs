@@ -35,6 +35,10 @@ pub(crate) enum Shape {
     /// The jitter of a 1 ms ticker while 1,000 actors flood each other.
     #[value(name = "ticker_p99")]
     TickerP99,
+    /// As `call_rtt`, but our server is in a WebAssembly module.
+    ModuleCallRtt,
+    /// As `idle_bytes`, but our actor is in a WebAssembly module, and has handled a call.
+    ModuleIdleBytes,
 }
 
 /// How much work a measurement does.
@@ -61,7 +65,7 @@ impl Shape {
     const fn unit(self) -> &'static str {
         match self {
             Self::Skynet1m => "ms",
-            Self::IdleBytes => "bytes",
+            Self::IdleBytes | Self::ModuleIdleBytes => "bytes",
             Self::TickerP99 => "us",
             _ => "ns",
         }
@@ -77,6 +81,10 @@ impl Shape {
                 "resident memory less what the caller keeps to reach them, 1,000,000 actors, of ractor and kameo 100,000; \
                  beam: 100,000 gen_servers by erlang:memory(processes)",
             ),
+            Self::ModuleCallRtt => Some("a module in Rust, called by a native actor; beam as in call_rtt"),
+            Self::ModuleIdleBytes => Some(
+                "proportional resident memory and page tables, 10,000 actors of a module in Rust; beam as in idle_bytes",
+            ),
             Self::Restart => Some("the killer polls the name; ours yields between polls, as beam does by itself"),
             Self::TickerP99 => Some(
                 "lateness beside the steadiest schedule of 1 ms that fits, ticks slept through included; 1,000 actors \
@@ -89,7 +97,8 @@ impl Shape {
     /// Returns how many calls, messages, hops, starts, leaves, actors, restarts or ticks are measured.
     pub(crate) const fn count(self, scale: Scale) -> u64 {
         let full = match self {
-            Self::CallRtt | Self::CallFromTask | Self::SpawnStop => 300_000,
+            Self::CallRtt | Self::CallFromTask | Self::SpawnStop | Self::ModuleCallRtt => 300_000,
+            Self::ModuleIdleBytes => 10_000,
             Self::Cast1to1 | Self::Cast8to1 | Self::Ring1000 | Self::Skynet1m | Self::IdleBytes => 1_000_000,
             Self::Pairs100 => 2_000_000,
             Self::Restart => 2_000,
@@ -105,8 +114,17 @@ impl Shape {
     /// that measure a cold start have no warm-up.
     pub(crate) const fn warm_up(self, count: u64) -> Option<u64> {
         match self {
-            Self::Skynet1m | Self::IdleBytes | Self::TickerP99 => None,
+            Self::Skynet1m | Self::IdleBytes | Self::ModuleIdleBytes | Self::TickerP99 => None,
             _ => Some(count / 10),
+        }
+    }
+
+    /// Returns the same shape with native actors, if it is one of modules.
+    pub(crate) const fn native(self) -> Option<Self> {
+        match self {
+            Self::ModuleCallRtt => Some(Self::CallRtt),
+            Self::ModuleIdleBytes => Some(Self::IdleBytes),
+            _ => None,
         }
     }
 

@@ -31,6 +31,17 @@ pub(crate) fn resident_bytes() -> anyhow::Result<u64> {
     Ok(kib * 1024)
 }
 
+/// Returns the resident memory, in which a page that is mapped several times counts once, and that of the page tables.
+pub(crate) fn proportional_bytes() -> anyhow::Result<u64> {
+    let kib = |file: &str, name: &str| -> anyhow::Result<u64> {
+        let text = fs::read_to_string(file)?;
+        let line =
+            text.lines().find_map(|line| line.strip_prefix(name)).with_context(|| format!("no {name} in {file}"))?;
+        Ok(line.trim().trim_end_matches("kB").trim().parse()?)
+    };
+    Ok((kib("/proc/self/smaps_rollup", "Pss:")? + kib("/proc/self/status", "VmPTE:")?) * 1024)
+}
+
 /// Returns the memory of each of `count` idle actors, without the caller's handles to them.
 pub(crate) fn bytes_each(before: u64, count: u64, bytes_per_handle: usize) -> anyhow::Result<f64> {
     let bytes = resident_bytes()?.saturating_sub(before) as f64;

@@ -141,6 +141,7 @@ impl<'a, A: Dispatch<M, Mode>, M: Send + 'static, Mode: 'static> Call<'a, A, M, 
             Target::Remote(system, node, to) => State::Remote(Box::pin(async move {
                 remote::call::<A, M, A::Answer>(&system, node, to, message, deadline).await
             })),
+            Target::Encoded(receiver) => State::Remote(receiver.call::<A, M, A::Answer>(&message, timeout)?),
         })
     }
 }

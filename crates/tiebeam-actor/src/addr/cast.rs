@@ -57,6 +57,7 @@ impl<'a, A: Dispatch<M, Mode>, M: Send + 'static, Mode: 'static> Cast<'a, A, M, 
                 let room = remote::cast::<A, M>(&system, node, to, &message)?;
                 return Ok(room.map(|room| -> BoxFuture<'static, _> { Box::pin(room.map(Ok)) }));
             }
+            Target::Encoded(receiver) => return receiver.cast::<A, M>(&message).map(Some),
         };
         match cell.admit()? {
             Admission::Granted => {}
@@ -114,6 +115,7 @@ where
             RemoteRoom::Full(_) => Err(CallError::Overloaded),
             RemoteRoom::Available | RemoteRoom::Unknown => remote::cast::<A, M>(&system, node, to, &message).map(drop),
         },
+        Target::Encoded(receiver) => receiver.try_cast::<A, M>(&message),
     }
 }
 

@@ -4,14 +4,14 @@ use std::any::Any;
 
 use bytes::Bytes;
 use tiebeam_wire::codec::VALUE_BYTES_MAX;
-use tiebeam_wire::message::Format;
+use tiebeam_wire::message::{Format, Schema};
 use tiebeam_wire::{Instant, NodeId};
 
-use crate::message::{Encoder, table_of};
+use crate::message::{DecodeReply, Encoder, table_of};
 use crate::raw::transfer::{self, MovedCall, Transfer};
 use crate::remote::RemoteSignal;
 use crate::system::RemoteRoom;
-use crate::{Actor, CallError, Dest, RoomFuture, System};
+use crate::{Actor, CallError, Dest, Pid, RoomFuture, System};
 
 /// Sends a cast. Returns a future to await before the next cast, if too much data is queued.
 pub(super) fn cast<A: Actor, M: Send + 'static>(
@@ -43,7 +43,7 @@ fn cast_any(
 
 /// Explains why the router refused a message of `size` bytes. The router itself only says that it did.
 #[cold]
-const fn not_sent(size: usize) -> CallError {
+pub(super) const fn not_sent(size: usize) -> CallError {
     /// More than the sender, the receiver and the deadline add to a message.
     const HEADER_BYTES_MAX: usize = 1024;
     if size > VALUE_BYTES_MAX - HEADER_BYTES_MAX { CallError::TooLarge } else { CallError::NoConnection }
@@ -91,11 +91,33 @@ pub(super) async fn call<A: Actor, M: Send + 'static, R: Send + 'static>(
     message: M,
     deadline: Instant,
 ) -> Result<R, CallError> {
-    let (mut encoded, tag, reply_schema, decode_reply) = {
+    let (encoded, tag, reply_schema, decode_reply) = {
         let entry = table_of::<A>().entry_of::<M>().ok_or(CallError::Incompatible)?;
         (Encoded::new(system, node, entry.encoder(), &message)?, entry.tag, entry.schemas.reply, entry.decode_reply)
     };
     drop(message);
+    let body = send_call(system, (node, to), tag, encoded, deadline).await?;
+    decode(system, (reply_schema, decode_reply), &body)
+}
+
+/// Calls with a message that its sender has encoded, and returns the encoded reply.
+pub(super) async fn call_encoded(
+    system: &System,
+    to: Pid,
+    (tag, body): (u32, Bytes),
+    deadline: Instant,
+) -> Result<Bytes, CallError> {
+    let encoded = Encoded { system, body, moved_calls: Vec::new() };
+    send_call(system, (to.node, Dest::Pid(to)), tag, encoded, deadline).await
+}
+
+async fn send_call(
+    system: &System,
+    (node, to): (NodeId, Dest),
+    tag: u32,
+    mut encoded: Encoded<'_>,
+    deadline: Instant,
+) -> Result<Bytes, CallError> {
     if system.room_at(node, &to) != RemoteRoom::Available {
         let left = deadline.since(tiebeam_world::now());
         let room = system.wait_for_room_at(node, &to);
@@ -110,10 +132,17 @@ pub(super) async fn call<A: Actor, M: Send + 'static, R: Send + 'static>(
     system.route(node, signal).map_err(|_| not_sent(size))?;
     encoded.sent();
     let answer = tiebeam_world::timeout(left, &mut pending.answer).await.map_err(|_| CallError::Timeout)?;
-    let body = answer.unwrap_or(Err(CallError::NoConnection))?;
-    let reply: Box<dyn Any + Send> =
-        transfer::enter(&Transfer::received(system, &body), || decode_reply(reply_schema, &body)).map_err(|error| {
-            tracing::warn!(%node, tag, %error, "could not decode a reply from another node");
+    answer.unwrap_or(Err(CallError::NoConnection))
+}
+
+pub(super) fn decode<R: 'static>(
+    system: &System,
+    (schema, decode): (Schema, DecodeReply),
+    body: &[u8],
+) -> Result<R, CallError> {
+    let reply: Box<dyn Any + Send> = transfer::enter(&Transfer::received(system, body), || decode(schema, body))
+        .map_err(|error| {
+            tracing::warn!(reply = std::any::type_name::<R>(), %error, "could not decode a reply from another node");
             // Not `Incompatible`, which promises that the handler didn't run.
             CallError::Unanswered
         })?;

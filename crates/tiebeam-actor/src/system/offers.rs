@@ -31,12 +31,14 @@ pub(super) struct Offers {
     is_overloaded: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
-/// The two ways to start an offered actor.
+/// The ways to start an offered actor.
 #[derive(Clone)]
 pub(crate) struct Offered {
     pub(crate) start: StartOffered,
     /// Its type names the `Starter`, which belongs to a higher layer.
     pub(crate) from_json: Arc<dyn Any + Send + Sync>,
+    /// The `Handover`, which names the `Starter` too.
+    pub(crate) handover: Option<Arc<dyn Any + Send + Sync>>,
 }
 
 /// Starts an actor for a process on another node, from the encoded arguments of the request.

@@ -75,7 +75,7 @@ impl DeploymentSpec {
         require!(
             workload.is_some(),
             "the file",
-            "it needs exactly one of the tables [program], [container] and [actor]"
+            "it needs exactly one of the tables [program], [container], [actor] and [module]"
         );
         match workload {
             Some(Workload::Program(program)) => {
@@ -94,18 +94,28 @@ impl DeploymentSpec {
             }
             Some(Workload::Actor(actor)) => {
                 require!(!actor.offer.is_empty(), "actor.offer", "it is empty");
-                let args = actor.args.to_string();
-                for (table, variables) in [("env", &self.env), ("secrets", &self.secrets)] {
-                    for name in variables.keys() {
-                        let used = format!("\"${{{name}}}\"");
-                        require!(args.contains(&used), format!("{table}.{name}"), "actor.args doesn't contain {used}");
-                    }
-                }
+                self.check_variables_are_used("actor.args", &actor.args)?;
+            }
+            Some(Workload::Module(module)) => {
+                module.check()?;
+                self.check_variables_are_used("module.args", &module.args)?;
             }
             None => {}
         }
         require!(self.resources.memory.is_none_or(|memory| memory.bytes > 0), "resources.memory", "it is 0");
         require!(!self.placement.zones.contains(&String::new()), "placement.zones", "a zone is empty");
+        Ok(())
+    }
+
+    /// An actor gets variables only through its arguments.
+    fn check_variables_are_used(&self, key: &str, args: &Value) -> Checked {
+        let args = args.to_string();
+        for (table, variables) in [("env", &self.env), ("secrets", &self.secrets)] {
+            for name in variables.keys() {
+                let used = format!("\"${{{name}}}\"");
+                require!(args.contains(&used), format!("{table}.{name}"), "{key} doesn't contain {used}");
+            }
+        }
         Ok(())
     }
 
@@ -135,7 +145,7 @@ impl DeploymentSpec {
             "scale.min",
             "the instances take no calls, so nothing would start the first one"
         );
-        let is_measured = *by != ScaleBy::Cpu || self.actor.is_none();
+        let is_measured = *by != ScaleBy::Cpu || !self.runs_actors();
         require!(is_measured, "scale.by", "an actor has no process of its own; scale by busyness");
         Ok(())
     }
@@ -200,7 +210,11 @@ pub(crate) fn check_size(spec: &impl Serialize) -> Checked {
     Ok(())
 }
 
-pub(crate) fn check_name(name: &str) -> Checked {
+/// Checks the name of a deployment, a route or a schedule.
+///
+/// # Errors
+/// Says what a name may contain.
+pub fn check_name(name: &str) -> Result<(), InvalidSpec> {
     require!(
         is_name(name, "-_") && name.len() <= NAME_BYTES_MAX && !name.contains(char::is_uppercase),
         "name",

@@ -5,9 +5,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::module::ModuleSpec;
 use super::quantity::{Count, Cpu, Memory, TimeSpan};
 
-/// Describes a service that the cluster keeps running. It has exactly one of `program`, `container` and `actor`.
+/// Describes a service that the cluster keeps running. It has exactly one of `program`, `container`, `actor` and
+/// `module`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DeploymentSpec {
@@ -28,6 +30,9 @@ pub struct DeploymentSpec {
     /// The actor that each instance runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub actor: Option<ActorSpec>,
+    /// The WebAssembly module that each instance runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub module: Option<ModuleSpec>,
     /// Environment variables with their values.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub env: BTreeMap<String, String>,
@@ -55,10 +60,11 @@ impl DeploymentSpec {
     /// Returns what its instances run; none only if it isn't [valid](Self::check).
     #[must_use]
     pub const fn workload(&self) -> Option<Workload<'_>> {
-        match (&self.program, &self.container, &self.actor) {
-            (Some(program), None, None) => Some(Workload::Program(program)),
-            (None, Some(container), None) => Some(Workload::Container(container)),
-            (None, None, Some(actor)) => Some(Workload::Actor(actor)),
+        match (&self.program, &self.container, &self.actor, &self.module) {
+            (Some(program), None, None, None) => Some(Workload::Program(program)),
+            (None, Some(container), None, None) => Some(Workload::Container(container)),
+            (None, None, Some(actor), None) => Some(Workload::Actor(actor)),
+            (None, None, None, Some(module)) => Some(Workload::Module(module)),
             _ => None,
         }
     }
@@ -73,6 +79,12 @@ impl DeploymentSpec {
     #[must_use]
     pub fn is_same_version(&self, other: &Self) -> bool {
         *self == Self { count: self.count, scale: self.scale.clone(), ..other.clone() }
+    }
+
+    /// Returns whether its instances are actors within their nodes.
+    #[must_use]
+    pub const fn runs_actors(&self) -> bool {
+        self.actor.is_some() || self.module.is_some()
     }
 
     /// Returns whether its instances are called over HTTP.
@@ -90,13 +102,13 @@ impl DeploymentSpec {
     pub fn serves_messages(&self) -> bool {
         match self.workload() {
             Some(Workload::Program(program)) => !matches!(program.protocol, Protocol::None | Protocol::Http),
-            Some(Workload::Actor(_)) => true,
+            Some(Workload::Actor(_) | Workload::Module(_)) => true,
             _ => false,
         }
     }
 }
 
-/// The program, container or actor that the instances of a deployment run.
+/// The program, container, actor or module that the instances of a deployment run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Workload<'a> {
     /// A program of the node's machine.
@@ -105,6 +117,8 @@ pub enum Workload<'a> {
     Container(&'a ContainerSpec),
     /// An actor that the node offers.
     Actor(&'a ActorSpec),
+    /// A WebAssembly module that the cluster stores.
+    Module(&'a ModuleSpec),
 }
 
 /// Writes the kind and the name, such as `container nginx:1.27`. Arguments are left out, since they may be private.
@@ -114,6 +128,7 @@ impl fmt::Display for Workload<'_> {
             Self::Program(program) => write!(f, "program {}", program.command.first().map_or("", String::as_str)),
             Self::Container(container) => write!(f, "container {}", container.image),
             Self::Actor(actor) => write!(f, "actor {}", actor.offer),
+            Self::Module(module) => write!(f, "module {:.12}", module.sha256),
         }
     }
 }

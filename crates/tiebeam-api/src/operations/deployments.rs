@@ -1,4 +1,8 @@
-use crate::deployment::{AppliedView, DeploymentDetails, DeploymentSpec, DeploymentView, HostView, LogPage};
+use bytes::Bytes;
+
+use crate::deployment::{
+    AppliedView, DeploymentDetails, DeploymentSpec, DeploymentView, HostView, LogPage, ModuleView,
+};
 use crate::operation::format::{Json, NoContent};
 
 crate::operations! {
@@ -17,6 +21,21 @@ crate::operations! {
         body {
             /// The deployment.
             spec: DeploymentSpec as Json,
+        }
+    }
+
+    /// Stores a WebAssembly module for a deployment, which need not exist yet.
+    ///
+    /// Nothing runs until a spec names the module. Applying a spec deletes the modules that no version names.
+    StoreModule: POST "/api/deployments/{name}/modules" -> Json<ModuleView> {
+        role: Administrator,
+        path {
+            /// The name of the deployment.
+            name: String,
+        }
+        body {
+            /// The module in the binary format.
+            module: Bytes as Binary,
         }
     }
 

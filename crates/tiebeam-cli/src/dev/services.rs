@@ -21,7 +21,10 @@ pub(super) fn section(programs: &[String], images: &[String], edges: usize) -> R
         let option = if error.key.ends_with("images") { "--allow-image" } else { "--allow-program" };
         anyhow!("{option} {:?} can't be used: {}", error.value, error.reason)
     })?;
-    Ok(toml::to_string(&Table::from_iter([("services".to_owned(), Table::try_from(section)?.into())]))? + "\n")
+    let mut table = Table::try_from(section)?;
+    // Its default depends on the program, and a user's program may take the place of an edge.
+    table.remove("allow_modules");
+    Ok(toml::to_string(&Table::from_iter([("services".to_owned(), table.into())]))? + "\n")
 }
 
 /// Returns the section `[models]`, unless it has only defaults.

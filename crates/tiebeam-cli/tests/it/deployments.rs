@@ -1,5 +1,7 @@
 //! Tests `tiebeam deploy` against real nodes, which run shell scripts as services.
 
+mod modules;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -8,7 +8,7 @@ use tiebeam_wire::Instant;
 use super::host::Host;
 use crate::assignment::Assignment;
 use crate::deployment::{Deployment, Rollout};
-use crate::report::InstanceState;
+use crate::report::{InstanceReport, InstanceState};
 
 /// An instance is failing after this many restarts, or after it has stayed failed for this long.
 const RESTARTS_MAX: u32 = 3;
@@ -52,7 +52,7 @@ impl Allocation {
 
     /// Judges it by the last report of its node.
     pub(super) fn observe(&mut self, host: &Host, deployment: &Deployment, now: Instant) {
-        let reported = host.reported(self.assignment.id);
+        let reported = self.reported(host);
         self.health = match reported {
             _ if host.is_lost() => Health::Lost,
             _ if !host.is_up() => Health::Unknown,
@@ -76,9 +76,12 @@ impl Allocation {
     }
 
     fn observe_unhealthy(&mut self, host: &Host, timeout: TimeSpan, now: Instant) {
-        let reported = host.reported(self.assignment.id);
+        let reported = self.reported(host);
         let state = reported.map(|reported| &reported.state);
-        if let Some(InstanceState::Failed(reason) | InstanceState::Unhealthy(reason)) = state {
+        if let Some(
+            InstanceState::Failed(reason) | InstanceState::Unhealthy(reason) | InstanceState::NotUpgraded(reason),
+        ) = state
+        {
             self.reason.clone_from(reason);
         }
         self.failed_since = matches!(state, Some(InstanceState::Failed(_))).then(|| self.failed_since.unwrap_or(now));
@@ -86,6 +89,7 @@ impl Allocation {
             reported.restarts.saturating_sub(*self.forgiven_restarts.get_or_insert(reported.restarts))
         });
         let is_failing = self.health == Health::Failing
+            || self.is_not_upgraded(host)
             || restarts >= RESTARTS_MAX
             || self.failed_since.is_some_and(|since| now.since(since) >= FAILED_MAX)
             || now.since(*self.unhealthy_since.get_or_insert(now)) >= timeout.duration();
@@ -96,6 +100,16 @@ impl Allocation {
             };
         }
         self.health = if is_failing { Health::Failing } else { Health::Pending };
+    }
+
+    /// Returns its node's report of it, unless that is about the version before an upgrade.
+    pub(super) fn reported<'a>(&self, host: &'a Host) -> Option<&'a InstanceReport> {
+        host.reported(self.assignment.id).filter(|reported| reported.assignment.version == self.assignment.version)
+    }
+
+    /// Returns whether it fails only in that it has kept its code. Replacing it would lose its state.
+    pub(super) fn is_not_upgraded(&self, host: &Host) -> bool {
+        self.reported(host).is_some_and(|reported| matches!(reported.state, InstanceState::NotUpgraded(_)))
     }
 
     /// Says which instance has failed, where and why.

@@ -192,5 +192,7 @@ impl Hosts {
 }
 
 fn is_same(one: &InstanceReport, other: &InstanceReport) -> bool {
-    one.assignment.id == other.assignment.id && one.state == other.state && one.restarts == other.restarts
+    (one.assignment.id, one.assignment.version) == (other.assignment.id, other.assignment.version)
+        && one.state == other.state
+        && one.restarts == other.restarts
 }

@@ -4,7 +4,7 @@ use tiebeam_wire::Instant;
 
 use super::allocation::{Allocation, Health};
 use super::hosts::Hosts;
-use crate::assignment::Assignment;
+use crate::assignment::{Assignment, Cause, ModuleAssignment};
 use crate::change::Change;
 use crate::deployment::Deployment;
 
@@ -68,6 +68,16 @@ impl Instances {
         (allocation.health, allocation.forgiven_restarts) = (Health::Pending, Some(0));
         hosts[allocation.host].note_start(&allocation.assignment);
         changes.push(Change::Assign(allocation.assignment.clone()));
+    }
+
+    /// Changes the version of the only allocation of an instance, which reserves the same resources.
+    pub(super) fn upgrade(&mut self, number: u32, version: u64, module: ModuleAssignment) -> Change {
+        let allocation = &mut self.by_number[number as usize][0];
+        let upgraded =
+            Assignment { version, module: Some(module), cause: Cause::Update, ..allocation.assignment.clone() };
+        *allocation = Allocation::new(upgraded.clone(), allocation.host);
+        allocation.health = Health::Pending;
+        Change::Assign(upgraded)
     }
 
     /// Removes the allocation at `index` of an instance.

@@ -5,6 +5,7 @@ mod each_node;
 mod record;
 mod replace;
 mod settle;
+mod upgrade;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use super::allocation::{Allocation, Health};
 use super::hosts::Hosts;
 use super::placement::{NO_NODES, Obstacle, Placement};
 use super::tracked::Tracked;
-use crate::assignment::{Assignment, Cause};
+use crate::assignment::{Assignment, Cause, ModuleAssignment};
 use crate::change::Change;
 use crate::deployment::{Deployment, Rollout, Scaling};
 use crate::resources::Resources;
@@ -192,7 +193,9 @@ impl<'a> Pass<'a> {
 
     /// Returns how many instances may be replaced at a time.
     fn batch(&self) -> u32 {
-        if self.is_proven { (self.tracked.instances.end() / BATCH_DIVISOR).max(1) } else { 1 }
+        let (count, module) = (self.tracked.instances.end(), self.record().target.spec.module.as_ref());
+        let batch = if self.is_proven { count / BATCH_DIVISOR } else { count * module.map_or(0, |it| it.canary) / 100 };
+        batch.max(1)
     }
 
     fn placement(&self, which: Which) -> Placement<'_> {
@@ -248,6 +251,8 @@ impl<'a> Pass<'a> {
     fn assign(&mut self, number: u32, which: Which, host: usize, cause: Cause) {
         let record = &self.tracked.record;
         let version = record.fallback().filter(|_| which == Which::Fallback).unwrap_or(&record.target);
+        let handovers = &self.hosts[host].report.profile.allowed.handovers;
+        let hands_over = version.spec.actor.as_ref().is_some_and(|actor| handovers.contains(&actor.offer));
         let assignment = Assignment {
             id: self.hosts.next_id(),
             node: self.hosts[host].id,
@@ -255,9 +260,10 @@ impl<'a> Pass<'a> {
             instance: number,
             version: version.number,
             resources: Resources::of(&version.spec),
-            is_exclusive: version.spec.exclusive,
+            is_exclusive: version.spec.exclusive || hands_over,
             cause,
             is_waiting: true,
+            module: ModuleAssignment::of(&version.spec),
         };
         self.tracked.instances.reserve(assignment.clone(), host, self.hosts);
         self.in_flight += 1;

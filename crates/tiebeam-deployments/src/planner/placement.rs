@@ -133,6 +133,7 @@ impl<'a> Placement<'a> {
         let setting = tally.iter().find_map(|(obstacle, _)| match obstacle {
             Obstacle::NotAllowed(NotAllowed::Program(_) | NotAllowed::Variable(_)) => Some("services.allow_programs"),
             Obstacle::NotAllowed(NotAllowed::Image(_)) => Some("services.allow_images"),
+            Obstacle::NotAllowed(NotAllowed::Module) => Some("services.allow_modules"),
             _ => None,
         });
         sentence.extend(setting.map(|setting| format!("; see {setting}")));
@@ -156,6 +157,7 @@ impl<'a> Placement<'a> {
             Obstacle::NotAllowed(NotAllowed::Variable(name)) => format!("{does_not} allow the variable {name}"),
             Obstacle::NotAllowed(NotAllowed::Image(image)) => format!("{does_not} allow the image {image}"),
             Obstacle::NotAllowed(NotAllowed::Actor(actor)) => format!("{does_not} offer the actor {actor}"),
+            Obstacle::NotAllowed(NotAllowed::Module) => format!("{does_not} run modules"),
             Obstacle::NoDocker => "can't reach Docker".to_owned(),
             Obstacle::Draining => format!("{is} draining"),
             Obstacle::Overloaded => format!("{is} overloaded"),

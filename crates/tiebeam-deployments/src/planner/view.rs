@@ -122,7 +122,7 @@ fn state(tracked: &Tracked, hosts: &Hosts, view: &DeploymentView) -> (Deployment
 
 fn assigned(allocation: &Allocation, host: &Host) -> DeployedInstanceView {
     let assignment = &allocation.assignment;
-    let state = match host.reported(assignment.id).map(|reported| &reported.state) {
+    let state = match allocation.reported(host).map(|reported| &reported.state) {
         _ if host.is_lost() => "lost",
         None => "assigned",
         Some(InstanceState::Starting) => "starting",
@@ -130,6 +130,7 @@ fn assigned(allocation: &Allocation, host: &Host) -> DeployedInstanceView {
         Some(InstanceState::Unhealthy(_)) => "unhealthy",
         Some(InstanceState::Failed(_)) => "failed",
         Some(InstanceState::Stopping) => "stopping",
+        Some(InstanceState::NotUpgraded(_)) => "not upgraded",
     };
     let mut view = instance(assignment, host, state);
     view.reason = match assignment.cause {

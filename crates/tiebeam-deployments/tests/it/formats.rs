@@ -48,7 +48,15 @@ fn a_deployment_has_its_golden_keys_and_bytes() {
     let removal = Change::Remove { revision: 9, name: "web".to_owned() };
     let (record, versions) = ("tiebeam/deployments/records/web", "tiebeam/deployments/versions/web/");
     assert_eq!(removal.condition(), Some((record.to_owned(), 9)));
-    assert_eq!(removal.writes().unwrap(), [Write::Delete(record.to_owned()), Write::DeletePrefix(versions.to_owned())]);
+    let (modules, states) = ("tiebeam/deployments/modules/web/", "tiebeam/deployments/states/web/");
+    let [a, b, c] = [versions, modules, states].map(|prefix| Write::DeletePrefix(prefix.to_owned()));
+    assert_eq!(removal.writes().unwrap(), [Write::Delete(record.to_owned()), a, b, c]);
+    assert_eq!([keys::module("web", "ab"), keys::state("web", 3)], [format!("{modules}ab/"), format!("{states}3/")]);
+    let bytes = vec![0; 1024 * 1024 + 1];
+    let parts = keys::parts("k/", b"head", &bytes).map(|(key, part)| format!("{key} {}", part.len()));
+    assert_eq!(parts.collect::<Vec<_>>(), ["k/ 4", "k/00 1048576", "k/01 1"]);
+    golden::<tiebeam_deployments::ModuleAssignment>(r#"{"start_checksum":7,"canary_percent":10}"#);
+    golden::<tiebeam_deployments::InstanceState>(r#"{"not-upgraded":"why"}"#);
     assert_eq!(keys::version("web", 2), format!("{versions}0000000002"));
     assert_eq!(keys::drained_node("tiebeam/deployments/drained/5"), Some(NodeId(5)));
     assert!(tiebeam_api::RESERVED_PREFIXES.contains(&keys::PREFIX));

@@ -11,6 +11,7 @@ mod placement;
 mod scaling;
 mod simulation;
 mod updates;
+mod upgrades;
 mod volumes;
 
 #[test]

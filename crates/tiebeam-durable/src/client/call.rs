@@ -57,7 +57,10 @@ struct Untyped {
 
 impl<A: Durable> Actors<A> {
     /// Returns the handle of the actor with `key`. This sends nothing: every key has an actor.
-    pub fn get(&self, key: impl Into<String>) -> A::Ref {
+    pub fn get(&self, key: impl Into<String>) -> A::Ref
+    where
+        A::Ref: From<ActorRef>,
+    {
         ActorRef { client: self.client.clone(), actor: ActorId::new(A::KIND, key) }.into()
     }
 }
@@ -74,6 +77,19 @@ impl DurableActors {
     pub fn call(&self, kind: &str, key: &str, method: &str, arguments: &[u8]) -> JsonCall {
         let to = ActorRef { client: self.clone(), actor: ActorId::new(kind, key) };
         Call::new(to, method, checked_arguments(arguments), Origin::Outside, decode)
+    }
+
+    /// Calls any method for code that has the actor's type, and has encoded the arguments. The reply and the error are JSON.
+    #[doc(hidden)]
+    pub fn call_encoded(
+        &self,
+        actor: ActorId,
+        (method, arguments): (String, &[u8]),
+        idempotency_key: Option<String>,
+        timeout: Duration,
+    ) -> BoxFuture<'static, Result<String, DurableError<String>>> {
+        let (to, arguments) = (ActorRef { client: self.clone(), actor }, checked_arguments(arguments));
+        Untyped { to, method, arguments, origin: Origin::Typed, idempotency_key, timeout }.send()
     }
 }
 

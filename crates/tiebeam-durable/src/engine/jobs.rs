@@ -167,11 +167,12 @@ impl Engine {
     /// Chooses this node if it has the code, and else spreads the actors over the hosts.
     fn place(&self, actor: &ActorId) -> Option<Placement> {
         let tried = &self.active[actor].attempt.tried;
-        if self.shared.codes.get(&actor.kind).is_some() && !tried.contains(&None) {
+        let has_code = self.shared.codes.get(&actor.kind).is_some();
+        if has_code && !tried.contains(&None) {
             return Some(Placement::Here);
         }
         let mut hosts = hosts_of(&self.shared.cluster, &actor.kind);
-        hosts.retain(|host| !host.is_local() && !tried.contains(&Some(host.pid())));
+        hosts.retain(|host| !(tried.contains(&Some(host.pid())) || has_code && host.is_local()));
         // The low bits are alike within a partition.
         let at = ((crc32c(actor.key.as_bytes()) >> 16) as usize).checked_rem(hosts.len())?;
         Some(Placement::Host(hosts.swap_remove(at)))

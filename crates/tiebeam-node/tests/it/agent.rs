@@ -1,6 +1,7 @@
 //! Runs deployed programs and actors on edges.
 
 mod cluster;
+mod handover;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -180,6 +181,7 @@ async fn node_itself_refuses_what_it_does_not_allow_and_new_instances_under_over
             is_exclusive: false,
             cause: Cause::Missing,
             is_waiting: false,
+            module: None,
         };
         let version = Version { number: 1, spec, by: String::new(), at_ms: 0 };
         kv.put(&keys::version(&assignment.deployment, 1), serde_json::to_vec(&version).unwrap()).await.unwrap();

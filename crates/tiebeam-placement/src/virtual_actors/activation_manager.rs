@@ -33,6 +33,8 @@ pub(crate) struct Rules {
     pub(crate) waiting_max: usize,
     /// Whether there is a single actor that always runs, and stays on its node as long as that lives.
     pub(crate) is_singleton: bool,
+    /// Whether actors take their states along when their shard moves.
+    pub(crate) hands_over: bool,
 }
 
 /// The key of a singleton.
@@ -67,6 +69,8 @@ pub(crate) enum Output<P> {
         why: RejectReason,
     },
     Stop(Pid),
+    /// Stop an actor whose shard moves to another node.
+    Move(Pid),
     Kill(Pid),
 }
 
@@ -468,10 +472,11 @@ impl<P: PendingMessage> ActivationManager<P> {
 
     /// Asks a running actor to end.
     fn stop(&mut self, activation: &ActivationId) {
+        let stop = if self.rules.hands_over && self.is_draining(activation) { Output::Move } else { Output::Stop };
         let Some(slot) = self.slot(activation) else { return };
         if let Slot::Running { pid, .. } = *slot {
             *slot = Slot::Stopping { pid, waiting: VecDeque::new() };
-            self.outputs.push_back(Output::Stop(pid));
+            self.outputs.push_back(stop(pid));
         }
     }
 
@@ -534,6 +539,11 @@ impl<P: PendingMessage> ActivationManager<P> {
     /// Returns the next action.
     pub(crate) fn next_output(&mut self) -> Option<Output<P>> {
         self.outputs.pop_front()
+    }
+
+    /// Returns whether all shards are being released.
+    pub(crate) const fn is_closing(&self) -> bool {
+        self.is_closing
     }
 
     /// Returns whether no shard is held or requested.

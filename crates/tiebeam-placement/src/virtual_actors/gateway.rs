@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use tiebeam_actor::{Actor, CallError, Ctx, Deferred, ExitReason, MessageTable, ReplyTo};
+use tiebeam_actor::{Actor, CallError, Ctx, Deferred, ExitReason, Handler, MessageTable, ReplyTo};
 use tiebeam_wire::NodeId;
 
 use super::host::{IncomingMessage, VirtualActorsContext};
@@ -29,6 +29,15 @@ pub(crate) enum Mode {
     Call,
     /// The response is sent as soon as the message is in the mailbox.
     Cast,
+}
+
+/// The state of an actor whose shard moves to the receiver. The order of fields is part of the wire format.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct MovedState {
+    pub(super) kind: String,
+    pub(super) key: String,
+    pub(super) version: u32,
+    pub(super) state: Bytes,
 }
 
 /// Describes why there is no response. The order of variants is part of the wire format.
@@ -60,7 +69,7 @@ impl Actor for Gateway {
     }
 
     fn table() -> MessageTable<Self> {
-        MessageTable::new().call_deferred::<Deliver>(1).unchecked()
+        MessageTable::new().call_deferred::<Deliver>(1).call::<MovedState>(2).unchecked()
     }
 }
 
@@ -73,6 +82,15 @@ impl Deferred<Deliver> for Gateway {
         let deadline = tiebeam_world::now() + Duration::from_millis(u64::from(timeout_ms));
         let message = IncomingMessage { mode, tag, body, deadline, answer: Box::new(|answer| reply_to.send(answer)) };
         super::host::deliver(&node, &kind, &key, message);
+    }
+}
+
+impl Handler<MovedState> for Gateway {
+    /// Whether this node hosts the kind with a handover, and isn't leaving.
+    type Reply = bool;
+
+    async fn handle(&mut self, moved: MovedState, _: &mut Ctx<Self>) -> bool {
+        self.node.upgrade().is_some_and(|node| super::host::receive_state(&node, moved))
     }
 }
 
@@ -93,5 +111,7 @@ mod tests {
         assert_eq!(codec::encode(1, &Refusal::Overloaded), [1, 2]);
         assert_eq!(codec::encode(1, &Refusal::Start(ExitReason::Killed)), [1, 3, 3]);
         assert_eq!(codec::encode(1, &Refusal::Call(CallError::NoProc)), [1, 4, 1]);
+        let moved = MovedState { kind: "k".into(), key: "a".into(), version: 7, state: Bytes::from_static(b"x") };
+        assert_eq!(codec::encode(1, &moved), [1, 1, b'k', 1, b'a', 7, 1, b'x']);
     }
 }

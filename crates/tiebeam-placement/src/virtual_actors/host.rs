@@ -1,5 +1,7 @@
 //! Hosts virtual actors on a node: performs the outputs of the [`ActivationManager`] of each kind.
 
+mod moves;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
@@ -16,8 +18,10 @@ use tiebeam_wire::{Instant, NodeId};
 use tiebeam_world::{TaskGuard, lock, read_lock, write_lock};
 use tokio::sync::Notify;
 
+pub(super) use self::moves::receive_state;
 use super::activation_manager::{ActivationId, ActivationManager, Output, PendingMessage, RejectReason, Rules};
 use super::gateway::{Gateway, MAILBOX_MESSAGES_MAX, Mode, Refusal};
+use super::handover::{HANDOVER_TIME_MAX, Handover};
 use super::ring::{HashRing, SHARDS, shard_of};
 use super::{Activation, HostError, SCOPE};
 use crate::leases::{Claim, ClaimState, LeaseError, LeasesContext};
@@ -26,6 +30,9 @@ use crate::leases::{Claim, ClaimState, LeaseError, LeasesContext};
 const LEAVE_MAX: Duration = Duration::from_secs(2);
 /// The delay before a lease is requested again that could not be requested at all.
 const CLAIM_RETRY_DELAY: Duration = Duration::from_millis(200);
+
+/// The tag of a message that only activates its actor. No table can contain it.
+const ACTIVATE_TAG: u32 = u32::MAX;
 
 /// A message to a virtual actor of this node.
 pub(crate) struct IncomingMessage {
@@ -99,6 +106,7 @@ impl VirtualActorHosts {
 pub(crate) struct KindHost {
     kind: &'static str,
     start: Start,
+    handover: Option<Handover>,
     state: Mutex<HostState>,
     wake: Notify,
     /// Signals that no shard is held or requested any more.
@@ -117,7 +125,7 @@ pub(super) async fn open(
     node: &Arc<dyn VirtualActorsContext>,
     kind: &'static str,
     rules: Rules,
-    start: Start,
+    (start, handover): (Start, Option<Handover>),
 ) -> Result<(), HostError> {
     let virtual_actors = node.virtual_actors();
     let gateway = {
@@ -134,7 +142,7 @@ pub(super) async fn open(
     let manager = ActivationManager::new(tiebeam_world::now(), node.me().node, rules);
     let state = HostState { manager, claims: BTreeMap::new(), serial: 0 };
     let (wake, became_empty, tasks) = (Notify::new(), Notify::new(), Mutex::default());
-    let host = Arc::new(KindHost { kind, start, state: Mutex::new(state), wake, became_empty, tasks });
+    let host = Arc::new(KindHost { kind, start, handover, state: Mutex::new(state), wake, became_empty, tasks });
     {
         let mut hosts = write_lock(&virtual_actors.hosts);
         if hosts.contains_key(kind) {
@@ -168,6 +176,7 @@ pub(super) async fn close(node: &Arc<dyn VirtualActorsContext>, kind: &str) -> b
         let _ = group.leave(&gateway);
     }
     host.apply_and_wake(node, |state| state.manager.close(tiebeam_world::now()));
+    host.send_received(node).await;
     loop {
         // Register for the notification before the check, so that none is missed.
         let became_empty = host.became_empty.notified();
@@ -181,15 +190,17 @@ pub(super) async fn close(node: &Arc<dyn VirtualActorsContext>, kind: &str) -> b
     true
 }
 
-/// Shuts down all virtual actors of a node that leaves and releases their shards. Waits for at most 2 s.
+/// Shuts down all virtual actors of a node that leaves and releases their shards. Waits for at most 2 s, and longer
+/// if states are handed over.
 pub fn close_all(node: &Arc<dyn VirtualActorsContext>) -> BoxFuture<'_, ()> {
     Box::pin(async move {
-        let kinds: Vec<&'static str> = {
+        let (kinds, hands_over): (Vec<&'static str>, _) = {
             let hosts = read_lock(&node.virtual_actors().hosts);
-            hosts.keys().copied().collect()
+            (hosts.keys().copied().collect(), hosts.values().any(|host| host.handover.is_some()))
         };
+        let time = if hands_over { LEAVE_MAX + HANDOVER_TIME_MAX } else { LEAVE_MAX };
         let closed = futures::future::join_all(kinds.into_iter().map(|kind| close(node, kind)));
-        if tiebeam_world::timeout(LEAVE_MAX, closed).await.is_err() {
+        if tiebeam_world::timeout(time, closed).await.is_err() {
             tracing::warn!(node = %node.me().node, "node leaves before all virtual actors have ended");
         }
     })
@@ -229,7 +240,10 @@ impl KindHost {
                         }
                     }
                     Output::Refuse { message, why } => answers.push((message.answer, Err(refusal(why)))),
-                    Output::Stop(pid) => {
+                    Output::Move(pid) if let Some(handover) = &self.handover => {
+                        handover.stop(node.runtime(), node.system(), pid);
+                    }
+                    Output::Stop(pid) | Output::Move(pid) => {
                         let addr = node.system().addr::<Gateway>(pid);
                         drop(spawn(node.runtime(), "cluster.virtual", async move {
                             // The type doesn't matter for stopping an actor.
@@ -277,7 +291,7 @@ impl KindHost {
         let (host, node) = (Arc::clone(self), Arc::clone(node));
         drop(spawn(node.clone().runtime(), "cluster.virtual", async move {
             // Creating the arguments runs the user's code, which may panic.
-            let start = AssertUnwindSafe(async { (host.start)(activation, starter).await });
+            let start = AssertUnwindSafe(host.import_or_start(activation, starter));
             let started = start.catch_unwind().await;
             let started = started.unwrap_or_else(|panic| Err(ExitReason::Panic(tiebeam_world::panic_message(&*panic))));
             let pid = started.as_ref().ok().copied();
@@ -287,7 +301,10 @@ impl KindHost {
             host.apply_and_wake(&node, |state| state.manager.started(tiebeam_world::now(), &id, started));
             let Some(pid) = pid else { return };
             node.system().wait(pid).await;
+            // The shard's lease stays until the state has arrived.
+            host.send_exported(&node, &id.key, pid).await;
             host.apply_and_wake(&node, |state| state.manager.ended(tiebeam_world::now(), &id, pid));
+            host.handover.iter().for_each(|handover| handover.forget(pid));
         }));
     }
 }
@@ -301,6 +318,10 @@ fn forward_to_actor(
     let now = tiebeam_world::now();
     if !message.is_awaited(now) {
         (message.answer)(Err(Refusal::Call(CallError::Timeout)));
+        return Ok(());
+    }
+    if message.tag == ACTIVATE_TAG {
+        (message.answer)(Ok(Bytes::new()));
         return Ok(());
     }
     let (system, body) = (&node.system(), message.body.clone());

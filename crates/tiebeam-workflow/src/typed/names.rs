@@ -31,6 +31,16 @@ pub struct Query<T> {
     answer: PhantomData<fn(T) -> T>,
 }
 
+impl<I, O> tiebeam_durable_code::tx::WorkflowName<I> for Workflow<I, O> {
+    fn name(&self) -> &str {
+        self.name
+    }
+
+    fn is_deployed(&self) -> bool {
+        self.is_deployed
+    }
+}
+
 impl<I, O> Workflow<I, O> {
     /// Names workflow code that nodes have registered.
     #[must_use]

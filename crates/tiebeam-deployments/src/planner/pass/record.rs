@@ -119,7 +119,10 @@ impl Pass<'_> {
             host.is_none_or(|host| !host.is_up() || host.report.incarnation == failure.incarnation)
         });
         // On another node, an instance would become healthy with an empty volume.
-        for failed in self.failing().filter(|_| !self.is_on_each_node() && !self.has_volumes()) {
+        for failed in self
+            .failing()
+            .filter(|it| !self.is_on_each_node() && !self.has_volumes() && !it.is_not_upgraded(&self.hosts[it.host]))
+        {
             let (host, instance) = (&self.hosts[failed.host], failed.assignment.instance);
             let has_worked_elsewhere = failed.assignment.cause == Cause::Balance
                 || self

@@ -2,6 +2,7 @@
 
 use super::{Pass, Which};
 use crate::assignment::Cause;
+use crate::deployment::Rollout;
 use crate::planner::allocation::Health;
 
 impl Pass<'_> {
@@ -32,6 +33,7 @@ impl Pass<'_> {
             Health::Failing if which == Some(Which::Target) => {
                 if may_move
                     && self.avoided[old.host]
+                    && !old.is_not_upgraded(&self.hosts[old.host])
                     && let Ok(host) = self.choose(Which::Target)
                     && !self.avoided[host]
                 {
@@ -46,10 +48,12 @@ impl Pass<'_> {
 
     /// Replaces an instance of another version, unless enough replacements are in progress.
     pub(super) fn update(&mut self, number: u32) {
-        if self.in_flight < self.batch()
-            && let [old] = self.tracked.instances.of(number)
+        // Returning to a good version in place interrupts nothing, so all instances do that at once.
+        let returns = |old| self.record().rollout == Rollout::Done && self.upgrade_of(old).is_some();
+        if let [old] = self.tracked.instances.of(number)
             && old.health >= Health::Pending
             && self.which(old) != Some(Which::Target)
+            && (self.in_flight < self.batch() || returns(old))
             && !self.is_left_behind(old)
         {
             self.replace_version(number, Cause::Update);
@@ -78,6 +82,9 @@ impl Pass<'_> {
 
     /// Replaces an instance with one of the target. It stays on its node if it can, which keeps the spread.
     fn replace_version(&mut self, number: u32, cause: Cause) {
+        if self.try_upgrade(number) {
+            return;
+        }
         let old = &self.tracked.instances.of(number)[0];
         let (own, placement) = (old.host, self.placement(Which::Target));
         let host = &self.hosts[own];

@@ -13,7 +13,8 @@ use crate::leases::Fence;
 const ME: NodeId = NodeId(1);
 const OTHER: NodeId = NodeId(2);
 
-const RULES: Rules = Rules { idle: Duration::from_secs(10), activations_max: 2, waiting_max: 2, is_singleton: false };
+const RULES: Rules =
+    Rules { idle: Duration::from_secs(10), activations_max: 2, waiting_max: 2, is_singleton: false, hands_over: false };
 
 /// The senders of messages below 100 wait for ever, those of the others don't wait.
 impl PendingMessage for u32 {
@@ -49,6 +50,7 @@ fn drain_outputs(manager: &mut ActivationManager<u32>) -> Vec<String> {
             Output::Refuse { message, why: RejectReason::Overloaded } => format!("no room for {message}"),
             Output::Refuse { message, why: RejectReason::Start(reason) } => format!("no start for {message}: {reason}"),
             Output::Stop(pid) => format!("stop {}", pid.serial),
+            Output::Move(pid) => format!("move {}", pid.serial),
             Output::Kill(pid) => format!("kill {}", pid.serial),
         })
         .collect()
@@ -292,7 +294,7 @@ impl World {
                     assert!(last.is_none_or(|last| last < message), "{message} is delivered after {last:?}");
                 }
                 Output::Refuse { message, .. } => *self.settled.entry(message).or_default() += 1,
-                Output::Stop(_) => {}
+                Output::Stop(_) | Output::Move(_) => {}
                 // After its lease has ended an actor can't run. Otherwise its end is reported separately.
                 Output::Kill(pid) => self.running.retain(|(activation, known)| {
                     *known != pid || self.fences.get(&activation.shard) == Some(&activation.fence)

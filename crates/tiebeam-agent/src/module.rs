@@ -1,0 +1,90 @@
+//! Runs the instance of a WebAssembly module.
+
+mod environment;
+mod modules;
+mod upgrade;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::stream;
+use futures::{FutureExt as _, StreamExt as _};
+use serde_json::Value;
+use tiebeam_actor::{Deadline, Pid, Starter, System};
+use tiebeam_gateway::{Backend, Failure};
+use tiebeam_wasm::{ActorGroup, Release};
+
+use self::environment::Surroundings;
+pub(crate) use self::modules::Modules;
+use self::upgrade::Upgrader;
+use crate::assignment_file::Assigned;
+use crate::instance::Instance;
+use crate::launch::{Launch, Started};
+
+/// Prepares a start.
+pub(crate) async fn launch(
+    instance: &Arc<Instance>,
+    args: Value,
+    deadline: Option<Deadline>,
+) -> Result<Launch, String> {
+    let (version, instance) = (instance.running(), Arc::clone(instance));
+    let release = load(&instance, &version).await?;
+    let start = move |starter: Starter| {
+        async move {
+            let system = instance.host.context.system.clone();
+            let group = Arc::new(ActorGroup::new(system.clone(), deadline));
+            let pid = group.start(starter, Arc::clone(&release), &args).await?;
+            let backend = backend(system, pid);
+            let upgrader = Upgrader::new(instance, group, release, backend.clone()).await?;
+            let background = Some(tiebeam_world::spawn("agent.module", Box::pin(upgrader.run())).into_guard());
+            Ok(Started { pid, backend, listens_at: None, background })
+        }
+        .boxed()
+    };
+    let (output, cpu_percent) = (stream::empty().boxed(), stream::empty().boxed());
+    Ok(Launch { start: Box::new(start), output, cpu_percent, observer: None })
+}
+
+/// Notes that a run has ended by itself. If that was during the trial of a version, the version has failed.
+pub(crate) fn note_end(instance: &Instance, reason: &str) {
+    let is_on_trial = {
+        let versions = instance.versions.borrow();
+        let has_canary = versions.wanted.assignment.module.is_some_and(|module| module.canary_percent.is_some());
+        versions.is_mixed
+            && has_canary
+            && versions.refusal.is_none()
+            && versions.wanted.revision != versions.running.revision
+    };
+    let refusal = is_on_trial.then(|| instance.public_reason(format!("its first actor has ended: {reason}")));
+    instance.versions.send_modify(|versions| {
+        versions.refusal = refusal.or_else(|| versions.refusal.take());
+        versions.is_mixed = false;
+    });
+}
+
+/// Chooses the version of the next start. There is no state to migrate, so a version that has failed its trial is the
+/// only reason to stay behind.
+pub(crate) fn choose_version(instance: &Instance) {
+    instance.versions.send_modify(|versions| {
+        let is_good = versions.wanted.assignment.module.is_some_and(|module| module.canary_percent.is_none());
+        if versions.refusal.is_none() || is_good {
+            (versions.running, versions.refusal) = (Arc::clone(&versions.wanted), None);
+        }
+    });
+}
+
+async fn load(instance: &Arc<Instance>, version: &Arc<Assigned>) -> Result<Arc<Release>, String> {
+    let spec = version.spec.module.as_ref().ok_or("its version is no module")?;
+    let module =
+        instance.host.modules.get(&instance.host.context.kv, &version.assignment.deployment, &spec.sha256).await?;
+    let surroundings = Arc::new(Surroundings::new(Arc::clone(instance), Arc::clone(version)));
+    Release::new(module, spec, surroundings).await.map_err(|error| error.to_string())
+}
+
+fn backend(system: System, actor: Pid) -> Backend {
+    let call = move |body: Bytes, left| {
+        let (system, json) = (system.clone(), body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body).to_vec());
+        async move { ActorGroup::call_json(&system, actor, json, left).await?.map(Bytes::from).map_err(Failure::Invalid) }
+    };
+    Backend::calls(call).with_actor(actor)
+}

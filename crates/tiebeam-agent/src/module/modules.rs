@@ -1,0 +1,84 @@
+//! The compiled modules of a node, and the metrics of their instances.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use tiebeam_deployments::keys;
+use tiebeam_kv::Kv;
+use tiebeam_metrics::Scrape;
+use tiebeam_wasm::{ActorGroup, InvalidModule, Module};
+use tiebeam_world::{error_chain, lock, sleep};
+use tokio::sync::OnceCell;
+
+/// How many modules of a deployment stay compiled: one that runs, one on trial, and one to return to.
+const KEPT_EACH: usize = 3;
+
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// One compilation, which all instances of a deployment share.
+type Compiled = Arc<OnceCell<Result<Module, InvalidModule>>>;
+
+#[derive(Default)]
+pub(crate) struct Modules {
+    /// By deployment, each with its hash, the one that was needed last first. They serve restarts while the cores are away.
+    compiled: Mutex<BTreeMap<String, VecDeque<(String, Compiled)>>>,
+    groups: Mutex<Vec<(String, Weak<ActorGroup>)>>,
+    pub(super) upgraded_actors: AtomicU64,
+    pub(super) failed_upgrades: AtomicU64,
+    pub(super) crashes: AtomicU64,
+}
+
+impl Modules {
+    /// Returns a module of a deployment. Waits for the cores unless it is compiled already.
+    pub(super) async fn get(&self, kv: &Kv, deployment: &str, sha256: &str) -> Result<Module, String> {
+        let compiled = {
+            let mut all = lock(&self.compiled);
+            let own = all.entry(deployment.to_owned()).or_default();
+            let known = own.iter().position(|(known, _)| known == sha256).and_then(|at| own.remove(at));
+            own.push_front(known.unwrap_or_else(|| (sha256.to_owned(), Compiled::default())));
+            own.truncate(KEPT_EACH);
+            Arc::clone(&own[0].1)
+        };
+        let compile =
+            || async { Ok::<_, String>(Module::compile(read(kv, &keys::module(deployment, sha256)).await?).await) };
+        compiled.get_or_try_init(compile).await?.clone().map_err(|error| error.to_string())
+    }
+
+    /// Frees the modules of a deployment that has no instance on this node any more.
+    pub(crate) fn forget(&self, deployment: &str) {
+        lock(&self.compiled).remove(deployment);
+    }
+
+    pub(super) fn add_group(&self, deployment: &str, group: &Arc<ActorGroup>) {
+        let mut groups = lock(&self.groups);
+        groups.retain(|(_, group)| group.strong_count() > 0);
+        groups.push((deployment.to_owned(), Arc::downgrade(group)));
+    }
+
+    pub(crate) fn measure(&self, scrape: &mut Scrape) {
+        let mut actors = BTreeMap::<_, u64>::new();
+        for (deployment, group) in lock(&self.groups).iter() {
+            if let Some(group) = group.upgrade() {
+                *actors.entry([deployment.clone()]).or_default() += group.actors() as u64;
+            }
+        }
+        scrape.gauges("tiebeam_agent_module_actors", "Actors of modules on this node.", ["deployment"], actors);
+        let mut counter = |name, help, value: &AtomicU64| scrape.counter(name, help, value.load(Ordering::Relaxed));
+        counter("tiebeam_agent_module_crashes_total", "Crashes of the actors of modules.", &self.crashes);
+        counter("tiebeam_agent_upgraded_actors_total", "Actors that have changed their code.", &self.upgraded_actors);
+        counter("tiebeam_agent_failed_upgrades_total", "Upgrades that instances have given up.", &self.failed_upgrades);
+    }
+}
+
+async fn read(kv: &Kv, key: &str) -> Result<Vec<u8>, String> {
+    loop {
+        match kv.list(key).await {
+            Ok(parts) if parts.is_empty() => return Err("the cluster doesn't have its module".to_owned()),
+            Ok(parts) => return Ok(parts.iter().map(|part| &*part.value).collect::<Vec<_>>().concat()),
+            Err(error) if error.is_retryable() => sleep(RETRY_PAUSE).await,
+            Err(error) => return Err(format!("its module can't be read: {}", error_chain(&error))),
+        }
+    }
+}

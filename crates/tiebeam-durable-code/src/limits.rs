@@ -1,0 +1,68 @@
+//! The limits of durable actors, and what happens when they are exceeded.
+
+use std::time::Duration;
+
+/// Longest kind, method or name of a timer, in bytes. If exceeded: the call is refused, or the method fails.
+pub const NAME_BYTES_MAX: usize = 128;
+
+/// Longest key of an actor or of a row, and longest idempotency key, in bytes. If exceeded: the call is refused, or the
+/// method fails.
+pub const KEY_BYTES_MAX: usize = 512;
+
+/// Largest state, row, event, record, reply or arguments of a method, in bytes of JSON. If exceeded: the call is refused,
+/// or the method fails.
+pub const VALUE_BYTES_MAX: usize = 256 * 1024;
+
+/// Largest size of the effects of one method, in bytes. Each counts its JSON, three times its names, and 128 bytes. If
+/// exceeded: the method fails.
+pub const EFFECTS_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+/// Largest size of the rows that one method reads, in bytes. If exceeded: the method fails.
+pub const READ_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// Maximum number of calls that wait in one partition. If exceeded: callers wait, until their timeout.
+pub const WAITING_CALLS_MAX: usize = 16_384;
+
+/// Maximum number of messages, records or workflows that wait in one outbox. If exceeded: methods that add to it wait.
+pub const OUTBOX_MAX: u64 = 1_000_000;
+
+/// Attempts of a message or a timer whose method fails. If exceeded: it becomes a dead letter.
+pub const ATTEMPTS_MAX: u32 = 5;
+
+/// Attempts of a message or a timer whose method or arguments no code knows. They outlast a rolling deployment. If
+/// exceeded: it becomes a dead letter.
+pub const MISMATCH_ATTEMPTS_MAX: u32 = 12;
+
+/// How long the reply to a call with an idempotency key is kept, at least. Afterwards the key counts as new.
+pub const KEY_RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// How long a call is repeated unless it has another timeout.
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Longest timeout of a call. If exceeded: the call is refused.
+pub const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(30 * 60);
+
+/// Maximum number of actors or dead letters in a page. If exceeded: the request is refused.
+pub const PAGE_MAX: u32 = 1_000;
+
+/// These repeat the limits of workflows and topics, on which this crate can't depend.
+#[doc(hidden)]
+pub const PARTITIONS: u32 = 16;
+#[doc(hidden)]
+pub const WORKFLOW_ID_BYTES_MAX: usize = 256;
+#[doc(hidden)]
+pub const TOPIC_NAME_BYTES_MAX: usize = 249;
+
+/// Checks the length of a name or a key.
+#[doc(hidden)]
+pub fn check_length(what: &str, text: &str, bytes_max: usize) -> Result<(), String> {
+    if (1..=bytes_max).contains(&text.len()) {
+        return Ok(());
+    }
+    Err(format!("{what} has {} bytes, expected 1 to {bytes_max}", text.len()))
+}
+
+#[doc(hidden)]
+pub fn millis(duration: Duration) -> i64 {
+    i64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(i64::MAX)
+}

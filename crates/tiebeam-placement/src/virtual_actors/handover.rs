@@ -1,0 +1,76 @@
+//! Moves the states of virtual actors with their shard.
+//!
+//! The old host sends each state to the shard's next owner, and keeps its lease until that has arrived. So the state is
+//! there before the actor can start. The new host then activates the actor at once, and can hand it on in turn.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tiebeam_actor::{CallError, CodeChange, ExitReason, ExportedState, Pid, Starter, System};
+use tiebeam_world::{lock, now, sleep};
+
+use super::Activation;
+
+/// How long a host looks for the next owner of a state, and how long that one waits for the shard.
+pub(super) const HANDOVER_TIME_MAX: Duration = Duration::from_secs(8);
+
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+type Import = dyn Fn(Activation, Starter, ExportedState) -> BoxFuture<'static, Result<Pid, ExitReason>> + Send + Sync;
+
+/// How the actors of a kind hand over their states, and the states that are on their way.
+pub(super) struct Handover {
+    pub(super) import: Box<Import>,
+    export: fn(&System, Pid) -> BoxFuture<'static, Result<ExportedState, CallError>>,
+    /// The states whose actors haven't started here yet, by key.
+    pub(super) received: Mutex<BTreeMap<String, ExportedState>>,
+    /// The exports of the actors that are stopping.
+    exports: Mutex<BTreeMap<Pid, tiebeam_world::Task<Result<ExportedState, CallError>>>>,
+}
+
+impl Handover {
+    pub(super) fn of<A: CodeChange>(args: Arc<impl Fn(Activation) -> A::Args + Send + Sync + 'static>) -> Self {
+        let import = move |activation, starter: Starter, state| -> BoxFuture<'static, _> {
+            let args = args(activation);
+            Box::pin(async move { Ok(starter.import::<A>(state, args).await?.pid()) })
+        };
+        let export = |system: &System, pid| -> BoxFuture<'static, _> {
+            let actor = system.addr::<A>(pid);
+            Box::pin(async move { actor.export_and_stop().await })
+        };
+        Self { import: Box::new(import), export, received: Mutex::default(), exports: Mutex::default() }
+    }
+
+    /// Lets an actor export its state and stop.
+    pub(super) fn stop(&self, runtime: &tokio::runtime::Handle, system: &System, pid: Pid) {
+        // Locked first, so that the actor's end finds the entry.
+        let mut exports = lock(&self.exports);
+        exports.insert(pid, tiebeam_registry::context::spawn(runtime, "cluster.virtual", (self.export)(system, pid)));
+    }
+
+    /// Returns the state of an actor that has ended, if it has exported one.
+    pub(super) async fn exported(&self, pid: Pid) -> Option<ExportedState> {
+        let export = lock(&self.exports).remove(&pid)?;
+        export.await.ok()?.ok()
+    }
+
+    /// Forgets an export that was asked for just when its actor ended by itself.
+    pub(super) fn forget(&self, pid: Pid) {
+        lock(&self.exports).remove(&pid);
+    }
+}
+
+/// Repeats `attempt` while it returns an error with `true`, for at most [`HANDOVER_TIME_MAX`].
+pub(super) async fn retry<F: Future<Output = Result<(), (String, bool)>>>(
+    attempt: impl Fn() -> F,
+) -> Result<(), String> {
+    let deadline = now() + HANDOVER_TIME_MAX;
+    loop {
+        match attempt().await {
+            Err((_, true)) if now() < deadline => sleep(RETRY_PAUSE).await,
+            result => return result.map_err(|(reason, _)| reason),
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Sends and receives the states of actors whose shards move.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tiebeam_actor::{CallError, ExitReason, ExportedState, Pid, Starter};
+use tiebeam_registry::context::spawn;
+use tiebeam_world::{lock, now};
+use tokio::sync::oneshot;
+
+use super::{ACTIVATE_TAG, IncomingMessage, KindHost, VirtualActorsContext, deliver};
+use crate::virtual_actors::Activation;
+use crate::virtual_actors::gateway::{Gateway, Mode, MovedState};
+use crate::virtual_actors::handover::{HANDOVER_TIME_MAX, retry};
+use crate::virtual_actors::ring::shard_of;
+
+/// How long a host that got a state waits for its own view of the hosts to agree with the sender's.
+const VIEW_DELAY_MAX: Duration = Duration::from_secs(1);
+
+type Node = Arc<dyn VirtualActorsContext>;
+
+/// Keeps a state for its actor, and activates that. Returns whether this node has taken the state.
+pub(in crate::virtual_actors) fn receive_state(
+    node: &Node,
+    MovedState { kind, key, version, state }: MovedState,
+) -> bool {
+    let Some(host) = node.virtual_actors().host(&kind) else { return false };
+    {
+        // Under this lock, so that a host which closes finds the state.
+        let manager = &lock(&host.state).manager;
+        let Some(handover) = host.handover.as_ref().filter(|_| !manager.is_closing()) else { return false };
+        lock(&handover.received).insert(key.clone(), ExportedState { version, state: state.into() });
+    }
+    let node = Arc::clone(node);
+    drop(spawn(node.clone().runtime(), "cluster.virtual", async move { host.activate(&node, &key).await }));
+    true
+}
+
+impl KindHost {
+    pub(super) async fn import_or_start(&self, activation: Activation, starter: Starter) -> Result<Pid, ExitReason> {
+        if let Some((handover, state)) = self.handover.as_ref().zip(self.take_received(&activation.key)) {
+            let (kind, key, version) = (self.kind, &activation.key, state.version);
+            match (handover.import)(activation.clone(), starter.clone(), state).await {
+                Ok(pid) => return Ok(pid),
+                Err(reason) => {
+                    tracing::error!(kind, key, version, %reason, "virtual actor can't import its state: it starts anew")
+                }
+            }
+        }
+        (self.start)(activation, starter).await
+    }
+
+    /// Sends the state of an actor that has ended to its next host, if it has exported one.
+    pub(super) async fn send_exported(self: &Arc<Self>, node: &Node, key: &str, pid: Pid) {
+        let Some(handover) = &self.handover else { return };
+        if let Some(state) = handover.exported(pid).await {
+            Box::pin(self.send_state(node, key, state)).await;
+        }
+    }
+
+    /// Passes on the states that this node has received, and won't use because it leaves.
+    pub(super) async fn send_received(self: &Arc<Self>, node: &Node) {
+        let received = self.handover.as_ref().map(|handover| std::mem::take(&mut *lock(&handover.received)));
+        let send = |(key, state): (String, _)| async move { self.send_state(node, &key, state).await };
+        futures::future::join_all(received.into_iter().flatten().map(send)).await;
+    }
+
+    async fn send_state(&self, node: &Node, key: &str, ExportedState { version, state }: ExportedState) {
+        let moved = MovedState { kind: self.kind.to_owned(), key: key.to_owned(), version, state: state.into() };
+        let attempt = || async {
+            let ring = node.virtual_actors().ring(&**node, self.kind);
+            let gateway = ring.owner(self.kind, shard_of(key)).and_then(|owner| ring.gateway(owner));
+            let gateway = gateway.ok_or_else(|| ("no other node hosts the kind".to_owned(), false))?;
+            match node.system().addr::<Gateway>(gateway).call(moved.clone()).await {
+                Ok(true) => Ok(()),
+                Ok(false) => {
+                    Err((format!("node {} is leaving, or hosts the kind without a handover", gateway.node), true))
+                }
+                // After a timeout, the actor may run there already, and must not get its old state again.
+                Err(error) => Err((error.to_string(), matches!(error, CallError::NoProc | CallError::Overloaded))),
+            }
+        };
+        if let Err(reason) = retry(attempt).await {
+            tracing::warn!(kind = self.kind, key, reason, "state of a virtual actor is lost");
+        }
+    }
+
+    /// Starts the actor of a received state once its shard is here. If the shard goes elsewhere, the state follows.
+    async fn activate(self: &Arc<Self>, node: &Node, key: &str) {
+        let (began, me) = (now(), node.me().node);
+        let is_waiting = || self.handover.as_ref().is_some_and(|handover| lock(&handover.received).contains_key(key));
+        let attempt = || async {
+            if !is_waiting() {
+                return Ok(());
+            }
+            let owner = node.virtual_actors().ring(&**node, self.kind).owner(self.kind, shard_of(key));
+            if owner != Some(me) && now().since(began) > VIEW_DELAY_MAX {
+                if let Some(state) = self.take_received(key) {
+                    self.send_state(node, key, state).await;
+                }
+                return Ok(());
+            }
+            let (answer, answered) = oneshot::channel();
+            let answer = Box::new(move |result| drop(answer.send(result)));
+            let (mode, deadline) = (Mode::Cast, began + HANDOVER_TIME_MAX);
+            deliver(
+                node,
+                self.kind,
+                key,
+                IncomingMessage { mode, tag: ACTIVATE_TAG, body: Bytes::new(), deadline, answer },
+            );
+            match answered.await {
+                Ok(Ok(_)) => Ok(()),
+                _ => Err(("its shard didn't arrive, or the node is overloaded".to_owned(), true)),
+            }
+        };
+        let reason = retry(attempt).await.err().unwrap_or_else(|| "it runs already".to_owned());
+        // A state that stayed would be outdated when it is used.
+        if self.take_received(key).is_some() {
+            tracing::warn!(kind = self.kind, key, reason, "state of a virtual actor is lost");
+        }
+    }
+
+    fn take_received(&self, key: &str) -> Option<ExportedState> {
+        lock(&self.handover.as_ref()?.received).remove(key)
+    }
+}

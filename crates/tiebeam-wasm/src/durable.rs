@@ -1,0 +1,135 @@
+//! Runs the jobs of durable actors in a module.
+//!
+//! A module can't unwind, so a method that panics or lacks a row ends its whole job with a trap. The module reports each
+//! step before, from which this file makes the outcome that native code would have returned.
+
+use std::time::Duration;
+
+use tiebeam_api::deployment::TimeSpan;
+use tiebeam_durable_code::job::{JOB_BYTES, Job, Mismatch, Obstacle, Outcome, Progress, Reply, Step};
+use tiebeam_wire::codec;
+use tiebeam_world::now;
+
+use crate::abi::{CODEC_VERSION, Event, Returned};
+use crate::release::{Release, WithoutEffects, denied};
+use crate::sandbox::Sandbox;
+
+/// The longest time of one job, and the time after which no further one begins. An engine waits for ten seconds.
+const JOB_TIME_MAX: TimeSpan = TimeSpan::from_secs(2);
+const BATCH_TIME: Duration = Duration::from_millis(500);
+
+/// How a job has ended without an outcome.
+struct Trap {
+    /// The index of the input.
+    input: usize,
+    progress: Progress,
+    reason: String,
+}
+
+impl Release {
+    /// Runs the first of `jobs`, and returns their outcomes. There are none if the release has no memory left.
+    pub async fn run_jobs(&self, jobs: Vec<Job>) -> Vec<Outcome> {
+        let (began, mut sandbox, mut outcomes, mut bytes) = (now(), None, Vec::new(), 0);
+        for job in jobs {
+            let Some((outcome, more)) = Box::pin(self.run_job(&mut sandbox, job)).await else { break };
+            outcomes.push(outcome);
+            bytes += more;
+            if bytes > JOB_BYTES || now().since(began) > BATCH_TIME {
+                break;
+            }
+        }
+        outcomes
+    }
+
+    async fn run_job(&self, idle: &mut Option<Sandbox>, mut job: Job) -> Option<(Outcome, usize)> {
+        let mut is_repeated = false;
+        let trap = loop {
+            let mut sandbox = match idle.take() {
+                Some(sandbox) => sandbox,
+                None => self
+                    .sandbox(0)
+                    .await
+                    .inspect_err(|reason| self.environment.log(&format!("tiebeam: {reason}")))
+                    .ok()?,
+            };
+            match self.attempt(&mut sandbox, &job).await {
+                Ok(outcome) => {
+                    *idle = Some(sandbox);
+                    return Some(outcome);
+                }
+                Err(trap) if trap.input == 0 || job.inputs.len() <= 1 => break trap,
+                // The inputs before it have their results, and the next job begins with it.
+                Err(trap) if !is_repeated && trap.input < job.inputs.len() => job.inputs.truncate(trap.input),
+                Err(_) => job.inputs.truncate(1),
+            }
+            is_repeated = true;
+        };
+        let stopped = |obstacle| Outcome { obstacle: Some(obstacle), ..Outcome::default() };
+        let failed = |reason| Outcome { steps: vec![Step::Rejected(Reply::Failed(reason))], ..Outcome::default() };
+        let outcome = match trap.progress {
+            Progress::Interrupted(obstacle) if stopped(obstacle.clone()).check(&job).is_ok() => stopped(obstacle),
+            Progress::Loading(_) => {
+                stopped(Obstacle::Mismatch(Mismatch::Data(format!("its state can't be loaded: {}", trap.reason))))
+            }
+            _ => {
+                self.record_crash(&job.actor, &trap.reason);
+                failed(trap.reason)
+            }
+        };
+        self.note_unreadable(&job, &outcome);
+        Some((outcome, 0))
+    }
+
+    async fn attempt(&self, sandbox: &mut Sandbox, job: &Job) -> Result<(Outcome, usize), Trap> {
+        let (timeout, input) = (self.limits.timeout.min(JOB_TIME_MAX), codec::encode(CODEC_VERSION, job));
+        let output = match sandbox.call_within(timeout, Event::DurableJob, input, &mut WithoutEffects(self)).await {
+            Ok(Returned::Done(output)) => output,
+            Ok(_) => Vec::new(),
+            Err(reason) => {
+                let reported = codec::decode::<(u32, Progress)>(CODEC_VERSION, &sandbox.take_output());
+                let (input, progress) = reported.unwrap_or((0, Progress::Loading(0)));
+                return Err(Trap { input: input as usize, progress, reason });
+            }
+        };
+        let checked = || {
+            let outcome: Outcome =
+                codec::decode(CODEC_VERSION, &output).map_err(|error| format!("its outcome: {error}"))?;
+            let bytes = outcome.check(job).map_err(|reason| format!("its outcome is not valid: {reason}"))?;
+            self.permit_effects(&outcome).map(|()| (outcome, bytes))
+        };
+        let (outcome, bytes) =
+            checked().map_err(|reason| Trap { input: usize::MAX, progress: Progress::Calling, reason })?;
+        self.note_unreadable(job, &outcome);
+        Ok((outcome, bytes))
+    }
+
+    fn permit_effects(&self, outcome: &Outcome) -> Result<(), String> {
+        let permit = |allowed: &[String], name: &String, what, list| match allowed.contains(name) {
+            true => Ok(()),
+            false => Err(denied(what, name, list)),
+        };
+        let grants = &self.grants;
+        outcome.steps.iter().try_for_each(|step| {
+            let Step::Done { effects, .. } = step else { return Ok(()) };
+            effects
+                .messages
+                .iter()
+                .try_for_each(|of| permit(&grants.durable, &of.to.kind, "send to the kind", "durable"))?;
+            effects
+                .records
+                .iter()
+                .try_for_each(|of| permit(&grants.topics, &of.topic, "write to the topic", "topics"))?;
+            effects
+                .workflows
+                .iter()
+                .try_for_each(|of| permit(&grants.workflows, &of.name, "start the workflow", "workflows"))
+        })
+    }
+
+    /// Code that can't read what is stored is as broken as code that crashes.
+    fn note_unreadable(&self, job: &Job, outcome: &Outcome) {
+        if let Some(Obstacle::Mismatch(Mismatch::Data(reason))) = &outcome.obstacle {
+            self.record_crash(&job.actor, &crate::sandbox::text(reason.as_bytes()));
+        }
+    }
+}
