@@ -30,6 +30,13 @@ pub(crate) struct Assigned {
     pub(crate) revision: u64,
 }
 
+impl Assigned {
+    /// Tells its version from all others. A restore stores several versions with one revision.
+    pub(crate) const fn version_id(&self) -> (u64, u64) {
+        (self.revision, self.assignment.version)
+    }
+}
+
 impl AssignmentFile {
     pub(crate) fn read(dir: &Path) -> io::Result<Self> {
         match fs::read(dir.join(ASSIGNMENTS_FILE)) {

@@ -36,16 +36,25 @@ struct Stored {
 }
 
 fn handover_of(instance: &Instance) -> Option<(&str, Arc<Handover>)> {
-    // Otherwise the orchestrator lets the instance and its successor overlap.
-    let offer = &instance.spec.actor.as_ref().filter(|_| instance.assignment.is_exclusive)?.offer;
+    let offer = &instance.spec.actor.as_ref()?.offer;
     Some((offer, instance.host.context.system.handover_of(offer)?))
 }
 
 /// Starts an offered actor, with the state of its predecessor if that has left one. A failed import keeps the state.
-pub(crate) async fn start(instance: &Instance, starter: Starter, offer: &str, args: Value) -> Result<Pid, ExitReason> {
-    let Some((_, handover)) = handover_of(instance).filter(|_| !instance.has_taken_state.load(Ordering::Relaxed))
-    else {
+pub(crate) async fn start(
+    instance: &Arc<Instance>,
+    starter: Starter,
+    offer: &str,
+    args: Value,
+) -> Result<Pid, ExitReason> {
+    if instance.has_taken_state.load(Ordering::Relaxed) {
         return starter.spawn_offered(offer, args).await;
+    }
+    let Some((_, handover)) = handover_of(instance) else {
+        let pid = starter.spawn_offered(offer, args).await?;
+        instance.has_taken_state.store(true, Ordering::Relaxed);
+        drop(tiebeam_world::spawn("agent.handover", discard_state(Arc::clone(instance))));
+        return Ok(pid);
     };
     let failed = |error: KvError| ExitReason::Other(format!("its state can't be read: {}", error_chain(&error)));
     let Stored { head, revision, bytes } = retry(|| read(instance)).await.map_err(failed)?;
@@ -64,6 +73,22 @@ pub(crate) async fn start(instance: &Instance, starter: Starter, offer: &str, ar
     }
     instance.has_taken_state.store(true, Ordering::Relaxed);
     Ok(pid)
+}
+
+/// Deletes a state that this instance can't take, since it would be outdated for a later one.
+async fn discard_state(instance: Arc<Instance>) {
+    let discard = || async {
+        let Stored { head, revision, .. } = read(&instance).await?;
+        let empty = Head { assignment: instance.assignment.id, state: None };
+        let is_left = head.state.is_some() && head.assignment < empty.assignment;
+        Ok(is_left && write(&instance, revision, &empty, &[]).await?)
+    };
+    tokio::select! {
+        () = instance.reached(Phase::Stopped) => {}
+        is_discarded = retry(discard) => if is_discarded.unwrap_or(false) {
+            instance.note("has discarded the state of its predecessor, because it has no handover");
+        },
+    }
 }
 
 /// Stops an actor that hands over its state, and stores that. It does nothing for other instances.

@@ -125,7 +125,13 @@ pub(crate) async fn check_call(spec: &DeploymentSpec, backend: &Backend) -> Resu
     let Some(request) = &spec.health.call else { return Ok(()) };
     let timeout = spec.health.interval.duration().max(CHECK_TIMEOUT_MIN);
     let answer = backend.call(Bytes::from(request.to_string()), timeout).await;
-    answer.map(drop).map_err(|failure| format!("health.call fails: {failure}"))
+    let answer = answer.map_err(|failure| format!("health.call fails: {failure}"))?;
+    error_in(&answer).filter(|_| spec.runs_actors()).map_or(Ok(()), |error| Err(format!("health.call returns {error}")))
+}
+
+/// Returns the error in the JSON of a `Result`.
+fn error_in(answer: &[u8]) -> Option<serde_json::Value> {
+    serde_json::from_slice::<Result<serde::de::IgnoredAny, _>>(answer).ok()?.err()
 }
 
 /// The engine accepts a connection and closes it if the container listens at another port, or only on its own loopback.
@@ -159,6 +165,13 @@ mod tests {
         let checks = [(0, pass), (2, pass), (4, fail), (6, pass), (8, fail), (10, fail), (12, pass), (14, pass)];
         let expected = [Starting, Healthy, Healthy, Healthy, Healthy, unhealthy(), unhealthy(), Healthy];
         assert_eq!(states(&checks), expected.map(Ok));
+    }
+
+    #[test]
+    fn only_a_result_that_is_an_error_fails_a_check() {
+        let answers = [r#"{"Err": "cold"}"#, r#"{"Ok": null}"#, r#"{"Err": 0, "Ok": 9}"#, r#""Err""#, "false", ""];
+        let errors: Vec<_> = answers.iter().filter_map(|answer| error_in(answer.as_bytes())).collect();
+        assert_eq!(errors, ["cold"]);
     }
 
     #[test]

@@ -31,6 +31,8 @@ pub(crate) struct Instance {
     pub(crate) secrets: Mutex<BTreeMap<String, String>>,
     /// Set once a start has taken over from its predecessor. Restarts then need no cores.
     pub(crate) has_taken_state: AtomicBool,
+    /// The id of the last version that was healthy.
+    pub(crate) healthy_version: Mutex<Option<(u64, u64)>>,
     report: Mutex<InstanceReport>,
 }
 
@@ -45,6 +47,8 @@ pub(crate) struct Versions {
     pub(crate) refusal: Option<String>,
     /// Whether actors may still have code that is neither of both, after an upgrade that was given up.
     pub(crate) is_mixed: bool,
+    /// Whether the wanted version may be why the first actor ends: that actor runs it, or it has crashed in another.
+    pub(crate) is_suspect: bool,
 }
 
 /// The life cycle of an [`Instance`]. It only moves forward.
@@ -60,8 +64,8 @@ pub(crate) enum Phase {
 impl Instance {
     pub(crate) fn new(host: Arc<Host>, assigned: Assigned) -> Self {
         let (assignment, spec, wanted) = (assigned.assignment.clone(), assigned.spec.clone(), Arc::new(assigned));
-        let versions =
-            watch::Sender::new(Versions { running: Arc::clone(&wanted), wanted, refusal: None, is_mixed: false });
+        let (running, refusal, is_mixed, is_suspect) = (Arc::clone(&wanted), None, false, false);
+        let versions = watch::Sender::new(Versions { wanted, running, refusal, is_mixed, is_suspect });
         let (state, load) = (InstanceState::Starting, Load::default());
         let report = Mutex::new(InstanceReport { assignment: assignment.clone(), state, restarts: 0, load });
         let (phase, run_lock, secrets) = (watch::Sender::new(Phase::New), Arc::default(), Mutex::default());
@@ -74,6 +78,7 @@ impl Instance {
             run_lock,
             secrets,
             has_taken_state: AtomicBool::new(false),
+            healthy_version: Mutex::default(),
             report,
         }
     }
@@ -83,7 +88,7 @@ impl Instance {
         let is_changed = self.versions.send_if_modified(|versions| {
             let is_changed = *versions.wanted != *assigned;
             if is_changed {
-                (versions.wanted, versions.refusal) = (Arc::new(assigned.clone()), None);
+                (versions.wanted, versions.refusal, versions.is_suspect) = (Arc::new(assigned.clone()), None, false);
             }
             is_changed
         });
@@ -123,13 +128,13 @@ impl Instance {
 
     pub(crate) fn report(&self) -> InstanceReport {
         let mut report = lock(&self.report).clone();
-        let Versions { wanted, running, refusal, is_mixed } = self.versions.borrow().clone();
+        let Versions { wanted, running, refusal, is_mixed, .. } = self.versions.borrow().clone();
         report.assignment = wanted.assignment.clone();
         if self.phase() >= Phase::Stopping {
             report.state = InstanceState::Stopping;
         } else if let Some(reason) = refusal {
             report.state = InstanceState::NotUpgraded(reason);
-        } else if wanted.revision != running.revision || is_mixed {
+        } else if wanted.version_id() != running.version_id() || is_mixed {
             report.state = InstanceState::Starting;
         }
         report

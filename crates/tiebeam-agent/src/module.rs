@@ -35,7 +35,7 @@ pub(crate) async fn launch(
             let group = Arc::new(ActorGroup::new(system.clone(), deadline));
             let pid = group.start(starter, Arc::clone(&release), &args).await?;
             let backend = backend(system, pid);
-            let upgrader = Upgrader::new(instance, group, release, backend.clone()).await?;
+            let upgrader = Upgrader::new(instance, group, release, args, backend.clone()).await?;
             let background = Some(tiebeam_world::spawn("agent.module", Box::pin(upgrader.run())).into_guard());
             Ok(Started { pid, backend, listens_at: None, background })
         }
@@ -45,15 +45,24 @@ pub(crate) async fn launch(
     Ok(Launch { start: Box::new(start), output, cpu_percent, observer: None })
 }
 
-/// Notes that a run has ended by itself. If that was during the trial of a version, the version has failed.
+/// Notes that `version` would be to blame if the first actor ended now.
+fn suspect(instance: &Instance, version: &Assigned) {
+    instance.versions.send_if_modified(|versions| {
+        versions.is_suspect |= versions.wanted.version_id() == version.version_id();
+        false
+    });
+}
+
+/// Notes that a run has ended by itself. A version on trial has then failed, unless only old code can be the cause.
 pub(crate) fn note_end(instance: &Instance, reason: &str) {
     let is_on_trial = {
         let versions = instance.versions.borrow();
         let has_canary = versions.wanted.assignment.module.is_some_and(|module| module.canary_percent.is_some());
         versions.is_mixed
+            && versions.is_suspect
             && has_canary
             && versions.refusal.is_none()
-            && versions.wanted.revision != versions.running.revision
+            && versions.wanted.version_id() != versions.running.version_id()
     };
     let refusal = is_on_trial.then(|| instance.public_reason(format!("its first actor has ended: {reason}")));
     instance.versions.send_modify(|versions| {

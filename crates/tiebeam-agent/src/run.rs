@@ -179,18 +179,24 @@ async fn follow_health(
     let mut running = instance.running();
     let mut health = Health::new(&running.spec, now());
     loop {
+        // While its code changes, the actor may not know this check. The upgrade has its own.
+        let _ = instance.versions.subscribe().wait_for(|it| !it.is_mixed || it.refusal.is_some()).await.map(drop);
         let before = std::mem::replace(&mut running, instance.running());
         let (Assignment { deployment, instance: number, id, version, .. }, spec) = (&running.assignment, &running.spec);
-        if before.revision != running.revision {
+        if before.version_id() != running.version_id() {
             health.follow(spec);
             lock(endpoint).set_version(&version.to_string());
         }
         checks.fetch_add(spec.health.call.is_some().into(), Ordering::Relaxed);
         let result = health::check(spec, started).await;
+        // A module starts in milliseconds, so after a crash it serves at once if this version has proven itself.
+        let is_back =
+            result.is_ok() && spec.module.is_some() && *lock(&instance.healthy_version) == Some(running.version_id());
         let state = match health.record(now(), result) {
-            Ok(InstanceState::Healthy) => {
+            Ok(state) if state == InstanceState::Healthy || state == InstanceState::Starting && is_back => {
+                *lock(&instance.healthy_version) = Some(running.version_id());
                 match lock(endpoint).register(deployment, &format!("{number}.{id}"), &version.to_string()) {
-                    Ok(()) => InstanceState::Healthy,
+                    Ok(()) => state,
                     Err(error) => InstanceState::Unhealthy(error.to_string()),
                 }
             }
@@ -202,7 +208,7 @@ async fn follow_health(
         };
         instance.set_state(state);
         let mut versions = instance.versions.subscribe();
-        let upgraded = versions.wait_for(|versions| versions.running.revision != running.revision);
+        let upgraded = versions.wait_for(|versions| versions.running.version_id() != running.version_id());
         let _ = timeout(health.pause(now()), async { upgraded.await.is_ok() }).await;
     }
 }

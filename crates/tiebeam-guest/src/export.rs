@@ -36,6 +36,8 @@ struct PlainCode {
     #[serde(skip)]
     start: fn(&[u8]) -> Started,
     #[serde(skip)]
+    check_args: fn(&[u8]) -> Result<(), String>,
+    #[serde(skip)]
     import: fn(u32, State) -> Started,
 }
 
@@ -58,8 +60,13 @@ pub enum Plain {}
 pub enum Stored {}
 
 impl<A: Actor<Args: DeserializeOwned> + Serialize + DeserializeOwned> Exported<Plain> for A {
-    const CODE: Code =
-        Code(Kind::Plain(PlainCode { name: A::NAME, version: A::VERSION, start: start::<A>, import: import::<A> }));
+    const CODE: Code = Code(Kind::Plain(PlainCode {
+        name: A::NAME,
+        version: A::VERSION,
+        start: start::<A>,
+        check_args: |json| args::<A>(json).map(drop),
+        import: import::<A>,
+    }));
 }
 
 impl<A: Durable> Exported<Stored> for A {
@@ -86,9 +93,12 @@ impl<A: Actor + Serialize> Running for (A, MessageTable<A>) {
     }
 }
 
+fn args<A: Actor<Args: DeserializeOwned>>(json: &[u8]) -> Result<A::Args, String> {
+    serde_json::from_slice(json).map_err(|error| format!("the arguments don't fit {}: {error}", A::NAME))
+}
+
 fn start<A: Actor<Args: DeserializeOwned> + Serialize>(json: &[u8]) -> Started {
-    let unfit = |error| ExitReason::Other(format!("the arguments don't fit {}: {error}", A::NAME));
-    let actor = serde_json::from_slice(json).map_err(unfit).and_then(|args| run(A::init(args, &mut Ctx::new())));
+    let actor = args::<A>(json).map_err(ExitReason::Other).and_then(|args| run(A::init(args, &mut Ctx::new())));
     Ok(Box::new((actor.map_err(|reason| serde_json::to_string(&reason).unwrap_or_default())?, A::table())))
 }
 
@@ -105,12 +115,13 @@ fn import<A: Actor + Serialize + DeserializeOwned>(version: u32, state: State) -
     let (actor, hint) = match version.cmp(&A::VERSION) {
         std::cmp::Ordering::Less => (A::migrate(version, state), "see `migrate`"),
         std::cmp::Ordering::Equal => {
-            (state.read(), "give a new field #[serde(default)], or raise the version and write `migrate`")
+            (state.read(), "give a new or removed field #[serde(default)], or raise the version and write `migrate`")
         }
         std::cmp::Ordering::Greater => (state.read(), "write `downgrade` in the newer code"),
     };
-    let explain =
-        |error| format!("version {} can't read the state of version {version}: {error}; hint: {hint}", A::VERSION);
+    let explain = |error| {
+        format!("the state of version {version} doesn't fit version {} of the type: {error}; hint: {hint}", A::VERSION)
+    };
     Ok(Box::new((actor.map_err(explain)?, A::table())))
 }
 
@@ -169,6 +180,7 @@ pub(crate) fn handle(
             let code = durable.find(|code| code.kind() == job.actor.kind).ok_or_else(missing)?;
             return Ok(Some(codec::encode(CODEC_VERSION, &code.run(job, None).0)));
         }
+        9 => return (plain.nth(event.1 as usize).ok_or_else(missing)?.check_args)(input).map(|()| Some(Vec::new())),
         event => return Err(format!("no actor runs that could handle the event {event}")),
     });
     Ok(Some(Vec::new()))

@@ -121,6 +121,8 @@ fn module_describes_its_actors_and_a_failed_start_has_its_reason() {
     assert_eq!(shop.event(0, 0, b"").unwrap(), br#"{"actors":[{"name":"Shop","version":1}],"durable":[]}"#);
     assert_eq!(shop.event(1, 0, b"0").unwrap_err(), r#"{"Other":"it is empty"}"#);
     assert!(shop.event(1, 0, b"null").unwrap_err().contains("the arguments don't fit Shop"));
+    assert!(shop.event(9, 0, b"null").unwrap_err().contains("the arguments don't fit Shop"));
+    assert_eq!(shop.event(9, 0, b"0"), Ok(Vec::new()), "init doesn't run");
 }
 
 #[test]
@@ -157,7 +159,10 @@ fn state_moves_up_and_down_with_its_open_calls() {
     assert_eq!((newer.json(r#""open""#), requests()), ("2.5".to_owned(), vec![r#"{"reply":9} 7"#.to_owned()]));
     let mut again = Sandbox::of::<old::Shop, _>();
     let error = again.event(7, 0, &newer.event(6, 2, b"").unwrap()).unwrap_err();
-    assert!(error.starts_with("version 1 can't read the state of version 2: ") && error.contains("cents"), "{error}");
+    assert!(
+        error.starts_with("the state of version 2 doesn't fit version 1 of the type: ") && error.contains("cents"),
+        "{error}"
+    );
     again.event(7, 0, &newer.event(6, 1, b"").unwrap()).unwrap();
     assert_eq!(again.json(r#"{"pay": [1, 1]}"#), "251");
 }

@@ -33,6 +33,8 @@ pub(crate) enum Event {
     /// With the index of the actor in the description.
     Import(u32),
     DurableJob,
+    /// With the index of the actor in the description.
+    CheckArguments(u32),
 }
 
 impl Event {
@@ -48,6 +50,7 @@ impl Event {
             Self::Export(version) => (6, version, 0),
             Self::Import(actor) => (7, actor, 0),
             Self::DurableJob => (8, 0, 0),
+            Self::CheckArguments(actor) => (9, actor, 0),
         }
     }
 }

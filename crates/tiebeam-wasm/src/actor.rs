@@ -67,7 +67,10 @@ impl Actor for ModuleActor {
         let mut sandbox = Box::pin(release.sandbox(SANDBOXES_SPARE)).await.map_err(ExitReason::Other)?;
         match sandbox.call(Event::Start(index), args, &mut Requests { process: &mut process, ctx }).await {
             Ok(Returned::Refused(reason)) => Err(serde_json::from_str(&reason).unwrap_or(ExitReason::Other(reason))),
-            Ok(_) => Ok(Self { sandbox: Some(sandbox), process }),
+            Ok(_) => {
+                process.end_handler(ctx);
+                Ok(Self { sandbox: Some(sandbox), process })
+            }
             Err(reason) => Err(process.crash(reason)),
         }
     }
@@ -146,7 +149,7 @@ impl ModuleActor {
     async fn run(&mut self, event: Event, input: Vec<u8>, ctx: &mut Ctx<Self>) -> Option<Returned> {
         let returned =
             self.sandbox.as_mut()?.call(event, input, &mut Requests { process: &mut self.process, ctx }).await;
-        returned.map_err(|reason| self.crash(reason, ctx)).ok()
+        returned.inspect(|_| self.process.end_handler(ctx)).map_err(|reason| self.crash(reason, ctx)).ok()
     }
 
     /// The caller stays in the process, and so gets the reason of the exit.
@@ -167,8 +170,7 @@ impl ModuleActor {
             Returned::Refused(reason) => Err(reason),
             Returned::Deferred => Err("it has returned no result".to_owned()),
         };
-        let state =
-            done(old.call(Event::Export(version), Vec::new(), &mut WithoutEffects(&self.process.release)).await?)?;
+        let state = done(old.export(version, &to.limits, &mut WithoutEffects(&self.process.release)).await?)?;
         done(sandbox.call(Event::Import(index), state, &mut WithoutEffects(to)).await?).map(drop)
     }
 }

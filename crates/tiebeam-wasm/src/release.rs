@@ -69,6 +69,26 @@ impl Release {
         Ok(description)
     }
 
+    /// Checks that it could start the instance that `before` has started with `args`. An upgrade runs no `init`, so
+    /// only the next crash would show that.
+    ///
+    /// # Errors
+    /// If it has another first actor, or that takes other arguments.
+    pub async fn check_start(&self, before: &Self, args: &serde_json::Value) -> Result<(), String> {
+        let (Some(old), Some(new)) = (before.description.actors.first(), self.description.actors.first()) else {
+            return Ok(());
+        };
+        if old.name != new.name {
+            let hint = "keep the first actor of tiebeam::export!, or delete the deployment first";
+            return Err(format!("its first actor is {} instead of {}; hint: {hint}", new.name, old.name));
+        }
+        let (mut sandbox, args) = (self.sandbox(0).await?, args.to_string().into_bytes());
+        match sandbox.call(Event::CheckArguments(0), args, &mut WithoutEffects(self)).await? {
+            Returned::Refused(reason) => Err(format!("it couldn't start again with module.args: {reason}")),
+            _ => Ok(()),
+        }
+    }
+
     /// Returns the kinds of its durable actors.
     #[must_use]
     pub fn durable_kinds(&self) -> &[String] {

@@ -12,7 +12,9 @@ use std::task::Poll;
 use futures::future::BoxFuture;
 use tiebeam_api::deployment::{Memory, ModuleSpec, TimeSpan};
 use tiebeam_world::lock;
-use wasmtime::{Caller, InstancePre, Linker, ResourceLimiter, Store, TypedFunc, UpdateDeadline, bail, format_err};
+use wasmtime::{
+    AsContextMut as _, Caller, InstancePre, Linker, ResourceLimiter, Store, TypedFunc, UpdateDeadline, bail, format_err,
+};
 
 use crate::abi::{Answer, ENTRY, Event, IMPORTS, Request, Returned};
 use crate::engine::{Engine, SANDBOXES};
@@ -58,6 +60,8 @@ pub(crate) struct State {
     ticks: u64,
     exchange: Arc<Mutex<Exchange>>,
     limits: Arc<Limits>,
+    /// The limits of the next release, during an export.
+    next_limits: Option<Arc<Limits>>,
     /// Its part of `limits.used_bytes`.
     bytes: u64,
 }
@@ -67,6 +71,8 @@ pub(crate) struct State {
 struct Exchange {
     request: Option<Box<(Request, Vec<u8>)>>,
     answer: Option<Answer>,
+    /// Whether the thread was free for others until the answer came.
+    has_waited: bool,
 }
 
 impl Limits {
@@ -84,10 +90,20 @@ impl Sandbox {
         spare: usize,
     ) -> Result<Self, String> {
         let (exchange, timeout, limits) = (Arc::default(), limits.timeout, Arc::clone(limits));
-        let (memory, input, output, ticks, bytes) = Default::default();
+        let (memory, input, output, ticks, next_limits, bytes) = Default::default();
         let others = SANDBOXES.fetch_add(1, Ordering::Relaxed);
-        let mut state =
-            State { engine, memory, input, output, timeout, ticks, exchange: Arc::clone(&exchange), limits, bytes };
+        let mut state = State {
+            engine,
+            memory,
+            input,
+            output,
+            timeout,
+            ticks,
+            exchange: Arc::clone(&exchange),
+            limits,
+            next_limits,
+            bytes,
+        };
         if others + spare >= engine.sandboxes_max {
             return Err(format!("the node runs {others} actors of modules, its limit; hint: raise vm.max_map_count"));
         }
@@ -111,6 +127,21 @@ impl Sandbox {
     ) -> impl Future<Output = Result<Returned, String>> + Send + 'a {
         let timeout = self.store.data().limits.timeout;
         self.call_within(timeout, event, input, server)
+    }
+
+    /// Asks for the state in `version`. That takes memory and time, so the higher limits of the next release count.
+    pub(crate) async fn export(
+        &mut self,
+        version: u32,
+        next: &Arc<Limits>,
+        server: &mut impl Serve,
+    ) -> Result<Returned, String> {
+        let state = self.store.data_mut();
+        state.next_limits = Some(Arc::clone(next));
+        let timeout = state.limits.timeout.max(next.timeout);
+        let returned = self.call_within(timeout, Event::Export(version), Vec::new(), server).await;
+        self.store.data_mut().next_limits = None;
+        returned
     }
 
     pub(crate) async fn call_within(
@@ -139,8 +170,13 @@ impl Sandbox {
                 match next.await {
                     Ok(status) => break status.map_err(reason)?,
                     Err(request) => {
-                        let answer = server.serve(request.0, request.1).await?;
-                        lock(&self.exchange).answer = Some(answer);
+                        let (mut served, mut polls) = (server.serve(request.0, request.1), 0_u64);
+                        let answer = poll_fn(|cx| {
+                            polls += 1;
+                            served.as_mut().poll(cx)
+                        });
+                        let answer = Some(answer.await?);
+                        *lock(&self.exchange) = Exchange { request: None, answer, has_waited: polls > 1 };
                     }
                 }
             }
@@ -194,13 +230,14 @@ impl State {
     }
 
     fn take(&mut self, bytes: u64) -> wasmtime::Result<bool> {
-        let Limits { memory, total_memory, used_bytes, .. } = &*self.limits;
+        let (own, next) = (&*self.limits, self.next_limits.as_ref().unwrap_or(&self.limits));
+        let (memory, total_memory) = (own.memory.max(next.memory), own.total_memory.max(next.total_memory));
         if self.bytes + bytes > memory.bytes + OVERHEAD_BYTES {
             bail!("an actor needs more memory than {memory}; see module.memory");
         }
         let add =
             |used: u64| Some(used + bytes).filter(|used| *used <= total_memory.bytes.saturating_add(OVERHEAD_BYTES));
-        if used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_err() {
+        if own.used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_err() {
             bail!("the actors of its instance need more memory than {total_memory}; see module.total_memory");
         }
         self.bytes += bytes;
@@ -263,8 +300,12 @@ async fn request(mut caller: Caller<'_, State>, parts: (u32, u32, u32, u32)) -> 
     // This needs no waker: the caller polls again when it has put the answer.
     let answer = poll_fn(|_| lock(&state.exchange).answer.take().map_or(Poll::Pending, Poll::Ready)).await;
     state.engine.keep_ticking();
-    let is_error = answer.is_err();
+    let (is_error, has_waited) = (answer.is_err(), lock(&state.exchange).has_waited);
     state.input = answer.unwrap_or_else(|error| error.to_string().into_bytes());
     let length = i32::try_from(state.input.len())?;
+    if has_waited {
+        // The ticks of a wait don't count.
+        caller.as_context_mut().set_epoch_deadline(1);
+    }
     Ok(if is_error { !length } else { length })
 }

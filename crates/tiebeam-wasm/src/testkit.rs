@@ -11,6 +11,10 @@ pub struct Counter {
     pub refuses_from: Option<u32>,
     /// Whether it traps instead of counting.
     pub crashes: bool,
+    /// Whether it says that no arguments fit it.
+    pub refuses_args: bool,
+    /// The pages of memory, of 64 KiB each, that it takes when it exports its state.
+    pub export_pages: u32,
     /// What it writes for each job of the durable kind `account`, and whether it then traps.
     pub durable: Option<(Vec<u8>, bool)>,
 }
@@ -42,6 +46,8 @@ impl Counter {
             ("VERSION", self.version.to_string()),
             ("REFUSES_FROM", self.refuses_from.unwrap_or(u32::MAX).to_string()),
             ("CRASHES", u8::from(self.crashes).to_string()),
+            ("EXPORT_PAGES", self.export_pages.to_string()),
+            ("REFUSES_ARGS", u8::from(self.refuses_args).to_string()),
             ("JOB_TRAPS", u8::from(traps).to_string()),
             ("DESCRIPTION_LENGTH", description.len().to_string()),
             ("DESCRIPTION", escaped(description.as_bytes())),

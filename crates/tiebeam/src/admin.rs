@@ -45,8 +45,8 @@ pub mod operations {
         RecoverCluster, RedriveGroup, RegisterInstance, RemoveDefinition, RemoveNode, RemoveSchema, RemoveSetting,
         RenewInstance, RenewLease, ResetGroup, ResolveWorkflow, RestoreBackup, RetryWorkflow, RevokeLease,
         RollBackDeployment, RollBackSetting, RunTransaction, ScaleDeployment, SetAlertRule, SetSchema, SetSetting,
-        SetTopicReplicas, SignalWorkflow, StartChaos, StartWorkflow, StepDown, StopChaos, TraceActor, UpdateTopic,
-        VerifyBackup, WatchKeys,
+        SetTopicReplicas, SignalWorkflow, StartChaos, StartWorkflow, StepDown, StopChaos, StoreModule, TraceActor,
+        UpdateTopic, VerifyBackup, WatchKeys,
     };
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{

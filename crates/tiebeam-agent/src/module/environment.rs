@@ -1,8 +1,8 @@
 //! Gives a module its log, and the keys, topics and services of its cluster.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -14,7 +14,7 @@ use tiebeam_topics::batch::Record;
 use tiebeam_topics::producer::{Producer, ProducerConfig};
 use tiebeam_wasm::{Answer, ClusterRequest, Environment};
 use tiebeam_wire::codec;
-use tiebeam_world::{error_chain, timeout};
+use tiebeam_world::{error_chain, lock, timeout};
 
 use crate::assignment_file::Assigned;
 use crate::instance::Instance;
@@ -28,8 +28,15 @@ const PUBLISH_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct Surroundings {
     instance: Arc<Instance>,
     version: Arc<Assigned>,
-    /// By topic, of which the grants name a few.
-    producers: tokio::sync::Mutex<BTreeMap<String, Producer>>,
+}
+
+/// The producers that all modules on a node share, by topic. A partition remembers each producer's name for good, so
+/// there can't be one for each instance.
+#[derive(Default)]
+pub(super) struct Producers {
+    open: Mutex<BTreeMap<String, Producer>>,
+    /// Held while one opens, since a producer fences earlier ones with its name.
+    opening: tokio::sync::Mutex<()>,
 }
 
 impl Environment for Surroundings {
@@ -39,6 +46,7 @@ impl Environment for Surroundings {
 
     fn crashed(&self, line: &str) {
         self.instance.host.modules.crashes.fetch_add(1, Ordering::Relaxed);
+        super::suspect(&self.instance, &self.version);
         self.log(line);
     }
 
@@ -52,8 +60,8 @@ impl Environment for Surroundings {
 }
 
 impl Surroundings {
-    pub(super) fn new(instance: Arc<Instance>, version: Arc<Assigned>) -> Self {
-        Self { instance, version, producers: tokio::sync::Mutex::default() }
+    pub(super) const fn new(instance: Arc<Instance>, version: Arc<Assigned>) -> Self {
+        Self { instance, version }
     }
 
     async fn serve(&self, request: ClusterRequest, body: Vec<u8>) -> Answer {
@@ -92,28 +100,33 @@ impl Surroundings {
         Ok(value.to_string().into_bytes())
     }
 
+    async fn producer(&self, topic: &str) -> Result<Producer, Value> {
+        let host = &self.instance.host;
+        let Producers { open, opening } = &host.modules.producers;
+        let find = || lock(open).get(topic).cloned();
+        if let Some(producer) = find() {
+            return Ok(producer);
+        }
+        let _turn = opening.lock().await;
+        if let Some(producer) = find() {
+            return Ok(producer);
+        }
+        let name = format!("tiebeam.modules/{}", host.context.cluster.node());
+        let config = ProducerConfig { batch_bytes_max: usize::MAX, ..ProducerConfig::default() };
+        let producer = host.clients.topics.named_producer(topic, &name, config).await.map_err(text)?;
+        lock(open).insert(topic.to_owned(), producer.clone());
+        Ok(producer)
+    }
+
     async fn publish(&self, topic: &str, mut record: Record) -> Result<Value, Value> {
-        let topics = &self.instance.host.clients.topics;
-        let producer = {
-            let mut producers = self.producers.lock().await;
-            if !producers.contains_key(topic) {
-                // Two versions write at once during an upgrade, and a producer fences earlier ones with its name.
-                let name = format!(
-                    "tiebeam.modules/{}/{}/{}",
-                    self.instance, self.version.assignment.id, self.version.revision
-                );
-                let config = ProducerConfig { batch_bytes_max: usize::MAX, ..ProducerConfig::default() };
-                producers.insert(topic.to_owned(), topics.named_producer(topic, &name, config).await.map_err(text)?);
-            }
-            producers[topic].clone()
-        };
-        record.timestamp_ms = topics.now_ms();
+        let (host, producer) = (&self.instance.host, self.producer(topic).await?);
+        record.timestamp_ms = host.clients.topics.now_ms();
         let written =
             async { producer.send_with_receipt(None, record).await.map_err(text)?.wait().await.map_err(text) };
         let written = written.await;
         // The producer may have stopped for good, as when its topic was made anew. A refused record doesn't stop it.
         if written.is_err() && producer.flush().await.is_err() {
-            self.producers.lock().await.remove(topic);
+            lock(&host.modules.producers.open).remove(topic);
         }
         written.map(|position| json!({ "partition": position.partition, "offset": position.offset }))
     }

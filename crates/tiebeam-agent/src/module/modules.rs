@@ -12,6 +12,8 @@ use tiebeam_wasm::{ActorGroup, InvalidModule, Module};
 use tiebeam_world::{error_chain, lock, sleep};
 use tokio::sync::OnceCell;
 
+use super::environment::Producers;
+
 /// How many modules of a deployment stay compiled: one that runs, one on trial, and one to return to.
 const KEPT_EACH: usize = 3;
 
@@ -25,6 +27,7 @@ pub(crate) struct Modules {
     /// By deployment, each with its hash, the one that was needed last first. They serve restarts while the cores are away.
     compiled: Mutex<BTreeMap<String, VecDeque<(String, Compiled)>>>,
     groups: Mutex<Vec<(String, Weak<ActorGroup>)>>,
+    pub(super) producers: Producers,
     pub(super) upgraded_actors: AtomicU64,
     pub(super) failed_upgrades: AtomicU64,
     pub(super) crashes: AtomicU64,

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use serde_json::Value;
 use tiebeam_actor::{ExitReason, Pid, System};
 use tiebeam_gateway::Backend;
 use tiebeam_wasm::{ActorGroup, Release};
 use tiebeam_wire::Instant;
 use tiebeam_world::{now, sleep, timeout};
 
-use super::load;
+use super::{load, suspect};
 use crate::assignment_file::Assigned;
 use crate::health::check_call;
 use crate::instance::Instance;
@@ -29,6 +30,8 @@ pub(super) struct Upgrader {
     backend: Backend,
     /// The release of the running version.
     good: Arc<Release>,
+    /// The arguments of the first actor.
+    args: Value,
     /// Its crashes up to each of the last seconds.
     samples: VecDeque<(Instant, u64)>,
     durable: Option<DurableHost>,
@@ -42,11 +45,12 @@ impl Upgrader {
         instance: Arc<Instance>,
         group: Arc<ActorGroup>,
         good: Arc<Release>,
+        args: Value,
         backend: Backend,
     ) -> Result<Self, ExitReason> {
         instance.host.modules.add_group(&instance.assignment.deployment, &group);
         let samples = [(now(), 0)].into();
-        let mut upgrader = Self { instance, group, backend, good: Arc::clone(&good), samples, durable: None };
+        let mut upgrader = Self { instance, group, backend, good: Arc::clone(&good), args, samples, durable: None };
         upgrader.host_durable_actors(&good).await.map_err(ExitReason::Other).map(|()| upgrader)
     }
 
@@ -56,7 +60,8 @@ impl Upgrader {
         loop {
             let versions = changes.borrow_and_update().clone();
             let wanted = versions.wanted;
-            if versions.refusal.is_some() || wanted.revision == versions.running.revision && !versions.is_mixed {
+            if versions.refusal.is_some() || wanted.version_id() == versions.running.version_id() && !versions.is_mixed
+            {
                 let _ = timeout(SAMPLE_INTERVAL, changes.changed()).await;
                 self.sample().await;
                 continue;
@@ -92,14 +97,15 @@ impl Upgrader {
     }
 
     async fn try_version(&mut self, version: &Arc<Assigned>) -> Result<Arc<Release>, String> {
-        let (usual_rate, is_running) = (self.usual_rate(), version.revision == self.instance.running().revision);
+        let (usual_rate, is_running) =
+            (self.usual_rate(), version.version_id() == self.instance.running().version_id());
         let release = if is_running { Arc::clone(&self.good) } else { load(&self.instance, version).await? };
         self.instance.versions.send_modify(|versions| versions.is_mixed = true);
         let Some(canary) = version.assignment.module.and_then(|module| module.canary_percent).filter(|_| !is_running)
         else {
             return self.restore(&release).await.map(|()| release);
         };
-        self.host_durable_actors(&release).await?;
+        release.check_start(&self.good, &self.args).await?;
         let began = now();
         let crashes = async {
             loop {
@@ -115,11 +121,17 @@ impl Upgrader {
                 if done.actors == 0 && percent > canary {
                     break;
                 }
+                // Only now, since a durable state that was migrated can't return.
+                self.host_durable_actors(&release).await?;
                 self.instance.host.modules.upgraded_actors.fetch_add(done.actors as u64, Ordering::Relaxed);
                 let (actors, pause) = (done.actors, done.longest_pause);
                 self.instance
                     .log_as(version, &format!("tiebeam: upgraded actors: {actors}; the longest pause was {pause:.1?}"));
-                check_call(&version.spec, &self.backend).await?;
+                // The first actor comes last, and its old code may not know the new check.
+                if self.group.outdated(&release) == 0 {
+                    suspect(&self.instance, version);
+                    check_call(&version.spec, &self.backend).await?;
+                }
                 sleep(version.spec.update.healthy_after.duration()).await;
                 if canary == 100 {
                     break;

@@ -192,6 +192,8 @@ impl DeploymentSpec {
         }
         let (timeout, healthy_after) = (update.timeout, update.healthy_after);
         require!(timeout > healthy_after, "update.timeout", "{timeout} must exceed healthy_after, {healthy_after}");
+        let has_time = self.module.is_none() || timeout.ms > 2 * healthy_after.ms;
+        require!(has_time, "update.timeout", "{timeout} must exceed twice healthy_after: an upgrade has two steps");
         Ok(())
     }
 }

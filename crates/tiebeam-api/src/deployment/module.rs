@@ -19,7 +19,7 @@ const MEMORY_MIN: Memory = Memory { bytes: 64 * 1024 };
 const MEMORY_MAX: Memory = Memory { bytes: ACTOR_MEMORY_BYTES_MAX };
 
 /// The keys of the cluster beside the reserved ones. The tables have the settings, and so the secrets.
-const INTERNAL_PREFIXES: [&str; 2] = ["tiebeam/", "tables/"];
+const INTERNAL_PREFIXES: [&str; 3] = ["tiebeam/", "tables/", "step-functions/"];
 
 /// A WebAssembly module. Each instance runs its first actor, which may start others.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -12,7 +12,7 @@ use tiebeam_api::operations::{
     ApplyDeployment, CancelDrain, CancelHostDrain, CancelTask, CreateBackup, DeleteDeployment, DrainCore, DrainHost,
     FollowLogs, GetDeployment, GetDeploymentLogs, GetDeploymentSpec, GetRebalance, InvalidateCache, ListBackupJobs,
     ListBackups, ListCaches, ListDeployments, ListHosts, ListLogFilters, ListLogs, ListMetrics, ListTasks, QueryMetric,
-    Rebalance, RestoreBackup, RollBackDeployment, ScaleDeployment, VerifyBackup,
+    Rebalance, RestoreBackup, RollBackDeployment, ScaleDeployment, StoreModule, VerifyBackup,
 };
 use tiebeam_api::operations::{ApplyRoute, DeleteRoute, GetRoute, GetRouteSpec, ListRoutes, RedriveRoute, TestRoute};
 use tiebeam_api::operations::{
@@ -42,8 +42,9 @@ const ALERTS: [&Declaration; 6] = [
 ];
 
 /// The operations of the orchestrator, which only a running node has.
-const DEPLOYMENTS: [&Declaration; 11] = [
+const DEPLOYMENTS: [&Declaration; 12] = [
     ListDeployments::DECLARATION,
+    StoreModule::DECLARATION,
     ApplyDeployment::DECLARATION,
     GetDeployment::DECLARATION,
     GetDeploymentSpec::DECLARATION,

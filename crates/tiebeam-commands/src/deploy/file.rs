@@ -80,7 +80,9 @@ mod tests {
     fn examples_of_the_reference_are_valid() {
         let page = include_str!("../../../../docs/reference/deployments.md");
         let blocks = page.split("```toml\n").skip(1).filter_map(|rest| rest.split("```").next());
-        let names: Vec<_> = blocks.map(|block| parse(block.as_bytes()).unwrap().name).collect();
-        assert_eq!(names, ["resize", "web", "cart", "resizers"]);
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("counter.wasm"), b"\0asm\x01\0\0\0").unwrap();
+        let name = |block: &str| super::parse(block.as_bytes(), &dir.path().join("a.toml")).unwrap().0.name;
+        assert_eq!(blocks.map(name).collect::<Vec<_>>(), ["resize", "web", "cart", "counter", "resizers"]);
     }
 }

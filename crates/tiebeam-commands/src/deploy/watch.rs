@@ -8,6 +8,8 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
+use serde::Deserialize as _;
+use serde_json::Value;
 
 use super::wait::pause;
 use super::{apply, file};
@@ -81,10 +83,11 @@ impl Watch {
             return Ok(());
         }
         let mut cargo = Command::new("cargo");
-        cargo.args(["build", "--release", "--target", TARGET]).current_dir(&self.dir).stdin(Stdio::null());
-        let status = cargo.status().context("cargo can't be started")?;
-        ensure!(status.success(), "the module doesn't build, so the deployment stays as it is");
-        Ok(())
+        cargo.args(["build", "--release", "--target", TARGET, "--message-format", "json-render-diagnostics"]);
+        cargo.current_dir(&self.dir).stdin(Stdio::null()).stderr(Stdio::inherit());
+        let output = cargo.output().context("cargo can't be started")?;
+        ensure!(output.status.success(), "the module doesn't build, so the deployment stays as it is");
+        check_built(&file::module_of(&self.file)?, &String::from_utf8_lossy(&output.stdout))
     }
 
     fn apply(&self, node: &Node) -> Result<()> {
@@ -124,7 +127,35 @@ impl Watch {
     }
 }
 
+/// Checks that `module` is among the files in cargo's messages. Otherwise it is left from an earlier build.
+fn check_built(module: &Path, messages: &str) -> Result<()> {
+    let files_in = |line| Vec::<PathBuf>::deserialize(&serde_json::from_str::<Value>(line).ok()?["filenames"]).ok();
+    let is_module = |file: &PathBuf| file.extension().is_some_and(|extension| extension == "wasm");
+    let built: Vec<_> = messages.lines().filter_map(files_in).flatten().filter(is_module).collect();
+    let last = built.last().context("cargo has built no module; hint: set crate-type = [\"cdylib\"] under [lib]")?;
+    let is_built = |module: PathBuf| built.iter().any(|file| file.canonicalize().is_ok_and(|file| file == module));
+    let (named, last) = (module.display(), last.display());
+    ensure!(module.canonicalize().is_ok_and(is_built), "module.file is {named}, but cargo has built {last}");
+    Ok(())
+}
+
 /// Ignores errors, since the terminal may be closed.
 fn note(text: &str) {
     let _ = writeln!(std::io::stderr(), "{}", printable(text));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_that_cargo_has_not_built_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let [old, new] = ["old.wasm", "new.wasm"].map(|name| dir.path().join(name));
+        [&old, &new].into_iter().try_for_each(|file| std::fs::write(file, "")).unwrap();
+        let messages = format!("{}\n{{}}\n", serde_json::json!({ "filenames": [new, "libnew.rlib"] }));
+        check_built(&dir.path().join("./new.wasm"), &messages).unwrap();
+        assert!(check_built(&old, &messages).unwrap_err().to_string().ends_with("new.wasm"));
+        assert!(check_built(&new, "{}").unwrap_err().to_string().contains("cdylib"));
+    }
 }

@@ -107,7 +107,14 @@ impl Allocation {
         host.reported(self.assignment.id).filter(|reported| reported.assignment.version == self.assignment.version)
     }
 
-    /// Returns whether it fails only in that it has kept its code. Replacing it would lose its state.
+    /// Returns whether it is a module that still serves, though its upgrade is late or has failed. Replacing it would lose
+    /// its state.
+    pub(super) fn has_state(&self, host: &Host) -> bool {
+        let is_down = |it: &InstanceReport| matches!(it.state, InstanceState::Failed(_) | InstanceState::Unhealthy(_));
+        self.assignment.module.is_some() && host.reported(self.assignment.id).is_some_and(|it| !is_down(it))
+    }
+
+    /// Returns whether it has given up an upgrade, and kept its code.
     pub(super) fn is_not_upgraded(&self, host: &Host) -> bool {
         self.reported(host).is_some_and(|reported| matches!(reported.state, InstanceState::NotUpgraded(_)))
     }

@@ -13,6 +13,7 @@ use tiebeam_wire::{Instant, NodeId};
 /// A planner with two nodes, whose instances have the state that the test gives their version.
 struct Cluster {
     planner: Planner,
+    nodes: u8,
     now: Instant,
     record: Deployment,
     revision: u64,
@@ -30,7 +31,7 @@ impl Cluster {
     fn running(spec: DeploymentSpec) -> Self {
         let (now, record) = (Instant::default(), Deployment::new(spec, "test", 0));
         let (planner, states) = (Planner::new(1, Vec::new(), now), [(1, InstanceState::Healthy)].into());
-        let mut cluster = Self { planner, now, record, revision: 1, assignments: BTreeMap::new(), states };
+        let mut cluster = Self { planner, nodes: 2, now, record, revision: 1, assignments: BTreeMap::new(), states };
         cluster.run();
         assert_eq!(cluster.state(), DeploymentState::Running);
         cluster
@@ -51,7 +52,7 @@ impl Cluster {
     fn run(&mut self) {
         for _ in 0..100 {
             self.now = self.now + STEP_INTERVAL;
-            [1, 2].into_iter().for_each(|node| self.planner.report(self.report(NodeId(node)), self.now));
+            (1..=self.nodes).for_each(|node| self.planner.report(self.report(NodeId(node.into())), self.now));
             self.planner.set_deployment(self.record.clone(), self.revision);
             for change in self.planner.step(self.now) {
                 match change {
@@ -127,6 +128,26 @@ fn failed_upgrade_returns_in_place_and_an_instance_that_cannot_return_stays_wher
     cluster.states.insert(3, InstanceState::Healthy);
     cluster.apply(module("c", 2, json!({})));
     assert_eq!((cluster.shares(3).len(), cluster.ids(), cluster.state()), (2, ids, DeploymentState::Running));
+}
+
+#[test]
+fn instance_stays_where_it_is_while_its_return_takes_longer_than_the_timeout() {
+    let mut cluster = Cluster::running(module("a", 1, json!({})));
+    let ids = cluster.ids();
+    cluster.apply(module("b", 1, json!({})));
+    cluster.states.insert(1, InstanceState::Starting);
+    cluster.set(2, InstanceState::NotUpgraded("too high".to_owned()));
+    (0..5).for_each(|_| cluster.run());
+    assert_eq!((cluster.shares(1), cluster.ids()), (vec![None], ids));
+}
+
+#[test]
+fn instances_of_a_module_do_not_move_to_a_new_node() {
+    let mut cluster = Cluster::running(module("a", 6, json!({})));
+    let ids = cluster.ids();
+    cluster.nodes = 3;
+    (0..10).for_each(|_| cluster.run());
+    assert_eq!(cluster.ids(), ids);
 }
 
 #[test]

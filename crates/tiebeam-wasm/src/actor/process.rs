@@ -21,6 +21,7 @@ const OPEN_MAX: usize = 65_000;
 
 /// A node that is short of memory takes no larger messages from a module. They would wait outside of its limits.
 const OVERLOADED_BYTES_MAX: usize = 4096;
+const OVERLOADED_PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) struct Process {
     pub(super) membership: Membership,
@@ -34,6 +35,8 @@ pub(super) struct Process {
     /// The timers by number, each with the module's tag.
     timers: BTreeMap<u64, (TimerId, u64)>,
     monitors: BTreeSet<Ref>,
+    /// Why the module wants to stop. It takes effect when the handler returns, since a crash before counts instead.
+    stop: Option<Box<ExitReason>>,
 }
 
 pub(super) enum Caller {
@@ -65,8 +68,8 @@ impl Caller {
 
 impl Process {
     pub(super) fn new(membership: Membership, release: Arc<Release>, name: Option<String>) -> Self {
-        let (last_id, caller, deferred, timers, monitors) = Default::default();
-        Self { membership, release, name, last_id, caller, deferred, timers, monitors }
+        let (last_id, caller, deferred, timers, monitors, stop) = Default::default();
+        Self { membership, release, name, last_id, caller, deferred, timers, monitors, stop }
     }
 
     /// Returns the number by which the module knows the call.
@@ -104,6 +107,15 @@ impl Process {
             _ => {}
         }
         Some(info)
+    }
+
+    /// Stops the actor if the handler that has returned asked for that.
+    pub(super) fn end_handler(&mut self, ctx: &mut Ctx<ModuleActor>) {
+        let Some(reason) = self.stop.take() else { return };
+        if reason.is_abnormal() {
+            self.release.record_crash(self, &reason.to_string());
+        }
+        ctx.stop(*reason);
     }
 
     pub(super) fn crash(&self, reason: String) -> ExitReason {
@@ -152,12 +164,7 @@ impl Requests<'_> {
     fn serve_at_once(&mut self, request: Request, body: Vec<u8>) -> Result<Answer, String> {
         match request {
             Request::Pid => return Ok(answer(self.ctx.pid())),
-            Request::Stop(reason) => {
-                if reason.is_abnormal() {
-                    self.process.release.record_crash(self.process, &reason.to_string());
-                }
-                self.ctx.stop(reason);
-            }
+            Request::Stop(reason) => _ = self.process.stop.get_or_insert_with(|| Box::new(reason)),
             Request::TrapExit(true) => self.ctx.trap_exit(),
             Request::TrapExit(false) => self.ctx.untrap_exit(),
             Request::Link(pid) => self.permit_signal(pid).map(|()| self.ctx.link(pid))?,
@@ -223,6 +230,9 @@ impl Requests<'_> {
 
     async fn cast(&mut self, to: Pid, message: Encoded, wait: bool) -> Result<Answer, String> {
         let is_own = to == self.ctx.pid();
+        while wait && message.body.len() > OVERLOADED_BYTES_MAX && self.ctx.system().is_overloaded() {
+            tiebeam_world::sleep(OVERLOADED_PAUSE).await;
+        }
         let sent = match self.permit_message(to, &message) {
             Ok(()) if wait && !is_own => {
                 self.ctx.system().cast_encoded(to, message).await;
@@ -232,9 +242,8 @@ impl Requests<'_> {
         };
         match sent {
             // Waiting would never end, and the sender takes the message for sent.
-            Err(CallError::Overloaded) if wait => {
-                Err("it has cast to its own full mailbox, or on a node without memory".to_owned())
-            }
+            Err(CallError::Overloaded) if wait => Err("it has cast to its own full mailbox".to_owned()),
+            Err(CallError::TooLarge) if wait => Err(format!("it has cast more than {VALUE_BYTES_MAX} bytes")),
             sent => Ok(sent.map_or_else(|error| Err(json!(error)), answer)),
         }
     }

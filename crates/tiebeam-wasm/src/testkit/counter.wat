@@ -8,6 +8,7 @@
 ;;   5    {...}     passes the message to its node as a request with the body 7, and replies with the answer
 ;;   6              defers its reply
 ;;   7              calls itself without end
+;;   8              passes the message to its node 100 times
 ;;
 ;; A timer, an exit or a Down adds 100.
 (module
@@ -55,6 +56,12 @@
   (func $recurse (call $recurse))
 
   (func $handle (param $tag i32) (param $is_json i32) (param $length i32) (result i32)
+    (if (i32.eq (local.get $tag) (i32.const 8)) (then
+      (loop $again
+        (drop (call $request (i32.const 4096) (local.get $length) (i32.const 16) (i32.const 1)))
+        (br_if $again (i32.lt_u (local.tee $tag (i32.add (local.get $tag) (i32.const 1))) (i32.const 108))))
+      (if (i32.const @CRASHES@) (then (unreachable)))
+      (return (i32.const 0))))
     (block $unknown (block $recurse (block $defer (block $request (block $grow (block $trap (block $loop (block $add
       (br_table $unknown $add $loop $trap $grow $request $defer $recurse $unknown (local.get $tag)))
       (br_if $trap (i32.const @CRASHES@))
@@ -76,6 +83,8 @@
 
   (func (export "tiebeam_1") (param $event i32) (param $number i32) (param $call i64) (param $length i32) (result i32)
     (call $read (i32.const 4096))
+    (if (i32.and (i32.eq (local.get $event) (i32.const 9)) (i32.const @REFUSES_ARGS@))
+      (then (call $write (i32.const 32) (i32.const 8)) (return (i32.const 1))))
     (block $other (block $job (block $import (block $export (block $info (block $json (block $message (block $describe
       (br_table $describe $other $message $json $info $other $export $import $job $other (local.get $event)))
       (call $write (i32.const 256) (i32.const @DESCRIPTION_LENGTH@))
@@ -84,6 +93,7 @@
       (return (call $handle (call $tag_of_json) (i32.const 1) (local.get $length))))
       (call $add (i32.const 100))
       (br $other))
+      (drop (memory.grow (i32.const @EXPORT_PAGES@)))
       (call $write (i32.const 0) (i32.const 4))
       (br $other))
       (if (i32.ge_u (i32.load (i32.const 4096)) (i32.const @REFUSES_FROM@))

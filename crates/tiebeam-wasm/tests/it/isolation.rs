@@ -46,10 +46,22 @@ async fn endless_handlers_let_others_run_and_can_be_killed() {
 }
 
 #[tokio::test]
+async fn crash_counts_instead_of_a_stop_that_the_handler_has_asked_for() {
+    let (site, stop) = (Site::new(json!({})), br#"{"stop": "Normal"}"#);
+    let counter = site.start(&site.release(Counter { crashes: true, ..Counter::version(1) }).await).await;
+    assert!(site.crash(counter.pid(), 8, stop).await.contains("unreachable"));
+    let counter = site.start(&site.release(Counter::version(1)).await).await;
+    let ended = site.system.wait(counter.pid());
+    site.send(counter.pid(), 8, stop).await.unwrap();
+    assert_eq!(ended.await, ExitReason::Normal);
+}
+
+#[tokio::test]
 async fn waiting_is_no_computing() {
-    let site = Site::new(json!({ "timeout": "100ms" }));
+    let site = Site::new(json!({ "timeout": "50ms" }));
     let counter = site.start(&site.release(Counter::version(1)).await).await;
     assert_eq!(site.ask(&counter, json!({ "sleep": 400 })).await, json!(null));
+    site.send(counter.pid(), 8, br#"{"sleep": 5}"#).await.expect("nor are many short waits");
 }
 
 #[tokio::test]

@@ -59,6 +59,17 @@ async fn actor_that_cannot_be_migrated_keeps_its_code_and_the_others_return_to_i
 }
 
 #[tokio::test]
+async fn state_whose_export_exceeds_the_limits_moves_to_a_release_with_higher_ones() {
+    let site = Site::new(json!({ "memory": "1MiB", "total_memory": "1MiB" }));
+    let counter = site.start(&site.release(Counter { export_pages: 32, ..Counter::version(1) }).await).await;
+    add(&counter).await;
+    let error = site.group.upgrade(&site.release(Counter::version(2)).await, 100).await.unwrap_err();
+    assert!(error.to_string().ends_with("more memory than 1MiB; see module.memory"), "{error}");
+    site.group.upgrade(&Site::new(json!({})).release(Counter::version(3)).await, 100).await.unwrap();
+    assert_eq!(add(&counter).await, (2, 3));
+}
+
+#[tokio::test]
 async fn canary_is_a_share_of_the_actors_but_at_least_one_and_not_the_first() {
     for (actors, percent, expected) in [(100, 10, 10), (3, 10, 1), (7, 50, 4)] {
         let site = Site::new(json!({}));

@@ -15,8 +15,13 @@ impl Cluster {
     /// Applies a module, with `more` at the end of the table `[module]`.
     #[track_caller]
     fn apply_module(&self, module: &[u8], more: &str, code: i32, text: &str) {
+        self.apply_file(module, &format!("{FILE}{more}"), code, text);
+    }
+
+    #[track_caller]
+    fn apply_file(&self, module: &[u8], file: &str, code: i32, text: &str) {
         std::fs::write(self.site.path("counter.wasm"), module).unwrap();
-        std::fs::write(self.site.path("talk.toml"), format!("{FILE}{more}")).unwrap();
+        std::fs::write(self.site.path("talk.toml"), file).unwrap();
         self.expect(&["deploy", "apply", self.site.path("talk.toml").to_str().unwrap()], code, text);
     }
 
@@ -70,10 +75,45 @@ fn version_that_crashes_is_rolled_back_and_faults_restart_only_the_instance() {
 }
 
 #[test]
+fn version_that_could_not_start_again_or_has_no_time_is_refused() {
+    let cluster = Cluster::start(1, 1, "");
+    cluster.apply_module(&Counter::version(1).module(), "", 0, "version 1 runs");
+    let module = Counter { refuses_args: true, ..Counter::version(2) }.module();
+    cluster.apply_module(&module, "", 1, "it couldn't start again with module.args: too high");
+    let file = FILE.replace("\"0s\"", "\"4s\"\ntimeout = \"7s\"");
+    cluster.apply_file(&module, &file, 1, "update.timeout: 7s must exceed twice healthy_after");
+}
+
+#[test]
+fn old_code_does_not_fail_a_trial_and_a_proven_version_serves_at_once_after_a_crash() {
+    let cluster = Cluster::start(1, 1, "");
+    let start_another = || cluster.call(r#"{"spawn": {"actor": "Counter", "link": false}}"#, 0, "serial");
+    let slow = FILE.replace("\"0s\"", "\"12s\"");
+    cluster.apply_module(&Counter { crashes: true, ..Counter::version(1) }.module(), "", 0, "version 1 runs");
+    start_another();
+    // The old code of the first actor would crash on this check.
+    cluster.apply_module(&Counter::version(2).module(), "[health]\ncall = \"add\"\n", 0, "version 2 runs");
+
+    std::fs::write(cluster.site.path("counter.wasm"), Counter::version(3).module()).unwrap();
+    let file = cluster.site.path("talk.toml");
+    std::fs::write(&file, &slow).unwrap();
+    cluster.expect(&["deploy", "apply", file.to_str().unwrap(), "--no-wait"], 0, "");
+    until(|| cluster.tiebeam(&["deploy", "logs", "talk"]).1, |log| log.contains("v3: tiebeam: upgraded actors: 1;"));
+    cluster.call("\"trap\"", 1, "unreachable");
+    cluster.apply_file(&Counter::version(3).module(), &slow, 0, "version 3 runs");
+
+    cluster.call("\"trap\"", 1, "unreachable");
+    until(|| cluster.tiebeam(&["service", "call", "talk", "\"add\""]).1, |answer| answer.contains(",3]"));
+    cluster.expect(&["deploy", "status", "talk"], 0, "starting");
+}
+
+#[test]
 fn module_uses_the_keys_and_topics_that_it_is_granted() {
     let cluster = Cluster::start(1, 1, "");
     let module = Counter::version(1).module();
-    cluster.apply_module(&module, "allow.keys = [\"tables/\"]\n", 1, "includes the cluster's own keys");
+    for prefix in ["tables/", "s"] {
+        cluster.apply_module(&module, &format!("allow.keys = [{prefix:?}]\n"), 1, "includes the cluster's own keys");
+    }
     cluster.apply_module(&module, "allow = { keys = [\"a/\"], topics = [\"clicks\"] }\n", 0, "version 1 runs");
     let publish = r#"{"cluster": {"publish": {"topic": "clicks", "key": "k"}}}"#;
     cluster.call(publish, 0, "clicks");
@@ -87,7 +127,7 @@ fn module_uses_the_keys_and_topics_that_it_is_granted() {
 }
 
 #[test]
-fn largest_module_runs_and_is_restored_from_a_backup() {
+fn largest_module_runs_and_can_be_rolled_back_after_a_restore() {
     let repository = tempfile::tempdir().unwrap();
     let backup = format!("[backup]\nlocation = {:?}\n", repository.path());
     let (old, mut module) = (Cluster::start(1, 1, &backup), Counter::version(1).module());
@@ -102,15 +142,18 @@ fn largest_module_runs_and_is_restored_from_a_backup() {
     ]);
     module.resize(MODULE_BYTES_MAX + 1, 0);
     old.apply_module(&module, "", 1, "and the limit is 15728640");
-    old.apply_module(&module[..MODULE_BYTES_MAX], "", 0, "version 1 runs");
+    old.apply_module(&Counter::version(7).module(), "", 0, "version 1 runs");
+    old.apply_module(&module[..MODULE_BYTES_MAX], "", 0, "version 2 runs");
     let job = old.nodes[0].run_ok(&["backup", "create", "--output", "json"]);
     drop(old);
 
     let new = Cluster::start(1, 1, &backup);
     let id = serde_json::from_str::<BackupJobView>(job.lines().next().unwrap()).unwrap().backup;
     assert!(new.nodes[0].run_ok(&["backup", "restore", &id]).contains("succeeded"));
-    new.until_instances(&[(1, &new.nodes[1].name)]);
+    new.until_instances(&[(2, &new.nodes[1].name)]);
     new.call("\"add\"", 0, "[1,1]");
+    new.expect(&["deploy", "roll-back", "talk"], 0, "version 1 runs");
+    new.call("\"add\"", 0, "[2,7]");
 }
 
 #[test]

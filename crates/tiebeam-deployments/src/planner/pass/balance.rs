@@ -18,8 +18,10 @@ impl Pass<'_> {
         let newest = self.tracked.instances.newest();
         let mut in_flight = newest.filter(|allocation| self.is_in_flight(allocation)).count();
         let mut excluded = moving.to_vec();
+        // The actors of a module would lose their states.
+        let may_move = !self.has_volumes() && self.record().target.spec.module.is_none();
         while in_flight < batch
-            && !self.has_volumes()
+            && may_move
             && let Some((from, to)) = self.best_move(&excluded)
         {
             excluded[from] = true;

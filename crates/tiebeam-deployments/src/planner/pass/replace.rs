@@ -33,7 +33,7 @@ impl Pass<'_> {
             Health::Failing if which == Some(Which::Target) => {
                 if may_move
                     && self.avoided[old.host]
-                    && !old.is_not_upgraded(&self.hosts[old.host])
+                    && !old.has_state(&self.hosts[old.host])
                     && let Ok(host) = self.choose(Which::Target)
                     && !self.avoided[host]
                 {

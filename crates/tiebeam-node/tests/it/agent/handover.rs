@@ -12,6 +12,7 @@ use tiebeam_node::cluster::virtual_actors::{HostingConfig, Kind};
 use super::cluster::{Cluster, until};
 
 const OFFER: Offer<Counter, bool> = Offer::new("counter");
+const PLAIN: Offer<Counter, bool> = Offer::new("plain");
 const KIND: Kind<Counter> = Kind::new("counter");
 const LONG: Duration = Duration::from_secs(60);
 
@@ -59,6 +60,8 @@ async fn install(edge: &Node) {
     let handle = edge.handle();
     handle.deployments().accept_json::<Add, _, _, _>(&OFFER);
     handle.system().offer_with_handover(&OFFER, |imports| imports);
+    handle.deployments().accept_json::<Add, _, _, _>(&PLAIN);
+    handle.system().offer(&PLAIN, |imports| imports);
     handle.cluster().virtual_actors().host_with_handover(&KIND, HostingConfig::default(), |_| true).await.unwrap();
 }
 
@@ -123,5 +126,20 @@ async fn deployed_actor_keeps_its_state_through_restarts_and_a_failed_import_but
     cluster.edges[cluster.index_of(actor.node)].handle().system().exit(actor, ExitReason::Kill);
     until("it is back", async || services.passing("worker").iter().any(|of| of.actor != Some(actor))).await;
     assert_eq!(add().await, 1);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn state_that_a_successor_could_not_take_does_not_return_later() {
+    let cluster = start().await;
+    let client = cluster.core().handle().deployments().client("worker").timeout(LONG);
+    let services = cluster.core().handle().cluster().services();
+    let mut before = None;
+    for offer in ["counter", "plain", "counter"] {
+        cluster.apply(json!({ "program": null, "health": {}, "actor": { "offer": offer, "args": true } })).await;
+        until("it is replaced", async || matches!(&services.passing("worker")[..], [of] if of.actor != before)).await;
+        before = services.passing("worker")[0].actor;
+        assert_eq!(client.call::<u64>(&()).await.unwrap(), 1, "{offer}");
+    }
     cluster.stop().await;
 }

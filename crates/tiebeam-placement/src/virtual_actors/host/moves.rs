@@ -1,7 +1,6 @@
 //! Sends and receives the states of actors whose shards move.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use tiebeam_actor::{CallError, ExitReason, ExportedState, Pid, Starter};
@@ -15,9 +14,6 @@ use crate::virtual_actors::gateway::{Gateway, Mode, MovedState};
 use crate::virtual_actors::handover::{HANDOVER_TIME_MAX, retry};
 use crate::virtual_actors::ring::shard_of;
 
-/// How long a host that got a state waits for its own view of the hosts to agree with the sender's.
-const VIEW_DELAY_MAX: Duration = Duration::from_secs(1);
-
 type Node = Arc<dyn VirtualActorsContext>;
 
 /// Keeps a state for its actor, and activates that. Returns whether this node has taken the state.
@@ -26,6 +22,10 @@ pub(in crate::virtual_actors) fn receive_state(
     MovedState { kind, key, version, state }: MovedState,
 ) -> bool {
     let Some(host) = node.virtual_actors().host(&kind) else { return false };
+    // The sender keeps its lease until both agree on the next owner. Otherwise a third node could start the actor anew.
+    if node.virtual_actors().ring(&**node, host.kind).owner(host.kind, shard_of(&key)) != Some(node.me().node) {
+        return false;
+    }
     {
         // Under this lock, so that a host which closes finds the state.
         let manager = &lock(&host.state).manager;
@@ -74,9 +74,7 @@ impl KindHost {
             let gateway = gateway.ok_or_else(|| ("no other node hosts the kind".to_owned(), false))?;
             match node.system().addr::<Gateway>(gateway).call(moved.clone()).await {
                 Ok(true) => Ok(()),
-                Ok(false) => {
-                    Err((format!("node {} is leaving, or hosts the kind without a handover", gateway.node), true))
-                }
+                Ok(false) => Err((format!("node {} doesn't expect the shard, or has no handover", gateway.node), true)),
                 // After a timeout, the actor may run there already, and must not get its old state again.
                 Err(error) => Err((error.to_string(), matches!(error, CallError::NoProc | CallError::Overloaded))),
             }
@@ -95,7 +93,7 @@ impl KindHost {
                 return Ok(());
             }
             let owner = node.virtual_actors().ring(&**node, self.kind).owner(self.kind, shard_of(key));
-            if owner != Some(me) && now().since(began) > VIEW_DELAY_MAX {
+            if owner != Some(me) {
                 if let Some(state) = self.take_received(key) {
                     self.send_state(node, key, state).await;
                 }
