@@ -64,7 +64,7 @@ pub(crate) struct Host {
     #[cfg(feature = "docker")]
     pub(crate) sweep: tokio::sync::Mutex<()>,
     #[cfg(feature = "wasm")]
-    pub(crate) modules: crate::module::Modules,
+    pub(crate) modules: crate::modules::Modules,
     cpu_times: tokio::sync::Mutex<(Instant, BTreeMap<u32, Duration>)>,
 }
 
@@ -88,7 +88,7 @@ impl Host {
             #[cfg(feature = "docker")]
             sweep: tokio::sync::Mutex::default(),
             #[cfg(feature = "wasm")]
-            modules: crate::module::Modules::default(),
+            modules: crate::modules::Modules::default(),
             cpu_times: tokio::sync::Mutex::default(),
         }
     }

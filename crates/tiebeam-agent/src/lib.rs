@@ -31,6 +31,8 @@ mod load;
 mod logs;
 #[cfg(feature = "wasm")]
 mod module;
+#[cfg(feature = "wasm")]
+mod modules;
 mod program;
 mod redaction;
 mod reports;

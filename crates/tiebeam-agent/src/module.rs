@@ -1,7 +1,6 @@
 //! Runs the instance of a WebAssembly module.
 
 mod environment;
-mod modules;
 mod upgrade;
 
 use std::sync::Arc;
@@ -15,7 +14,6 @@ use tiebeam_gateway::{Backend, Failure};
 use tiebeam_wasm::{ActorGroup, Release};
 
 use self::environment::Surroundings;
-pub(crate) use self::modules::Modules;
 use self::upgrade::Upgrader;
 use crate::assignment_file::Assigned;
 use crate::instance::Instance;

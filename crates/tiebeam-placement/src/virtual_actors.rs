@@ -1,5 +1,6 @@
 //! Virtual actors: each is addressed by key and runs on one node at a time.
 
+mod activation;
 mod activation_manager;
 mod call;
 mod gateway;
@@ -17,12 +18,12 @@ use tiebeam_registry::replicated::ClusterRegistryError;
 use tiebeam_registry::watch::WatchError;
 use tiebeam_wire::{NodeId, Role};
 
+pub use self::activation::Activation;
 use self::activation_manager::Rules;
 pub(crate) use self::activation_manager::SINGLETON_KEY;
 pub use self::call::{VirtualCall, VirtualCast};
 pub use self::host::{VirtualActorHosts, VirtualActorsContext, close_all};
 pub use self::ring::SHARDS;
-use crate::leases::Fence;
 
 /// The scope of the process groups that list the hosts of each kind.
 pub const SCOPE: &str = "tiebeam.virtual";
@@ -49,15 +50,6 @@ pub struct HostingConfig {
     /// How many messages may wait for the lease of a shard, and for the start of each actor; further ones are refused.
     /// Default 1,024.
     pub waiting_max: usize,
-}
-
-/// Describes one activation of a virtual actor.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Activation {
-    /// The actor's key; empty for a singleton.
-    pub key: String,
-    /// The fence of the shard's lease: higher than in all earlier activations of the key on other nodes.
-    pub fence: Fence,
 }
 
 /// Hosts virtual actors and returns references to them.

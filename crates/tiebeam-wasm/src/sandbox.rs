@@ -13,7 +13,8 @@ use futures::future::BoxFuture;
 use tiebeam_api::deployment::{Memory, ModuleSpec, TimeSpan};
 use tiebeam_world::lock;
 use wasmtime::{
-    AsContextMut as _, Caller, InstancePre, Linker, ResourceLimiter, Store, TypedFunc, UpdateDeadline, bail, format_err,
+    AsContextMut as _, Caller, InstancePre, Linker, ResourceLimiter, Store, Trap, TypedFunc, UpdateDeadline, bail,
+    format_err,
 };
 
 use crate::abi::{Answer, ENTRY, Event, IMPORTS, Request, Returned};
@@ -210,7 +211,9 @@ pub(crate) fn text(bytes: &[u8]) -> String {
 }
 
 fn reason(error: wasmtime::Error) -> String {
-    error.root_cause().to_string()
+    // Rust keeps a stack at the start of the memory, so that an overflow leaves it.
+    let is_outside = error.downcast_ref::<Trap>() == Some(&Trap::MemoryOutOfBounds);
+    format!("{}{}", error.root_cause(), if is_outside { ", such as by an overflow of its stack" } else { "" })
 }
 
 impl State {

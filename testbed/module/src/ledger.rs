@@ -1,5 +1,6 @@
 //! An actor that notices each message which is lost, doubled or out of order.
 
+use std::hint::black_box;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -44,6 +45,9 @@ pub(crate) struct Ledger<B = Book> {
     round: u64,
 }
 
+/// The state of version 1.
+type Former = Ledger<First>;
+
 #[cfg_attr(not(feature = "second"), tiebeam::actor)]
 #[cfg_attr(feature = "second", tiebeam::actor(version = 2))]
 impl Ledger {
@@ -52,12 +56,12 @@ impl Ledger {
     }
 
     fn migrate(_: u32, state: State) -> Result<Self, String> {
-        let Ledger::<First> { book, others, round } = state.read()?;
+        let Former { book, others, round } = state.read()?;
         Ok(Self { book: convert(&book), others, round })
     }
 
     fn downgrade(&self, _: u32) -> Result<State, String> {
-        State::of(&Ledger::<First> { book: convert(&self.book), others: self.others.clone(), round: self.round })
+        State::of(&Former { book: convert(&self.book), others: self.others.clone(), round: self.round })
     }
 
     #[call(tag = 1)]
@@ -67,7 +71,7 @@ impl Ledger {
 
     #[cast(tag = 2)]
     fn note(&mut self, number: u64) {
-        assert!(cfg!(not(feature = "broken")), "this version is broken");
+        assert!(black_box(cfg!(not(feature = "broken"))), "this version is broken");
         let First { next, mistakes } = convert(&self.book);
         self.book = convert(&First { next: number + 1, mistakes: mistakes + u64::from(number != next) });
     }

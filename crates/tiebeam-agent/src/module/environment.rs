@@ -1,8 +1,6 @@
 //! Gives a module its log, and the keys, topics and services of its cluster.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -11,10 +9,9 @@ use tiebeam_actor::Pid;
 use tiebeam_durable::ActorId;
 use tiebeam_kv::{Keys, Pair, Revision, Txn, TxnReply};
 use tiebeam_topics::batch::Record;
-use tiebeam_topics::producer::{Producer, ProducerConfig};
 use tiebeam_wasm::{Answer, ClusterRequest, Environment};
 use tiebeam_wire::codec;
-use tiebeam_world::{error_chain, lock, timeout};
+use tiebeam_world::{error_chain, timeout};
 
 use crate::assignment_file::Assigned;
 use crate::instance::Instance;
@@ -30,22 +27,13 @@ pub(super) struct Surroundings {
     version: Arc<Assigned>,
 }
 
-/// The producers that all modules on a node share, by topic. A partition remembers each producer's name for good, so
-/// there can't be one for each instance.
-#[derive(Default)]
-pub(super) struct Producers {
-    open: Mutex<BTreeMap<String, Producer>>,
-    /// Held while one opens, since a producer fences earlier ones with its name.
-    opening: tokio::sync::Mutex<()>,
-}
-
 impl Environment for Surroundings {
     fn log(&self, line: &str) {
         self.instance.log_as(&self.version, &self.instance.hide_secrets()(line.to_owned()));
     }
 
     fn crashed(&self, line: &str) {
-        self.instance.host.modules.crashes.fetch_add(1, Ordering::Relaxed);
+        self.instance.host.modules.count_crash(&self.version.assignment.deployment);
         super::suspect(&self.instance, &self.version);
         self.log(line);
     }
@@ -100,33 +88,17 @@ impl Surroundings {
         Ok(value.to_string().into_bytes())
     }
 
-    async fn producer(&self, topic: &str) -> Result<Producer, Value> {
-        let host = &self.instance.host;
-        let Producers { open, opening } = &host.modules.producers;
-        let find = || lock(open).get(topic).cloned();
-        if let Some(producer) = find() {
-            return Ok(producer);
-        }
-        let _turn = opening.lock().await;
-        if let Some(producer) = find() {
-            return Ok(producer);
-        }
-        let name = format!("tiebeam.modules/{}", host.context.cluster.node());
-        let config = ProducerConfig { batch_bytes_max: usize::MAX, ..ProducerConfig::default() };
-        let producer = host.clients.topics.named_producer(topic, &name, config).await.map_err(text)?;
-        lock(open).insert(topic.to_owned(), producer.clone());
-        Ok(producer)
-    }
-
     async fn publish(&self, topic: &str, mut record: Record) -> Result<Value, Value> {
-        let (host, producer) = (&self.instance.host, self.producer(topic).await?);
+        let host = &self.instance.host;
+        let opened = host.modules.producers.get(&host.clients.topics, host.context.cluster.node(), topic).await;
+        let producer = opened.map_err(text)?;
         record.timestamp_ms = host.clients.topics.now_ms();
         let written =
             async { producer.send_with_receipt(None, record).await.map_err(text)?.wait().await.map_err(text) };
         let written = written.await;
         // The producer may have stopped for good, as when its topic was made anew. A refused record doesn't stop it.
         if written.is_err() && producer.flush().await.is_err() {
-            lock(&host.modules.producers.open).remove(topic);
+            host.modules.producers.forget(topic);
         }
         written.map(|position| json!({ "partition": position.partition, "offset": position.offset }))
     }

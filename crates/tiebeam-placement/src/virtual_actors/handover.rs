@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use tiebeam_actor::{CallError, CodeChange, ExitReason, ExportedState, Pid, Starter, System};
 use tiebeam_world::{lock, now, sleep};
 
-use super::Activation;
+use super::activation::Activation;
 
 /// How long a host looks for the next owner of a state, and how long that one waits for the shard.
 pub(super) const HANDOVER_TIME_MAX: Duration = Duration::from_secs(8);

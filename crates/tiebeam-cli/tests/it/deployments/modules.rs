@@ -69,6 +69,7 @@ fn version_that_crashes_is_rolled_back_and_faults_restart_only_the_instance() {
         cluster.until_instances(&[(1, &cluster.nodes[1].name)]);
         cluster.call("\"add\"", 0, "[1,1]");
     }
+    assert!(cluster.get(1, "/metrics").contains("tiebeam_agent_module_crashes_total{deployment=\"talk\"} 3\n"));
     let crashes = Counter { crashes: true, ..Counter::version(2) }.module();
     cluster.apply_module(&crashes, "[health]\ncall = \"add\"\n", 1, "version 2 of talk was rolled back to version 1");
     cluster.call("\"add\"", 0, "[1,1]");

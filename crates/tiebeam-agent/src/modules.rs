@@ -1,5 +1,7 @@
 //! The compiled modules of a node, and the metrics of their instances.
 
+mod producers;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
@@ -12,7 +14,7 @@ use tiebeam_wasm::{ActorGroup, InvalidModule, Module};
 use tiebeam_world::{error_chain, lock, sleep};
 use tokio::sync::OnceCell;
 
-use super::environment::Producers;
+use self::producers::Producers;
 
 /// How many modules of a deployment stay compiled: one that runs, one on trial, and one to return to.
 const KEPT_EACH: usize = 3;
@@ -27,15 +29,16 @@ pub(crate) struct Modules {
     /// By deployment, each with its hash, the one that was needed last first. They serve restarts while the cores are away.
     compiled: Mutex<BTreeMap<String, VecDeque<(String, Compiled)>>>,
     groups: Mutex<Vec<(String, Weak<ActorGroup>)>>,
-    pub(super) producers: Producers,
-    pub(super) upgraded_actors: AtomicU64,
-    pub(super) failed_upgrades: AtomicU64,
-    pub(super) crashes: AtomicU64,
+    pub(crate) producers: Producers,
+    pub(crate) upgraded_actors: AtomicU64,
+    pub(crate) failed_upgrades: AtomicU64,
+    /// By deployment.
+    crashes: Mutex<BTreeMap<String, u64>>,
 }
 
 impl Modules {
     /// Returns a module of a deployment. Waits for the cores unless it is compiled already.
-    pub(super) async fn get(&self, kv: &Kv, deployment: &str, sha256: &str) -> Result<Module, String> {
+    pub(crate) async fn get(&self, kv: &Kv, deployment: &str, sha256: &str) -> Result<Module, String> {
         let compiled = {
             let mut all = lock(&self.compiled);
             let own = all.entry(deployment.to_owned()).or_default();
@@ -52,9 +55,14 @@ impl Modules {
     /// Frees the modules of a deployment that has no instance on this node any more.
     pub(crate) fn forget(&self, deployment: &str) {
         lock(&self.compiled).remove(deployment);
+        lock(&self.crashes).remove(deployment);
     }
 
-    pub(super) fn add_group(&self, deployment: &str, group: &Arc<ActorGroup>) {
+    pub(crate) fn count_crash(&self, deployment: &str) {
+        *lock(&self.crashes).entry(deployment.to_owned()).or_default() += 1;
+    }
+
+    pub(crate) fn add_group(&self, deployment: &str, group: &Arc<ActorGroup>) {
         let mut groups = lock(&self.groups);
         groups.retain(|(_, group)| group.strong_count() > 0);
         groups.push((deployment.to_owned(), Arc::downgrade(group)));
@@ -68,8 +76,9 @@ impl Modules {
             }
         }
         scrape.gauges("tiebeam_agent_module_actors", "Actors of modules on this node.", ["deployment"], actors);
+        let crashes = lock(&self.crashes).clone().into_iter().map(|(deployment, count)| ([deployment], count));
+        scrape.counters("tiebeam_agent_module_crashes_total", "Crashes of those actors.", ["deployment"], crashes);
         let mut counter = |name, help, value: &AtomicU64| scrape.counter(name, help, value.load(Ordering::Relaxed));
-        counter("tiebeam_agent_module_crashes_total", "Crashes of the actors of modules.", &self.crashes);
         counter("tiebeam_agent_upgraded_actors_total", "Actors that have changed their code.", &self.upgraded_actors);
         counter("tiebeam_agent_failed_upgrades_total", "Upgrades that instances have given up.", &self.failed_upgrades);
     }
