@@ -164,7 +164,7 @@ modules-integration: ## follow the guide of modules with a compiler for WebAssem
 
 module-upgrades: ## upgrade 10,000 actors of a module under calls and roll them back, 50 times; pauses and memory
 	scripts/build-modules.sh
-	cargo build --release --locked --manifest-path testbed/bench-actor/Cargo.toml --target-dir $(TARGET)
+	cargo build --release --locked --manifest-path testbed/bench-actor/Cargo.toml --target-dir $(TARGET) --features mimalloc
 	$(TARGET)/release/bench-actor --upgrades 50
 
 .PHONY: kubernetes-integration

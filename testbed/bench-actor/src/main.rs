@@ -25,6 +25,11 @@ use clap::{Parser, ValueEnum};
 use peer::Peer;
 use shape::{Scale, Shape};
 
+#[cfg(feature = "mimalloc")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+const ALLOCATOR_NAME: &str = if cfg!(feature = "mimalloc") { "mimalloc" } else { "system allocator" };
+
 #[derive(Debug, Parser)]
 #[command(about = "Measure tiebeam-actor beside BEAM, bare tokio, ractor, kameo and tellus")]
 struct Options {
@@ -108,7 +113,7 @@ fn measure(shapes: &[Shape], options: &Options) -> anyhow::Result<Vec<Row>> {
 /// Describes the conditions that all measurements share.
 fn common(rounds: u32) -> String {
     format!(
-        "{} workers, system allocator, release; median of {rounds} interleaved rounds, a fresh process each; \
+        "{} workers, {ALLOCATOR_NAME}, release; median of {rounds} interleaved rounds, a fresh process each; \
          callers and senders are actors; mailboxes: ours with the default limit, the others without",
         peer::WORKERS
     )
