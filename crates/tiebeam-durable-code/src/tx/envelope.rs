@@ -5,6 +5,7 @@ use crate::effects::{ActorId, Message, Timer};
 use crate::json::ArgumentWriter;
 
 /// A message or a timer that still lacks its method.
+#[doc(hidden)]
 pub struct Envelope<'a> {
     tx: &'a mut Transaction,
     to: Receiver,
