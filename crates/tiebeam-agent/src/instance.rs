@@ -43,7 +43,7 @@ pub(crate) struct Versions {
     pub(crate) wanted: Arc<Assigned>,
     /// The last version that all its actors had.
     pub(crate) running: Arc<Assigned>,
-    /// Why it hasn't got to the wanted version, once it has given up.
+    /// The reason why the upgrade to the wanted version has failed.
     pub(crate) refusal: Option<String>,
     /// Whether actors may still have code that is neither of both, after an upgrade that was given up.
     pub(crate) is_mixed: bool,

@@ -1,4 +1,5 @@
 //! The values that a module shares with native actors. Their fields and variants must be the same as in `tiebeam-actor`.
+//! They are copies because that crate needs tokio, which a module doesn't have.
 
 use std::fmt;
 

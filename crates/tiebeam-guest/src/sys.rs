@@ -45,7 +45,7 @@ mod native {
     use std::cell::RefCell;
     use std::collections::VecDeque;
 
-    /// What a test has given, and what it has got.
+    /// A fake node for tests. It supplies the input and the answers, and records the output and the requests.
     #[derive(Default)]
     pub(crate) struct Node {
         pub(crate) input: Vec<u8>,

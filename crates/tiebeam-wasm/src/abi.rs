@@ -13,7 +13,7 @@ pub(crate) const IMPORTS: &str = "tiebeam";
 /// The version byte of the values that are in the codec of `tiebeam_wire`.
 pub(crate) const CODEC_VERSION: u8 = 1;
 
-/// What a module is called for.
+/// The event for which a node calls a module.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Event {
     Describe,

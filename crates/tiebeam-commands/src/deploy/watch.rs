@@ -22,7 +22,7 @@ const FILE_NAME: &str = "deployment.toml";
 /// The target for which Rust compiles modules.
 const TARGET: &str = "wasm32-unknown-unknown";
 
-/// How often the files are looked at. An editor that saves in several steps is done by the next look.
+/// How often the files are polled. An editor that saves in several steps is done by the next poll.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The most files and directories that are looked at.
