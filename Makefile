@@ -292,7 +292,7 @@ kafka-chaos: ## run only the last workload of `chaos`, transactions of Kafka's c
 	target/tools/kafka-clients/bin/python scripts/kafka-faults.py $(TARGET)/release/tiebeam $(ARGS)
 
 ##@ Benchmarks
-.PHONY: bench-peers bench-actor bench-net bench-kv bench-topics bench-pipeline bench-workflow bench-durable bench-foundation
+.PHONY: bench-peers bench-actor bench-net bench-kv bench-topics bench-kafka bench-pipeline bench-workflow bench-durable bench-foundation
 
 bench-peers: ## install what the benchmarks compare with, where that is allowed
 	scripts/bench-peers.sh
@@ -313,6 +313,11 @@ bench-kv: ## measure keys on three nodes beside etcd; table, and target/bench/kv
 bench-topics: ## measure topics beside JetStream and Redis streams; table, and target/bench/topics.json
 	cargo build --release --locked --manifest-path testbed/bench-topics/Cargo.toml --target-dir $(TARGET)
 	$(TARGET)/release/bench-topics $(ARGS)
+
+bench-kafka: ## measure Kafka's client librdkafka beside the disk; table, and target/bench/kafka.json
+	scripts/setup-tests.sh
+	cargo build --release --locked --manifest-path testbed/bench-kafka/Cargo.toml --target-dir $(TARGET)
+	$(TARGET)/release/bench-kafka $(ARGS)
 
 bench-pipeline: ## measure pipelines beside tokio tasks and a stream of futures; table, and target/bench/pipeline.json
 	cargo build --release --locked --manifest-path testbed/bench-pipeline/Cargo.toml --target-dir $(TARGET)

@@ -1,11 +1,9 @@
-//! Measures the resource use of processes, and the latency of the disk.
+//! Measures the resource use of processes.
 
-use std::fs::File;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::ops::{Add, Sub};
-use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Context;
 
@@ -59,21 +57,6 @@ pub(crate) fn resident_mb(process: u32) -> anyhow::Result<f64> {
     let status = std::fs::read_to_string(format!("/proc/{process}/status"))?;
     let kb = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.trim().strip_suffix(" kB"));
     Ok(kb.context("no VmRSS")?.trim().parse::<f64>()? * 1.024e-3)
-}
-
-/// Returns how many microseconds an fdatasync of one more page takes in `folder`, p50.
-#[expect(clippy::disallowed_methods, reason = "a benchmark runs on real time")]
-pub(crate) fn sync_us(folder: &Path) -> anyhow::Result<f64> {
-    let mut file = File::create(folder.join("sync"))?;
-    let mut took = Vec::new();
-    for _ in 0..200 {
-        let began = Instant::now();
-        file.write_all(&[7; 4096])?;
-        file.sync_data()?;
-        took.push(began.elapsed());
-    }
-    took.sort_unstable();
-    Ok(took[took.len() / 2].as_secs_f64() * 1e6)
 }
 
 /// Fetches a page with a minimal HTTP/1.0 request.

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
-use bench::{Row, Samples};
+use bench::{Limit, Limits, Row};
 use clap::{Parser, ValueEnum};
 use tokio::runtime::Builder;
 
@@ -78,15 +78,16 @@ fn main() -> anyhow::Result<()> {
     let shapes = if options.only.is_empty() { Shape::value_variants() } else { &options.only };
     let peers = if options.within { &[Peer::Tiebeam] } else { available_peers() };
     let mut rows: Vec<Row> = shapes.iter().flat_map(|shape| shape.rows(peers)).collect();
-    let mut syncs = Samples::default();
+    let mut machine = Limits::new(&folder, &[Limit::Sync, Limit::UdpEcho]);
     for round in 1..=options.rounds {
+        machine.add_round()?;
         for peer in peers {
-            syncs.push(machine::sync_us(&folder)?);
             eprintln!("round {round}/{} {}", options.rounds, peer.name());
             measure(*peer, &folder, shapes, &options, &mut rows)?;
         }
     }
-    let common = common(&options, syncs.median());
+    rows.extend(machine.into_rows());
+    let common = common(&options);
     println!("{}\n{}", bench::table(&rows), bench::notes(&rows, &common));
     if is_complete {
         let path = bench::write("kv.json", &rows, &common).context("cannot write the results")?;
@@ -167,7 +168,7 @@ fn record(peer: Peer, shape: Shape, load: &Load, spent: Costs, rows: &mut [Row])
     eprintln!("  {}{shown}", shape.name());
 }
 
-fn common(options: &Options, sync_us: f64) -> String {
+fn common(options: &Options) -> String {
     let callers = options.callers.map(|callers| format!("; {callers} callers, whatever the row's name says"));
     let setup = if options.within {
         "callers within one of them"
@@ -176,8 +177,7 @@ fn common(options: &Options, sync_us: f64) -> String {
     };
     format!(
         "three processes on loopback, {WORKERS} worker each (etcd: its default), values of 100 bytes, synced by a majority \
-         before the answer; {setup}{}; {} ms each, median of {} interleaved rounds, fresh clusters each; an fdatasync of 4 KiB \
-         takes {sync_us:.0} us here, p50",
+         before the answer; {setup}{}; {} ms each, median of {} interleaved rounds, fresh clusters each",
         callers.unwrap_or_default(),
         options.lasts,
         options.rounds,

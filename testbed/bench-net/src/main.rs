@@ -16,7 +16,7 @@ mod watch;
 use std::path::PathBuf;
 
 use anyhow::Context;
-use bench::Row;
+use bench::{Limit, Limits, Row};
 use clap::{Parser, ValueEnum};
 
 use peer::Peer;
@@ -85,10 +85,16 @@ fn measure(shapes: &[Shape], options: &Options) -> anyhow::Result<Vec<Row>> {
     let peers = peer::available();
     let mut rows: Vec<_> = shapes.iter().map(|shape| shape.row(&peers)).collect();
     let workers = options.workers.to_string();
+    let mut machine = Limits::new(&std::env::temp_dir(), &[Limit::UdpEcho, Limit::Encryption]);
+    let first = (shapes[0].name(), Peer::Tiebeam.name());
     bench::run(&mut rows, options.rounds, |shape, peer| {
+        if (shape, peer) == (&first.0, &first.1) {
+            machine.add_round()?;
+        }
         let args = ["--workers", &workers, "--one", shape, peer, "--quick"];
         bench::in_a_process_of_its_own(if options.quick { &args } else { &args[..5] })
     })?;
+    rows.extend(machine.into_rows());
     Ok(rows)
 }
 

@@ -11,11 +11,11 @@ mod watcher;
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use tiebeam_actor::{Actor, Addr, Pid, System};
 use tiebeam_wire::NodeId;
 
 use crate::shape::Shape;
+use cast::Body;
 use first::FirstNode;
 use second::SecondProcess;
 use spawner::{SPAWNER, SpawnRequest, Spawner};
@@ -40,13 +40,15 @@ pub(crate) async fn measure(shape: Shape, count: u64) -> anyhow::Result<f64> {
 }
 
 async fn run(pair: &mut Pair, shape: Shape, count: u64) -> anyhow::Result<f64> {
+    let bytes = vec![7; shape.body_bytes()];
+    let body = if shape == Shape::Cast64kVec { Body::Vec(bytes) } else { Body::Bytes(bytes.into()) };
     match shape {
         Shape::CallRtt => call::rtt(pair, count).await,
         Shape::Callers64 => call::at_once(pair, count).await,
-        Shape::Cast100b => cast::messages_per_s(pair, Bytes::from(vec![7; shape.body_bytes()]), count).await,
-        Shape::Cast64k => cast::megabytes_per_s(pair, Bytes::from(vec![7; shape.body_bytes()]), count).await,
+        Shape::Cast100b => cast::messages_per_s(pair, body, count).await,
+        Shape::Cast64k | Shape::Cast64kVec => cast::megabytes_per_s(pair, body, count).await,
         Shape::PingIdle => ping::idle(pair, count).await,
-        Shape::PingInFlood => ping::in_flood(pair, Bytes::from(vec![7; shape.body_bytes()]), count).await,
+        Shape::PingInFlood => ping::in_flood(pair, body, count).await,
         Shape::ConnectionBytes => memory::of_connections(pair, count).await,
         Shape::MonitorBytes => memory::of_monitors(pair, count).await,
         Shape::LinkBytes => memory::of_links(pair, count).await,

@@ -15,6 +15,9 @@ pub(crate) enum Shape {
     /// The same with 64 KiB each.
     #[value(name = "cast_64k")]
     Cast64k,
+    /// The same with bodies of type `Vec<u8>` instead of `Bytes`.
+    #[value(name = "cast_64k_vec")]
+    Cast64kVec,
     /// The first shape with 64 callers at once; wall time by calls.
     #[value(name = "call_64_callers")]
     Callers64,
@@ -50,7 +53,7 @@ impl Shape {
     const fn unit(self) -> &'static str {
         match self {
             Self::Cast100b => "msg/s",
-            Self::Cast64k => "MB/s",
+            Self::Cast64k | Self::Cast64kVec => "MB/s",
             Self::ConnectionBytes | Self::MonitorBytes | Self::LinkBytes => "bytes",
             Self::Monitors100k => "ms",
             _ => "us",
@@ -59,7 +62,7 @@ impl Shape {
 
     /// Returns which direction is better.
     const fn better(self) -> Better {
-        if matches!(self, Self::Cast100b | Self::Cast64k) { Better::Higher } else { Better::Lower }
+        if matches!(self, Self::Cast100b | Self::Cast64k | Self::Cast64kVec) { Better::Higher } else { Better::Lower }
     }
 
     /// Makes its row, without any results yet.
@@ -100,7 +103,7 @@ impl Shape {
         let full = match self {
             Self::CallRtt => 20_000,
             Self::Cast100b => 400_000,
-            Self::Cast64k => 10_000,
+            Self::Cast64k | Self::Cast64kVec => 10_000,
             Self::Callers64 => 64_000,
             Self::PingIdle | Self::PingInFlood => 2_000,
             Self::MonitorBytes | Self::LinkBytes | Self::Monitors100k => 100_000,
@@ -116,7 +119,7 @@ impl Shape {
     /// that measure a cold start have no warm-up.
     pub(crate) const fn warm_up(self, count: u64) -> Option<u64> {
         match self {
-            Self::CallRtt | Self::Cast100b | Self::Cast64k | Self::Callers64 | Self::PingIdle => Some(count / 10),
+            Self::CallRtt | Self::Cast100b | Self::Cast64k | Self::Cast64kVec | Self::Callers64 | Self::PingIdle => Some(count / 10),
             _ => None,
         }
     }

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
-use bench::{Better, Row, Samples};
+use bench::{Better, Limit, Limits, Row, Samples};
 use clap::{Parser, ValueEnum};
 use tokio::runtime::{Builder, Runtime};
 
@@ -71,6 +71,7 @@ fn main() -> anyhow::Result<()> {
     let peers = if options.peers.is_empty() { Peer::value_variants() } else { &options.peers };
     let peers: Vec<Peer> = peers.iter().copied().filter(|peer| peer.is_installed()).collect();
     let mut rows: Vec<Row> = shapes.iter().flat_map(|shape| shape.rows(&peers)).collect();
+    let mut machine = Limits::new(&folder, &[Limit::Sync, Limit::UdpEcho, Limit::Encryption, Limit::Disk]);
     for round in 1..=options.rounds {
         for deployment in Deployment::value_variants() {
             let shapes: Vec<Shape> = shapes.iter().copied().filter(|shape| shape.deployment() == *deployment).collect();
@@ -79,7 +80,10 @@ fn main() -> anyhow::Result<()> {
                 measure(*peer, *deployment, &folder, &shapes, &mut rows)?;
             }
         }
+        bench::settle(&folder)?;
+        machine.add_round()?;
     }
+    rows.extend(machine.into_rows());
     println!("{}\n{}\n\n{}", bench::table(&rows), bench::notes(&rows, CONDITIONS), shape::targets(&rows));
     if is_complete {
         let path = bench::write("topics.json", &rows, CONDITIONS).context("cannot write the results")?;
@@ -105,12 +109,13 @@ fn measure(
     rows: &mut [Row],
 ) -> anyhow::Result<()> {
     let replicas = deployment.replicas();
+    bench::settle(folder)?;
     runtime()?.block_on(async {
         match peer {
             Peer::Tiebeam => {
                 let nodes = match deployment {
                     Deployment::Memory => ours::Tiebeam::in_memory().await?,
-                    Deployment::One | Deployment::Three => ours::Tiebeam::start(folder, replicas).await?,
+                    _ => ours::Tiebeam::start(folder, replicas).await?,
                 };
                 measure_shapes(peer, &nodes, shapes, rows).await?;
                 nodes.stop().await;

@@ -37,6 +37,8 @@ pub(crate) enum Shape {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Deployment {
     Memory,
+    /// One server that has written nothing before, so that its disk is quiet.
+    Paced,
     One,
     Three,
 }
@@ -59,7 +61,7 @@ impl Deployment {
 
     pub(crate) const fn replicas(self) -> usize {
         match self {
-            Self::Memory | Self::One => 1,
+            Self::Memory | Self::Paced | Self::One => 1,
             Self::Three => 3,
         }
     }
@@ -88,7 +90,8 @@ impl Shape {
     pub(crate) const fn deployment(self) -> Deployment {
         match self {
             Self::Memory1p => Deployment::Memory,
-            Self::FsyncR1 | Self::FsyncR1x64 | Self::Consume | Self::ConsumeCold | Self::EndToEnd => Deployment::One,
+            Self::FsyncR1 | Self::FsyncR1x64 | Self::Consume | Self::ConsumeCold => Deployment::One,
+            Self::EndToEnd => Deployment::Paced,
             Self::FsyncR3 => Deployment::Three,
         }
     }
@@ -129,7 +132,7 @@ impl Shape {
         broker.create(&topic, if self == Self::FsyncR1x64 { 64 } else { 1 }).await?;
         let mut publisher = broker.publisher(&topic).await?;
         // Connections and leaders are found first.
-        if !matches!(self, Self::Consume | Self::ConsumeCold) {
+        if !matches!(self, Self::Consume | Self::ConsumeCold | Self::EndToEnd) {
             load::publish(&mut publisher, DURATION / 4).await?;
         }
         let rate = match self {
@@ -147,9 +150,7 @@ impl Shape {
                 load::read(&mut broker.reader(&topic).await?, CONSUMED_RECORDS).await?
             }
             Self::EndToEnd => {
-                let topic = format!("{topic}-paced");
-                broker.create(&topic, 1).await?;
-                let (mut publisher, mut reader) = (broker.publisher(&topic).await?, broker.handler(&topic).await?);
+                let mut reader = broker.handler(&topic).await?;
                 let took = load::end_to_end(&mut publisher, &mut reader, PACED_RATE, DURATION * 2).await?;
                 let percentile = |percent: usize| took[took.len() * percent / 100].as_secs_f64() * 1e3;
                 return Ok(vec![("e2e_p50".to_owned(), percentile(50)), ("e2e_p99".to_owned(), percentile(99))]);
@@ -168,7 +169,7 @@ pub(crate) fn targets(rows: &[Row]) -> Table {
         ("memory, one partition", "msg/s", 1e6, of("memory_1p", "tiebeam")),
         ("synced, one replica, to JetStream that doesn't sync", "x", 2.0, times("fsync_r1")),
         ("synced, three replicas, to JetStream that doesn't sync", "x", 1.5, times("fsync_r3")),
-        ("read in order, to JetStream", "x", 3.0, times("consume")),
+        ("read in order, to JetStream", "x", 5.0, times("consume")),
         ("64 partitions, to one", "x", 0.8, ratio("fsync_r1_64p", of("fsync_r1", "tiebeam"))),
     ];
     let mut table = Table::new();

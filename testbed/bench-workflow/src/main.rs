@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use bench::{Better, Row, Samples};
+use bench::{Better, Limit, Limits, Row, Samples};
 use clap::{Parser, Subcommand};
 use comfy_table::{CellAlignment, Table, presets};
 use nodes::{Nodes, Signal};
@@ -125,7 +125,9 @@ fn main() -> anyhow::Result<()> {
     let (temporal, lasts) = (Temporal::find(), Duration::from_millis(options.lasts));
     let names = if temporal.is_some() { &["tiebeam", "temporal"][..] } else { &["tiebeam"] };
     let (mut rows, mut edge_rows) = (empty_rows(CodeOn::Core, names), empty_rows(CodeOn::Edge, names));
+    let mut machine = Limits::new(&folder, &[Limit::Sync]);
     for round in 1..=options.rounds {
+        machine.add_round()?;
         eprintln!("round {round}/{}", options.rounds);
         add_round(&mut rows, 0, &runtime.block_on(measure(&folder, CodeOn::Core, lasts))?);
         add_round(&mut edge_rows, 0, &runtime.block_on(measure(&folder, CodeOn::Edge, lasts))?);
@@ -135,7 +137,7 @@ fn main() -> anyhow::Result<()> {
             add_round(&mut edge_rows, 1, &results);
         }
     }
-    rows.append(&mut edge_rows);
+    rows.extend(edge_rows.into_iter().chain(machine.into_rows()));
     let peer = temporal.map_or("temporal is not installed (make bench-peers)", |_| temporal::CONDITIONS);
     let common = format!(
         "one core on loopback with {WORKERS} worker, every record synced before the next step; a request over HTTP starts a workflow \

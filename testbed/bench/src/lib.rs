@@ -4,6 +4,8 @@
 //! A row is one thing that is measured, with a column for each implementation; the first is ours. Rounds take each row
 //! of each column in turn, so that a machine that slows down slows all of them; the median is reported.
 
+mod limits;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,6 +14,8 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, ensure};
 use comfy_table::{CellAlignment, Table, presets};
 use serde::Serialize;
+
+pub use self::limits::{Limit, Limits, settle};
 
 /// The results of one scenario.
 #[derive(Debug)]

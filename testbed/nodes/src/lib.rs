@@ -44,6 +44,8 @@ pub async fn start(config: &Path, apps: Vec<Arc<dyn Application>>) -> anyhow::Re
 /// # Errors
 /// As [`start`].
 pub async fn be(config: &Path, apps: Vec<Arc<dyn Application>>) -> anyhow::Result<()> {
+    // As `tiebeam node run` does.
+    tiebeam_node::disable_huge_pages();
     let mut terminate = signal(SignalKind::terminate())?;
     let node = start(config, apps).await?;
     terminate.recv().await;

@@ -15,7 +15,7 @@ pub(super) struct Sender(Option<Run>);
 
 struct Run {
     receiver: Addr<Receiver>,
-    body: Bytes,
+    body: Body,
     batch: u64,
     count: u64,
     sent: u64,
@@ -25,7 +25,7 @@ struct Run {
 /// Answered when the receiver has confirmed all.
 pub(super) struct Burst {
     receiver: Addr<Receiver>,
-    body: Bytes,
+    body: Body,
     batch: u64,
     count: u64,
 }
@@ -43,28 +43,44 @@ pub(super) struct Receiver {
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Load {
-    body: Bytes,
+    body: Body,
 }
 
-pub(super) async fn messages_per_s(pair: &Pair, body: Bytes, count: u64) -> anyhow::Result<f64> {
+/// The two types in which users send bytes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum Body {
+    Bytes(Bytes),
+    Vec(Vec<u8>),
+}
+
+impl Body {
+    fn size(&self) -> usize {
+        match self {
+            Self::Bytes(bytes) => bytes.len(),
+            Self::Vec(bytes) => bytes.len(),
+        }
+    }
+}
+
+pub(super) async fn messages_per_s(pair: &Pair, body: Body, count: u64) -> anyhow::Result<f64> {
     Ok(1e6 / us_each(pair, body, count).await?)
 }
 
-async fn us_each(pair: &Pair, body: Bytes, count: u64) -> anyhow::Result<f64> {
+async fn us_each(pair: &Pair, body: Body, count: u64) -> anyhow::Result<f64> {
     let (sender, burst) = flow(pair, body, count).await?;
     let watch = Stopwatch::start();
     sender.call(burst).timeout(WORK_TIMEOUT).await?;
     Ok(watch::us_each(watch.elapsed(), count))
 }
 
-pub(super) async fn megabytes_per_s(pair: &Pair, body: Bytes, count: u64) -> anyhow::Result<f64> {
-    let bytes = body.len() as f64;
+pub(super) async fn megabytes_per_s(pair: &Pair, body: Body, count: u64) -> anyhow::Result<f64> {
+    let bytes = body.size() as f64;
     Ok(bytes / us_each(pair, body, count).await?)
 }
 
 /// Starts a sender and its receiver; returns the sender and the message that starts it.
-pub(super) async fn flow(pair: &Pair, body: Bytes, count: u64) -> anyhow::Result<(Addr<Sender>, Burst)> {
-    let batch = if body.len() < LARGE_BYTES { SMALL_BATCH } else { LARGE_BATCH };
+pub(super) async fn flow(pair: &Pair, body: Body, count: u64) -> anyhow::Result<(Addr<Sender>, Burst)> {
+    let batch = if body.size() < LARGE_BYTES { SMALL_BATCH } else { LARGE_BATCH };
     anyhow::ensure!(count.is_multiple_of(batch), "{count} messages are not whole batches of {batch}");
     let sender = start::<Sender>(pair.system(), ()).await?;
     let mailbox_messages_max = u32::try_from(batch * BATCHES)?;
@@ -136,7 +152,7 @@ impl Handler<Load> for Receiver {
     type Reply = ();
 
     async fn handle(&mut self, load: Load, _: &mut Ctx<Self>) {
-        assert!(!load.body.is_empty(), "a message arrived without its body");
+        assert!(load.body.size() > 0, "a message arrived without its body");
         self.received += 1;
         if self.received.is_multiple_of(self.batch) {
             self.sender.cast(Ack(self.received)).await;

@@ -1,7 +1,5 @@
 use std::time::Duration;
 
-use bytes::Bytes;
-
 use super::call::{TimedCalls, caller};
 use super::{Pair, WORK_TIMEOUT, cast};
 use crate::shape::FLOOD_LEAD_MS;
@@ -12,7 +10,7 @@ pub(super) async fn idle(pair: &Pair, count: u64) -> anyhow::Result<f64> {
     Ok(p99_us(caller.call(TimedCalls(count)).timeout(WORK_TIMEOUT).await??))
 }
 
-pub(super) async fn in_flood(pair: &Pair, body: Bytes, count: u64) -> anyhow::Result<f64> {
+pub(super) async fn in_flood(pair: &Pair, body: cast::Body, count: u64) -> anyhow::Result<f64> {
     let caller = caller(pair).await?;
     let (sender, flood) = cast::flow(pair, body, ENDLESS).await?;
     sender.cast(flood).await;
