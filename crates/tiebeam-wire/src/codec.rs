@@ -5,6 +5,7 @@
 //! of each protocol check that. The `bincode` crate is unmaintained (RUSTSEC-2025-0141); `wincode` reads the same bytes
 //! and can replace it.
 
+mod byte_vectors;
 mod reader;
 mod writer;
 

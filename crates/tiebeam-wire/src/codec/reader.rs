@@ -10,6 +10,8 @@ use serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, Error, IntoDeserializer, MapAccess, SeqAccess, VariantAccess, Visitor,
 };
 
+use super::byte_vectors;
+
 /// Deserializes values from the unread part of a slice.
 pub(super) struct Reader<'de> {
     rest: &'de [u8],
@@ -203,6 +205,9 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
 
     #[inline]
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        if byte_vectors::is_visitor_of_bytes::<V>() {
+            return byte_vectors::visit(visitor, self.bytes()?);
+        }
         let left = self.length()?;
         visitor.visit_seq(Items { reader: self, left })
     }

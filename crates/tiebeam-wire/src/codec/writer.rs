@@ -9,6 +9,7 @@ use serde::ser::{
     SerializeTupleVariant, Serializer,
 };
 
+use super::byte_vectors;
 use crate::message::EncodeError;
 
 /// Appends values to a buffer.
@@ -148,6 +149,18 @@ impl Serializer for &mut Writer {
     #[inline]
     fn serialize_seq(self, length: Option<usize>) -> Result<Self, EncodeError> {
         self.begin_items(length)
+    }
+
+    #[inline]
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> Written {
+        let mut items = items.into_iter();
+        let (least, most) = items.size_hint();
+        self.begin_items(most.filter(|most| *most == least))?;
+        if byte_vectors::is_byte::<I::Item>() {
+            self.bytes.extend(items.map(byte_vectors::byte_of));
+            return Ok(());
+        }
+        items.try_for_each(|item| item.serialize(&mut *self))
     }
 
     #[inline]
