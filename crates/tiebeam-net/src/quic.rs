@@ -26,5 +26,5 @@ pub(crate) use congestion::Congestion;
 pub(crate) use connection::{Connection, ConnectionRef};
 pub(crate) use endpoint::{Endpoint, Incoming};
 pub(crate) use lanes::{FrameReceiver, LaneQueue};
-pub(crate) use socket::{Socket, UdpSocket};
+pub(crate) use socket::{ClosedPort, Socket, UdpSocket};
 pub(crate) use stream::{ReadError, ReadExactError, RecvStream, SendStream, WriteError};

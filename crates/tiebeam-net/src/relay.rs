@@ -18,7 +18,7 @@ use tiebeam_wire::NodeId;
 use tiebeam_world::lock;
 use tokio::sync::mpsc;
 
-use crate::quic::Socket;
+use crate::quic::{ClosedPort, Socket};
 
 /// The maximum number of datagrams that wait in each direction; further ones are lost, as on any network path.
 pub(crate) const DATAGRAMS_MAX: usize = 1024;
@@ -163,7 +163,7 @@ impl Socket for SocketWithRelay {
         self.socket.poll_writable(cx)
     }
 
-    fn refused(&self) -> BoxFuture<'_, SocketAddr> {
+    fn refused(&self) -> BoxFuture<'_, ClosedPort> {
         self.socket.refused()
     }
 

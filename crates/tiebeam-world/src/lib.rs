@@ -33,7 +33,9 @@ pub use self::deprecated::{block_here, clock, give_way, give_way_if_busy, give_w
 pub use self::error_text::{error_chain, panic_message};
 pub use self::locks::{lock, read_lock, write_lock};
 pub use self::mutation::mutation;
-pub use self::thread_yield::{count_transferred, yield_thread, yield_thread_if_busy, yield_thread_if_due};
+pub use self::thread_yield::{
+    count_transferred, shorten_time_slices, yield_thread, yield_thread_if_busy, yield_thread_if_due,
+};
 
 /// Returns the monotonic time, counted from a day before the process first called this.
 #[must_use]

@@ -54,14 +54,24 @@ pub fn yield_thread_if_busy() {
 
 /// Yields the core to other threads.
 pub fn yield_thread() {
-    let is_short = HAS_SHORT_SLICES.get().unwrap_or_else(|| {
+    if has_short_slices() {
+        std::thread::yield_now();
+    }
+}
+
+/// Lets this thread take the core from a computing one when it is woken, instead of waiting until the next tick. For
+/// threads that others wait for. Its share of the processors stays the same.
+pub fn shorten_time_slices() {
+    has_short_slices();
+}
+
+/// Asks the kernel for short slices, once for each thread.
+fn has_short_slices() -> bool {
+    HAS_SHORT_SLICES.get().unwrap_or_else(|| {
         let is_short = slice::shorten(SLICE_NANOS);
         HAS_SHORT_SLICES.set(Some(is_short));
         is_short
-    });
-    if is_short {
-        std::thread::yield_now();
-    }
+    })
 }
 
 #[cfg(target_os = "linux")]

@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -134,7 +136,7 @@ async fn connection_to_an_older_node_ends_with_the_certificate_that_it_saw() {
     let authority = Authority::ephemeral("skies").unwrap();
     let (ours, old) = (endpoint(&authority, 1, |_| {}), endpoint_supporting(&authority, 2, 1, 1, 0));
     let later = ours.local.handshake_config().credentials.clone();
-    let brief = crate::ca::valid_for(std::time::Duration::from_secs(2));
+    let brief = crate::ca::valid_for(Duration::from_secs(2));
     let issued = authority.issue_valid(ours.identity().clone(), brief).unwrap();
     let (certificate, key) = (issued.certificate.as_bytes(), issued.key.as_bytes());
     ours.rotate(Credentials::from_pem(authority.pem().as_bytes(), certificate, key).unwrap()).unwrap();
@@ -228,4 +230,35 @@ async fn concurrent_revocations_are_all_kept() {
         }
     });
     assert_eq!(endpoint.local.denied.borrow().len(), 4_000);
+}
+
+/// The clock stands still, so no timeout can end the connection.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn refused_ping_ends_the_connection_without_waiting() {
+    let authority = Authority::ephemeral("skies").unwrap();
+    let (ours, theirs) = (endpoint(&authority, 1, |_| {}), endpoint(&authority, 2, |_| {}));
+    let (dialled, _accepted) = connect(&ours, &theirs).await;
+    let dialled = dialled.unwrap();
+    // Acknowledgements and the search for the largest datagram end meanwhile.
+    tiebeam_world::sleep(Duration::from_millis(200)).await;
+    tokio::time::pause();
+    theirs.release_port();
+    dialled.lane(Lane { service: Service::ACTOR, index: 0 }).send(Bytes::from_static(b"anybody there?")).unwrap();
+    for _ in 0..100_000 {
+        if dialled.connection().close_reason().is_some() {
+            return;
+        }
+        tokio::task::yield_now().await;
+    }
+    panic!("the connection is still open");
+}
+
+#[tokio::test]
+async fn forged_reports_of_a_closed_port_leave_the_connection_open() {
+    let (dialled, _accepted) = connected().await;
+    for quote in [None, None, Some([0; 24]), Some([0x40; 24])] {
+        dialled.connection().forge_closed_port(quote);
+    }
+    assert_eq!(dialled.connection().close_reason(), None);
 }

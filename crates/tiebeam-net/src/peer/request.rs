@@ -12,6 +12,9 @@ use crate::Service;
 use crate::frames::FRAME_BYTES_MAX;
 use crate::quic::{ReadError, ReadExactError, RecvStream, SendStream, WriteError};
 
+/// The most memory that is allocated for a body, as a multiple of the bytes that have arrived.
+const GROWTH_FACTOR: usize = 16;
+
 pub(super) async fn request(peer: &Inner, service: Service, body: Bytes) -> Result<Bytes, RequestError> {
     if body.len() > FRAME_BYTES_MAX {
         return Err(RequestError::TooLarge { size: body.len() });
@@ -83,7 +86,15 @@ pub(super) async fn read_body(recv: &mut RecvStream, size: usize) -> Result<Byte
         match recv.read_chunk(size - body.len()).await.map_err(ReadExactError::ReadError)? {
             // A small body usually is a single chunk that needn't be copied.
             Some(chunk) if body.is_empty() && chunk.len() == size => return Ok(chunk),
-            Some(chunk) => body.extend_from_slice(&chunk),
+            Some(chunk) => {
+                if body.capacity() - body.len() < chunk.len() {
+                    // Each step copies the body so far, so there are few of them.
+                    let mut larger = BytesMut::with_capacity(size.min((body.len() + chunk.len()) * GROWTH_FACTOR));
+                    larger.extend_from_slice(&body);
+                    body = larger;
+                }
+                body.extend_from_slice(&chunk);
+            }
             None => return Err(ReadExactError::FinishedEarly(body.len())),
         }
     }

@@ -13,6 +13,9 @@
 //! per round trip.
 //!
 //! While several senders use a connection, only half as much may wait, because it delays the others.
+//!
+//! On a very short path the delay arises in the threads at both ends, and a window of a few datagrams makes them wake
+//! each other all the time. So a single sender takes the path to be at least `SHORT_PATH` long.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -80,7 +83,7 @@ impl Controller for Window {
         let is_limit = self.loss.window() <= self.delay.window();
         self.loss.on_ack(now, sent, bytes, app_limited || !is_limit, rtt);
         if self.delay.ends_round(sent) && self.signals.senders.swap(0, Ordering::Relaxed).count_ones() > 1 {
-            self.delay.shared_at = Some(now);
+            self.delay.share(now);
         }
         self.delay.on_ack(now, sent, app_limited || is_limit);
     }
@@ -165,6 +168,21 @@ impl DelayWindow {
         if is_shared { QUEUE_BYTES / 2 } else { QUEUE_BYTES }
     }
 
+    /// Returns the round trip time for which the window is sized.
+    fn path_time(&self, now: Instant) -> Duration {
+        let is_alone = self.shared_at.is_none_or(|at| now.saturating_duration_since(at) >= ALONE_AFTER);
+        if is_alone { self.base.max(SHORT_PATH) } else { self.base }
+    }
+
+    /// Records that several senders have data in flight, and takes back at once what a single one may add.
+    fn share(&mut self, now: Instant) {
+        let path_time = self.path_time(now);
+        if self.base < path_time {
+            self.bytes = (self.bytes as f64 * self.base.div_duration_f64(path_time)) as u64;
+        }
+        self.shared_at = Some(now);
+    }
+
     /// Handles an acknowledgement. `is_unused` means that less than this window was in flight.
     fn on_ack(&mut self, now: Instant, sent: Instant, is_unused: bool) {
         let rtt = now.saturating_duration_since(sent);
@@ -189,7 +207,7 @@ impl DelayWindow {
         } else if now.saturating_duration_since(self.base_at) > BASE_AGE_MAX {
             self.is_probe = true;
         } else if !is_unused {
-            let ratio = self.base.as_secs_f64() / self.rtt.as_secs_f64().max(f64::MIN_POSITIVE);
+            let ratio = self.path_time(now).as_secs_f64() / self.rtt.as_secs_f64().max(f64::MIN_POSITIVE);
             let carried = (self.bytes as f64 * ratio) as u64;
             let queue_bytes = self.queue_bytes(now);
             self.bytes = if self.bytes.saturating_sub(carried) < queue_bytes / 2 {
@@ -210,6 +228,10 @@ pub(super) const STREAMS: u64 = 1 << 63;
 const QUEUE_BYTES: u64 = 24 * 1024;
 /// How long several senders are assumed after they were observed.
 const SHARED_FOR: Duration = Duration::from_millis(100);
+/// The shortest round trip time that a single sender assumes. The first message of another one waits about so long.
+const SHORT_PATH: Duration = Duration::from_micros(400);
+/// How long after the last other sender it assumes that again. Gossip must not keep it from that.
+const ALONE_AFTER: Duration = Duration::from_millis(10);
 /// The minimum of the window, which is also its size while buffers run empty: two of the largest datagrams, because
 /// the acknowledgement of a single one is delayed.
 const BYTES_MIN: u64 = 20 * 1024;
@@ -290,6 +312,16 @@ mod tests {
         assert!(is_near(alone, QUEUE_BYTES), "{alone} wait");
         assert!(is_near(shared, QUEUE_BYTES / 2), "{shared} wait beside others");
         assert!(is_near(alone_again, QUEUE_BYTES), "{alone_again} wait once the others are gone");
+    }
+
+    #[test]
+    fn single_sender_on_a_short_path_has_a_larger_window_until_another_one_sends() {
+        let mut path = Path { length: Duration::from_micros(40), ..path(0, 1_000_000_000) };
+        let mut delay = DelayWindow::new(path.now);
+        (0..400).for_each(|_| _ = path.round(&mut delay));
+        assert!(is_near(delay.window(), 400_000 + QUEUE_BYTES), "{} alone", delay.window());
+        delay.share(path.now);
+        assert!(is_near(delay.window(), 40_000), "{} beside another", delay.window());
     }
 
     /// A minimum from a shorter path would otherwise limit the window for ever.

@@ -11,9 +11,10 @@ use quinn_proto::{ConnectionError, ConnectionHandle, StreamId, VarInt};
 use tiebeam_world::lock;
 use tokio::sync::Notify;
 
-use super::drive::{Notifications, State};
+use super::drive::{Notifications, Probe, State};
 use super::endpoint::{self, EndpointTasks};
 use super::lanes::{FrameReceiver, LaneQueue};
+use super::socket::ClosedPort;
 use crate::lane::Lane;
 
 /// A connection, from its first packet on. Cloning is cheap. It is closed when its last clone and its last stream are
@@ -129,23 +130,33 @@ impl Inner {
         *lock(&self.frame_receiver) = Arc::downgrade(frame_receiver);
     }
 
-    /// Sends a ping to the peer, if it is at `address` and no ping is outstanding.
-    pub(super) fn begin_probe(&self, address: SocketAddr) -> bool {
+    /// Handles a report that a port is closed, if it is the peer's. Returns whether that has begun a probe.
+    ///
+    /// The first report sends a ping. A report that quotes the ping ends the connection, because only the peer's machine
+    /// and those on the way to it have seen these bytes.
+    pub(super) fn handle_closed_port(&self, report: &ClosedPort) -> bool {
         let mut locked = self.lock_state();
         let state = &mut *locked.state;
-        if state.proto.remote_address() != address || state.error.is_some() || state.probe.is_some() {
+        if state.proto.remote_address() != report.address || state.error.is_some() {
             return false;
         }
-        state.probe = Some(state.proto.stats().udp_rx.datagrams);
-        state.proto.ping();
-        true
+        let received = state.proto.stats().udp_rx.datagrams;
+        let Some(probe) = &state.probe else {
+            state.probe = Some(Probe { received, sent: None });
+            state.proto.ping();
+            return true;
+        };
+        if probe.sent.is_some() && probe.sent == report.quote && probe.received == received {
+            state.time_out(&self.notifications);
+        }
+        false
     }
 
     /// Closes the connection, unless the peer was heard from since the ping.
     pub(super) fn end_probe(&self) {
         let mut locked = self.lock_state();
         let received = locked.state.proto.stats().udp_rx.datagrams;
-        if locked.state.probe.take() == Some(received) {
+        if locked.state.probe.take().is_some_and(|probe| probe.received == received) && locked.error().is_none() {
             locked.state.time_out(&self.notifications);
         }
     }
@@ -274,6 +285,12 @@ impl Connection {
     #[cfg(test)]
     pub(crate) fn datagram_bytes_max(&self) -> u16 {
         self.inner().with_state(|state| state.proto.current_mtu())
+    }
+
+    /// Handles a report that the peer's port is closed, from somebody who doesn't see the connection's datagrams.
+    #[cfg(test)]
+    pub(crate) fn forge_closed_port(&self, quote: Option<[u8; super::socket::QUOTE_BYTES]>) {
+        self.inner().handle_closed_port(&ClosedPort { address: self.remote_address(), quote });
     }
 
     /// Returns the queue of an outgoing lane, which is created if necessary.

@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use super::congestion::WindowSignals;
 use super::endpoint;
 use super::lanes::{Frame, FrameReceiver, Lanes};
-use super::socket::Socket;
+use super::socket::{QUOTE_BYTES, Socket};
 use crate::refusal::Reason;
 
 /// Wakes tasks that wait for a connection. Each notification wakes all of them, and each checks its own condition.
@@ -27,6 +27,14 @@ pub(super) struct Notifications {
     pub(super) budget: Notify,
     /// Whether a thread that didn't wait for the lock wants the lanes to be flushed.
     pub(super) is_flush_requested: AtomicBool,
+}
+
+/// A ping to a peer whose port was reported as closed.
+pub(super) struct Probe {
+    /// The number of datagrams that had arrived before.
+    pub(super) received: u64,
+    /// The start of the first datagram that was sent since.
+    pub(super) sent: Option<[u8; QUOTE_BYTES]>,
 }
 
 pub(super) struct State {
@@ -44,8 +52,7 @@ pub(super) struct State {
     pub(super) armed: Option<Instant>,
     /// When the last datagram of the peer arrived.
     last_received: Option<Instant>,
-    /// The number of datagrams that had arrived when the peer was pinged.
-    pub(super) probe: Option<u64>,
+    pub(super) probe: Option<Probe>,
     buffer: Vec<u8>,
     /// A transmission that is pending because the socket was full. Its content is in `buffer`.
     unsent: Option<Transmit>,
@@ -159,7 +166,9 @@ impl State {
     /// Sends pending packets. Returns whether the socket accepted all of them.
     fn transmit(&mut self, endpoint: &endpoint::Shared, notifications: &Notifications, now: Instant) -> bool {
         let socket = &*endpoint.socket;
-        let fitting = BATCH_BYTES_MAX / usize::from(self.proto.current_mtu());
+        let is_bulk = self.proto.congestion_state().window() >= BULK_WINDOW_BYTES;
+        let fitting =
+            if is_bulk { BULK_BATCH_BYTES_MAX } else { BATCH_BYTES_MAX } / usize::from(self.proto.current_mtu());
         let segments_max = fitting.clamp(1, socket.segments_max());
         loop {
             // Read the lanes before each system call, so that a frame on another lane doesn't wait until a full window
@@ -178,6 +187,9 @@ impl State {
                     }
                 }
             };
+            if let Some(Probe { sent: sent @ None, .. }) = &mut self.probe {
+                *sent = self.buffer.first_chunk().copied();
+            }
             if !send(socket, &transmit, &self.buffer) {
                 self.unsent = Some(transmit);
                 endpoint.drive_soon(self.handle);
@@ -272,7 +284,7 @@ pub(super) fn send(socket: &dyn Socket, transmit: &Transmit, buffer: &[u8]) -> b
     };
     match socket.send(&datagrams) {
         Ok(()) => {
-            tiebeam_world::count_transferred(transmit.size);
+            count_transferred(transmit.size);
             true
         }
         Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => false,
@@ -281,6 +293,12 @@ pub(super) fn send(socket: &dyn Socket, transmit: &Transmit, buffer: &[u8]) -> b
             true
         }
     }
+}
+
+/// Counts a batch of datagrams towards the thread's next yield. A bulk batch counts less: small messages on its
+/// connection wait for a large window anyway, so yielding often would only cost throughput.
+pub(super) fn count_transferred(bytes: usize) {
+    tiebeam_world::count_transferred(if bytes > BATCH_BYTES_MAX { bytes / BULK_YIELD_FACTOR } else { bytes });
 }
 
 fn wake(wakers: &mut HashMap<StreamId, Waker>, stream: StreamId) {
@@ -292,3 +310,8 @@ fn wake(wakers: &mut HashMap<StreamId, Waker>, stream: StreamId) {
 /// The maximum number of bytes in one system call, unless a single datagram is larger. The system's limit is 64 KiB,
 /// but other senders wait during the call.
 const BATCH_BYTES_MAX: usize = 30_000;
+/// The same for a connection whose window has [`BULK_WINDOW_BYTES`].
+const BULK_BATCH_BYTES_MAX: usize = 63_000;
+const BULK_WINDOW_BYTES: u64 = 192 * 1024;
+/// How many times as many bytes a thread transfers in such batches before it yields.
+const BULK_YIELD_FACTOR: usize = 5;

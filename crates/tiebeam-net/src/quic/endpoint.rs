@@ -481,6 +481,7 @@ impl Shared {
         receiver: &mut Receiver,
         take: impl FnOnce(&dyn Socket, &mut [IoSliceMut<'_>], &mut [RecvMeta]) -> io::Result<usize>,
     ) -> io::Result<()> {
+        tiebeam_world::shorten_time_slices();
         let Receiver { memory, events, frames, .. } = &mut *receiver;
         let mut metas = [RecvMeta::default(); BATCH];
         let count = {
@@ -527,7 +528,7 @@ impl Shared {
         }
         drop(events);
         deliver_frames(frames);
-        tiebeam_world::count_transferred(metas[..count].iter().map(|meta| meta.len).sum());
+        metas[..count].iter().for_each(|meta| drive::count_transferred(meta.len));
         Ok(())
     }
 
@@ -611,14 +612,14 @@ impl Shared {
         }
     }
 
-    /// Pings peers whose port is reported as closed, and ends connections without a response. So a killed process is
-    /// detected long before the idle timeout. The report may be forged, so it isn't sufficient by itself.
+    /// Pings peers whose port is reported as closed, and ends a connection if the ping is refused too or gets no
+    /// response. So a killed process is detected long before the idle timeout.
     async fn watch_refusals(self: Arc<Self>) {
         loop {
-            let address = self.socket.refused().await;
+            let report = self.socket.refused().await;
             let connections: Vec<_> = lock(&self.routes).connections.values().cloned().collect();
             for connection in connections {
-                if connection.begin_probe(address) {
+                if connection.handle_closed_port(&report) {
                     drop(tiebeam_world::spawn("net.probe", async move {
                         tiebeam_world::sleep(PROBE_TIMEOUT).await;
                         connection.end_probe();

@@ -14,6 +14,7 @@ use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 use tiebeam_world::{read_lock, write_lock};
 
 use notifier::{Readiness, ReadinessNotifier};
+pub(crate) use refusals::{ClosedPort, QUOTE_BYTES};
 
 /// Sends and receives datagrams: the system's UDP socket, or a simulated one.
 pub(crate) trait Socket: Send + Sync + fmt::Debug + 'static {
@@ -52,7 +53,7 @@ pub(crate) trait Socket: Send + Sync + fmt::Debug + 'static {
     fn poll_writable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
 
     /// Waits for a report that the port at a destination is closed. The report may be forged. Only one task may wait.
-    fn refused(&self) -> BoxFuture<'_, SocketAddr> {
+    fn refused(&self) -> BoxFuture<'_, ClosedPort> {
         std::future::pending().boxed()
     }
 
@@ -157,7 +158,7 @@ impl Socket for UdpSocket {
         })
     }
 
-    fn refused(&self) -> BoxFuture<'_, SocketAddr> {
+    fn refused(&self) -> BoxFuture<'_, ClosedPort> {
         // The future has no state of its own, so each poll can use a new one and needn't keep the lock.
         std::future::poll_fn(|cx| self.poll_open(|open| pin!(refusals::next(&open.socket, &open.failed)).poll(cx)))
             .boxed()

@@ -6,6 +6,17 @@ use std::net::{SocketAddr, UdpSocket};
 
 use super::notifier::ReadinessNotifier;
 
+/// How many bytes identify a datagram. Even the shortest one has them, and most of them are encrypted.
+pub(crate) const QUOTE_BYTES: usize = 24;
+
+/// A report that a datagram has reached a closed port. Anybody can send one.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ClosedPort {
+    pub(crate) address: SocketAddr,
+    /// The start of that datagram, if the report has it.
+    pub(crate) quote: Option<[u8; QUOTE_BYTES]>,
+}
+
 #[cfg(target_os = "linux")]
 pub(super) fn enable(socket: &UdpSocket) -> io::Result<()> {
     use nix::sys::socket::{setsockopt, sockopt};
@@ -16,12 +27,12 @@ pub(super) fn enable(socket: &UdpSocket) -> io::Result<()> {
     .map_err(io::Error::from)
 }
 
-/// Returns the next destination whose port is closed. Cancel safe.
+/// Returns the next report. Cancel safe.
 #[cfg(target_os = "linux")]
-pub(super) async fn next(socket: &UdpSocket, failed: &ReadinessNotifier) -> SocketAddr {
+pub(super) async fn next(socket: &UdpSocket, failed: &ReadinessNotifier) -> ClosedPort {
     loop {
         match take(socket) {
-            Ok(Some(address)) => return address,
+            Ok(Some(report)) => return report,
             Ok(None) => {}
             Err(_) if std::future::poll_fn(|cx| failed.poll_fired(cx)).await.is_ok() => {}
             Err(_) => return std::future::pending().await,
@@ -29,15 +40,15 @@ pub(super) async fn next(socket: &UdpSocket, failed: &ReadinessNotifier) -> Sock
     }
 }
 
-/// Removes one error from the socket's queue. Returns the destination if its port is closed.
+/// Removes one error from the socket's queue. Returns it if it reports a closed port.
 #[cfg(target_os = "linux")]
-fn take(socket: &UdpSocket) -> io::Result<Option<SocketAddr>> {
+fn take(socket: &UdpSocket) -> io::Result<Option<ClosedPort>> {
     use std::os::fd::AsRawFd;
 
     use nix::errno::Errno;
     use nix::sys::socket::{ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg};
 
-    let (mut datagram, mut control) = ([0; 64], [0; 512]);
+    let (mut datagram, mut control) = ([0; QUOTE_BYTES], [0; 512]);
     let mut parts = [io::IoSliceMut::new(&mut datagram)];
     let flags = MsgFlags::MSG_ERRQUEUE | MsgFlags::MSG_DONTWAIT;
     let message = recvmsg::<SockaddrStorage>(socket.as_raw_fd(), &mut parts, Some(&mut control), flags)?;
@@ -48,11 +59,12 @@ fn take(socket: &UdpSocket) -> io::Result<Option<SocketAddr>> {
             _ => false,
         })
     });
-    let to = message.address.filter(|_| is_refusal);
-    Ok(to.and_then(|to| {
+    let address = message.address.filter(|_| is_refusal).and_then(|to| {
         let v4 = to.as_sockaddr_in().map(|to| SocketAddr::from((to.ip(), to.port())));
         v4.or_else(|| to.as_sockaddr_in6().map(|to| SocketAddr::from((to.ip(), to.port()))))
-    }))
+    });
+    let quote = (message.bytes >= QUOTE_BYTES).then_some(datagram);
+    Ok(address.map(|address| ClosedPort { address, quote }))
 }
 
 #[cfg(not(target_os = "linux"))]
@@ -61,6 +73,6 @@ pub(super) fn enable(_: &UdpSocket) -> io::Result<()> {
 }
 
 #[cfg(not(target_os = "linux"))]
-pub(super) async fn next(_: &UdpSocket, _: &ReadinessNotifier) -> SocketAddr {
+pub(super) async fn next(_: &UdpSocket, _: &ReadinessNotifier) -> ClosedPort {
     std::future::pending().await
 }
