@@ -24,6 +24,11 @@ pub(crate) struct Segment {
 /// The smallest and the largest amount of space that is allocated ahead. It grows with the segment.
 const AHEAD_BYTES: std::ops::RangeInclusive<u64> = 4 * 1024..=4 * 1024 * 1024;
 
+/// The unit in which allocated space is filled with zeros; see [`Segment::padding`].
+const PADDING_STEP_BYTES: u64 = 64 * 1024;
+/// The largest batch that is padded. Larger ones gain too little from it to write each block twice.
+const PADDED_BYTES_MAX: u64 = 8 * 1024;
+
 impl Segment {
     /// Returns whether the segment has only its checkpoint. Such a segment is never sealed, since a checkpoint above
     /// the size limit would otherwise start new segments for ever.
@@ -43,6 +48,18 @@ impl Segment {
         if wanted > end && self.file.reserve(wanted).is_ok() {
             self.reserved = wanted;
         }
+    }
+
+    /// Returns how many zeros to write after a batch of `bytes`.
+    ///
+    /// The first write to an allocated block makes the sync write the file's metadata too, which nearly doubles its
+    /// time. So the small batch that begins a step fills it, and those after it only overwrite.
+    pub(crate) fn padding(&self, bytes: u64) -> usize {
+        let end = self.len + bytes;
+        let step_end = end.next_multiple_of(PADDING_STEP_BYTES);
+        let begins_step = self.len + PADDING_STEP_BYTES <= step_end;
+        let is_padded = begins_step && bytes <= PADDED_BYTES_MAX;
+        if is_padded { step_end.min(self.reserved).saturating_sub(end) as usize } else { 0 }
     }
 
     /// Frees allocated space that was not used.
@@ -101,4 +118,25 @@ pub(crate) fn start_segment(
     disk.sync_dir(dir).map_err(|e| (StartStep::SyncDirectory, e))?;
     let len = bytes.len() as u64;
     Ok(Segment { seq, file, len, checkpoint_end: len, reserved: len })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::MemoryDisk;
+
+    #[test]
+    fn only_the_small_batch_that_begins_a_step_is_padded_within_allocated_space() {
+        const STEP: u64 = PADDING_STEP_BYTES;
+        let file = MemoryDisk::new(0).create("/segment".as_ref()).unwrap();
+        let padding = |len, bytes, reserved| {
+            Segment { seq: 1, file: Arc::clone(&file), len, checkpoint_end: 0, reserved }.padding(bytes) as u64
+        };
+        assert_eq!(
+            [STEP - 100, STEP - 40, STEP, STEP + 60].map(|len| padding(len, 100, 9 * STEP)),
+            [0, STEP - 60, STEP - 100, 0]
+        );
+        assert_eq!(padding(STEP, PADDED_BYTES_MAX + 1, 9 * STEP), 0);
+        assert_eq!([STEP, STEP + 150].map(|reserved| padding(STEP, 100, reserved)), [0, 50]);
+    }
 }

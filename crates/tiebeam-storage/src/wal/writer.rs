@@ -44,6 +44,7 @@ pub(crate) fn start(mut writer: Writer) -> Result<JoinHandle<()>, OpenError> {
     let not_started = |source| OpenError::Io { operation: "start the writer thread", path: dir.clone(), source };
     writer.closer = Closer::start().map_err(not_started)?;
     let run = move || {
+        tiebeam_world::shorten_time_slices();
         shared.queue.register_writer_thread();
         if catch_unwind(AssertUnwindSafe(|| writer.run())).is_err() {
             tracing::error!(dir = %writer.dir.display(), "write-ahead log stopped for good: its writer panicked");
@@ -205,12 +206,14 @@ impl Writer {
         let buffer = std::mem::take(&mut self.buffer);
         let mut records = BatchBuilder::new(self.current.seq, self.current.len, self.next_batch, buffer);
         fill(&mut records);
-        let bytes = records.finish();
+        let mut bytes = records.finish();
         if bytes.is_empty() {
             return Ok(());
         }
         let path = self.shared.files.path(self.current.seq);
-        self.current.preallocate(bytes.len() as u64, self.shared.config.segment_bytes_max);
+        let length = bytes.len() as u64;
+        self.current.preallocate(length, self.shared.config.segment_bytes_max);
+        bytes.resize(bytes.len() + self.current.padding(length), 0);
         self.retry_on_shortage(|| {
             self.current.file.write_at(&bytes, self.current.len).map_err(|e| WriteError::new("write", &path, e))
         })?;
@@ -219,8 +222,8 @@ impl Writer {
             self.current.file.sync_data().map_err(|e| WriteError::new("sync", &path, e))?;
         }
         self.shared.writer_metrics.syncs.record(tiebeam_world::now().since(before).as_secs_f64());
-        self.shared.writer_metrics.bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
-        self.current.len += bytes.len() as u64;
+        self.shared.writer_metrics.bytes.fetch_add(length, Ordering::Relaxed);
+        self.current.len += length;
         self.next_batch += 1;
         if bytes.capacity() <= self.shared.config.batch_bytes_max.saturating_mul(BUFFER_BATCHES_MAX) {
             self.buffer = bytes;
