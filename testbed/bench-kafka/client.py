@@ -4,6 +4,7 @@ import random
 import statistics
 import sys
 import time
+from collections.abc import Callable
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
@@ -31,9 +32,9 @@ def fail(error: KafkaError | None, _: Message) -> None:
     raise KafkaException(error)
 
 
-def produce(servers: str) -> float:
+def produce(servers: str, is_idempotent: bool = False) -> float:
     """Returns the acknowledged megabytes a second."""
-    settings = {"enable.idempotence": True, "queue.buffering.max.kbytes": 32 * 1024, "delivery.report.only.error": True}
+    settings = {"enable.idempotence": is_idempotent, "queue.buffering.max.kbytes": 32 * 1024, "delivery.report.only.error": True}
     producer = Producer({"bootstrap.servers": servers, "on_delivery": fail, **settings})
 
     def write(records: int) -> None:
@@ -83,7 +84,14 @@ def commit(servers: str) -> float:
     return statistics.median(took) * 1e3
 
 
+STEPS: dict[str, Callable[[str], float]] = {
+    "produce": produce,
+    "produce_idempotent": lambda servers: produce(servers, is_idempotent=True),
+    "fetch": fetch,
+    "commit": commit,
+}
+
 if __name__ == "__main__":
     create_topic(sys.argv[1])
     for step in sys.argv[2:]:
-        print({"produce": produce, "fetch": fetch, "commit": commit}[step](sys.argv[1]))
+        print(STEPS[step](sys.argv[1]))

@@ -13,12 +13,14 @@ pub(crate) mod table;
 mod throttle;
 mod transactions;
 
+use std::sync::Arc;
+
 use bytes::{Buf, Bytes};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
-use kafka_protocol::messages::{ApiKey, ApiVersionsResponse, RequestHeader};
+use kafka_protocol::messages::{ApiKey, ApiVersionsResponse, ProduceRequest, RequestHeader};
 use kafka_protocol::protocol::Decodable;
 use tiebeam_rights::Permissions;
 
@@ -49,13 +51,14 @@ impl Request {
         let Some((key, subject, served)) = table::find(number) else {
             return Err(unsupported);
         };
+        let turns = Arc::default();
         let is_supported = served.versions.contains(&version) && (key != ApiKey::Produce || version >= PRODUCE_MIN);
         if !is_supported {
             // A newer client learns from this answer which versions the listener supports.
             let (client, body) = (String::new(), Bytes::new());
             return match key {
                 ApiKey::ApiVersions => {
-                    Ok(Self { key, subject, version: 0, client, correlation, body, entries: 0, is_supported })
+                    Ok(Self { key, subject, version: 0, client, correlation, body, entries: 0, is_supported, turns })
                 }
                 _ => Err(unsupported),
             };
@@ -66,7 +69,20 @@ impl Request {
         let header = RequestHeader::decode(&mut body, key.request_header_version(version));
         let header = header.map_err(|error| ApiError::Unreadable { key, version, reason: error.to_string() })?;
         let client = header.client_id.map(|client| client.to_string()).unwrap_or_default();
-        Ok(Self { key, subject, version, client, correlation, body, entries, is_supported })
+        Ok(Self { key, subject, version, client, correlation, body, entries, is_supported, turns })
+    }
+
+    /// Returns the partitions of a produce request that may be handled beside others of its connection.
+    ///
+    /// That of a transaction may not, because it depends on the coordinator's state. Nor may one that has to wait for
+    /// memory for its entries, which a later one might hold.
+    pub(crate) fn concurrent_partitions(&self) -> Option<Vec<(String, i32)>> {
+        let is_candidate = self.key == ApiKey::Produce && self.entries <= FREE_ENTRIES_MAX;
+        let asked: ProduceRequest = is_candidate.then(|| self.decode().ok())??;
+        let topics = asked.topic_data.iter();
+        let partitions =
+            topics.flat_map(|topic| topic.partition_data.iter().map(|of| (topic.name.to_string(), of.index)));
+        asked.transactional_id.is_none().then(|| partitions.collect())
     }
 
     /// Answers the request for the supported versions, which needs no sign-in.

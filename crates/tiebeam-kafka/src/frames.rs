@@ -99,6 +99,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
                 self.buffer.advance(4);
                 self.buffer.reserve(length.saturating_sub(self.buffer.len()));
                 self.begun = Some((length, memory));
+                tiebeam_world::shorten_time_slices();
             }
             if let Some((length, memory)) = self.begun.take_if(|(length, _)| *length <= self.buffer.len()) {
                 let bytes = self.buffer.split_to(length).freeze();

@@ -11,7 +11,7 @@
 //!
 //! - A produce request is answered when a majority of the partition's replicas has written its records to their disks,
 //!   whatever `acks` says, except 0: such requests get no answer.
-//! - Requests of a connection are handled one after the other, and answered in this order.
+//! - Requests of a connection take effect and are answered in their order. Up to five produce requests overlap.
 //! - Each record of a producer with `enable.idempotence` is stored once.
 //! - Records of a transaction get their offsets at once. Consumers of committed records see them when it is committed,
 //!   together with the offsets of its group, or never.
@@ -56,6 +56,7 @@ pub mod testkit;
 mod tls;
 mod topic_ids;
 mod transactions;
+mod turns;
 
 pub use self::broker_settings::add_setting_checks;
 pub use self::brokers::{Advertised, InvalidAdvertised};

@@ -35,6 +35,7 @@ use crate::frames::shrink;
 use crate::records::{self, Format, InvalidRecords, Kind, UNCOMPRESSED_BYTES_MAX};
 use crate::staging::staged::check_not_internal;
 use crate::transactions::OpenTransaction;
+use crate::turns::{Turn, Turns};
 
 /// The longest time to wait for a partition. Longer timeouts of producers are lowered to it.
 const TIMEOUT_MAX: Duration = Duration::from_secs(60);
@@ -59,6 +60,7 @@ struct Appends<'a> {
     /// Read for the first batch of a transaction, with the producer of that batch.
     transaction: OnceCell<Result<OpenTransaction, ResponseError>>,
     timeout: Duration,
+    turns: &'a Turns,
 }
 
 /// The command with which batches are appended.
@@ -105,11 +107,11 @@ impl From<Rejected> for Failure {
 
 impl Broker {
     /// Appends to all partitions at once. Returns nothing if the producer wants no answer.
-    pub(crate) async fn produce(&self, request: ProduceRequest) -> Option<ProduceResponse> {
+    pub(crate) async fn produce(&self, request: ProduceRequest, turns: &Turns) -> Option<ProduceResponse> {
         let wants_answer = request.acks != 0;
         let timeout = Duration::from_millis(u64::from(request.timeout_ms.unsigned_abs())).min(TIMEOUT_MAX);
         let transactional_id = request.transactional_id.as_ref().map(|id| id.as_str());
-        let appends = Appends { transactional_id, transaction: OnceCell::new(), timeout };
+        let appends = Appends { transactional_id, transaction: OnceCell::new(), timeout, turns };
         let mut mentions: HashMap<_, usize> = HashMap::new();
         for topic in &request.topic_data {
             for data in &topic.partition_data {
@@ -127,9 +129,12 @@ impl Broker {
                     // Their order would be undefined, and each would have the limits of a partition to itself.
                     _ => Err(ResponseError::InvalidRequest.into()),
                 };
+                let turn = turns.of((&name, data.index));
+                turn.wait_for_outcome().await;
                 if let Some(stamp) = stamp {
                     self.failed_batches.note((&name, data.index), stamp, appended.as_ref().err().map(Failure::code));
                 }
+                turn.finish().await;
                 self.partition_response(&name, data.index, appended)
             });
             let partitions = join_all(partitions).await;
@@ -179,21 +184,19 @@ impl Broker {
     async fn append(&self, request: &Appends<'_>, at: (&str, i32), records: Bytes) -> Result<Stored, Failure> {
         let (timeout, first) = (request.timeout, records::first_producer(&records));
         check_not_internal(at.0)?;
+        // Until then the earlier request may need memory, which this one must not hold while it waits for that request.
+        let turn = request.turns.of(at);
+        turn.wait_for_append().await;
         let (partition, settings) = self.partition_and_settings(at.0, at.1).await?;
         if self.topics.is_offline(&partition).await {
             return Err(ResponseError::NotLeaderOrFollower.into());
         }
         let mut produce = Produce::default();
-        if let Some((stamp, is_transactional)) = first {
-            produce.first_sequence = self.failed_batches.first_sequence(at, stamp);
-            if let Some(id) = request.transactional_id.filter(|_| is_transactional) {
-                let open = request.transaction.get_or_init(|| self.find_transaction(id, stamp)).await;
-                match self.number_of(open.as_ref().map_err(|code| *code)?, id, stamp, at, &partition).await? {
-                    Some(number) => produce.transaction = number,
-                    None => {
-                        return Box::pin(self.stage_records(id, at, (&partition, &settings), records, timeout)).await;
-                    }
-                }
+        if let (Some((stamp, true)), Some(id)) = (first, request.transactional_id) {
+            let open = request.transaction.get_or_init(|| self.find_transaction(id, stamp)).await;
+            match self.number_of(open.as_ref().map_err(|code| *code)?, id, stamp, at, &partition).await? {
+                Some(number) => produce.transaction = number,
+                None => return Box::pin(self.stage_records(id, at, (&partition, &settings), records, timeout)).await,
             }
         }
         let kind = if produce.transaction > 0 { Kind::Transaction } else { Kind::Plain };
@@ -214,8 +217,8 @@ impl Broker {
         }
         let count = batches.iter().map(|batch| u64::from(batch.records_count())).sum();
         let bytes = size(&batches) as u64;
-        // The connection's other requests wait for this one. The records may be stored, as after any timeout.
-        let append = std::pin::pin!(self.append_batches(&partition, batches, command, timeout));
+        // The connection's later answers wait for this one. The records may be stored, as after any timeout.
+        let append = std::pin::pin!(self.append_in_turn(turn, (at, &partition), batches, command, timeout));
         let stored = tokio::select! {
             biased;
             stored = self.topics.unless_offline(&partition, append) => stored.ok_or(ResponseError::RequestTimedOut)??,
@@ -224,6 +227,44 @@ impl Broker {
         self.counters.produced_records.fetch_add(count, Ordering::Relaxed);
         self.counters.produced_bytes.fetch_add(bytes, Ordering::Relaxed);
         Ok(stored)
+    }
+
+    /// Appends batches after those of the connection's earlier requests.
+    ///
+    /// On the leader, a single batch doesn't wait for their commit, so the disk has it when it is done with them.
+    async fn append_in_turn(
+        &self,
+        turn: Turn<'_>,
+        (at, partition): ((&str, i32), &PartitionMeta),
+        batches: Vec<EncodedBatch>,
+        command: Command,
+        timeout: Duration,
+    ) -> Result<Stored, Failure> {
+        let current = || match (command, batches.first().and_then(EncodedBatch::producer)) {
+            (Command::Produce(produce), Some(stamp)) => {
+                Command::Produce(Produce { first_sequence: self.failed_batches.first_sequence(at, stamp), ..produce })
+            }
+            _ => command,
+        };
+        let in_term = turn.wait_for_append().await;
+        let began = tiebeam_world::now();
+        if let (Command::Produce(produce), [batch]) = (current(), &batches[..]) {
+            let lock = self.append_locks.of(partition.group);
+            let local = async {
+                let _shared = lock.read().await;
+                self.topics
+                    .produce_locally(partition, (produce, &batches), in_term, |term| turn.set_appended(term))
+                    .await
+            };
+            let reply = tiebeam_world::timeout(timeout, local).await.map_err(|_| ResponseError::RequestTimedOut)?;
+            match reply {
+                Some(reply) => return produce_result(Ok(reply), batch.append_time_ms()),
+                None => turn.withdraw(),
+            }
+        }
+        turn.wait_for_outcome().await;
+        let (command, left) = (current(), timeout.saturating_sub(tiebeam_world::now().since(began)));
+        self.append_batches(partition, batches, command, left).await
     }
 
     /// Stages records until their transaction ends. They get their offsets, and the cluster's time, at the commit.
@@ -353,16 +394,7 @@ impl Broker {
     ) -> Result<Stored, Failure> {
         let append_time_ms = batches.first().and_then(EncodedBatch::append_time_ms);
         if let Command::Produce(produce) = command {
-            return match self.topics.produce(partition, produce, batches, timeout).await {
-                Ok(ProduceReply::WrongTransaction) => Err(ResponseError::InvalidTxnState.into()),
-                Ok(ProduceReply::Append { reply: AppendReply::OutOfOrder { .. }, .. }) => {
-                    Err(ResponseError::OutOfOrderSequenceNumber.into())
-                }
-                Ok(ProduceReply::Append { reply, start }) => {
-                    append_result(Ok(reply), append_time_ms).map(|stored| Stored { start: Some(start), ..stored })
-                }
-                Err(reason) => append_result(Err(reason), None),
-            };
+            return produce_result(self.topics.produce(partition, produce, batches, timeout).await, append_time_ms);
         }
         let Some(client) = batches.first().and_then(EncodedBatch::producer) else {
             return append_result(self.topics.append_all(partition, batches, timeout).await, append_time_ms);
@@ -413,6 +445,19 @@ pub(crate) fn init_producer(request: &InitProducerIdRequest) -> InitProducerIdRe
         _ => ((tiebeam_world::random() >> 1).cast_signed(), 0),
     };
     answer.with_producer_id(ProducerId(id)).with_producer_epoch(epoch)
+}
+
+fn produce_result(reply: Result<ProduceReply, String>, append_time_ms: Option<i64>) -> Result<Stored, Failure> {
+    match reply {
+        Ok(ProduceReply::WrongTransaction) => Err(ResponseError::InvalidTxnState.into()),
+        Ok(ProduceReply::Append { reply: AppendReply::OutOfOrder { .. }, .. }) => {
+            Err(ResponseError::OutOfOrderSequenceNumber.into())
+        }
+        Ok(ProduceReply::Append { reply, start }) => {
+            append_result(Ok(reply), append_time_ms).map(|stored| Stored { start: Some(start), ..stored })
+        }
+        Err(reason) => append_result(Err(reason), None),
+    }
 }
 
 fn append_result(reply: Result<AppendReply, String>, append_time_ms: Option<i64>) -> Result<Stored, Failure> {

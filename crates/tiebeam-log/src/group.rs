@@ -8,6 +8,7 @@ mod force;
 mod join_point;
 mod lifecycle;
 mod membership;
+mod ordered;
 mod quiesce;
 mod raft_slot;
 mod recovery;
@@ -34,6 +35,7 @@ pub(crate) use self::error::ChangeError;
 pub use self::error::{OpenError, ProposeError};
 pub use self::force::{ForceError, ForceVoter, LogPosition};
 pub use self::membership::Rejoining;
+pub use self::ordered::Appended;
 pub(crate) use self::recovery::Recovery;
 pub(crate) use self::replica::{Parts, Replica};
 pub use self::status::{GroupStatus, Holders, LedGroup, Term};
@@ -112,6 +114,15 @@ impl<S: StateMachine> Group<S> {
     /// outcome is unknown.
     pub async fn propose(&self, command: Bytes) -> Result<Bytes, ProposeError> {
         self.replica.propose(command).await
+    }
+
+    /// Appends the command of a client to this leader's log, and returns without waiting for its commit. With `in_term`,
+    /// the term of the caller's previous command, this one is committed only after that one.
+    ///
+    /// Returns `None` if this replica doesn't lead in that term, refuses the command, or has stopped or stalled; in
+    /// the last two cases the command may still be committed. The caller should then wait for its earlier commands, and use a [`Client`](crate::Client), which finds the leader or the reason.
+    pub async fn append(&self, command: Bytes, in_term: Option<Term>) -> Option<Appended<'_>> {
+        self.replica.append_command(command, in_term).await
     }
 
     /// Passes proposals of other nodes and clients to `batch`, which can commit many of them in one entry. A command

@@ -75,8 +75,8 @@ pub use config::{Founding, GROUPS_MAX, GroupConfig, Snapshots};
 pub use deprecated::{Loss, Outside, pass_on};
 pub use external::{ExternalData, LogReader};
 pub use group::{
-    BatchedReply, BatchingGuard, Commands, CommandsError, ForceError, ForceVoter, Group, GroupStatus, Holders,
-    LedGroup, LogPosition, OpenError, ProposeError, Rejoining, Term,
+    Appended, BatchedReply, BatchingGuard, Commands, CommandsError, ForceError, ForceVoter, Group, GroupStatus,
+    Holders, LedGroup, LogPosition, OpenError, ProposeError, Rejoining, Term,
 };
 pub use groups::{Groups, Misplaced, ReplicaLog, ReplicaLogState};
 pub use message::COMMAND_BYTES_MAX;

@@ -53,6 +53,7 @@ impl TopicHost {
         let fetch = FetchServer::default();
         let rooms = Rooms::default();
         let topics = Arc::new(node.topics().clone());
+        topics.set_local_replicas(&fetch);
         let offline = OfflineServer::new(context.cluster.clone(), context.layout.clone(), Arc::downgrade(&topics));
         fetch_service::serve(&context.cluster, fetch.clone(), rooms.clone(), offline, context.layout.clone());
         let (me, layout) = (context.cluster.node(), context.layout.clone());

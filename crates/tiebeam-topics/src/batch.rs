@@ -396,6 +396,7 @@ impl RecordBatch {
         }
     }
 
+    #[inline]
     fn record(&self, raw: RawRecord<'_>, bytes: &Bytes) -> Record {
         let mut record = raw.into_record(bytes, self.encoded.base_offset, self.encoded.base_timestamp_ms);
         if self.encoded.has_append_time {

@@ -34,7 +34,7 @@ pub use self::read::{Page, ReadError, ReadOptions};
 pub use self::status::{PartitionStatus, TopicStatus};
 pub use self::transfer::PartitionRestore;
 use crate::catalog::{NewTopic, Retention, TOPIC_NAME_BYTES_MAX, TopicAdmin, TopicError, TopicMeta};
-use crate::fetch::FetchTransport;
+use crate::fetch::{FetchTransport, LocalReplicas};
 use crate::group::Coordinator;
 use crate::producer::{OpenError, Producer, ProducerConfig};
 use crate::queue;
@@ -63,6 +63,7 @@ pub(crate) struct Inner {
     pub(crate) queues: queue::Shared,
     availability: Arc<Availability>,
     pub(crate) transactions: OnceLock<Arc<dyn TransactionStore>>,
+    local: OnceLock<LocalReplicas>,
 }
 
 impl fmt::Debug for Topics {
@@ -97,6 +98,7 @@ impl Topics {
             queues: queue::Shared::default(),
             availability: Arc::default(),
             transactions: OnceLock::new(),
+            local: OnceLock::new(),
         };
         Self { inner: Arc::new(inner), breaker: None }
     }
@@ -117,6 +119,7 @@ impl Topics {
             queues: queue::Shared::default(),
             availability: Arc::clone(&self.inner.availability),
             transactions: self.inner.transactions.clone(),
+            local: self.inner.local.clone(),
         };
         Self { inner: Arc::new(inner), breaker: None }
     }

@@ -34,6 +34,7 @@ pub use self::probe::{compacted_end, replica_end, replicated_end};
 pub(crate) use self::protocol::View;
 pub use self::protocol::{FetchReply, FetchRequest, LogStatus};
 pub(crate) use self::queue_watch::{QUEUE_WATCH, QueueWatch, Readiness};
+pub(crate) use self::server::LocalReplicas;
 pub use self::server::{FetchServer, FetchTransport};
 use crate::Offset;
 use crate::batch::{BatchError, EncodedBatch, RecordBatch, StoredBatch, set_leader_epoch};
@@ -201,30 +202,26 @@ fn skip_empty(batches: Vec<EncodedBatch>, offset: Offset) -> Result<Vec<EncodedB
 }
 
 /// As [`read_batches`], but returns the concatenated bytes of the batches, ready to be sent. Their records are
-/// not checked here, since the reader does that.
-async fn read_bytes(
+/// not checked here, since the reader does that. Blocks.
+fn read_bytes(
     group: &Group<Partition>,
     offset: Offset,
     bytes_max: usize,
     view: View,
 ) -> Result<(Bytes, LogStatus), FetchError> {
-    let group = group.clone();
-    blocking(move || {
-        let found = read_raw(&group, offset, bytes_max, view)?;
-        let mut bytes = Vec::with_capacity(found.iter().map(|batch| batch.bytes.len()).sum());
-        found.iter().for_each(|batch| batch.write_to(&mut bytes));
-        if view != View::Records {
-            group.read(|partition| write_epochs(partition, &found, &mut bytes));
-        }
-        // Read after the batches. If the start has moved meanwhile, the reader learns of it once too often, which is
-        // harmless.
-        let status = group.read(|partition| LogStatus {
-            watermarks: partition.watermarks(),
-            aborted: if view == View::Records { Vec::new() } else { committed::aborted_among(partition, &found) },
-        });
-        Ok((bytes.into(), status))
-    })
-    .await
+    let found = read_raw(group, offset, bytes_max, view)?;
+    let mut bytes = Vec::with_capacity(found.iter().map(|batch| batch.bytes.len()).sum());
+    found.iter().for_each(|batch| batch.write_to(&mut bytes));
+    if view != View::Records {
+        group.read(|partition| write_epochs(partition, &found, &mut bytes));
+    }
+    // Read after the batches. If the start has moved meanwhile, the reader learns of it once too often, which is
+    // harmless.
+    let status = group.read(|partition| LogStatus {
+        watermarks: partition.watermarks(),
+        aborted: if view == View::Records { Vec::new() } else { committed::aborted_among(partition, &found) },
+    });
+    Ok((bytes.into(), status))
 }
 
 /// Writes the leader epoch of each of `batches` into their concatenated `bytes`. Stored batches have none, because their

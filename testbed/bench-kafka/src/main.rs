@@ -31,14 +31,15 @@ struct Options {
 }
 
 /// The name of each row, its unit, which direction is better, and its condition.
-const ROWS: [(&str, &str, Better, &str); 4] = [
+const ROWS: [(&str, &str, Better, &str); 5] = [
     ("produce_r1", "MB/s", Better::Higher, "one core; the disk appends 1 MiB and syncs, again and again"),
     ("fetch", "MB/s", Better::Higher, "those records, from the first one on"),
     ("txn_commit_p50", "ms", Better::Lower, "a transaction with one record, from its beginning to its commit"),
+    ("produce_r1_idempotent", "MB/s", Better::Higher, "with idempotence, librdkafka has one batch in flight"),
     ("produce_r3", "MB/s", Better::Higher, "three cores, which share the disk"),
 ];
 
-const CONDITIONS: &str = "librdkafka through confluent-kafka, with idempotence and acks=all; 500 MB in records of 10 kB, one \
+const CONDITIONS: &str = "librdkafka through confluent-kafka, with acks=all; 500 MB in records of 10 kB, one \
      partition; client and cores share the machine's processors; fresh cores in each round";
 
 fn main() -> anyhow::Result<()> {
@@ -52,7 +53,7 @@ fn main() -> anyhow::Result<()> {
     for round in 1..=options.rounds {
         bench::settle(&folder)?;
         let rate = Limit::Disk.measure(&folder)?;
-        let mut results = measure(&folder, 1, &["produce", "fetch", "commit"])?;
+        let mut results = measure(&folder, 1, &["produce", "fetch", "commit", "produce_idempotent"])?;
         if !options.single {
             results.extend(measure(&folder, 3, &["produce"])?);
         }
@@ -78,7 +79,8 @@ fn main() -> anyhow::Result<()> {
 fn measure(folder: &Path, cores: usize, steps: &[&str]) -> anyhow::Result<Vec<f64>> {
     bench::settle(folder)?;
     let mut nodes = Nodes::lay_out(folder, cores, 0, "")?;
-    let listeners: Vec<_> = (0..cores).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).collect::<Result<_, _>>()?;
+    let listeners: Vec<_> =
+        (0..cores).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).collect::<Result<_, _>>()?;
     let mut servers = Vec::new();
     for (core, listener) in listeners.into_iter().enumerate() {
         let address = listener.local_addr()?;

@@ -42,7 +42,9 @@ impl Peer {
     pub(crate) const fn has(self, shape: Shape) -> bool {
         match self {
             Self::Tiebeam => true,
-            Self::BeamTls => !matches!(shape, Shape::Cast64kVec | Shape::ConnectionBytes | Shape::MonitorBytes | Shape::LinkBytes),
+            Self::BeamTls => {
+                !matches!(shape, Shape::Cast64kVec | Shape::ConnectionBytes | Shape::MonitorBytes | Shape::LinkBytes)
+            }
             Self::Tellus => matches!(shape, Shape::CallRtt | Shape::Callers64 | Shape::Cast100b),
             Self::BeamTcp => {
                 matches!(shape, Shape::CallRtt | Shape::Callers64 | Shape::Cast100b | Shape::Cast64k)

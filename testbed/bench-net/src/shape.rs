@@ -119,7 +119,9 @@ impl Shape {
     /// that measure a cold start have no warm-up.
     pub(crate) const fn warm_up(self, count: u64) -> Option<u64> {
         match self {
-            Self::CallRtt | Self::Cast100b | Self::Cast64k | Self::Cast64kVec | Self::Callers64 | Self::PingIdle => Some(count / 10),
+            Self::CallRtt | Self::Cast100b | Self::Cast64k | Self::Cast64kVec | Self::Callers64 | Self::PingIdle => {
+                Some(count / 10)
+            }
             _ => None,
         }
     }

@@ -116,7 +116,9 @@ fn udp_echo_us() -> anyhow::Result<f64> {
     }
     std::thread::scope(|scope| {
         let mut datagram = [7; 100];
-        scope.spawn(move || (0..ECHOES).try_for_each(|_| far.recv(&mut datagram).and_then(|_| far.send(&datagram)).map(drop)));
+        scope.spawn(move || {
+            (0..ECHOES).try_for_each(|_| far.recv(&mut datagram).and_then(|_| far.send(&datagram)).map(drop))
+        });
         median_us(ECHOES, |_| near.send(&datagram).and_then(|_| near.recv(&mut datagram)).map(drop))
     })
 }

@@ -1,10 +1,13 @@
 //! A request as it arrives, and the encoding of its answer.
 
+use std::sync::Arc;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion};
 
 use super::served::Subject;
+use crate::turns::Turns;
 
 /// The largest answer in bytes, which is also the most that librdkafka accepts. A larger one ends its connection.
 const RESPONSE_BYTES_MAX: usize = 100_000_000;
@@ -45,6 +48,7 @@ pub(crate) struct Request {
     /// How many entries its lists have.
     pub(super) entries: usize,
     pub(super) is_supported: bool,
+    pub(crate) turns: Arc<Turns>,
 }
 
 impl Request {
@@ -79,7 +83,7 @@ impl Request {
         let (Self { key, version, .. }, mut body) = (self, BytesMut::new());
         let unreadable = |reason| ApiError::Unreadable { key: *key, version: *version, reason };
         asked.encode(&mut body, *version).map_err(|error| unreadable(error.to_string()))?;
-        Ok(Self { client: self.client.clone(), body: body.freeze(), ..*self })
+        Ok(Self { client: self.client.clone(), body: body.freeze(), turns: Arc::clone(&self.turns), ..*self })
     }
 
     /// Reads an answer that [`Request::encode`] has written.

@@ -11,7 +11,7 @@ use openraft::ReadPolicy;
 use openraft::errors::{ClientWriteError, Fatal, ForwardReason, LinearizableReadError, RaftError};
 use tiebeam_metrics::Histogram;
 use tiebeam_storage::{SnapshotStore, Wal};
-use tiebeam_wire::{GroupId, NodeId};
+use tiebeam_wire::{GroupId, Instant, NodeId};
 use tiebeam_world::{TaskGuard, lock};
 use tokio::sync::watch;
 
@@ -227,9 +227,7 @@ impl Replica {
             loop {
                 match self.raft().await?.client_write(Command(command.clone())).await {
                     Ok(response) => {
-                        // The group may have quiesced before the entry reached the log.
-                        self.wake();
-                        self.parts.committed.record(tiebeam_world::now().since(begun).as_secs_f64());
+                        self.record_commit(begun);
                         return Ok(response.data.0);
                     }
                     // The entry wasn't appended. After a quiet time this is no sign of trouble: a quiesced leader sends
@@ -244,6 +242,13 @@ impl Replica {
             }
         }
         .boxed()
+    }
+
+    /// Notes that a command which was proposed at `begun` is committed.
+    pub(super) fn record_commit(&self, begun: Instant) {
+        // The group may have quiesced before the entry reached the log.
+        self.wake();
+        self.parts.committed.record(tiebeam_world::now().since(begun).as_secs_f64());
     }
 
     /// Asks a majority to confirm that this replica leads, which also renews its lease. Gives up after

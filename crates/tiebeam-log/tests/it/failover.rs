@@ -2,7 +2,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tiebeam_log::testkit::Mesh;
-use tiebeam_log::{Channel, Client, GroupConfig, ProposeError, Route, TransportError};
+use tiebeam_log::{Channel, Client, GroupConfig, ProposeError, Route, Term, TransportError};
 use tiebeam_wire::{NodeId, Role};
 
 use crate::cluster::{Cluster, GROUP, NODES, command, quick, states};
@@ -34,6 +34,37 @@ async fn follower_refuses_a_proposal_and_names_the_leader() {
     let ProposeError::NotLeader { group, leader: hint } = error else { panic!("{error}") };
     assert_eq!((group, hint), (GROUP, Some(leader)));
     assert!(states(&cluster).iter().all(|state| !state.contains(&2)));
+}
+
+/// Fails if a command can be committed without the one that was appended before it.
+#[tokio::test]
+async fn appended_commands_keep_their_order_and_are_lost_together() {
+    let cluster = Cluster::start(quick()).await;
+    let leader = cluster.leader().await;
+    let group = &cluster.nodes[&leader].group;
+    group.propose(command(0)).await.unwrap();
+    let first = group.append(command(1), None).await.unwrap();
+    let term = first.term;
+    assert!(group.append(command(9), Some(Term(term.0 + 1))).await.is_none());
+    let follower = NODES.into_iter().find(|n| *n != leader).unwrap();
+    assert!(cluster.nodes[&follower].group.append(command(9), None).await.is_none());
+    group.append(command(2), Some(term)).await.unwrap().reply.await.unwrap();
+    first.reply.await.unwrap();
+
+    cluster.mesh.cut_off(leader);
+    // A leader whose lease has run out meanwhile refuses them instead.
+    let lost = [group.append(command(8), Some(term)).await, group.append(command(9), Some(term)).await];
+    let (client, route) = cluster.client();
+    client.propose(&route, command(3), TIMEOUT).await.unwrap();
+    cluster.mesh.heal(leader);
+    for appended in lost.into_iter().flatten() {
+        appended.reply.await.unwrap_err();
+    }
+    cluster.settled().await;
+    assert!(group.append(command(9), Some(term)).await.is_none());
+    for state in states(&cluster) {
+        assert_eq!(state, [0, 1, 2, 3]);
+    }
 }
 
 /// Fails if a write is acknowledged before a majority has the entry. The disk of the dead leader isn't used.

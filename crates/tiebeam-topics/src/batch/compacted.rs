@@ -19,6 +19,7 @@ impl OffsetDeltas {
         self.next..(self.offsets + 1).saturating_sub(self.left)
     }
 
+    #[inline]
     pub(super) fn next_record<'a>(&mut self, cursor: &mut Cursor<'a>) -> Result<RawRecord<'a>, RecordError> {
         let raw = RawRecord::read(cursor, self.allowed())?;
         self.next = raw.offset_delta() + 1;

@@ -122,6 +122,7 @@ pub(super) struct RawRecord<'a> {
 
 impl<'a> RawRecord<'a> {
     /// Reads the next record, whose offset delta must be one of these.
+    #[inline]
     pub(super) fn read(cursor: &mut Cursor<'a>, deltas: Range<u32>) -> Result<Self, RecordError> {
         let claimed = cursor.varint()?;
         let start = cursor.at();
@@ -161,13 +162,14 @@ impl<'a> RawRecord<'a> {
     }
 
     /// Makes the record; `batch` are the bytes that it was read from.
+    #[inline]
     pub(super) fn into_record(mut self, batch: &Bytes, base_offset: Offset, base_ms: i64) -> Record {
         let headers = (0..self.headers_count).map(|_| {
             let (key, value) = header(&mut self.headers).expect("headers were read once already");
             let key = std::str::from_utf8(self.headers.slice(key)).expect("header keys were checked");
             Header { key: key.to_owned(), value: value.map(|range| batch.slice(range)) }
         });
-        let headers = headers.collect();
+        let headers = if headers.len() == 0 { Vec::new() } else { headers.collect() };
         Record {
             offset: base_offset.advance(u64::from(self.offset_delta)),
             timestamp_ms: base_ms.saturating_add(self.timestamp_delta),
@@ -179,6 +181,7 @@ impl<'a> RawRecord<'a> {
 }
 
 /// Reads a field after its length. A length of -1 means that the field is missing.
+#[inline]
 fn field(cursor: &mut Cursor<'_>) -> Result<Option<Range<usize>>, RecordError> {
     match cursor.varint()? {
         -1 => Ok(None),

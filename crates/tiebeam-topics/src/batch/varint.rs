@@ -24,6 +24,7 @@ impl<'a> Cursor<'a> {
         self.bytes.len() - self.at
     }
 
+    #[inline]
     pub(super) fn byte(&mut self) -> Result<u8, RecordError> {
         let byte = *self.bytes.get(self.at).ok_or(RecordError::Short)?;
         self.at += 1;
@@ -31,7 +32,19 @@ impl<'a> Cursor<'a> {
     }
 
     /// A value of at most 64 bits. The tenth byte may only hold the last of them.
+    #[inline]
     pub(super) fn varlong(&mut self) -> Result<i64, RecordError> {
+        // Nearly all values have one or two bytes.
+        let (value, length) = match self.bytes[self.at..] {
+            [low @ ..0x80, ..] => (u64::from(low), 1),
+            [low, high @ ..0x80, ..] => (u64::from(low & 0x7f) | u64::from(high) << 7, 2),
+            _ => return self.long_varlong(),
+        };
+        self.at += length;
+        Ok(unzigzag(value))
+    }
+
+    fn long_varlong(&mut self) -> Result<i64, RecordError> {
         let mut value = 0_u64;
         for shift in (0..64).step_by(7) {
             let byte = self.byte()?;
@@ -48,11 +61,13 @@ impl<'a> Cursor<'a> {
     }
 
     /// A value of at most 32 bits.
+    #[inline]
     pub(super) fn varint(&mut self) -> Result<i32, RecordError> {
         i32::try_from(self.varlong()?).map_err(|_| RecordError::Varint)
     }
 
     /// Skips the next `length` bytes, and returns their range.
+    #[inline]
     pub(super) fn skip(&mut self, length: usize) -> Result<Range<usize>, RecordError> {
         if length > self.left() {
             return Err(RecordError::Short);

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
+use tiebeam_log::Term;
 
 use super::Topics;
 use crate::batch::EncodedBatch;
 use crate::catalog::PartitionMeta;
+use crate::fetch::{FetchServer, LocalReplicas};
 use crate::partition::{
     Extent, LeaderEpochs, Produce, ProduceReply, ProducerQuery, ProducerStatus, Watermarks, decode_reply,
 };
@@ -29,6 +31,29 @@ impl Topics {
         timeout: Duration,
     ) -> Result<ProduceReply, String> {
         self.propose(partition, produce.encode(batches), timeout).await
+    }
+
+    /// Tells this client and its clones the replicas on its node. Only the first call has an effect.
+    pub fn set_local_replicas(&self, server: &FetchServer) {
+        // An error means that they are known already.
+        let _ = self.inner.local.set(LocalReplicas::of(server));
+    }
+
+    /// Appends batches as [`Topics::produce`] does, if this node leads the partition, and calls `on_appended` as soon as
+    /// they are in its log. With `in_term`, the term that an earlier call has got, they are stored only after its batches.
+    ///
+    /// Returns `None` if there is no answer, and then the batches may be stored. It tries only once, and has no timeout.
+    pub async fn produce_locally(
+        &self,
+        partition: &PartitionMeta,
+        (produce, batches): (Produce, &[EncodedBatch]),
+        in_term: Option<Term>,
+        on_appended: impl FnOnce(Term),
+    ) -> Option<ProduceReply> {
+        let group = self.inner.local.get()?.find(partition.group)?;
+        let appended = group.append(produce.encode(batches), in_term).await?;
+        on_appended(appended.term);
+        decode_reply(&appended.reply.await.ok()?).ok()
     }
 
     /// Asks the leader of a partition for its start, its last stable offset and its end.

@@ -1,5 +1,5 @@
 use std::collections::BTreeMap;
-use std::sync::{Arc, RwLock};
+use std::sync::{Arc, RwLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,13 +13,30 @@ use tokio::sync::watch;
 
 use super::protocol::{COMPACTION_PROBE, View};
 use super::queue_watch::{QUEUE_WATCH, QueueWatch, Replica};
-use super::{FetchReply, FetchRequest, read_bytes, wait_for};
+use super::{FetchReply, FetchRequest, blocking, read_bytes, wait_for};
 use crate::partition::Partition;
+
+/// How long a record is taken to be in the log's cache.
+const NEW_FOR: Duration = Duration::from_millis(100);
 
 /// The partitions of which this node holds a replica; serves their records to others. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct FetchServer {
     groups: Arc<RwLock<BTreeMap<GroupId, Served>>>,
+}
+
+/// The partitions of a [`FetchServer`], for a client that may outlive the node.
+#[derive(Clone, Debug)]
+pub(crate) struct LocalReplicas(Weak<RwLock<BTreeMap<GroupId, Served>>>);
+
+impl LocalReplicas {
+    pub(crate) fn of(server: &FetchServer) -> Self {
+        Self(Arc::downgrade(&server.groups))
+    }
+
+    pub(crate) fn find(&self, group: GroupId) -> Option<Group<Partition>> {
+        FetchServer { groups: self.0.upgrade()? }.find(group)
+    }
 }
 
 #[derive(Debug)]
@@ -89,13 +106,19 @@ impl FetchServer {
             let found = self.subscribe(request.group);
             let Some((group, mut present)) = found else { return Ok(FetchReply::NotHere.encode()) };
             // Records before the start are deleted, so this waits for the first one after it.
-            let from = request.offset.max(group.read(Partition::start));
+            let (start, end_before) = group.read(|partition| (partition.start(), partition.end()));
+            let (from, began) = (request.offset.max(start), tiebeam_world::now());
             let end = tokio::select! {
                 biased;
                 end = wait_for(&group, from, request.wait(), view.isolation()) => end,
                 _ = present.changed() => return Ok(FetchReply::NotHere.encode()),
             };
-            let reply = match read_bytes(&group, from, request.bytes_max as usize, view).await {
+            let replica = group.clone();
+            let read = move || read_bytes(&replica, from, request.bytes_max as usize, view);
+            // Records that have just arrived are still in memory, and another thread would only delay them.
+            let are_new = from >= end_before && tiebeam_world::now().since(began) < NEW_FOR && group.has_caught_up();
+            let read = if are_new { read() } else { blocking(read).await };
+            let reply = match read {
                 Ok((bytes, status)) => {
                     let (start, leader) = (status.watermarks.start, group.leader());
                     let reply = match request.offset < start {

@@ -34,8 +34,12 @@ const WINDOW_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// About how many bytes are fetched at a time.
 const FETCH_BYTES: u32 = 1024 * 1024;
 
-/// How often a busy worker commits. An idle one commits at once.
+/// How often a busy worker commits.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How long a worker is idle before it commits early. A commit after each batch of a steady stream would double the
+/// partition's syncs, and delay the next records.
+const IDLE_COMMIT_DELAY: Duration = Duration::from_millis(5);
 
 /// How long a partition may take to answer. Longer than a failover takes.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
@@ -84,7 +88,7 @@ pub(super) async fn run(
     let mut reader = Some(context.topics.reader(&source.meta, FETCH_BYTES));
     let mut fetching: Fuse<BoxFuture<'_, _>> = Fuse::terminated();
     let mut committing: Fuse<BoxFuture<'_, _>> = Fuse::terminated();
-    let mut commit_due = tiebeam_world::now();
+    let mut schedule = CommitSchedule::new(committed);
     let mut drained_by: Option<Instant> = None;
     let concurrency = context.options.concurrency.max(1);
     while committed < source.end {
@@ -112,10 +116,10 @@ pub(super) async fn run(
             }
         }
         let done = window.first_unfinished();
-        let is_due = running.is_empty() || is_stopping || commit_due <= now;
-        if committing.is_terminated() && done > committed && is_due {
+        let commit_due = schedule.due(done, running.is_empty(), now);
+        if committing.is_terminated() && done > committed && (is_stopping || commit_due <= now) {
             committing = commits.commit(committed, done).boxed().fuse();
-            commit_due = now + COMMIT_INTERVAL;
+            schedule.next = now + COMMIT_INTERVAL;
         }
         if is_stopping && running.is_empty() && committing.is_terminated() {
             return Ok(());
@@ -161,6 +165,29 @@ fn begin_attempt(context: &Context, source: &Source, window: &mut Window, now: I
     let followers = followers.into_iter().map(|record| source.delivery(record, 1)).collect();
     let call = if source.is_topic() { call } else { call.map(Call::of_dead_letter) };
     Some(context.handle(record.offset, source.delivery(record, attempt), followers, call))
+}
+
+/// Decides when a worker commits.
+struct CommitSchedule {
+    /// When the next regular commit is due.
+    next: Instant,
+    /// The first unfinished offset, and since when it is that.
+    progress: (Offset, Instant),
+}
+
+impl CommitSchedule {
+    fn new(committed: Offset) -> Self {
+        let now = tiebeam_world::now();
+        Self { next: now, progress: (committed, now) }
+    }
+
+    /// Returns when the records before `done` are to be committed.
+    fn due(&mut self, done: Offset, is_idle: bool, now: Instant) -> Instant {
+        if done != self.progress.0 {
+            self.progress = (done, now);
+        }
+        if is_idle { self.next.min(self.progress.1 + IDLE_COMMIT_DELAY) } else { self.next }
+    }
 }
 
 /// The group's offset in the partition's own log.
@@ -223,4 +250,22 @@ impl Commits<'_> {
 pub(super) async fn wait_until_stopped(stopped: &mut watch::Receiver<bool>) {
     // An error means that the sender was dropped, so this task is about to be aborted.
     let _ = stopped.wait_for(|stopped| *stopped).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn steady_stream_is_committed_at_intervals_and_its_end_soon() {
+        let mut schedule = CommitSchedule::new(Offset::ZERO);
+        let (began, ms) = (schedule.next, Duration::from_millis);
+        schedule.next = began + COMMIT_INTERVAL;
+        let mut is_due = |records, is_idle, at| {
+            schedule.due(Offset::ZERO.advance(records), is_idle, began + ms(at)) <= began + ms(at)
+        };
+        assert!((1..=100).all(|at| !is_due(at, true, at)));
+        assert_eq!([is_due(100, true, 104), is_due(100, false, 105), is_due(100, true, 105)], [false, false, true]);
+        assert!(is_due(200, true, 200));
+    }
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{FetchRequest, ProduceRequest};
 use kafka_protocol::records::{Compression, Record, RecordBatchDecoder, TimestampType};
 use tiebeam_node::Node;
 use tiebeam_node::topics::batch::{EncodedBatch, LARGE_BATCH_BYTES_MAX, PushError, Record as OwnRecord};
@@ -13,7 +14,7 @@ use tiebeam_node::topics::settings::SettingChanges;
 use tiebeam_node::topics::{PublishError, ReadOptions, Start};
 use tiebeam_node::world::{ClusterClock, sleep};
 
-use super::client::{Client, batch, create, decode, encode, record};
+use super::client::{Client, batch, create, decode, encode, fetch, produce, record};
 use super::cluster;
 use crate::site;
 
@@ -169,4 +170,39 @@ async fn write_to_a_topic_that_is_being_deleted_is_refused_before_its_timeout() 
         assert_eq!(codes, [ResponseError::UnknownTopicOrPartition.code(); 3]);
     }
     futures::future::join_all(nodes.map(Node::stop)).await;
+}
+
+/// Fails if a request overtakes an earlier one of its connection: one that takes longer to unpack, that follows a refused
+/// one, or that has several batches. A fetch behind them must see all.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requests_in_flight_are_stored_and_answered_in_their_order() {
+    let (node, _dir) = site::start().await;
+    create_with(&node, &[]).await;
+    let mut client = Client::connect(node.kafka().unwrap()).await;
+    let numbered = |number: usize, size: usize, codec| {
+        let value = Some(Bytes::from(format!("{number:0size$}")));
+        encode(&[Record { value, ..record(0, "") }], codec)
+    };
+    let (mut stored, mut expected) = (0, Vec::new());
+    for request in 0..60 {
+        let (records, count) = match request % 6 {
+            0 => (numbered(stored, 60_000, Compression::Gzip), 1),
+            2 => (Bytes::from_static(&[7; 100]), 0),
+            4 => ([stored, stored + 1].map(|number| numbered(number, 1, Compression::None)).concat().into(), 2),
+            _ => (numbered(stored, 1, Compression::None), 1),
+        };
+        let correlation = client.send(&produce("orders", records, -1), 9).await;
+        expected.push((correlation, if count == 0 { -1 } else { stored as i64 }));
+        stored += count;
+    }
+    client.send(&fetch("orders", 0, 0), 11).await;
+    for expected in expected {
+        let (correlation, answer) = client.receive::<ProduceRequest>(9).await;
+        assert_eq!((correlation, answer.responses[0].partition_responses[0].base_offset), expected);
+    }
+    let (_, mut answer) = client.receive::<FetchRequest>(11).await;
+    let records = decode(answer.responses[0].partitions[0].records.take());
+    let number = |record: &Record| str::from_utf8(record.value.as_ref().unwrap()).unwrap().parse::<usize>().unwrap();
+    assert_eq!(records.iter().map(number).collect::<Vec<_>>(), (0..stored).collect::<Vec<_>>());
+    node.stop().await;
 }

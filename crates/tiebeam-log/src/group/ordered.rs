@@ -1,0 +1,87 @@
+//! Lets a caller on the leader append a command before the previous one is committed, and keeps their order.
+
+use std::fmt;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use openraft::errors::{Fatal, RaftError};
+use openraft::impls::ProgressResponder;
+use openraft::vote::RaftLeaderId;
+
+use super::error::ProposeError;
+use super::replica::Replica;
+use super::status::Term;
+use crate::message::COMMAND_BYTES_MAX;
+use crate::type_config::{Command, RaftTypes, Vote};
+
+/// How long the core may take to accept an entry, and a former leader to learn its outcome. Neither happens while the
+/// disk has stalled, and another replica may lead by then.
+const STALL_MAX: Duration = Duration::from_secs(2);
+
+/// A command in the leader's log that may not be committed yet.
+#[non_exhaustive]
+pub struct Appended<'a> {
+    /// The term of its entry. A later entry of this term is committed only if this one is.
+    pub term: Term,
+    /// The state machine's answer. After an error the command may still be committed.
+    pub reply: BoxFuture<'a, Result<Bytes, ProposeError>>,
+}
+
+impl fmt::Debug for Appended<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Appended").field("term", &self.term).finish_non_exhaustive()
+    }
+}
+
+impl Replica {
+    /// See [`Group::append`](crate::Group::append).
+    pub(crate) fn append_command(&self, command: Bytes, in_term: Option<Term>) -> BoxFuture<'_, Option<Appended<'_>>> {
+        async move {
+            let leadership = self.leadership();
+            let is_usable = self.parts.recovery.check_founding().is_ok() && !self.is_blocked();
+            if leadership.leader != Some(self.parts.node) || !is_usable || command.len() > COMMAND_BYTES_MAX {
+                return None;
+            }
+            let (term, begun) = (in_term.unwrap_or(Term(leadership.term)), tiebeam_world::now());
+            let transport = &self.parts.transport;
+            let command = self.shared.read().prepare(command, transport.cluster_version(), &transport.clock()).ok()?;
+            let leader = Vote::new_committed(term.0, self.parts.node.0).leader_id().to_committed();
+            let (responder, mut outcome) = ProgressResponder::complete_only();
+            let submit = async {
+                self.wake_for_request().await.ok()?;
+                let raft = self.raft().await.ok()?;
+                raft.write(Command(command)).with_leader(leader).responder(responder).await.ok()?;
+                // The core handles its requests in order, so after this one it has appended the entry or refused it.
+                raft.with_raft_state(|_| ()).await.ok().map(|()| raft)
+            };
+            let raft = tiebeam_world::timeout(STALL_MAX, submit).await.ok()??;
+            // A task that has used up its cooperative budget would not see a refusal.
+            let early = tokio::task::unconstrained(&mut outcome).now_or_never();
+            if matches!(early, Some(Err(_) | Ok(Err(_)))) {
+                return None;
+            }
+            let reply = async move {
+                let outcome = match early {
+                    Some(outcome) => outcome,
+                    None => tokio::select! {
+                        biased;
+                        outcome = outcome => outcome,
+                        () = self.deposed(term).then(|()| tiebeam_world::sleep(STALL_MAX)) => {
+                            return Err(self.not_leader(None));
+                        }
+                    },
+                };
+                // The replica doesn't hibernate while this is held.
+                drop(raft);
+                let outcome = outcome.map_err(|_| self.stopped(&Fatal::<RaftTypes>::Stopped))?;
+                let response = outcome.map_err(|error| self.propose_error(RaftError::APIError(error)))?;
+                self.record_commit(begun);
+                Ok(response.data.0)
+            };
+            Some(Appended { term, reply: reply.boxed() })
+        }
+        .boxed()
+    }
+}
