@@ -46,6 +46,7 @@ pub use self::rules::{
 use self::sdk::ReadOnly;
 pub(crate) use self::sdk::{TARGET_PREFIX, adapt as adapt_to_sdks};
 use self::signature::Signature;
+use crate::chain::Chain;
 use crate::problem::refused;
 use crate::rate_limit::{self, RateLimits};
 
@@ -233,11 +234,7 @@ impl Gate {
 }
 
 /// Passes an allowed request on, and answers others with the reason. Adds changes and refusals to the audit log.
-pub(crate) async fn check(
-    State((gate, route)): State<(Gate, RouteAccess)>,
-    mut request: Request,
-    next: Next,
-) -> Response {
+pub(crate) async fn check(gate: &Gate, route: RouteAccess, mut request: Request, next: impl Chain) -> Response {
     let is_read_only = request.extensions().get::<ReadOnly>().is_some();
     let route = if is_read_only { RouteAccess { role: Role::Viewer, ..route } } else { route };
     let (token, is_certified) =
@@ -391,10 +388,14 @@ mod tests {
     }
 
     async fn status_at_gate(gate: &Gate, request: Request) -> StatusCode {
+        let state = (gate.clone(), route(&request));
+        let check = async |State((gate, route)): State<(Gate, RouteAccess)>, request: Request, next: Next| {
+            check(&gate, route, request, next).await
+        };
         let router = Router::new()
             .route("/{*path}", any(|| async {}))
             .route("/", any(|| async {}))
-            .route_layer(middleware::from_fn_with_state((gate.clone(), route(&request)), check));
+            .route_layer(middleware::from_fn_with_state(state, check));
         let Ok(answer) = router.oneshot(request).await;
         answer.status()
     }

@@ -117,8 +117,8 @@ impl Connections {
         Self(Arc::new(Inner { max: max.max(1), open, refused, refusals, tls, failed_handshakes, responses }))
     }
 
-    pub(crate) fn responses(&self) -> ResponseCounts {
-        self.0.responses.clone()
+    pub(crate) fn responses(&self) -> &ResponseCounts {
+        &self.0.responses
     }
 
     /// Returns `http` or `https`.

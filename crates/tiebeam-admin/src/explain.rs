@@ -1,18 +1,18 @@
 //! Adds the reasons why the node isn't ready to errors. A write that times out can't know by itself that the disk is
 //! full.
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::StatusCode;
-use axum::middleware::Next;
 use axum::response::Response;
 
+use crate::chain::Chain;
 use crate::problem::{self, refused};
 use crate::server_state::ServerState;
 
 /// The number of reasons that are added. `/api/health` has all of them.
 const REASONS_MAX: usize = 3;
 
-pub(crate) async fn explain(State(shared): State<ServerState>, request: Request, next: Next) -> Response {
+pub(crate) async fn explain(shared: &ServerState, request: Request, next: impl Chain) -> Response {
     let answer = next.run(request).await;
     if answer.status() != StatusCode::SERVICE_UNAVAILABLE {
         return answer;

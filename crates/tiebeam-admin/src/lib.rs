@@ -15,6 +15,7 @@ mod acl_check;
 mod actors;
 pub mod analytics;
 mod call;
+mod chain;
 pub mod chaos;
 mod cluster;
 mod connections;

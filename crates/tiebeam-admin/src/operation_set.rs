@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::body::{Bytes, HttpBody as _};
 use axum::extract::{FromRequest as _, RawPathParams, Request, State};
 use axum::http::StatusCode;
+use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodFilter, on};
 use axum::{Extension, Router, middleware};
@@ -150,10 +151,10 @@ impl Operations {
 
     /// Returns the routes, each behind the check of its role.
     pub(crate) fn into_router(self, server: &ServerState) -> Router<ServerState> {
-        let explain = middleware::from_fn_with_state(server.clone(), explain);
+        let server = Arc::new(server.clone());
         let check = |role, audit, needs: Option<&[Need]>| {
             let access = RouteAccess { role, audit, is_page: false, checks_acls: needs.is_some() };
-            middleware::from_fn_with_state((server.gate.clone(), access), access::check)
+            middleware::from_fn_with_state((Arc::clone(&server), access), check_and_explain)
         };
         let mut router = Router::new();
         for Handled { declaration, handler, limits } in self.handled {
@@ -168,15 +169,22 @@ impl Operations {
             if let Some(limits) = limits {
                 route = route.route_layer(middleware::from_fn_with_state(limits, rate_limit::limit));
             }
-            let route =
-                route.route_layer(explain.clone()).route_layer(check(declaration.role, declaration.audit, needs));
+            let route = route.route_layer(check(declaration.role, declaration.audit, needs));
             router = router.route(declaration.path, route);
         }
         for (role, routes) in self.foreign {
-            router = router.merge(routes.route_layer(explain.clone()).route_layer(check(role, Audit::Remote, None)));
+            router = router.merge(routes.route_layer(check(role, Audit::Remote, None)));
         }
         router
     }
+}
+
+async fn check_and_explain(
+    State((server, access)): State<(Arc<ServerState>, RouteAccess)>,
+    request: Request,
+    next: Next,
+) -> Response {
+    access::check(&server.gate, access, request, |request| explain(&server, request, next)).await
 }
 
 async fn handle(

@@ -7,9 +7,10 @@ use std::fmt::Display;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{Method, StatusCode, Uri, header};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use tiebeam_api::ProblemDetails;
+
+use crate::chain::Chain;
 
 /// The media type of problem details.
 pub const PROBLEM_JSON: &str = "application/problem+json";
@@ -125,7 +126,7 @@ pub async fn read(body: Body) -> Vec<u8> {
 }
 
 /// Makes problem details of the errors that axum writes as text, such as those about a missing parameter.
-pub(crate) async fn describe(request: Request, next: Next) -> Response {
+pub(crate) async fn describe(request: Request, next: impl Chain) -> Response {
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let answer = next.run(request).await;
     let is_error = answer.status().is_client_error() || answer.status().is_server_error();

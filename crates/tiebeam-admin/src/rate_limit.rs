@@ -12,6 +12,7 @@ use axum::response::Response;
 use tiebeam_wire::Instant;
 use tiebeam_world::lock;
 
+use crate::chain::Chain;
 use crate::problem::refused;
 
 /// The requests that each address may send to `/api/analytics` in a minute, since each answer may read thousands of
@@ -92,7 +93,7 @@ pub(crate) async fn limit(State(limits): State<RateLimits>, request: Request, ne
 }
 
 /// Answers requests beyond `max` with 429, and adds the number of remaining requests to every answer.
-pub(crate) async fn limited(limits: &RateLimits, max: u32, request: Request, next: Next) -> Response {
+pub(crate) async fn limited(limits: &RateLimits, max: u32, request: Request, next: impl Chain) -> Response {
     let verdict = limits.count(address(&request), max, tiebeam_world::now());
     let seconds = verdict.resets_in.as_secs() + u64::from(verdict.resets_in.subsec_nanos() > 0);
     let mut answer = match verdict.is_allowed {

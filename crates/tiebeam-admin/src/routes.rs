@@ -1,5 +1,7 @@
 //! Routes of other crates, which the server serves behind its access check.
 
+use std::sync::Arc;
+
 use axum::extract::{Request, State};
 use axum::handler::Handler;
 use axum::http::Method;
@@ -89,16 +91,16 @@ impl Routes {
         Self { router: self.router.route(path, checked), ..self }
     }
 
-    pub(crate) fn into_router(self, gate: Gate) -> Router<ServerState> {
+    pub(crate) fn into_router(self, gate: Arc<Gate>) -> Router<ServerState> {
         self.router.layer(Extension(gate))
     }
 }
 
 async fn check(
     State(access): State<RouteAccess>,
-    Extension(gate): Extension<Gate>,
+    Extension(gate): Extension<Arc<Gate>>,
     request: Request,
     next: Next,
 ) -> Response {
-    access::check(State((gate, access)), request, next).await
+    access::check(&gate, access, request, next).await
 }

@@ -4,7 +4,9 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::extract::DefaultBodyLimit;
+use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::middleware::Next;
+use axum::response::Response;
 use axum::{Router, middleware};
 use futures::future::BoxFuture;
 use tiebeam_world::TaskGuard;
@@ -113,14 +115,19 @@ impl Bound {
 fn router(shared: ServerState, operations: Operations, routes: Routes) -> Router {
     operations
         .into_router(&shared)
-        .merge(routes.into_router(shared.gate.clone()))
-        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
-        .route_layer(middleware::from_fn(spans::record))
-        .layer(middleware::from_fn_with_state(shared.gate.clone(), access::adapt_to_sdks))
-        .layer(middleware::from_fn(access::schema_registry::adapt))
-        .layer(middleware::from_fn(problem::describe))
-        .layer(middleware::from_fn_with_state(shared.connections.responses(), response_counts::count))
+        .merge(routes.into_router(Arc::clone(&shared.gate)))
+        .layer(middleware::from_fn_with_state(Arc::new(shared.clone()), around_all))
         .with_state(shared)
+}
+
+/// The middleware of all requests, from the innermost to the outermost.
+async fn around_all(State(server): State<Arc<ServerState>>, mut request: Request, next: Next) -> Response {
+    DefaultBodyLimit::max(BODY_BYTES_MAX).apply(&mut request);
+    let next = |request| spans::record(request, next);
+    let next = |request| access::adapt_to_sdks(&server.gate, request, next);
+    let next = |request| access::schema_registry::adapt(request, next);
+    let next = |request| problem::describe(request, next);
+    response_counts::count(server.connections.responses(), request, next).await
 }
 
 impl Server {

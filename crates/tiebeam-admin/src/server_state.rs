@@ -22,7 +22,7 @@ const WATCHERS_MAX: usize = 64;
 pub struct ServerState {
     pub(crate) source: Arc<dyn Source>,
     pub(crate) analytics: Analytics,
-    pub(crate) gate: Gate,
+    pub(crate) gate: Arc<Gate>,
     pub(crate) connections: Connections,
     /// Each stream of events takes a permit.
     watchers: Arc<Semaphore>,
@@ -47,7 +47,7 @@ impl ServerState {
         Self {
             source,
             analytics: Analytics::default(),
-            gate,
+            gate: Arc::new(gate),
             connections,
             watchers: Arc::new(Semaphore::new(WATCHERS_MAX)),
             operations,

@@ -2,19 +2,18 @@
 
 use axum::extract::{MatchedPath, Request};
 use axum::http::HeaderMap;
-use axum::middleware::Next;
 use axum::response::Response;
 use tiebeam_world::spans::{self, Span, TraceContext};
+
+use crate::chain::Chain;
 
 /// Routes that aren't recorded: monitoring polls them constantly, or they stream for as long as the client listens.
 const UNRECORDED: [&str; 4] = ["/api/health", "/api/live", "/api/watch", "/metrics"];
 
-/// Records a request. If it comes with the header `traceparent`, it continues that trace.
-pub(crate) async fn record(request: Request, next: Next) -> Response {
-    let route = request.extensions().get::<MatchedPath>().map(|path| path.as_str().to_owned()).unwrap_or_default();
-    if UNRECORDED.contains(&&*route) {
-        return next.run(request).await;
-    }
+/// Records a request that has a route. If it comes with the header `traceparent`, it continues that trace.
+pub(crate) async fn record(request: Request, next: impl Chain) -> Response {
+    let route = request.extensions().get::<MatchedPath>().filter(|route| !UNRECORDED.contains(&route.as_str()));
+    let Some(route) = route.map(|route| route.as_str().to_owned()) else { return next.run(request).await };
     let name = format!("{} {route}", request.method());
     let span = match parent(request.headers()) {
         // Also without a collector, because log lines and events name the trace.

@@ -170,7 +170,7 @@ impl WorkflowsError {
 #[derive(Clone, Debug)]
 pub struct Workflows {
     client: Arc<dyn LogClient>,
-    routes: Vec<Route>,
+    routes: Arc<[Route]>,
     timeout: Duration,
     bindings: Option<Arc<dyn BindingSource>>,
 }
@@ -189,7 +189,7 @@ impl Workflows {
 
     pub(crate) fn with_log_client(client: Arc<dyn LogClient>, routes: Vec<Route>, timeout: Duration) -> Self {
         assert_eq!(routes.len(), PARTITIONS as usize, "one route per workflow partition");
-        Self { client, routes, timeout, bindings: None }
+        Self { client, routes: routes.into(), timeout, bindings: None }
     }
 
     /// Starts many instances, those of one partition together in few log entries. The results are in the order of

@@ -3,7 +3,6 @@
 use axum::Json;
 use axum::extract::Request;
 use axum::http::{HeaderValue, header};
-use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,12 +10,13 @@ use serde_json::json;
 
 use super::origin::header_text;
 use super::sdk::ReadOnly;
+use crate::chain::Chain;
 use crate::problem::{self, PROBLEM_JSON};
 
 /// The path below which a node serves the REST API of Confluent's Schema Registry.
 pub const SCHEMA_REGISTRY_PATH: &str = "/schema-registry";
 
-pub(crate) async fn adapt(mut request: Request, next: Next) -> Response {
+pub(crate) async fn adapt(mut request: Request, next: impl Chain) -> Response {
     let Some(path) = request.uri().path().strip_prefix(SCHEMA_REGISTRY_PATH) else { return next.run(request).await };
     let is_lookup = path.strip_prefix("/subjects/").is_some_and(|subject| !subject.contains('/'));
     if request.method() == "POST" && (is_lookup || path.starts_with("/compatibility/")) {

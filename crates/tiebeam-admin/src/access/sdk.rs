@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{HeaderValue, Method, StatusCode, header};
-use axum::middleware::Next;
 use axum::response::Response;
 use serde_json::Value;
 
@@ -13,6 +12,7 @@ use super::audit::{AuditLog, AuditedAction};
 use super::origin::header_text;
 use super::signature::Signature;
 use super::{Admin, Caller, Gate, Signer};
+use crate::chain::Chain;
 use crate::{problem, rate_limit};
 
 /// The prefix of the header `X-Amz-Target`. The name of the action follows.
@@ -33,7 +33,7 @@ fn action(request: &Request) -> Option<&str> {
     Some(target.strip_prefix(TARGET_PREFIX).unwrap_or(target))
 }
 
-pub(crate) async fn adapt(State(gate): State<Gate>, mut request: Request, next: Next) -> Response {
+pub(crate) async fn adapt(gate: &Gate, mut request: Request, next: impl Chain) -> Response {
     let Some(action) = action(&request) else { return next.run(request).await };
     if ["Describe", "List", "Validate", "GetExecutionHistory"].iter().any(|verb| action.starts_with(verb)) {
         request.extensions_mut().insert(ReadOnly);
@@ -42,7 +42,7 @@ pub(crate) async fn adapt(State(gate): State<Gate>, mut request: Request, next: 
         request.extensions_mut().insert(action);
     }
     let entry = AuditLog::entry(&Caller::Unknown, &request);
-    let answer = match identify(&gate, request).await {
+    let answer = match identify(gate, request).await {
         Ok(request) => next.run(request).await,
         Err((status, reason)) => {
             gate.audit.add_if_refused(&Caller::Unknown, entry, status).await;
