@@ -17,8 +17,8 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tiebeam_commands::exit::{FAILED, print_error};
 use tiebeam_commands::global::GlobalArgs;
 use tiebeam_commands::{
-    actor, alerts, audit, backup, bridge, ca, cache, chaos, cluster, config, deploy, durable, events, http, kv, logs,
-    metrics, model, pipeline, qa, rights, route, schedule, service, task, topic, upgrade, workflow,
+    actor, alerts, audit, backup, bench, bridge, ca, cache, chaos, cluster, config, deploy, durable, events, http, kv,
+    logs, metrics, model, pipeline, qa, rights, route, schedule, service, task, topic, upgrade, workflow,
 };
 use tiebeam_node::StartError;
 
@@ -68,6 +68,8 @@ enum Command {
     Audit(audit::Args),
     /// Back up keys, topics and workflows, and restore them.
     Backup(backup::BackupArgs),
+    /// Measure the rates and latencies of keys, topics or workflows of the running cluster.
+    Bench(bench::BenchArgs),
     /// List and invalidate the caches that programs keep on the nodes.
     Cache(cache::CacheArgs),
     /// Inject faults into the running cluster, to check that its work continues.
@@ -189,6 +191,7 @@ fn run(command: Command) -> Result<ExitCode> {
         Command::Actor(args) => return actor::run(args),
         Command::Alerts(args) => return alerts::run(args),
         Command::Backup(args) => return backup::run(args),
+        Command::Bench(args) => return bench::run(args),
         Command::Cache(args) => return cache::run(args),
         Command::Chaos(args) => return chaos::run(args),
         Command::Qa(args) => return qa::run(args),

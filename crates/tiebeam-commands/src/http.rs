@@ -85,7 +85,7 @@ enum Route {
     Remote,
 }
 
-/// A blocking client whose errors have hints for users of the command line.
+/// A client whose errors have hints for users of the command line.
 #[derive(Clone)]
 pub(crate) struct Node {
     client: Client,
@@ -103,7 +103,12 @@ impl Node {
     }
 
     pub(crate) fn send<O: Operation<Answer: Answer>>(&self, operation: O) -> Result<<O::Answer as Answer>::Value> {
-        self.runtime.block_on(self.client.send(operation)).map_err(|error| self.explain(&error))
+        self.runtime.block_on(self.ask(operation))
+    }
+
+    /// As [`Node::send`], for a command that has several requests in flight.
+    pub(crate) async fn ask<O: Operation<Answer: Answer>>(&self, operation: O) -> Result<<O::Answer as Answer>::Value> {
+        self.client.send(operation).await.map_err(|error| self.explain(&error))
     }
 
     /// As [`Node::send`], for a caller that expects some kinds of errors.

@@ -9,6 +9,7 @@ pub mod alerts;
 pub mod arguments;
 pub mod audit;
 pub mod backup;
+pub mod bench;
 pub mod bridge;
 pub mod ca;
 pub mod cache;

@@ -10,6 +10,7 @@ mod alerts;
 mod audit;
 mod backup;
 mod bad_input;
+mod bench;
 mod bridges;
 mod cache;
 mod chaos;
