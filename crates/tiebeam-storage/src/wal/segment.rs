@@ -28,6 +28,7 @@ const AHEAD_BYTES: std::ops::RangeInclusive<u64> = 4 * 1024..=4 * 1024 * 1024;
 const PADDING_STEP_BYTES: u64 = 64 * 1024;
 /// The largest batch that is padded. Larger ones gain too little from it to write each block twice.
 const PADDED_BYTES_MAX: u64 = 8 * 1024;
+static PAGE: [u8; 4096] = [0; 4096];
 
 impl Segment {
     /// Returns whether the segment has only its checkpoint. Such a segment is never sealed, since a checkpoint above
@@ -50,16 +51,30 @@ impl Segment {
         }
     }
 
+    /// Writes a batch at the end, followed by its padding.
+    pub(crate) fn write(&self, batch: &[u8]) -> io::Result<()> {
+        self.file.write_at(batch, self.len)?;
+        let mut at = self.len + batch.len() as u64;
+        let end = at + self.padding(batch.len() as u64);
+        // After one large write, Linux would cache the step in one piece, and count all of it as written with each batch.
+        while at < end {
+            let next = (at + 1).next_multiple_of(PAGE.len() as u64).min(end);
+            self.file.write_at(&PAGE[..(next - at) as usize], at)?;
+            at = next;
+        }
+        Ok(())
+    }
+
     /// Returns how many zeros to write after a batch of `bytes`.
     ///
     /// The first write to an allocated block makes the sync write the file's metadata too, which nearly doubles its
     /// time. So the small batch that begins a step fills it, and those after it only overwrite.
-    pub(crate) fn padding(&self, bytes: u64) -> usize {
+    fn padding(&self, bytes: u64) -> u64 {
         let end = self.len + bytes;
         let step_end = end.next_multiple_of(PADDING_STEP_BYTES);
         let begins_step = self.len + PADDING_STEP_BYTES <= step_end;
         let is_padded = begins_step && bytes <= PADDED_BYTES_MAX;
-        if is_padded { step_end.min(self.reserved).saturating_sub(end) as usize } else { 0 }
+        if is_padded { step_end.min(self.reserved).saturating_sub(end) } else { 0 }
     }
 
     /// Frees allocated space that was not used.
@@ -130,7 +145,7 @@ mod tests {
         const STEP: u64 = PADDING_STEP_BYTES;
         let file = MemoryDisk::new(0).create("/segment".as_ref()).unwrap();
         let padding = |len, bytes, reserved| {
-            Segment { seq: 1, file: Arc::clone(&file), len, checkpoint_end: 0, reserved }.padding(bytes) as u64
+            Segment { seq: 1, file: Arc::clone(&file), len, checkpoint_end: 0, reserved }.padding(bytes)
         };
         assert_eq!(
             [STEP - 100, STEP - 40, STEP, STEP + 60].map(|len| padding(len, 100, 9 * STEP)),

@@ -206,17 +206,14 @@ impl Writer {
         let buffer = std::mem::take(&mut self.buffer);
         let mut records = BatchBuilder::new(self.current.seq, self.current.len, self.next_batch, buffer);
         fill(&mut records);
-        let mut bytes = records.finish();
+        let bytes = records.finish();
         if bytes.is_empty() {
             return Ok(());
         }
         let path = self.shared.files.path(self.current.seq);
         let length = bytes.len() as u64;
         self.current.preallocate(length, self.shared.config.segment_bytes_max);
-        bytes.resize(bytes.len() + self.current.padding(length), 0);
-        self.retry_on_shortage(|| {
-            self.current.file.write_at(&bytes, self.current.len).map_err(|e| WriteError::new("write", &path, e))
-        })?;
+        self.retry_on_shortage(|| self.current.write(&bytes).map_err(|e| WriteError::new("write", &path, e)))?;
         let before = tiebeam_world::now();
         if !tiebeam_world::mutation("acknowledge-before-sync") {
             self.current.file.sync_data().map_err(|e| WriteError::new("sync", &path, e))?;
