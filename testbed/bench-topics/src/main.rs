@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
-use bench::{Better, Limit, Limits, Row, Samples};
+use bench::{Better, Limits, Row, Samples};
 use clap::{Parser, ValueEnum};
 use tokio::runtime::{Builder, Runtime};
 
@@ -71,19 +71,22 @@ fn main() -> anyhow::Result<()> {
     let peers = if options.peers.is_empty() { Peer::value_variants() } else { &options.peers };
     let peers: Vec<Peer> = peers.iter().copied().filter(|peer| peer.is_installed()).collect();
     let mut rows: Vec<Row> = shapes.iter().flat_map(|shape| shape.rows(&peers)).collect();
-    let mut machine = Limits::new(&folder, &[Limit::Sync, Limit::UdpEcho, Limit::Encryption, Limit::Disk]);
-    for round in 1..=options.rounds {
-        for deployment in Deployment::value_variants() {
-            let shapes: Vec<Shape> = shapes.iter().copied().filter(|shape| shape.deployment() == *deployment).collect();
+    for deployment in Deployment::value_variants() {
+        let shapes: Vec<Shape> = shapes.iter().copied().filter(|shape| shape.deployment() == *deployment).collect();
+        if shapes.is_empty() {
+            continue;
+        }
+        let mut machine = Limits::new(&folder, deployment.limits());
+        for round in 1..=options.rounds {
             for peer in peers.iter().filter(|peer| shapes.iter().any(|shape| shape.has(**peer))) {
                 eprintln!("round {round}/{} {} {}", options.rounds, deployment.name(), peer.name());
                 measure(*peer, *deployment, &folder, &shapes, &mut rows)?;
             }
+            bench::settle(&folder)?;
+            machine.add_round()?;
         }
-        bench::settle(&folder)?;
-        machine.add_round()?;
+        rows.extend(machine.into_rows());
     }
-    rows.extend(machine.into_rows());
     println!("{}\n{}\n\n{}", bench::table(&rows), bench::notes(&rows, CONDITIONS), shape::targets(&rows));
     if is_complete {
         let path = bench::write("topics.json", &rows, CONDITIONS).context("cannot write the results")?;

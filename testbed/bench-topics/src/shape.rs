@@ -1,7 +1,7 @@
 use std::fs::File;
 use std::path::Path;
 
-use bench::{Better, Row};
+use bench::{Better, Limit, Row};
 use clap::ValueEnum;
 use comfy_table::{Table, presets};
 
@@ -37,7 +37,7 @@ pub(crate) enum Shape {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Deployment {
     Memory,
-    /// One server that has written nothing before, so that its disk is quiet.
+    /// One server. All its rounds come before those that write much, after which a disk may stall for seconds.
     Paced,
     One,
     Three,
@@ -57,6 +57,15 @@ pub(crate) enum Peer {
 impl Deployment {
     pub(crate) fn name(self) -> String {
         name(self)
+    }
+
+    /// Returns the limits of the machine that are measured beside it.
+    pub(crate) const fn limits(self) -> &'static [Limit] {
+        match self {
+            Self::Memory | Self::Three => &[],
+            Self::Paced => &[Limit::Sync, Limit::UdpEcho],
+            Self::One => &[Limit::Encryption, Limit::Disk],
+        }
     }
 
     pub(crate) const fn replicas(self) -> usize {
