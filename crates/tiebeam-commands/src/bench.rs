@@ -33,14 +33,14 @@ pub struct BenchArgs {
     #[arg(long, global = true, value_enum, default_value_t = Output::Table)]
     output: Output,
     /// How many requests are in flight at most, from 1 to 512.
-    #[arg(long, global = true, default_value_t = 16, value_parser = value_parser!(u32).range(1..=512))]
+    #[arg(long, global = true, display_order = 10, default_value_t = 16, value_parser = value_parser!(u32).range(1..=512))]
     callers: u32,
     /// How long each operation is measured: a number with s, m or h, at most 1h.
-    #[arg(long, global = true, default_value = "10s", value_parser = duration)]
+    #[arg(long, global = true, display_order = 11, default_value = "10s", value_parser = duration)]
     duration: Duration,
     /// Requests a second, of all callers together. Without it, each sends its next request when it has an answer.
     /// For topics it is the rate of publishing.
-    #[arg(long, global = true)]
+    #[arg(long, global = true, display_order = 12, value_parser = rate)]
     rate: Option<NonZeroU32>,
     #[command(subcommand)]
     subject: Subject,
@@ -80,7 +80,7 @@ pub fn run(args: BenchArgs) -> Result<ExitCode> {
             biased;
             ran = measure => ran,
             ended = handle_signals(&interrupt) => {
-                ended.inspect(|()| warn(&format!("keys or a topic whose names begin with {name} may be left")))
+                ended.inspect(|()| warn(&format!("nothing was cleaned up; the names of what was written begin with {name}")))
             }
         };
         report::print(output, load.results())?;
@@ -99,7 +99,12 @@ async fn handle_signals(interrupt: &watch::Sender<bool>) -> Result<()> {
         if interrupt.send_replace(true) {
             return Ok(());
         }
+        warn("interrupted, cleaning up; press Ctrl-C again to end at once");
     }
+}
+
+fn rate(text: &str) -> Result<NonZeroU32, String> {
+    text.parse().map_err(|_| format!("{text:?} is not a rate; expected a whole number from 1 on"))
 }
 
 fn duration(text: &str) -> Result<Duration, String> {

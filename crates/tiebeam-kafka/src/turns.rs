@@ -22,32 +22,32 @@ type Partition = (String, i32);
 #[derive(Debug, Default)]
 pub(crate) struct LastTurns(HashMap<Partition, watch::Receiver<Stage>>);
 
-/// The places of one request in its partitions. The default is for a request that is handled alone.
+/// The positions of one request in its partitions. The default is for a request that is handled alone.
 #[derive(Debug, Default)]
-pub(crate) struct Turns(HashMap<Partition, Place>);
+pub(crate) struct Turns(HashMap<Partition, Position>);
 
 #[derive(Debug)]
-struct Place {
+struct Position {
     before: Option<watch::Receiver<Stage>>,
     own: watch::Sender<Stage>,
 }
 
-/// The place of one request in one partition.
+/// The position of one request in one partition.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Turn<'a>(Option<&'a Place>);
+pub(crate) struct Turn<'a>(Option<&'a Position>);
 
 impl LastTurns {
     /// Puts a request behind the earlier ones in each of its partitions.
     pub(crate) fn enqueue(&mut self, partitions: impl Iterator<Item = Partition>) -> Turns {
         self.0.retain(|_, last| *last.borrow() != Stage::Done);
-        let mut places = HashMap::new();
+        let mut positions = HashMap::new();
         for partition in partitions {
-            places.entry(partition.clone()).or_insert_with(|| {
+            positions.entry(partition.clone()).or_insert_with(|| {
                 let (own, last) = watch::channel(Stage::Pending);
-                Place { before: self.0.insert(partition, last), own }
+                Position { before: self.0.insert(partition, last), own }
             });
         }
-        Turns(places)
+        Turns(positions)
     }
 }
 
@@ -58,8 +58,8 @@ impl Turns {
 
     /// Finishes all turns, also those of partitions that were refused before their records were read.
     pub(crate) async fn finish(&self) {
-        for place in self.0.values() {
-            Turn(Some(place)).finish().await;
+        for position in self.0.values() {
+            Turn(Some(position)).finish().await;
         }
     }
 }
@@ -95,11 +95,11 @@ impl Turn<'_> {
     }
 
     fn set(self, stage: Stage) {
-        self.0.iter().for_each(|place| _ = place.own.send_replace(stage));
+        self.0.iter().for_each(|position| _ = position.own.send_replace(stage));
     }
 
     async fn wait(self, is_reached: impl Fn(&Stage) -> bool) -> Stage {
-        let Some(mut before) = self.0.and_then(|place| place.before.clone()) else { return Stage::Done };
+        let Some(mut before) = self.0.and_then(|position| position.before.clone()) else { return Stage::Done };
         // An error means that the connection has ended, and this request ends with it.
         before.wait_for(is_reached).await.map_or(Stage::Done, |stage| *stage)
     }

@@ -16,7 +16,11 @@ fn single_node(site: &Site) -> (NodeFile, Process) {
 /// Measures for a second, and returns the rows, which must be those of `operations`.
 fn measure<const N: usize>(file: &NodeFile, arguments: &[&str], operations: [&str; N]) -> [Value; N] {
     let printed = file.run_ok(&[&["bench", "--duration", "1s", "--output", "json"], arguments].concat());
-    let rows: Vec<Value> = printed.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let rows: Vec<Value> = printed
+        .lines()
+        .filter(|line| !line.starts_with("warning: "))
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect();
     assert_eq!(rows.iter().map(|row| &row["operation"]).collect::<Vec<_>>(), operations);
     for row in &rows {
         let times = ["p50_ms", "p90_ms", "p99_ms", "p999_ms", "max_ms"].map(|name| row[name].as_f64().unwrap());
@@ -61,10 +65,11 @@ fn workflows_are_measured_and_one_that_fails_is_started_only_once() {
     let [run] = measure(&file, &["workflows", "--rate", "20"], ["run"]);
     assert_eq!(instances("tiebeam-bench") as u64, count(&run) + 1);
 
-    std::fs::write(site.path("fails.json"), r#"{"StartAt": "A", "States": {"A": {"Type": "Fail"}}}"#).unwrap();
+    std::fs::write(site.path("fails.json"), r#"{"StartAt": "A", "States": {"A": {"Type": "Fail", "Error": "Sold"}}}"#)
+        .unwrap();
     file.run_ok(&["workflow", "deploy", site.path("fails.json").to_str().unwrap()]);
     let (code, refused) = file.tiebeam(&["bench", "workflows", "--definition", "fails"]);
-    assert!(code == 1 && refused.contains("is failed, not completed"), "{refused}");
+    assert!(code == 1 && refused.contains("is failed, not completed: Sold"), "{refused}");
     assert_eq!(instances("fails"), 1);
 }
 
@@ -82,7 +87,11 @@ fn interrupted_measurement_prints_its_results_and_cleans_up() {
     file.run_ok(&["topic", "consume", &name, "--follow", "--count", "300"]);
     assert!(Command::new("kill").args(["-INT", &child.id().to_string()]).status().unwrap().success());
     let output = child.wait_with_output().unwrap();
-    assert_eq!(String::from_utf8(output.stderr).unwrap(), "error: the measurement was interrupted\n");
+    let printed = String::from_utf8(output.stderr).unwrap();
+    assert!(
+        printed.contains("Ctrl-C again") && printed.ends_with("error: the measurement was interrupted\n"),
+        "{printed}"
+    );
     assert!(output.status.code() == Some(1) && String::from_utf8(output.stdout).unwrap().contains("| publish "));
     assert_eq!(topic(), None);
 }
@@ -93,7 +102,7 @@ fn bad_arguments_are_refused_before_anything_is_written() {
     for (arguments, status, reason) in [
         (&["keys", "--size", "2MiB"][..], 2, "2MiB is more than 1MiB"),
         (&["keys", "--duration", "0s"], 2, "0s is not between 1s and 1h"),
-        (&["keys", "--rate", "0"], 2, "--rate"),
+        (&["keys", "--rate", "0"], 2, "expected a whole number from 1 on"),
         (&["topics", "--size", "1MB", "--batch", "5"], 1, "hint: lower --batch"),
         (&["workflows"], 3, "can't be reached"),
     ] {

@@ -8,13 +8,13 @@ use std::time::Duration;
 pub(super) struct Latencies(BTreeMap<u64, u64>);
 
 impl Latencies {
-    pub(super) fn add(&mut self, latency: Duration) {
+    pub(super) fn add(&mut self, latency: Duration, requests: u64) {
         let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX).max(1);
         let step = 10_u64.pow(micros.ilog10().saturating_sub(2));
-        *self.0.entry(micros.div_ceil(step).saturating_mul(step)).or_default() += 1;
+        *self.0.entry(micros.div_ceil(step).saturating_mul(step)).or_default() += requests;
     }
 
-    pub(super) fn count(&self) -> u64 {
+    fn count(&self) -> u64 {
         self.0.values().sum()
     }
 
@@ -37,7 +37,7 @@ mod tests {
     fn percentiles_are_rounded_up_to_three_digits() {
         let mut latencies = Latencies::default();
         assert_eq!(latencies.within_ms(500), None);
-        (1..=2_000).for_each(|number| latencies.add(Duration::from_micros(number * 7)));
+        (1..=2_000).for_each(|number| latencies.add(Duration::from_micros(number * 7), 1));
         assert_eq!(latencies.count(), 2_000);
         let found = [1, 500, 990, 999, 1_000].map(|per_thousand| latencies.within_ms(per_thousand).unwrap());
         assert_eq!(found, [0.014, 7.0, 13.9, 14.0, 14.0]);

@@ -15,6 +15,9 @@ use super::latencies::Latencies;
 /// How long a caller pauses after a failure, so that it doesn't flood a node in trouble.
 const FAILURE_PAUSE: Duration = Duration::from_millis(100);
 
+/// In how many groups the requests that weren't sent are added to the latencies.
+const UNSENT_STEPS_MAX: u64 = 10_000;
+
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Measures one operation after the other.
@@ -48,9 +51,12 @@ pub(super) struct Measured {
     pub(super) operation: &'static str,
     pub(super) took: Duration,
     pub(super) moved: Moved,
-    /// Those of the requests that succeeded.
+    /// Those of the requests that succeeded, and for those that weren't sent, how long they had been due at the end.
     pub(super) latencies: Latencies,
+    pub(super) succeeded: u64,
     pub(super) failed: u64,
+    /// The requests of a fixed rate for which no caller was free until the end.
+    pub(super) unsent: u64,
     first_error: Option<Error>,
 }
 
@@ -137,7 +143,19 @@ impl Run {
     }
 
     fn finish(self) -> Measured {
-        Measured { took: tiebeam_world::now().since(self.began), ..self.measured.into_inner() }
+        let (mut measured, took) = (self.measured.into_inner(), tiebeam_world::now().since(self.began));
+        let Some(rate) = self.plan.rate else { return Measured { took, ..measured } };
+        // The wait for the last answers doesn't lower the rate at which requests were sent.
+        measured.took = took.min(self.plan.duration);
+        let (sent, due) = (self.scheduled.get(), (measured.took * rate.get()).as_secs());
+        measured.unsent = due.saturating_sub(sent);
+        let step = measured.unsent.div_ceil(UNSENT_STEPS_MAX).max(1);
+        for number in (sent..due).step_by(step as usize) {
+            measured
+                .latencies
+                .add(took.saturating_sub(Duration::from_secs(number) / rate.get()), step.min(due - number));
+        }
+        measured
     }
 
     async fn call_all(&self, request: &impl AsyncFn(u32) -> Result<Option<Moved>>) {
@@ -150,7 +168,8 @@ impl Run {
                 Ok(None) => return,
                 Ok(Some(Moved { items, bytes })) => {
                     let mut measured = self.measured.borrow_mut();
-                    measured.latencies.add(tiebeam_world::now().since(due));
+                    measured.latencies.add(tiebeam_world::now().since(due), 1);
+                    measured.succeeded += 1;
                     measured.moved.items += items;
                     measured.moved.bytes += bytes;
                 }
@@ -169,11 +188,14 @@ impl Run {
     /// show in a few requests only, although it delays all that users send meanwhile.
     async fn next_turn(&self) -> Option<Instant> {
         let (now, end) = (tiebeam_world::now(), self.began + self.plan.duration);
-        let Some(rate) = self.plan.rate else { return (now < end).then_some(now) };
+        if now >= end {
+            return None;
+        }
+        let Some(rate) = self.plan.rate else { return Some(now) };
         let number = self.scheduled.replace(self.scheduled.get() + 1);
         let due = self.began + Duration::from_secs(number) / rate.get();
         if due <= now {
-            return (now < end).then_some(due);
+            return Some(due);
         }
         tiebeam_world::sleep_until(due.min(end)).await;
         (due < end).then(tiebeam_world::now)
@@ -182,7 +204,7 @@ impl Run {
     /// Draws a bar on standard error, if that is a terminal. Never ends.
     async fn show_progress(&self) {
         let style =
-            ProgressStyle::with_template("{prefix:8} {bar:30} {elapsed:>4} {msg}").expect("the template is valid");
+            ProgressStyle::with_template("{prefix:8} {bar:15} {elapsed:>4} {wide_msg}").expect("the template is valid");
         let bar = ProgressBar::new(self.plan.duration.as_millis() as u64).with_style(style);
         let bar = bar.with_prefix(self.measured.borrow().operation).with_finish(ProgressFinish::AndClear);
         loop {
@@ -199,13 +221,13 @@ impl Run {
 mod tests {
     use super::*;
 
-    /// Runs one caller for ten seconds. Requests take 1 ms, except for the hundredth, which takes a second.
-    async fn with_a_stall(rate: u32) -> Measured {
+    /// Runs one caller for ten seconds. Requests take 1 ms, except for the hundredth, which takes `stall_ms`.
+    async fn with_a_stall(rate: u32, stall_ms: u64) -> Measured {
         let plan = Plan { callers: 1, duration: Duration::from_secs(10), rate: NonZeroU32::new(rate) };
         let (run, sent) = (Run::new("test", plan), Cell::new(0));
         let request = async |_| {
             let number = sent.replace(sent.get() + 1);
-            tiebeam_world::sleep(Duration::from_millis(if number == 100 { 1_000 } else { 1 })).await;
+            tiebeam_world::sleep(Duration::from_millis(if number == 100 { stall_ms } else { 1 })).await;
             Ok(Some(Moved::new(2, 5)))
         };
         run.call_all(&request).await;
@@ -214,11 +236,19 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn fixed_rate_is_kept_and_a_stall_counts_for_all_requests_that_it_delays() {
-        let paced = with_a_stall(100).await;
-        assert_eq!((paced.latencies.count(), paced.moved.items, paced.moved.bytes), (1_000, 2_000, 10_000));
+        let paced = with_a_stall(100, 1_000).await;
+        assert_eq!((paced.succeeded, paced.unsent, paced.moved.items, paced.moved.bytes), (1_000, 0, 2_000, 10_000));
         assert_eq!(paced.took, Duration::from_secs(10));
         assert!(paced.latencies.within_ms(950).unwrap() > 400.0);
-        let unpaced = with_a_stall(0).await;
+        let unpaced = with_a_stall(0, 1_000).await;
         assert_eq!([999, 1_000].map(|share| unpaced.latencies.within_ms(share)), [Some(1.0), Some(1_000.0)]);
+    }
+
+    /// Fails if a stall that lasts beyond the end hides the requests that it has kept from being sent.
+    #[tokio::test(start_paused = true)]
+    async fn requests_that_are_still_due_at_the_end_count_with_their_wait() {
+        let stalled = with_a_stall(100, 11_000).await;
+        assert_eq!((stalled.succeeded, stalled.unsent, stalled.took), (101, 899, Duration::from_secs(10)));
+        assert!((5_900.0..6_100.0).contains(&stalled.latencies.within_ms(500).unwrap()));
     }
 }

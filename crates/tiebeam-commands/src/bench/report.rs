@@ -4,7 +4,7 @@ use anyhow::Result;
 use serde::Serialize;
 
 use super::load::Measured;
-use crate::output::{Output, show};
+use crate::output::{Output, show, warn};
 
 const HEAD: [&str; 10] =
     ["operation", "count", "per second", "MB/s", "p50 ms", "p90 ms", "p99 ms", "p99.9 ms", "max ms", "failed"];
@@ -23,23 +23,29 @@ struct Row {
     p999_ms: Option<f64>,
     max_ms: Option<f64>,
     failed: u64,
+    unsent: u64,
 }
 
 /// Prints a row for each operation, or nothing if none was measured.
 pub(super) fn print(output: Output, results: &[Measured]) -> Result<()> {
     let rows: Vec<Row> = results.iter().map(Row::new).collect();
+    for Row { operation, unsent, .. } in rows.iter().filter(|row| row.unsent > 0) {
+        warn(&format!(
+            "{unsent} requests of {operation} were due, but no caller was free; hint: add --callers, or lower --rate"
+        ));
+    }
     if rows.is_empty() { Ok(()) } else { show(output, &HEAD, &rows, Row::cells) }
 }
 
 impl Row {
     fn new(measured: &Measured) -> Self {
-        let Measured { operation, took, moved, ref latencies, failed, .. } = *measured;
+        let Measured { operation, took, moved, ref latencies, succeeded, failed, unsent, .. } = *measured;
         let seconds = took.as_secs_f64();
         let [p50_ms, p90_ms, p99_ms, p999_ms, max_ms] = [500, 900, 990, 999, 1_000].map(|of| latencies.within_ms(of));
         Self {
             operation,
             seconds,
-            requests: latencies.count(),
+            requests: succeeded,
             count: moved.items,
             per_second: moved.items as f64 / seconds,
             mb_per_second: moved.bytes as f64 / 1e6 / seconds,
@@ -49,6 +55,7 @@ impl Row {
             p999_ms,
             max_ms,
             failed,
+            unsent,
         }
     }
 

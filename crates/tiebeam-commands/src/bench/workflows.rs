@@ -2,10 +2,11 @@
 
 use std::cell::Cell;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail};
 use bytes::Bytes;
 use serde_json::json;
-use tiebeam_api::operations::{DeployDefinition, StartWorkflow};
+use tiebeam_api::StartedView;
+use tiebeam_api::operations::{DeployDefinition, GetWorkflow, StartWorkflow};
 
 use super::load::{Load, Moved};
 use crate::arguments::workflow_input;
@@ -43,14 +44,24 @@ pub(super) async fn measure(node: &Node, name: &str, args: &Args, load: &mut Loa
         start.id = format!("{name}-{}", started.replace(started.get() + 1));
         let size = start.input.len();
         let ended = node.ask(start).await?;
-        let (id, status) = (ended.id, ended.status);
-        ensure!(status == "completed", "workflow {id} is {status}, not completed; hint: tiebeam workflow show {id}");
+        if ended.status != "completed" {
+            bail!("workflow {} is {}, not completed{}", ended.id, ended.status, explain(node, &ended).await);
+        }
         Ok(Some(Moved::new(1, size)))
     };
     // A workflow that can't succeed is started only once.
     run(0).await?;
     load.measure("run", run).await;
     Ok(())
+}
+
+/// Returns the end of the error message for an instance that hasn't completed.
+async fn explain(node: &Node, instance: &StartedView) -> String {
+    let id = &instance.id;
+    match node.ask(GetWorkflow::new(id)).await {
+        Ok(view) if !view.error.is_empty() => format!(": {}", view.error),
+        _ => format!("; hint: check that a node has its code, and end it with tiebeam workflow cancel {id}"),
+    }
 }
 
 fn five_states() -> String {
