@@ -74,8 +74,8 @@ impl Request {
 
     /// Returns the partitions of a produce request that may be handled beside others of its connection.
     ///
-    /// That of a transaction may not, because it depends on the coordinator's state. Nor may one that has to wait for
-    /// memory for its entries, which a later one might hold.
+    /// A transactional request runs alone, because it depends on the coordinator's state. So does one that has to
+    /// reserve memory for its entries: it would deadlock if a later request held that memory.
     pub(crate) fn concurrent_partitions(&self) -> Option<Vec<(String, i32)>> {
         let is_candidate = self.key == ApiKey::Produce && self.entries <= FREE_ENTRIES_MAX;
         let asked: ProduceRequest = is_candidate.then(|| self.decode().ok())??;

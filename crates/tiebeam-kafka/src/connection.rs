@@ -33,8 +33,8 @@ const SIGN_IN_BYTES_MAX: usize = 32 * 1024;
 /// How many requests of a connection are read ahead. The client waits with further ones.
 const QUEUE_MAX: usize = 64;
 
-/// How many produce requests of a connection are handled at once. A partition recognises the repetition of so many
-/// batches of a producer.
+/// How many produce requests of a connection are handled at once. A partition deduplicates only this many of a
+/// producer's latest batches.
 const CONCURRENT_PRODUCES_MAX: usize = tiebeam_topics::partition::RECENT_BATCHES;
 
 /// How long a connection may be idle; Kafka's `connections.max.idle.ms`.
@@ -176,8 +176,8 @@ fn principal(policy: &Policy, (from, session): (IpAddr, &Session), broker: &Brok
     session.principal(policy, from).filter(|_| !is_revoked)
 }
 
-/// Begins a produce request that may be handled beside others. Returns any other request, and that of a client with a
-/// quota, whose pauses come between its requests.
+/// Begins a produce request that may be handled beside others. Gives the frame back if it is another request,
+/// or if its client has a quota, because throttling pauses between requests.
 fn begin_produce<'a>(
     frame: Frame,
     last_turns: &mut LastTurns,

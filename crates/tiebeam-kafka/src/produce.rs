@@ -184,7 +184,7 @@ impl Broker {
     async fn append(&self, request: &Appends<'_>, at: (&str, i32), records: Bytes) -> Result<Stored, Failure> {
         let (timeout, first) = (request.timeout, records::first_producer(&records));
         check_not_internal(at.0)?;
-        // Until then the earlier request may need memory, which this one must not hold while it waits for that request.
+        // Wait before reserving memory: the earlier request may still need it, and both would deadlock.
         let turn = request.turns.of(at);
         turn.wait_for_append().await;
         let (partition, settings) = self.partition_and_settings(at.0, at.1).await?;

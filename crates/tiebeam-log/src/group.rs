@@ -120,7 +120,8 @@ impl<S: StateMachine> Group<S> {
     /// the term of the caller's previous command, this one is committed only after that one.
     ///
     /// Returns `None` if this replica doesn't lead in that term, refuses the command, or has stopped or stalled; in
-    /// the last two cases the command may still be committed. The caller should then wait for its earlier commands, and use a [`Client`](crate::Client), which finds the leader or the reason.
+    /// the last two cases the command may still be committed. The caller should then wait for its earlier commands, and
+    /// use a [`Client`](crate::Client), which finds the leader or the reason.
     pub async fn append(&self, command: Bytes, in_term: Option<Term>) -> Option<Appended<'_>> {
         self.replica.append_command(command, in_term).await
     }

@@ -33,7 +33,7 @@ impl Topics {
         self.propose(partition, produce.encode(batches), timeout).await
     }
 
-    /// Tells this client and its clones the replicas on its node. Only the first call has an effect.
+    /// Registers this node's replicas with the client and its clones. Only the first call has an effect.
     pub fn set_local_replicas(&self, server: &FetchServer) {
         // An error means that they are known already.
         let _ = self.inner.local.set(LocalReplicas::of(server));
