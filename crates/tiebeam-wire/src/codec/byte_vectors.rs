@@ -2,7 +2,7 @@
 //!
 //! The bytes are the same either way. The checks compare constants, so the compiler removes them.
 
-use std::any::type_name;
+use std::any::TypeId;
 use std::fmt;
 
 use serde::de::value::SeqDeserializer;
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 /// Returns whether a sequence with items of type `T` is that of a vector or slice of bytes.
 #[inline]
 pub(super) fn is_byte<T>() -> bool {
-    type_name::<T>() == type_name::<&u8>()
+    typeid::of::<T>() == TypeId::of::<&u8>()
 }
 
 /// Returns the value of an item for which [`is_byte`] holds.
@@ -28,10 +28,10 @@ pub(super) fn byte_of(item: impl Serialize) -> u8 {
 /// items, or change them.
 #[inline]
 pub(super) fn is_visitor_of_bytes<V>() -> bool {
-    let mut name = "";
+    let mut seen = None;
     // The probe always fails, after it has seen the visitor.
-    let _ = Vec::<u8>::deserialize(VisitorProbe(&mut name));
-    name == type_name::<V>()
+    let _ = Vec::<u8>::deserialize(VisitorProbe(&mut seen));
+    seen == Some(typeid::of::<V>())
 }
 
 /// Returns the value for `bytes` of a visitor for which [`is_visitor_of_bytes`] holds.
@@ -43,8 +43,8 @@ pub(super) fn visit<'de, V: Visitor<'de>, E: Error>(visitor: V, bytes: &[u8]) ->
     Ok(value)
 }
 
-/// Notes the name of the visitor that it is given.
-struct VisitorProbe<'a>(&'a mut &'static str);
+/// Notes the type of the visitor that it is given.
+struct VisitorProbe<'a>(&'a mut Option<TypeId>);
 
 /// The error of the probe, which unlike serde's own allocates nothing.
 #[derive(Debug, thiserror::Error)]
@@ -62,7 +62,7 @@ impl<'de> Deserializer<'de> for VisitorProbe<'_> {
 
     #[inline]
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, NoValue> {
-        *self.0 = type_name::<V>();
+        *self.0 = Some(typeid::of::<V>());
         Err(NoValue)
     }
 
