@@ -218,6 +218,13 @@ impl<S: StateMachine> Group<S> {
         Ok(Commands { items: items.collect(), next })
     }
 
+    /// Returns whether the [commands](Group::commands) from index `from` on are in memory, so that reading them doesn't
+    /// wait for the disk, and take at most about `bytes_max`.
+    #[must_use]
+    pub fn is_cached(&self, from: u64, bytes_max: usize) -> bool {
+        self.replica.store().is_cached(from, bytes_max)
+    }
+
     /// Replaces applied commands in this replica's log, by index, with others that would have led to the same state and
     /// replies. Frees room on the disk; replicas that are behind, and this one after a restart, apply the new ones.
     /// Commands that were purged meanwhile are left out.

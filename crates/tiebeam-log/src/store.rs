@@ -87,6 +87,10 @@ impl Store {
         entries.into_iter().map(|e| from_disk(&e.payload)).collect()
     }
 
+    pub(crate) fn is_cached(&self, from: u64, bytes_max: usize) -> bool {
+        self.log.is_cached(storage_index(from), bytes_max)
+    }
+
     /// As [`Store::read`], but waits while the system lacks file handles or memory. openraft takes any error for a
     /// failed disk.
     async fn read_retrying_shortages(&self, from: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {

@@ -143,6 +143,12 @@ impl GroupState {
         }
     }
 
+    pub(crate) fn is_cached(&self, index: u64, bytes_max: usize) -> bool {
+        let count = usize::try_from((self.last + 1).saturating_sub(index)).unwrap_or(usize::MAX);
+        let mut payloads = self.recent.iter().rev().take(count);
+        count <= self.recent.len() && payloads.try_fold(bytes_max, |left, of| left.checked_sub(of.len())).is_some()
+    }
+
     /// Returns where entry `index` can be read. It must be above the purged index and not above the last one.
     pub(crate) fn find(&self, index: u64) -> EntrySource {
         assert!(self.purged < index, "purged {} >= wanted {index}", self.purged);

@@ -240,6 +240,13 @@ impl GroupLog {
         self.shared.queue.is_closed()
     }
 
+    /// Returns whether all entries from `index` on are in memory, so that [reading](Self::read) them doesn't block, and
+    /// their payloads take at most `bytes_max`.
+    #[must_use]
+    pub fn is_cached(&self, index: u64, bytes_max: usize) -> bool {
+        self.group.lock().is_cached(index, bytes_max)
+    }
+
     /// Reads entries from the start of `range` until their payloads exceed `bytes_max`, and at least one if it exists.
     /// Indexes above the last one are ignored. Entries that are not cached are read from the disk and verified, which
     /// blocks.

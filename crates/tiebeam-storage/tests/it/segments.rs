@@ -213,6 +213,17 @@ fn first_index_within_a_size_is_found() {
     }
 }
 
+#[test]
+fn only_entries_in_memory_and_within_the_size_count_as_cached() {
+    let disk = MemDisk::new();
+    append(&open(&disk).group(GROUP), &["old"]).unwrap();
+    let wal = Wal::open(Config { cache_bytes_max: 1 << 20, ..config() }, Arc::new(disk)).unwrap().0;
+    let log = wal.group(GROUP);
+    append(&log, &["12", "345"]).unwrap();
+    assert_eq!([1, 2, 3, 4].map(|index| log.is_cached(index, usize::MAX)), [false, true, true, true]);
+    assert_eq!([4, 5].map(|bytes_max| log.is_cached(2, bytes_max)), [false, true]);
+}
+
 /// Checks entries on the disk (nothing cached) and in memory (everything cached).
 #[test]
 fn read_stops_at_its_limit_but_returns_one() {

@@ -13,11 +13,8 @@ use tokio::sync::watch;
 
 use super::protocol::{COMPACTION_PROBE, View};
 use super::queue_watch::{QUEUE_WATCH, QueueWatch, Replica};
-use super::{FetchReply, FetchRequest, blocking, read_bytes, wait_for};
+use super::{FetchReply, FetchRequest, blocking, is_quick_to_read, read_bytes, wait_for};
 use crate::partition::Partition;
-
-/// How long a record is taken to be in the log's cache.
-const NEW_FOR: Duration = Duration::from_millis(100);
 
 /// The partitions of which this node holds a replica; serves their records to others. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -106,8 +103,7 @@ impl FetchServer {
             let found = self.subscribe(request.group);
             let Some((group, mut present)) = found else { return Ok(FetchReply::NotHere.encode()) };
             // Records before the start are deleted, so this waits for the first one after it.
-            let (start, end_before) = group.read(|partition| (partition.start(), partition.end()));
-            let (from, began) = (request.offset.max(start), tiebeam_world::now());
+            let from = request.offset.max(group.read(Partition::start));
             let end = tokio::select! {
                 biased;
                 end = wait_for(&group, from, request.wait(), view.isolation()) => end,
@@ -115,9 +111,7 @@ impl FetchServer {
             };
             let replica = group.clone();
             let read = move || read_bytes(&replica, from, request.bytes_max as usize, view);
-            // Records that have just arrived are still in memory, and another thread would only delay them.
-            let are_new = from >= end_before && tiebeam_world::now().since(began) < NEW_FOR && group.has_caught_up();
-            let read = if are_new { read() } else { blocking(read).await };
+            let read = if is_quick_to_read(&group, from) { read() } else { blocking(read).await };
             let reply = match read {
                 Ok((bytes, status)) => {
                     let (start, leader) = (status.watermarks.start, group.leader());

@@ -106,6 +106,37 @@ async fn waiting_fetch_ends_when_the_replica_is_removed() {
     assert_eq!(FetchReply::decode(waiting.now_or_never().unwrap().unwrap()).unwrap(), FetchReply::NotHere);
 }
 
+/// Fails if records in memory wait for a thread, or if a task that serves others reads the disk.
+#[test]
+fn only_records_that_are_not_cached_are_read_on_another_thread() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(1).build().unwrap();
+    runtime.block_on(async {
+        let mut cluster = cluster_with_records(7).await;
+        cluster.stop_node(SINGLE_NODE).await;
+        cluster.start_node(SINGLE_NODE).await;
+        cluster.leader(0).await;
+        let producer = cluster.producer("q", small_batches()).await;
+        producer.send(record(7)).await.unwrap();
+        with_timeout(producer.flush()).await.unwrap();
+
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        let mut only_thread = tiebeam_world::blocking(move || released.recv()).boxed();
+        assert!((&mut only_thread).now_or_never().is_none());
+        let node = &cluster.nodes[&SINGLE_NODE];
+        let [mut old, new] = [0, 7].map(|offset| {
+            let (group, offset) = (node.partitions[0].id(), Offset::new(offset).unwrap());
+            node.server.clone().answer(FetchRequest { group, offset, bytes_max: 1_000, wait_ms: 0 }.encode())
+        });
+        assert!((&mut old).now_or_never().is_none());
+        let new = new.now_or_never().unwrap();
+        drop(release);
+        for answer in [new, old.await] {
+            let reply = FetchReply::decode(answer.unwrap()).unwrap();
+            assert!(matches!(reply, FetchReply::Batches { bytes, .. } if !bytes.is_empty()));
+        }
+    });
+}
+
 /// The state beside the log is rebuilt from it, and leads to the same records.
 #[tokio::test]
 async fn partition_is_the_same_after_a_restart() {
