@@ -1,5 +1,7 @@
 //! Serves one connection: answers its requests in order.
 
+mod pipelined;
+
 use std::collections::VecDeque;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -8,9 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt;
-use futures::future::BoxFuture;
-use futures::stream::FuturesOrdered;
 use kafka_protocol::messages::ApiKey;
 use tiebeam_rights::{Policy, Principal};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -21,7 +20,6 @@ use crate::broker::Broker;
 use crate::frames::{Frame, FrameError, Frames};
 use crate::sasl::{Failed, Identity, Session};
 use crate::tls::ClientCertificate;
-use crate::turns::LastTurns;
 
 /// The largest request, in bytes. A larger one ends its connection.
 pub const REQUEST_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -32,10 +30,6 @@ const SIGN_IN_BYTES_MAX: usize = 32 * 1024;
 
 /// How many requests of a connection are read ahead. The client waits with further ones.
 const QUEUE_MAX: usize = 64;
-
-/// How many produce requests of a connection are handled at once. A partition deduplicates only this many of a
-/// producer's latest batches.
-const CONCURRENT_PRODUCES_MAX: usize = tiebeam_topics::partition::RECENT_BATCHES;
 
 /// How long a connection may be idle; Kafka's `connections.max.idle.ms`.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(10);
@@ -67,9 +61,6 @@ enum ConnectionError {
     #[error("{0}; hint: it must be valid now, have X.509 version 3, and come from an authority in kafka.client_ca")]
     Certificate(io::Error),
 }
-
-/// The result of a request; nothing if its client wants no answer.
-type Answer = Result<Option<Bytes>, ApiError>;
 
 struct Connection<R> {
     frames: Frames<R>,
@@ -176,56 +167,6 @@ fn principal(policy: &Policy, (from, session): (IpAddr, &Session), broker: &Brok
     session.principal(policy, from).filter(|_| !is_revoked)
 }
 
-/// Begins a produce request that may be handled beside others. Gives the frame back if it is another request,
-/// or if its client has a quota, because throttling pauses between requests.
-fn begin_produce<'a>(
-    frame: Frame,
-    last_turns: &mut LastTurns,
-    client: (IpAddr, &Session),
-    broker: &'a Broker,
-) -> Result<BoxFuture<'a, Answer>, Frame> {
-    let mut admit = || {
-        let request = frame
-            .bytes
-            .starts_with(&(ApiKey::Produce as i16).to_be_bytes())
-            .then(|| Request::read(frame.bytes.clone()))?;
-        let (mut request, policy) = (request.ok()?, Some(broker.rights.policy()).filter(|policy| policy.is_loaded())?);
-        let principal = principal(&policy, client, broker).filter(|of| broker.meter(&request, &of.name).is_none())?;
-        request.turns = Arc::new(last_turns.enqueue(request.concurrent_partitions()?.into_iter()));
-        Some((request, policy, principal))
-    };
-    let (Some((request, policy, principal)), host) = (admit(), format!("/{}", client.0)) else { return Err(frame) };
-    broker.counters.count_request(request.key);
-    Ok(Box::pin(async move {
-        let answer = broker.answer_authorized(&request, &principal, &policy, &host).await;
-        request.turns.finish().await;
-        drop(frame);
-        answer
-    }))
-}
-
-/// Writes `first`, and the answers that become ready meanwhile. Running requests hold memory and locks that other
-/// connections need, so they must not wait for a client that reads slowly.
-async fn write_answers(
-    writer: &mut (impl AsyncWrite + Unpin),
-    first: Answer,
-    running: &mut FuturesOrdered<BoxFuture<'_, Answer>>,
-) -> Result<(), ConnectionError> {
-    let mut ready = VecDeque::from([first]);
-    while let Some(answer) = ready.pop_front() {
-        let Some(answer) = answer? else { continue };
-        let mut writing = pin!(write(writer, &answer));
-        loop {
-            tokio::select! {
-                biased;
-                written = &mut writing => break written?,
-                Some(answer) = running.next() => ready.push_back(answer),
-            }
-        }
-    }
-    Ok(())
-}
-
 async fn write(writer: &mut (impl AsyncWrite + Unpin), answer: &[u8]) -> Result<(), ConnectionError> {
     let write = async {
         writer.write_all(answer).await?;
@@ -247,40 +188,6 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             return ended.map(|()| None);
         }
         tiebeam_world::timeout(IDLE_TIMEOUT, self.frames.next()).await.unwrap_or(Ok(None))
-    }
-
-    /// Answers `first` and the produce requests that follow it, several at a time, until none is left. Returns the
-    /// request that has to be handled alone next, if there is one.
-    async fn produce_concurrently(
-        &mut self,
-        first: Frame,
-        writer: &mut (impl AsyncWrite + Unpin),
-        client: (IpAddr, &Session),
-        broker: &Broker,
-    ) -> Result<Option<Frame>, ConnectionError> {
-        let (mut running, mut last_turns) = (FuturesOrdered::new(), LastTurns::default());
-        let (mut next, mut alone) = (Some(first), None);
-        loop {
-            match next.take().map(|frame| begin_produce(frame, &mut last_turns, client, broker)) {
-                Some(Ok(answer)) => running.push_back(answer),
-                Some(Err(frame)) => alone = Some(frame),
-                None => {}
-            }
-            let has_room = alone.is_none() && running.len() < CONCURRENT_PRODUCES_MAX;
-            if has_room && !self.queue.is_empty() {
-                next = self.queue.pop_front();
-                continue;
-            }
-            let may_read = self.ended.is_none() && self.queue.len() < QUEUE_MAX;
-            tokio::select! {
-                biased;
-                answer = running.next() => match answer {
-                    Some(answer) => write_answers(writer, answer, &mut running).await?,
-                    None => return Ok(alone),
-                },
-                read = self.frames.next(), if may_read => self.accept(read),
-            }
-        }
     }
 
     /// Queues a request that was read ahead, or notes why none follows.

@@ -249,16 +249,20 @@ impl Broker {
         let in_term = turn.wait_for_append().await;
         let began = tiebeam_world::now();
         if let (Command::Produce(produce), [batch]) = (current(), &batches[..]) {
-            let lock = self.append_locks.of(partition.group);
+            let (lock, mut is_appended) = (self.append_locks.of(partition.group), false);
             let local = async {
                 let _shared = lock.read().await;
-                self.topics
-                    .produce_locally(partition, (produce, &batches), in_term, |term| turn.set_appended(term))
-                    .await
+                let on_appended = |term| {
+                    is_appended = true;
+                    turn.set_appended(term);
+                };
+                self.topics.produce_locally(partition, (produce, &batches), in_term, on_appended).await
             };
             let reply = tiebeam_world::timeout(timeout, local).await.map_err(|_| ResponseError::RequestTimedOut)?;
             match reply {
                 Some(reply) => return produce_result(Ok(reply), batch.append_time_ms()),
+                // The next leader may have the batch, and wouldn't recognise a repetition. Its producer decides.
+                None if is_appended && batch.producer().is_none() => return Err(ResponseError::RequestTimedOut.into()),
                 None => turn.withdraw(),
             }
         }

@@ -5,21 +5,28 @@
 
 use std::collections::HashMap;
 use std::sync::Mutex;
+use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use tiebeam_topics::batch::ProducerStamp;
 use tiebeam_topics::partition::FirstSequence;
-use tiebeam_world::lock;
+use tiebeam_wire::Instant;
+use tiebeam_world::{lock, now};
 
 /// The most batches that a node remembers; beyond that, it forgets all.
 const KNOWN_MAX: usize = 100_000;
 
+/// How long a failure counts. The batches that were in flight behind it have ended by then, and its repetition may have
+/// succeeded through another node.
+const KNOWN_FOR: Duration = Duration::from_mins(5);
+
 /// A producer's id and epoch, with a topic and partition.
 type Key = (i64, i16, String, i32);
 
-/// The lowest sequence of each producer and partition that has failed since the last success.
+/// The lowest sequence of each producer and partition that has failed since the last success, and the time of the
+/// latest failure.
 #[derive(Debug, Default)]
-pub(crate) struct FailedBatches(Mutex<HashMap<Key, i32>>);
+pub(crate) struct FailedBatches(Mutex<HashMap<Key, (i32, Instant)>>);
 
 impl FailedBatches {
     /// Returns the sequences with which the producer of `stamp` may begin.
@@ -27,7 +34,7 @@ impl FailedBatches {
         let known = lock(&self.0);
         let failed = (!known.is_empty()).then(|| known.get(&(stamp.id, stamp.epoch, topic.to_owned(), partition)));
         match failed.flatten() {
-            Some(failed) if *failed < stamp.base_sequence => FirstSequence::Zero,
+            Some((failed, at)) if *failed < stamp.base_sequence && now().since(*at) < KNOWN_FOR => FirstSequence::Zero,
             _ => FirstSequence::Any,
         }
     }
@@ -42,10 +49,31 @@ impl FailedBatches {
                 if known.len() >= KNOWN_MAX {
                     known.clear();
                 }
-                let lowest = known.entry(key()).or_insert(stamp.base_sequence);
-                *lowest = stamp.base_sequence.min(*lowest);
+                let earlier = known.get(&key()).filter(|(_, at)| now().since(*at) < KNOWN_FOR);
+                let lowest = earlier.map_or(stamp.base_sequence, |(failed, _)| stamp.base_sequence.min(*failed));
+                known.insert(key(), (lowest, now()));
             }
             Some(_) => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Fails if a producer whose repetition went through another node is refused for good by a partition that has
+    /// forgotten it.
+    #[tokio::test(start_paused = true)]
+    async fn failure_holds_back_later_batches_only_for_a_while() {
+        let (failed, at) = (FailedBatches::default(), ("orders", 0));
+        let stamp = |base_sequence| ProducerStamp { id: 7, epoch: 0, base_sequence };
+        let is_held_back = |sequence| matches!(failed.first_sequence(at, stamp(sequence)), FirstSequence::Zero);
+        failed.note(at, stamp(100), Some(ResponseError::RequestTimedOut));
+        assert_eq!([100, 500].map(is_held_back), [false, true]);
+        tiebeam_world::sleep(KNOWN_FOR).await;
+        assert!(!is_held_back(500));
+        failed.note(at, stamp(500), Some(ResponseError::RequestTimedOut));
+        assert_eq!([500, 600].map(is_held_back), [false, true]);
     }
 }

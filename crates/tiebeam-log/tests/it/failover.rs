@@ -1,3 +1,5 @@
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -64,6 +66,25 @@ async fn appended_commands_keep_their_order_and_are_lost_together() {
     assert!(group.append(command(9), Some(term)).await.is_none());
     for state in states(&cluster) {
         assert_eq!(state, [0, 1, 2, 3]);
+    }
+}
+
+/// Fails if a command counts as appended because its task, which does other work too, had to yield before it saw the
+/// refusal.
+#[tokio::test]
+async fn busy_task_notices_that_its_command_is_refused() {
+    let cluster = Cluster::start(quick()).await;
+    let group = &cluster.nodes[&cluster.leader().await].group;
+    let term = group.wait_until_leader().await;
+    // Tokio lets a task complete 128 operations before it has to yield.
+    for others in 120..128 {
+        let mut append = pin!(group.append(command(9), Some(Term(term.0 + 1))));
+        let busy = poll_fn(|context| {
+            (0..others).for_each(|_| _ = pin!(tokio::task::consume_budget()).poll(context));
+            append.as_mut().poll(context)
+        });
+        tokio::task::yield_now().await;
+        assert!(busy.await.is_none(), "beside {others} other operations");
     }
 }
 

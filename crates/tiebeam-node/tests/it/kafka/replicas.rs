@@ -1,5 +1,8 @@
 //! Tests the requests that choose the nodes and the leaders of partitions.
 
+use std::cell::Cell;
+use std::time::Duration;
+
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
@@ -12,12 +15,14 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderP
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, CreatePartitionsRequest, CreateTopicsRequest, DescribeLogDirsRequest,
     ElectLeadersRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest, MetadataRequest,
-    OffsetForLeaderEpochRequest,
+    OffsetForLeaderEpochRequest, ProduceRequest,
 };
+use kafka_protocol::records::{Compression, Record};
 use tiebeam_node::Node;
 use tiebeam_node::topics::settings::SettingChanges;
+use tiebeam_node::world::timeout;
 
-use super::client::{Client, batch, decode, topic_name};
+use super::client::{Client, batch, decode, encode, produce, record, topic_name};
 use super::cluster;
 use super::health::metadata_when;
 
@@ -214,4 +219,55 @@ async fn election_makes_the_first_replica_the_leader_of_a_later_epoch() {
     assert_eq!(elect(&mut client, PREFERRED, 0).await, ResponseError::PreferredLeaderNotAvailable.code());
     second.stop().await;
     first.stop().await;
+}
+
+/// Sends numbered records to `t`, twenty requests at a time, until `is_done`. Returns the offsets and numbers of those
+/// that were acknowledged.
+async fn send_numbers(producer: &mut Client, is_done: &Cell<bool>) -> Vec<(usize, u64)> {
+    let (mut sent, mut acknowledged) = (0, Vec::new());
+    while !is_done.get() {
+        for number in sent..sent + 20 {
+            let records = [Record { value: Some(format!("{number}").into()), ..record(0, "") }];
+            producer.send(&produce("t", encode(&records, Compression::None), -1), 9).await;
+        }
+        for number in sent..sent + 20 {
+            let (_, answer) = producer.receive::<ProduceRequest>(9).await;
+            let answer = &answer.responses[0].partition_responses[0];
+            acknowledged.extend((answer.error_code == 0).then_some((answer.base_offset as usize, number)));
+        }
+        sent += 20;
+    }
+    acknowledged
+}
+
+/// Fails if a request overtakes an earlier one, or gets a wrong offset, when its node gains or loses the leadership.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requests_in_flight_keep_their_order_while_the_leader_changes() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = Box::pin(cluster::start(dir.path())).await;
+    let (mut operator, mut producer) = (connect(&nodes[0]).await, connect(&nodes[0]).await);
+    assert_eq!(create(&mut operator, &[&[1, 2, 3]]).await, 0);
+    metadata_when(&mut operator, "t", |all| all[0].isr_nodes.len() == 3).await;
+    let is_done = Cell::new(false);
+    let change_leaders = async {
+        for order in [[1, 2, 3], [2, 1, 3], [1, 2, 3], [3, 1, 2], [1, 2, 3]] {
+            assert_eq!(reassign(&mut operator, 0, Some(&order)).await, 0);
+            while elect(&mut operator, PREFERRED, 0).await != ResponseError::ElectionNotNeeded.code() {}
+        }
+        is_done.set(true);
+    };
+    let run = async {
+        let ((), acknowledged) = tokio::join!(change_leaders, send_numbers(&mut producer, &is_done));
+        let number = |of: Record| str::from_utf8(&of.value.unwrap()).unwrap().parse::<u64>().unwrap();
+        let mut stored = Vec::new();
+        while stored.len() <= acknowledged.last().unwrap().0 {
+            let records = decode(producer.fetch("t", stored.len() as i64, 1_000).await.records);
+            stored.extend(records.into_iter().map(number));
+        }
+        (acknowledged, stored)
+    };
+    let (acknowledged, stored) = timeout(Duration::from_mins(2), Box::pin(run)).await.unwrap();
+    assert!(acknowledged.is_sorted() && stored.is_sorted(), "{acknowledged:?} {stored:?}");
+    assert!(acknowledged.iter().all(|(offset, number)| stored[*offset] == *number), "{acknowledged:?} {stored:?}");
+    futures::future::join_all(nodes.map(Node::stop)).await;
 }
