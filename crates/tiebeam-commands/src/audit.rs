@@ -17,14 +17,13 @@ use tiebeam_workflow::binding::substitute;
 use tiebeam_workflow::{check_definition, placeholder_warnings, uses_bindings};
 
 use crate::arguments::read_file;
+use crate::exit::USAGE;
 use crate::http::{Address, exit_code};
 use crate::output::{printable, stdout};
 use crate::workflow::binding::{self, Substitutions, bindings_of};
 
 /// Exit status if an error was found.
 const FOUND: u8 = 1;
-/// Exit status if a file can't be read. The same as for invalid arguments.
-const USAGE: u8 = 2;
 
 /// Files in Amazon States Language, and how strictly to look at them.
 #[derive(Debug, clap::Args)]

@@ -18,6 +18,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use self::load::{Load, Plan};
+use crate::exit::{USAGE, print_error};
 use crate::output::{Output, warn};
 use crate::{arguments, http};
 
@@ -62,6 +63,12 @@ enum Subject {
 /// Runs `tiebeam bench`. The exit status is 1 if a request has failed, or if the command was interrupted.
 pub fn run(args: BenchArgs) -> Result<ExitCode> {
     let BenchArgs { node, output, callers, duration, rate, subject } = args;
+    if let Subject::Topics(args) = &subject
+        && let Err(error) = args.check()
+    {
+        print_error(&error, None);
+        return Ok(ExitCode::from(USAGE));
+    }
     let node = node.node()?;
     // Several measurements at once don't share anything.
     let name = format!("tiebeam-bench-{:08x}", tiebeam_world::random() as u32);

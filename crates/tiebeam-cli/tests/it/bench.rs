@@ -103,7 +103,7 @@ fn bad_arguments_are_refused_before_anything_is_written() {
         (&["keys", "--size", "2MiB"][..], 2, "2MiB is more than 1MiB"),
         (&["keys", "--duration", "0s"], 2, "0s is not between 1s and 1h"),
         (&["keys", "--rate", "0"], 2, "expected a whole number from 1 on"),
-        (&["topics", "--size", "1MB", "--batch", "5"], 1, "hint: lower --batch"),
+        (&["topics", "--size", "1MB", "--batch", "5"], 2, "hint: lower --batch"),
         (&["workflows"], 3, "can't be reached"),
     ] {
         let (code, refused) = file.tiebeam(&[&["bench"], arguments].concat());

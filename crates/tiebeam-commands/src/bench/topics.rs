@@ -39,6 +39,19 @@ pub(super) struct Args {
     replicas: Option<usize>,
 }
 
+impl Args {
+    /// Refuses options that don't fit together.
+    pub(super) fn check(&self) -> Result<()> {
+        let (batch, size) = (self.batch(), self.size);
+        ensure!(batch * size <= REQUEST_BYTES_MAX, "{batch} records of {size} bytes exceed 4MiB; hint: lower --batch");
+        Ok(())
+    }
+
+    fn batch(&self) -> usize {
+        self.batch.map_or_else(|| (value::BYTES_MAX / self.size.max(1)).min(100), |batch| batch as usize)
+    }
+}
+
 struct Topic<'a> {
     node: &'a Node,
     name: &'a str,
@@ -47,15 +60,13 @@ struct Topic<'a> {
 }
 
 pub(super) async fn measure(node: &Node, name: &str, args: &Args, load: &mut Load) -> Result<()> {
-    let Args { size, batch, partitions, replicas } = *args;
-    let batch = batch.map_or_else(|| (value::BYTES_MAX / size.max(1)).min(100), |batch| batch as usize);
-    ensure!(batch * size <= REQUEST_BYTES_MAX, "{batch} records of {size} bytes exceed 4MiB; hint: lower --batch");
+    let Args { size, partitions, replicas, .. } = *args;
     let max_bytes = Some(TOPIC_BYTES_MAX / u64::from(partitions));
     let retention = RetentionView { max_bytes, max_age_ms: Some(TOPIC_AGE_MS_MAX), compact: false };
     let mut create = CreateTopic::new(name, NewTopic { partitions, replicas, retention });
     create.options.settings.insert("max.message.bytes".to_owned(), (2 * value::BYTES_MAX).into());
     node.ask(create).await?;
-    let measured = Topic { node, name, partitions, value: value::text(size) }.measure(batch, load).await;
+    let measured = Topic { node, name, partitions, value: value::text(size) }.measure(args.batch(), load).await;
     if let Err(error) = node.ask(DeleteTopic::new(name)).await {
         warn(&format!("the topic stays until you run tiebeam topic delete {name}: {error}"));
     }

@@ -3,10 +3,12 @@
 use tiebeam_api::RetentionView;
 
 /// Units of size, in bytes.
-const BYTES: [(&str, u64); 7] = [
+const BYTES: [(&str, u64); 8] = [
     ("KiB", 1 << 10),
     ("MiB", 1 << 20),
     ("GiB", 1 << 30),
+    // Of two equal units, the later one is printed.
+    ("kB", 1_000),
     ("KB", 1_000),
     ("MB", 1_000_000),
     ("GB", 1_000_000_000),
@@ -86,13 +88,14 @@ mod tests {
     #[test]
     fn limits_are_parsed_and_formatted_with_units() {
         let bytes = |text| read(text, &BYTES, "size");
-        assert_eq!(["10GB", "1MiB", "7B"].map(bytes), [Ok(10_000_000_000), Ok(1 << 20), Ok(7)],);
+        assert_eq!(["10GB", "1MiB", "2kB", "7B"].map(bytes), [Ok(10_000_000_000), Ok(1 << 20), Ok(2_000), Ok(7)]);
         for bad in ["", "GB", "10", "-1GB", "1.5GB", "10 GB", "10gb", "99999999999999GB"] {
             assert!(bytes(bad).is_err(), "{bad}");
         }
         let limits = |max_bytes, max_age_ms| text(&RetentionView { max_bytes, max_age_ms, compact: false });
         assert_eq!(limits(Some(10_000_000_000), Some(604_800_000)), "10GB a partition, 7d");
         assert_eq!(limits(Some(1 << 20), None), "1MiB a partition");
+        assert_eq!(limits(Some(2_000), None), "2KB a partition");
         assert_eq!(limits(None, Some(90_000)), "90s");
         assert_eq!(limits(None, None), "all records");
     }
