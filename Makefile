@@ -55,7 +55,7 @@ test: ## install what the tests need, then run them all
 	cargo test --workspace --features $(FEATURES) --locked --no-fail-fast
 
 build-tests: ## compile the tests without running them
-	cargo test --workspace --features $(FEATURES) --locked --no-run
+	cargo test --workspace --features $(FEATURES) --locked --no-run $(ARGS)
 
 doc: ## build the documentation, warnings as errors
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --features $(FEATURES) --no-deps --locked

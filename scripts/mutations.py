@@ -5,6 +5,7 @@ The mistakes are in the code, behind tiebeam_world::mutation, and only debug bui
 mistake and fail with it. Prints a table; the exit status is 1 if a test doesn't notice.
 """
 
+import json
 import os
 import re
 import subprocess
@@ -44,16 +45,14 @@ MUTATIONS = [
 TIMEOUT_S = 90
 
 
-def test_binary(crate):
-    """Builds the integration tests of a crate and returns their program."""
-    command = ["cargo", "test", "--locked", "-p", crate, "--test", "it", "--no-run"]
-    if crate == "tiebeam":
-        command += ["--features", "node"]
-    built = subprocess.run(command, capture_output=True, text=True, check=False)
-    found = re.search(r"Executable tests/it/main.rs \((.+)\)", built.stderr)
-    if built.returncode != 0 or not found:
-        sys.exit(f"tests of {crate} can't be built:\n{built.stderr}")
-    return os.path.abspath(found.group(1))
+def test_binaries() -> dict[str, str]:
+    """Builds the tests as `make test` does, so that nothing is compiled twice. Returns each crate's program of integration tests."""
+    command = ["make", "-s", "--no-print-directory", "build-tests", "ARGS=--message-format=json-render-diagnostics"]
+    built = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
+    if built.returncode != 0:
+        sys.exit("the tests can't be built")
+    programs = [message for message in map(json.loads, built.stdout.splitlines()) if message.get("executable") and message["target"]["name"] == "it"]
+    return {os.path.basename(os.path.dirname(program["manifest_path"])): program["executable"] for program in programs}
 
 
 def run(binary, crate, test, mutation):
@@ -77,10 +76,11 @@ def run(binary, crate, test, mutation):
 def main():
     os.chdir(os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
     selected = [entry for entry in MUTATIONS if not sys.argv[1:] or entry[0] in sys.argv[1:]]
+    binaries = test_binaries()
     missed = 0
     print(f"{'mistake':26} {'what it does':56} {'noticed':>9}  by")
     for mutation, what, crate, test in selected:
-        binary = test_binary(crate)
+        binary = binaries[crate]
         passes, reason = run(binary, crate, test, None)
         if not passes:
             sys.exit(f"test {test} of {crate} fails without a mistake: {reason}")
