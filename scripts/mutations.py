@@ -5,6 +5,7 @@ The mistakes are in the code, behind tiebeam_world::mutation, and only debug bui
 mistake and fail with it. Prints a table; the exit status is 1 if a test doesn't notice.
 """
 
+import functools
 import json
 import os
 import re
@@ -41,8 +42,11 @@ MUTATIONS = [
     ("exceed-demand", "a worker of a pipeline asks for more than it may", "tiebeam-pipeline", "any_graph_matches_a_plain_computation"),
 ]
 
-# A mistake may also make a test wait for ever.
-TIMEOUT_S = 90
+# How long a test may take without a mistake.
+PASSING_TIMEOUT_S = 900
+
+# A mistake may also make a test wait for ever. A test counts as waiting after three times its usual time, and at least this long.
+WAITING_MIN_S = 90
 
 
 def test_binaries() -> dict[str, str]:
@@ -55,7 +59,7 @@ def test_binaries() -> dict[str, str]:
     return {os.path.basename(os.path.dirname(program["manifest_path"])): program["executable"] for program in programs}
 
 
-def run(binary, crate, test, mutation):
+def run(binary, crate, test, mutation, timeout_s):
     """Returns whether the test passed, and the first line of its failure."""
     environment = dict(os.environ, RUST_BACKTRACE="0")
     environment.pop("TIEBEAM_MUTATION", None)
@@ -63,7 +67,7 @@ def run(binary, crate, test, mutation):
         environment["TIEBEAM_MUTATION"] = mutation
     try:
         ended = subprocess.run(
-            [binary, test], cwd=f"crates/{crate}", env=environment, capture_output=True, text=True, errors="replace", timeout=TIMEOUT_S, check=False
+            [binary, test], cwd=f"crates/{crate}", env=environment, capture_output=True, text=True, errors="replace", timeout=timeout_s, check=False
         )
     except subprocess.TimeoutExpired:
         return False, "waits for ever"
@@ -71,6 +75,16 @@ def run(binary, crate, test, mutation):
         sys.exit(f"{crate} has no test {test}")
     reason = re.search(r"panicked at [^\n]*\n([^\n]+)", ended.stdout + ended.stderr)
     return ended.returncode == 0, reason.group(1).strip() if reason else ""
+
+
+@functools.cache
+def usual_seconds(binary: str, crate: str, test: str) -> float:
+    """Returns how long a test takes without a mistake, and exits if it fails then."""
+    began = time.monotonic()
+    passes, reason = run(binary, crate, test, None, PASSING_TIMEOUT_S)
+    if not passes:
+        sys.exit(f"test {test} of {crate} fails without a mistake: {reason}")
+    return time.monotonic() - began
 
 
 def main():
@@ -81,11 +95,9 @@ def main():
     print(f"{'mistake':26} {'what it does':56} {'noticed':>9}  by")
     for mutation, what, crate, test in selected:
         binary = binaries[crate]
-        passes, reason = run(binary, crate, test, None)
-        if not passes:
-            sys.exit(f"test {test} of {crate} fails without a mistake: {reason}")
+        timeout_s = max(WAITING_MIN_S, 3 * usual_seconds(binary, crate, test))
         began = time.monotonic()
-        passes, reason = run(binary, crate, test, mutation)
+        passes, reason = run(binary, crate, test, mutation, timeout_s)
         missed += passes
         noticed = "NO" if passes else f"{time.monotonic() - began:.1f} s"
         print(f"{mutation:26} {what:56} {noticed:>9}  {crate}: {test}: {reason[:90]}", flush=True)
