@@ -34,10 +34,10 @@ MUTATIONS = [
     ("lose-monitor", "an actor's end isn't reported to those who monitor it", "tiebeam-actor", "several_monitors_of_a_pair_fire_each_once"),
     ("start-twice", "a workflow is started again under the same id", "tiebeam-workflow", "outcome_is_exact_although_leaders_die"),
     ("sleep-on-report", "a workflow falls asleep with a worker's report unread", "tiebeam-sim", "whole_nodes_keep_their_records_and_end_their_workflows"),
-    ("reply-before-commit", "a durable actor answers before its commit", "tiebeam-sim", "transfers_among_durable_actors_happen_once"),
+    ("reply-before-commit", "a durable actor answers before its commit", "tiebeam", "call_is_not_answered_without_a_majority_to_commit_it"),
     ("forget-reply", "a repeated call of a durable actor runs again", "tiebeam", "transfers_happen_once_while_a_core_and_an_edge_are_killed"),
     ("deliver-twice", "a repeated message between durable actors arrives again", "tiebeam", "transfers_happen_once_while_a_core_and_an_edge_are_killed"),
-    ("publish-twice", "a new leader publishes a durable actor's records again", "tiebeam", "transfers_happen_once_while_a_core_and_an_edge_are_killed"),
+    ("publish-twice", "a new leader publishes a durable actor's records again", "tiebeam", "record_that_another_leader_has_published_is_not_published_again"),
     ("drop-unhandled-events", "a crashed worker of a pipeline loses its events", "tiebeam-pipeline", "crashed_worker_loses_and_repeats_nothing"),
     ("exceed-demand", "a worker of a pipeline asks for more than it may", "tiebeam-pipeline", "any_graph_matches_a_plain_computation"),
 ]

@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::{join, join_all};
+use tiebeam::topics::Record;
+use tiebeam::topics::producer::ProducerConfig;
 
 use super::Account;
 use super::cluster::{Cluster, until};
@@ -40,6 +42,47 @@ async fn transfers_happen_once_while_a_core_and_an_edge_are_killed() {
         assert_eq!(accounts.get(key.to_string()).balance().await, Ok(100), "account {key}");
     }
     assert_eq!(cluster.records("payments").await.len() as u64, ACCOUNTS * EACH);
+}
+
+#[tokio::test]
+async fn call_is_not_answered_without_a_majority_to_commit_it() {
+    let mut cluster = Cluster::start(3, &[Account::APP]).await;
+    // So many that the first core leads the partitions of some.
+    let accounts: Vec<_> = (0..100).map(|key| cluster.of::<Account>().get(key.to_string())).collect();
+    let credit_all = async |seconds| {
+        join_all(accounts.iter().map(async |of| of.credit(1).timeout(Duration::from_secs(seconds)).await)).await
+    };
+    assert!(credit_all(170).await.iter().all(|balance| *balance == Ok(1)));
+    cluster.kill("core-2");
+    cluster.kill("core-3");
+    // Their threads may still finish what they have begun.
+    tiebeam_world::sleep(Duration::from_millis(200)).await;
+    assert_eq!(credit_all(2).await.into_iter().flatten().count(), 0);
+}
+
+/// The test acts as another leader, which has published a record and couldn't commit that it has.
+#[tokio::test]
+async fn record_that_another_leader_has_published_is_not_published_again() {
+    let cluster = Cluster::start(1, &[Account::APP]).await;
+    let (topics, ada) = (cluster.handle().topics(), cluster.of::<Account>().get("ada"));
+    topics.create("payments", 1).await.unwrap();
+    ada.credit(9).await.unwrap();
+    ada.pay("bob", 1).await.unwrap();
+    cluster.until_idle().await;
+    for partition in 0..16 {
+        let name = format!("tiebeam-durable-{partition}");
+        let producer = topics.named_producer("payments", &name, ProducerConfig::default()).await.unwrap();
+        if producer.appended(0).await.unwrap() == 1 {
+            producer.send(Record::new("by the other leader")).await.unwrap();
+            producer.flush().await.unwrap();
+        }
+    }
+    for cents in [2, 3] {
+        ada.pay("bob", cents).await.unwrap();
+    }
+    cluster.until_idle().await;
+    let values: Vec<_> = cluster.records("payments").await.into_iter().map(|record| record.value.unwrap()).collect();
+    assert_eq!(values, ["1", "by the other leader", "3"]);
 }
 
 #[test]
