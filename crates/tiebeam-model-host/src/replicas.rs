@@ -82,6 +82,7 @@ pub(crate) struct Owner {
     pub(crate) replicas: Replicas,
     id: u64,
     pub(crate) declaration: Declaration,
+    #[cfg_attr(not(feature = "onnx"), expect(dead_code, reason = "only that engine checks its limit in a trial"))]
     pub(crate) is_trial: bool,
     pub(crate) downloaded: Arc<AtomicU64>,
     pub(crate) metrics: Arc<ModelMetrics>,
