@@ -261,7 +261,7 @@ impl Broker {
             let reply = tiebeam_world::timeout(timeout, local).await.map_err(|_| ResponseError::RequestTimedOut)?;
             match reply {
                 Some(reply) => return produce_result(Ok(reply), batch.append_time_ms()),
-                // The next leader may have the batch, and wouldn't recognise a repetition. Its producer decides.
+                // The next leader may have the batch, and can't deduplicate it. Only the producer may retry.
                 None if is_appended && batch.producer().is_none() => return Err(ResponseError::RequestTimedOut.into()),
                 None => turn.withdraw(),
             }

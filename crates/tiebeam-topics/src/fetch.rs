@@ -239,7 +239,7 @@ fn write_epochs(partition: &Partition, batches: &[StoredBatch], mut bytes: &mut 
 
 /// Returns whether the records from `offset` on are few, and in the log's cache.
 fn is_quick_to_read(group: &Group<Partition>, offset: Offset) -> bool {
-    /// Copying this much takes about as long as the way to another thread and back.
+    /// Limits how long a read keeps an async worker from its other tasks.
     const BYTES_MAX: usize = 256 * 1024;
     match group.read(|partition| partition.source(offset, 1)) {
         Source::Log(locations) => locations.first().is_none_or(|first| group.is_cached(first.index, BYTES_MAX)),

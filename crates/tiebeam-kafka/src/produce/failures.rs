@@ -16,7 +16,7 @@ use tiebeam_world::{lock, now};
 /// The most batches that a node remembers; beyond that, it forgets all.
 const KNOWN_MAX: usize = 100_000;
 
-/// How long a failure counts. The batches that were in flight behind it have ended by then, and its repetition may have
+/// When a failure expires. The batches that were in flight behind it have ended by then, and its retry may have
 /// succeeded through another node.
 const KNOWN_FOR: Duration = Duration::from_mins(5);
 
@@ -62,7 +62,7 @@ impl FailedBatches {
 mod tests {
     use super::*;
 
-    /// Fails if a producer whose repetition went through another node is refused for good by a partition that has
+    /// Fails if a producer whose retry went through another node is refused for good by a partition that has
     /// forgotten it.
     #[tokio::test(start_paused = true)]
     async fn failure_holds_back_later_batches_only_for_a_while() {
