@@ -16,7 +16,7 @@ use tiebeam_cluster::{Cluster, RequestError, Service};
 use tiebeam_layout::LayoutManager;
 use tiebeam_metrics::Scrape;
 use tiebeam_subsystem::{Context, Replicas};
-use tiebeam_wire::{ClusterVersion, GroupId, NodeId, Role};
+use tiebeam_wire::{ClusterVersion, GroupId, Instant, NodeId, Role};
 
 use self::clock::ClockCheck;
 use self::version::Versions;
@@ -33,12 +33,22 @@ const EDGES_WAIT: Duration = Duration::from_secs(15);
 /// The result of probing one node.
 #[derive(Clone, Copy, Debug)]
 enum Outcome {
-    /// The node answered. Its clock is `ahead_ms` ahead of this node's.
-    Answered { answer: ProbeAnswer, ahead_ms: i64 },
+    /// The node answered. It read its wall clock at about `read_at`, by this node's monotonic clock. This node's wall
+    /// clock can't serve for that, because it may be set while the other probes of a round are still under way.
+    Answered { answer: ProbeAnswer, read_at: Instant },
     /// The node's program is older than probes, so it supports [`ClusterVersion::V2`] alone.
     Unsupported,
     /// The node didn't answer.
     Silent,
+}
+
+impl Outcome {
+    /// Returns what the node's wall clock shows now, if it has answered.
+    fn wall_clock_ms(&self) -> Option<i64> {
+        let Self::Answered { answer, read_at } = self else { return None };
+        let since_ms = i64::try_from(tiebeam_world::now().since(*read_at).as_millis()).unwrap_or(i64::MAX);
+        Some(answer.wall_clock_ms.saturating_add(since_ms))
+    }
 }
 
 /// Keeps the cluster's version and clock of this node up to date.
@@ -144,7 +154,7 @@ impl Probes {
 
     async fn probe(&self, node: NodeId, version: ClusterVersion) -> Outcome {
         if node == self.cluster.node() {
-            return Outcome::Answered { answer: self.own_answer(), ahead_ms: 0 };
+            return Outcome::Answered { answer: self.own_answer(), read_at: tiebeam_world::now() };
         }
         let sent = tiebeam_world::now();
         let answer = match self.cluster.request(node, Service::ADMIN, Probe { version }.encode(), ANSWER_TIMEOUT).await
@@ -154,9 +164,11 @@ impl Probes {
             Err(_) => return Outcome::Silent,
         };
         let Some(answer) = answer else { return Outcome::Unsupported };
-        let way_back_ms = i64::try_from(tiebeam_world::now().since(sent).as_millis() / 2).unwrap_or(0);
-        let ahead_ms = answer.wall_clock_ms.saturating_add(way_back_ms).saturating_sub(tiebeam_world::wall_clock_ms());
-        Outcome::Answered { answer, ahead_ms }
+        match tiebeam_world::now().since(sent) {
+            // This node was paused, and can't tell when the other one read its clock.
+            round_trip if round_trip > ANSWER_TIMEOUT => Outcome::Silent,
+            round_trip => Outcome::Answered { answer, read_at: sent + round_trip / 2 },
+        }
     }
 }
 

@@ -54,11 +54,10 @@ impl ClockCheck {
 
     /// Takes the outcomes of probing all voters. Without a result, the time that was last agreed on keeps running.
     pub(super) fn compare(&self, me: NodeId, outcomes: &BTreeMap<NodeId, Outcome>) {
-        let ahead_ms = outcomes.values().filter_map(|outcome| match outcome {
-            Outcome::Answered { ahead_ms, .. } => Some(*ahead_ms),
-            Outcome::Unsupported | Outcome::Silent => None,
-        });
-        let ahead_ms: Vec<i64> = ahead_ms.collect();
+        // Read once, so that it cancels out of the agreed time.
+        let own_ms = tiebeam_world::wall_clock_ms();
+        let ahead_ms: Vec<i64> =
+            outcomes.values().filter_map(|outcome| Some(outcome.wall_clock_ms()?.saturating_sub(own_ms))).collect();
         // Older programs can't tell their time, so they abstain.
         let older = outcomes.values().filter(|outcome| matches!(outcome, Outcome::Unsupported)).count();
         let mut voters = outcomes.len() - older;
@@ -73,7 +72,7 @@ impl ClockCheck {
             Verdict::NoMajority => return,
             Verdict::Contradictory => {}
             Verdict::Ahead(_) if is_alone => self.clock.trust_own(),
-            Verdict::Ahead(ms) => self.clock.set_agreed(tiebeam_world::wall_clock_ms().saturating_add(ms)),
+            Verdict::Ahead(ms) => self.clock.set_agreed(own_ms.saturating_add(ms)),
         }
         let before = std::mem::replace(&mut *lock(&self.last), verdict);
         if verdict.is_alarming() != before.is_alarming() || before == Verdict::Contradictory && verdict != before {
@@ -135,6 +134,24 @@ mod tests {
 
     const DAY: i64 = 24 * 60 * 60 * 1000;
 
+    /// Returns the answer of a node whose clock is `ahead_ms` ahead of this node's.
+    fn at(ahead_ms: i64) -> Outcome {
+        let (wall_clock_ms, version) = (tiebeam_world::wall_clock_ms() + ahead_ms, ClusterVersion::V3);
+        let answer =
+            ProbeAnswer { wall_clock_ms, version, supported: version, is_founding: false, is_clock_verified: true };
+        Outcome::Answered { answer, read_at: tiebeam_world::now() }
+    }
+
+    /// On paused time the wall clock stands still while the monotonic one advances, as if it had been set back.
+    #[tokio::test(start_paused = true)]
+    async fn own_clock_that_is_set_during_a_round_does_not_move_the_agreed_time() {
+        let clock = ClusterClock::default();
+        let (check, outcomes) = (ClockCheck::new(clock.clone()), [at(0), at(0), Outcome::Silent]);
+        tiebeam_world::sleep(Duration::from_hours(24)).await;
+        check.compare(NodeId(1), &(1..).map(NodeId).zip(outcomes).collect());
+        assert_eq!((clock.now_ms() - tiebeam_world::wall_clock_ms() + DAY / 2) / DAY, 1);
+    }
+
     #[test]
     fn minority_of_wrong_clocks_never_decides() {
         for (ahead_ms, voters, verdict) in [
@@ -154,10 +171,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn quorum_with_an_older_program_does_not_wait_for_ever_for_a_core_that_is_down() {
-        let (version, clock) = (ClusterVersion::V2, ClusterClock::default());
-        let answer =
-            ProbeAnswer { wall_clock_ms: 0, version, supported: version, is_founding: false, is_clock_verified: true };
-        let outcomes = [Outcome::Answered { answer, ahead_ms: 0 }, Outcome::Unsupported, Outcome::Silent];
+        let (clock, outcomes) = (ClusterClock::default(), [at(0), Outcome::Unsupported, Outcome::Silent]);
         let (check, outcomes) = (ClockCheck::new(clock.clone()), (1..).map(NodeId).zip(outcomes).collect());
         check.compare(NodeId(1), &outcomes);
         assert_eq!(clock.verified_now_ms(), None);
@@ -168,10 +182,7 @@ mod tests {
 
     #[test]
     fn node_that_is_ten_days_ahead_decides_nothing_until_it_has_the_time_of_the_others() {
-        let (version, clock) = (ClusterVersion::V3, ClusterClock::default());
-        let answer =
-            ProbeAnswer { wall_clock_ms: 0, version, supported: version, is_founding: false, is_clock_verified: true };
-        let at = |ahead_ms| Outcome::Answered { answer, ahead_ms };
+        let clock = ClusterClock::default();
         let check = ClockCheck::new(clock.clone());
         let days_behind = |outcomes: [Outcome; 3]| {
             check.compare(NodeId(1), &(1..).map(NodeId).zip(outcomes).collect());

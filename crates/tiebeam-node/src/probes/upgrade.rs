@@ -18,15 +18,13 @@ impl Probes {
         let up = members.iter().filter(|member| member.live).map(|member| (member.node, member.role));
         let roles: BTreeMap<NodeId, Role> = cores.chain(up).collect();
         let outcomes = self.probe_all(roles.keys().copied(), self.cluster.version()).await;
-        let own_skew_ms = tiebeam_world::wall_clock_ms().saturating_sub(self.cluster.clock().now_ms());
         let view = |(node, outcome): (NodeId, Outcome)| {
-            let (version, supported, clock_skew_ms) = match outcome {
-                Outcome::Answered { answer, ahead_ms } => {
-                    (Some(answer.version.0), Some(answer.supported.0), Some(ahead_ms.saturating_add(own_skew_ms)))
-                }
-                Outcome::Unsupported => (Some(ClusterVersion::V2.0), Some(ClusterVersion::V2.0), None),
-                Outcome::Silent => (None, None, None),
+            let (version, supported) = match outcome {
+                Outcome::Answered { answer, .. } => (Some(answer.version.0), Some(answer.supported.0)),
+                Outcome::Unsupported => (Some(ClusterVersion::V2.0), Some(ClusterVersion::V2.0)),
+                Outcome::Silent => (None, None),
             };
+            let clock_skew_ms = outcome.wall_clock_ms().map(|ms| ms.saturating_sub(self.cluster.clock().now_ms()));
             let name = members.iter().find(|member| member.node == node).map(|member| member.name.clone());
             let (id, name, role) = (node.0, name.unwrap_or_default(), roles[&node].to_string());
             let waits_for_time = matches!(outcome, Outcome::Answered { answer, .. } if !answer.is_clock_verified);
