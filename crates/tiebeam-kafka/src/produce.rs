@@ -248,6 +248,7 @@ impl Broker {
         };
         let in_term = turn.wait_for_append().await;
         let began = tiebeam_world::now();
+        let left = || timeout.saturating_sub(tiebeam_world::now().since(began));
         if let (Command::Produce(produce), [batch]) = (current(), &batches[..]) {
             let (lock, mut is_appended) = (self.append_locks.of(partition.group), false);
             let local = async {
@@ -262,13 +263,17 @@ impl Broker {
             match reply {
                 Some(reply) => return produce_result(Ok(reply), batch.append_time_ms()),
                 // The next leader may have the batch, and can't deduplicate it. Only the producer may retry.
-                None if is_appended && batch.producer().is_none() => return Err(ResponseError::RequestTimedOut.into()),
+                None if is_appended && batch.producer().is_none() => {
+                    // Wait for that leader. If the topic was deleted, there is none, and the caller reports that.
+                    drop(tiebeam_world::timeout(left(), Box::pin(self.topics.extent(partition))).await);
+                    return Err(ResponseError::RequestTimedOut.into());
+                }
                 None => turn.withdraw(),
             }
         }
         turn.wait_for_outcome().await;
-        let (command, left) = (current(), timeout.saturating_sub(tiebeam_world::now().since(began)));
-        self.append_batches(partition, batches, command, left).await
+        let command = current();
+        self.append_batches(partition, batches, command, left()).await
     }
 
     /// Stages records until their transaction ends. They get their offsets, and the cluster's time, at the commit.
