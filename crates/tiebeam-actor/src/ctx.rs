@@ -1,7 +1,6 @@
 //! The handle through which an actor acts on its own process. Methods of [`Ctx`] that return an [`Addr`](crate::Addr),
 //! an [`Alias`](crate::Alias) or a [`Starter`](crate::Starter) are defined beside those types.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
@@ -10,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::FutureExt;
-use tiebeam_world::{Task, TaskGuard};
+use tiebeam_world::Task;
 
 use crate::actor::Dispatch;
 use crate::message::CastMessage;
@@ -21,6 +20,7 @@ use crate::raw::envelope::Envelope;
 use crate::raw::mailbox::Queue;
 use crate::relations::Relations;
 use crate::signal::Signal;
+use crate::timers::Timers;
 use crate::{Actor, ChildStatus, ExitKind, ExitReason, Info, Pid, Ref, System};
 
 /// How many tasks one actor may run at once. An actor that starts more leaks them, and panics.
@@ -43,8 +43,7 @@ pub struct Ctx<A: Actor> {
 /// Fields that few actors need.
 pub(crate) struct CtxExtras<A: Actor> {
     tasks: Vec<Task<()>>,
-    timers: BTreeMap<u64, TaskGuard>,
-    last_timer: u64,
+    timers: Timers,
     /// The timer of [`Ctx::set_timeout`].
     timeout: Option<u64>,
     /// Messages of [`Ctx::continue_with`]; handled before all other messages.
@@ -57,8 +56,7 @@ impl<A: Actor> Default for CtxExtras<A> {
     fn default() -> Self {
         Self {
             tasks: Vec::new(),
-            timers: BTreeMap::new(),
-            last_timer: 0,
+            timers: Timers::default(),
             timeout: None,
             continuations: Queue::default(),
             wants_hibernation: false,
@@ -146,7 +144,7 @@ impl<A: Actor> Ctx<A> {
     }
 
     /// Delivers [`Info::Timer`](crate::Info::Timer) with `tag` to this actor after `delay`, behind the messages that
-    /// wait then. The timer ends with the actor.
+    /// wait then. An actor's timers fire in the order of their deadlines, and end with the actor.
     ///
     /// # Panics
     /// If the actor already has [`TIMERS_MAX`] timers.
@@ -154,15 +152,7 @@ impl<A: Actor> Ctx<A> {
         let (process, pid) = (self.process(), self.pid());
         let extras = self.extras.get_or_insert_default();
         assert!(extras.timers.len() < TIMERS_MAX, "actor {pid} has reached its limit of {TIMERS_MAX} timers");
-        extras.last_timer += 1;
-        let id = extras.last_timer;
-        let timer = tiebeam_world::spawn("actor.timer", async move {
-            tiebeam_world::sleep(delay).await;
-            // Fails only if the actor has ended.
-            let _ = process.signal(Signal::Timer { id, tag });
-        });
-        extras.timers.insert(id, timer.into_guard());
-        TimerId(id)
+        TimerId(extras.timers.start(process, delay, tag))
     }
 
     /// Delivers [`Info::Timeout`](crate::Info::Timeout) to this actor if nothing arrives for `delay` after the current
@@ -172,7 +162,7 @@ impl<A: Actor> Ctx<A> {
         let TimerId(id) = self.send_after(delay, 0);
         let extras = self.extras.get_or_insert_default();
         if let Some(previous) = extras.timeout.replace(id) {
-            extras.timers.remove(&previous);
+            extras.timers.remove(previous);
         }
     }
 
@@ -205,7 +195,7 @@ impl<A: Actor> Ctx<A> {
     /// Cancels a timer. Its [`Info::Timer`](crate::Info::Timer) is not delivered, even if it already waits to be
     /// handled. Returns whether the timer was still pending.
     pub fn cancel_timer(&mut self, timer: TimerId) -> bool {
-        self.extras.as_mut().is_some_and(|extras| extras.timers.remove(&timer.0).is_some())
+        self.extras.as_mut().is_some_and(|extras| extras.timers.remove(timer.0))
     }
 
     /// Runs `work` concurrently with the actor's handlers, and cancels it when the actor ends. To return a result, let
@@ -256,7 +246,9 @@ impl<A: Actor> Ctx<A> {
     /// Returns the notification of a timer that fired; `None` if the timer was cancelled.
     pub(crate) fn timer_fired(&mut self, id: u64, tag: u64) -> Option<Info> {
         let extras = self.extras.as_mut()?;
-        extras.timers.remove(&id)?;
+        if !extras.timers.remove(id) {
+            return None;
+        }
         Some(if extras.timeout.take_if(|timeout| *timeout == id).is_some() { Info::Timeout } else { Info::Timer(tag) })
     }
 
@@ -266,7 +258,7 @@ impl<A: Actor> Ctx<A> {
         if !extras.timeout.is_some_and(|timeout| next.is_timer(timeout))
             && let Some(timeout) = extras.timeout.take()
         {
-            extras.timers.remove(&timeout);
+            extras.timers.remove(timeout);
         }
     }
 

@@ -43,6 +43,7 @@ mod process;
 mod relations;
 mod scheduler;
 mod signal;
+mod timers;
 
 // All processes of a node.
 mod reply;

@@ -161,6 +161,36 @@ async fn timers_fire_in_time_and_can_be_cancelled() {
     assert_eq!(a.recorded().await, []);
 }
 
+/// Fails if a delay counts from the start of the timer's task, or if overdue timers fire in the order of their tasks.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn timers_of_a_busy_node_fire_in_the_order_of_their_deadlines() {
+    let system = system(1);
+    let mut a = probe(&system).await;
+    a.run(|ctx| {
+        ctx.send_after(Duration::from_millis(200), 1);
+        let busy_until = tiebeam_world::now() + Duration::from_millis(250);
+        while tiebeam_world::now() < busy_until {
+            std::hint::spin_loop();
+        }
+        ctx.send_after(Duration::ZERO, 2);
+    })
+    .await;
+    let mut fired = Vec::new();
+    while fired.len() < 2 {
+        fired.extend(a.recorded().await);
+    }
+    assert_eq!(fired, [1, 2].map(|tag| Recorded::Info(Info::Timer(tag))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn timers_with_the_same_deadline_fire_in_the_order_of_their_starts() {
+    let system = system(1);
+    let mut a = probe(&system).await;
+    a.run(|ctx| (0..1_000).for_each(|tag| _ = ctx.send_after(Duration::from_secs(1), tag))).await;
+    tiebeam_world::sleep(Duration::from_secs(2)).await;
+    assert_eq!(a.recorded().await, (0..1_000).map(|tag| Recorded::Info(Info::Timer(tag))).collect::<Vec<_>>());
+}
+
 /// Counts as alive until it is dropped.
 struct Alive(Arc<AtomicBool>);
 
