@@ -166,12 +166,13 @@ impl Jobs {
         self.kv.txn(&Txn { compare, ..Txn::of(vec![put]) }).await.map(drop).map_err(unavailable)
     }
 
-    /// Deletes the keys of the jobs that have expired, a page at a time.
+    /// Deletes the keys of the jobs that have expired, a page at a time. None has while the time is unverified.
     ///
     /// # Errors
     /// If the key store doesn't answer.
     pub async fn expire(&self) -> Result<(), ModelError> {
-        let oldest = format!("{:012x}", (self.topics.now_ms() - RETENTION_MS).max(0));
+        let Some(now_ms) = self.topics.verified_now_ms() else { return Ok(()) };
+        let oldest = format!("{:012x}", (now_ms - RETENTION_MS).max(0));
         let expired = Keys::Range(result_key(""), result_key(&oldest));
         while let Some(last) = self.kv.range(&expired, "", 1_000).await.map_err(unavailable)?.pairs.pop() {
             self.kv.delete(Keys::Range(result_key(""), format!("{} ", last.key))).await.map_err(unavailable)?;

@@ -229,6 +229,13 @@ impl Topics {
         self.inner.client.clock().now_ms()
     }
 
+    /// Returns the cluster's time if a majority has agreed on it. Use this to decide what can't be undone.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn verified_now_ms(&self) -> Option<i64> {
+        self.inner.client.clock().verified_now_ms()
+    }
+
     /// Writes the metrics of this client and its clones.
     #[doc(hidden)]
     pub fn measure(&self, scrape: &mut Scrape) {

@@ -67,3 +67,24 @@ async fn programs_embed_submit_jobs_that_survive_a_restart_and_run_stages() {
     running.stop().await;
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn results_of_jobs_expire_only_by_a_verified_time() {
+    let (node, _dir) = site::start().await;
+    let (handle, key) = (node.handle(), "tiebeam/models/results/000000000001-0-m");
+    let (clock, models) = (handle.cluster().clock(), handle.models());
+    // The node's next round of probes verifies the clock again, and may do so before the expiry.
+    loop {
+        handle.kv().put(key, "0").await.unwrap();
+        clock.set_unverified();
+        models.jobs().expire().await.unwrap();
+        if clock.verified_now_ms().is_none() {
+            break;
+        }
+    }
+    assert!(handle.kv().get(key).await.unwrap().is_some());
+    clock.trust_own();
+    models.jobs().expire().await.unwrap();
+    assert!(handle.kv().get(key).await.unwrap().is_none());
+    node.stop().await;
+}
