@@ -78,7 +78,7 @@ impl Probes {
             return;
         }
         self.is_alone.store(true, Ordering::Relaxed);
-        self.cluster.clock().trust_own();
+        self.clock.trust_own();
         if self.versions.is_founding() {
             self.versions.adopt(ClusterVersion::NEWEST).await;
         }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tiebeam_metrics::Scrape;
@@ -44,12 +45,21 @@ pub(super) struct ClockCheck {
     started: Instant,
     /// The last verdict of a majority.
     last: Mutex<Verdict>,
+    /// Whether the cluster's clock follows this node's wall clock.
+    trusts_own: AtomicBool,
 }
 
 impl ClockCheck {
     pub(super) fn new(clock: ClusterClock) -> Self {
         clock.set_unverified();
-        Self { clock, started: tiebeam_world::now(), last: Mutex::new(Verdict::NoMajority) }
+        let (last, trusts_own) = (Mutex::new(Verdict::NoMajority), AtomicBool::new(false));
+        Self { clock, started: tiebeam_world::now(), last, trusts_own }
+    }
+
+    /// Follows this node's wall clock until there is another one to compare with.
+    pub(super) fn trust_own(&self) {
+        self.trusts_own.store(true, Ordering::Relaxed);
+        self.clock.trust_own();
     }
 
     /// Takes the outcomes of probing all voters. Without a result, the time that was last agreed on keeps running.
@@ -67,11 +77,15 @@ impl ClockCheck {
             voters = ahead_ms.len();
         }
         let is_alone = !outcomes.is_empty() && (voters == 0 || voters == 1 && outcomes.contains_key(&me));
+        if !is_alone && self.trusts_own.swap(false, Ordering::Relaxed) {
+            // Its time counts as the last agreed one, even if the new voters never agree with it.
+            self.clock.set_agreed(own_ms);
+        }
         let verdict = if is_alone { Verdict::Ahead(0) } else { majority_time(ahead_ms, voters) };
         match verdict {
             Verdict::NoMajority => return,
             Verdict::Contradictory => {}
-            Verdict::Ahead(_) if is_alone => self.clock.trust_own(),
+            Verdict::Ahead(_) if is_alone => self.trust_own(),
             Verdict::Ahead(ms) => self.clock.set_agreed(own_ms.saturating_add(ms)),
         }
         let before = std::mem::replace(&mut *lock(&self.last), verdict);
@@ -150,6 +164,18 @@ mod tests {
         tiebeam_world::sleep(Duration::from_hours(24)).await;
         check.compare(NodeId(1), &(1..).map(NodeId).zip(outcomes).collect());
         assert_eq!((clock.now_ms() - tiebeam_world::wall_clock_ms() + DAY / 2) / DAY, 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_voter_stops_following_its_wall_clock_when_it_gets_company() {
+        for other in [Outcome::Silent, at(10 * DAY)] {
+            let clock = ClusterClock::default();
+            let check = ClockCheck::new(clock.clone());
+            check.compare(NodeId(1), &[(NodeId(1), at(0))].into());
+            check.compare(NodeId(1), &[(NodeId(1), at(0)), (NodeId(2), other)].into());
+            tiebeam_world::sleep(Duration::from_hours(24)).await;
+            assert_eq!((clock.now_ms() - tiebeam_world::wall_clock_ms() + DAY / 2) / DAY, 1, "{other:?}");
+        }
     }
 
     #[test]
