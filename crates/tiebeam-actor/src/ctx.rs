@@ -144,7 +144,8 @@ impl<A: Actor> Ctx<A> {
     }
 
     /// Delivers [`Info::Timer`](crate::Info::Timer) with `tag` to this actor after `delay`, behind the messages that
-    /// wait then. An actor's timers fire in the order of their deadlines, and end with the actor.
+    /// wait then. An actor's timers fire in the order of their deadlines, and end with the actor. A timer without
+    /// a delay fires at once, so an actor that always starts another one keeps a core busy.
     ///
     /// # Panics
     /// If the actor already has [`TIMERS_MAX`] timers.

@@ -264,7 +264,7 @@ impl Broker {
                 Some(reply) => return produce_result(Ok(reply), batch.append_time_ms()),
                 // The next leader may have the batch, and can't deduplicate it. Only the producer may retry.
                 None if is_appended && batch.producer().is_none() => {
-                    // Wait for that leader. If the topic was deleted, there is none, and the caller reports that.
+                    // Wait up to 5 s for that leader. A deleted topic gets none, and the caller notices that meanwhile.
                     drop(tiebeam_world::timeout(left(), Box::pin(self.topics.extent(partition))).await);
                     return Err(ResponseError::RequestTimedOut.into());
                 }

@@ -175,8 +175,8 @@ async fn timers_of_a_busy_node_fire_in_the_order_of_their_deadlines() {
         ctx.send_after(Duration::ZERO, 2);
     })
     .await;
-    let mut fired = Vec::new();
-    while fired.len() < 2 {
+    let (mut fired, deadline) = (Vec::new(), tiebeam_world::now() + Duration::from_secs(30));
+    while fired.len() < 2 && tiebeam_world::now() < deadline {
         fired.extend(a.recorded().await);
     }
     assert_eq!(fired, [1, 2].map(|tag| Recorded::Info(Info::Timer(tag))));
