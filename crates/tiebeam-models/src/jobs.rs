@@ -166,7 +166,7 @@ impl Jobs {
         self.kv.txn(&Txn { compare, ..Txn::of(vec![put]) }).await.map(drop).map_err(unavailable)
     }
 
-    /// Deletes the keys of the jobs that have expired, a page at a time. None has while the time is unverified.
+    /// Deletes the keys of the jobs that have expired, a page at a time. Does nothing while the time is unverified.
     ///
     /// # Errors
     /// If the key store doesn't answer.

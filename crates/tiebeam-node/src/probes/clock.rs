@@ -78,7 +78,7 @@ impl ClockCheck {
         }
         let is_alone = !outcomes.is_empty() && (voters == 0 || voters == 1 && outcomes.contains_key(&me));
         if !is_alone && self.trusts_own.swap(false, Ordering::Relaxed) {
-            // Its time counts as the last agreed one, even if the new voters never agree with it.
+            // Go on by the monotonic clock until a majority agrees, so that a jump of the wall clock has no effect.
             self.clock.set_agreed(own_ms);
         }
         let verdict = if is_alone { Verdict::Ahead(0) } else { majority_time(ahead_ms, voters) };
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_voter_stops_following_its_wall_clock_when_it_gets_company() {
+    async fn only_voter_stops_following_its_wall_clock_when_another_voter_joins() {
         for other in [Outcome::Silent, at(10 * DAY)] {
             let clock = ClusterClock::default();
             let check = ClockCheck::new(clock.clone());
