@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use quinn::crypto::rustls::QuicServerConfig;
-use quinn::{Connection, Incoming, TransportConfig, VarInt};
+use quinn::{Connection, Incoming, RecvStream, SendStream, TransportConfig, VarInt};
 use rustls_pki_types::CertificateDer;
 use tiebeam_wire::codec;
 use tokio::sync::Semaphore;
@@ -112,7 +112,9 @@ async fn serve(local: &LocalNode, config: &JoinServerConfig, incoming: Incoming)
         tls_config(local, &config.authority).map_err(|error| Refusal::local(Reason::Protocol, error.to_string()))?;
     let connecting = incoming.accept_with(Arc::new(server)).map_err(|error| Refusal::from_quic(&error))?;
     let connection = connecting.await.map_err(|error| Refusal::from_quic(&error))?;
-    let result = handle_request(config, &connection, address).await;
+    // The stream must outlive the refusal below. Dropping it ends it, and the client could see that end first.
+    let (mut send, mut recv) = connection.accept_bi().await.map_err(|error| Refusal::from_quic(&error))?;
+    let result = handle_request(config, &connection, (&mut send, &mut recv), address).await;
     if let Err(refusal) = &result {
         // Don't tell the client whether the token is unknown, used, expired or wrong.
         connection.close(refusal.reason.code(), refusal.reason.to_string().as_bytes());
@@ -123,10 +125,10 @@ async fn serve(local: &LocalNode, config: &JoinServerConfig, incoming: Incoming)
 async fn handle_request(
     config: &JoinServerConfig,
     connection: &Connection,
+    (send, recv): (&mut SendStream, &mut RecvStream),
     address: SocketAddr,
 ) -> Result<(), Refusal> {
     let protocol = |detail: &str| Refusal::local(Reason::Protocol, detail);
-    let (mut send, mut recv) = connection.accept_bi().await.map_err(|error| Refusal::from_quic(&error))?;
     let mut length = [0; 2];
     recv.read_exact(&mut length).await.map_err(|_| protocol("request is truncated"))?;
     let size = usize::from(u16::from_be_bytes(length));

@@ -93,6 +93,22 @@ async fn repeated_wrong_secrets_invalidate_the_token() {
     }
 }
 
+/// Fails if the end of the stream can overtake the refusal. That needs another thread at the right moment, so the
+/// clients compete for the processors.
+#[tokio::test(flavor = "multi_thread", worker_threads = 8)]
+async fn refusal_always_arrives_with_its_reason() {
+    let fixture = fixture();
+    let token = fixture.token(7);
+    join(fixture.server, &token).await.unwrap();
+    let client = async || {
+        for _ in 0..100 {
+            let error = join(fixture.server, &token).await.unwrap_err();
+            assert!(matches!(error, JoinError::Refused { .. }), "{error:?}");
+        }
+    };
+    tokio::join!(client(), client(), client(), client());
+}
+
 /// The join server only accepts joining nodes, and the node's regular socket only accepts nodes with a certificate.
 #[tokio::test(flavor = "multi_thread")]
 async fn join_server_and_node_endpoint_refuse_each_others_clients() {
