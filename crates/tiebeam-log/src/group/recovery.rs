@@ -18,6 +18,9 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a replica that delays its node's start checks whether its group has a majority.
 const MAJORITY_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The pause before a leader that didn't answer in time is asked again how much it has applied.
+const SLOW_LEADER_PAUSE: Duration = Duration::from_millis(500);
+
 const SECOND_FOUNDING: &str = "this node has founded the cluster a second time, because it has lost its data and is \
     the only one in its cluster.cores; hint: stop it, move its directory aside, and add the other cores to its \
     cluster.cores";
@@ -185,14 +188,23 @@ impl Replica {
     /// Returns how many entries this replica must apply. A leader's heartbeats don't tell, since they announce no more
     /// than their receiver has.
     async fn recovery_target(&self) -> u64 {
-        if self.leadership().leader == Some(self.parts.node) {
-            return self.store().count();
+        loop {
+            let leader = self.leadership().leader;
+            if leader == Some(self.parts.node) {
+                return self.store().count();
+            }
+            if self.parts.transport.cluster_version() < ClusterVersion::V3 {
+                return 0;
+            }
+            let answers = self.poll_others(Kind::Applied).await;
+            // A leader is slow just when this replica has much to copy. The others may have applied less.
+            let is_slow_leader = |answer| matches!(answer, &Err(TransportError::Timeout(node)) if Some(node) == leader);
+            if !answers.iter().any(is_slow_leader) {
+                let counts = answers.iter().flatten().filter_map(|answer| codec::decode(WIRE_VERSION, answer).ok());
+                return counts.max().unwrap_or(0);
+            }
+            tiebeam_world::sleep(SLOW_LEADER_PAUSE).await;
         }
-        if self.parts.transport.cluster_version() < ClusterVersion::V3 {
-            return 0;
-        }
-        let answers = self.poll_others(Kind::Applied).await.into_iter().flatten();
-        answers.filter_map(|answer| codec::decode(WIRE_VERSION, &answer).ok()).max().unwrap_or(0)
     }
 
     fn is_holder(&self) -> bool {

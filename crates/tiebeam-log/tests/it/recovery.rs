@@ -1,7 +1,7 @@
 //! When a replica counts as caught up after its start.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,6 +24,8 @@ struct Link {
     mesh: Arc<dyn Transport>,
     lost_from_bytes: AtomicUsize,
     largest_lost_bytes: AtomicUsize,
+    /// Whether all requests of the node time out.
+    is_slow: AtomicBool,
 }
 
 impl Transport for Link {
@@ -34,6 +36,9 @@ impl Transport for Link {
         body: Bytes,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
+        if self.is_slow.load(Ordering::SeqCst) {
+            return Box::pin(std::future::ready(Err(TransportError::Timeout(to))));
+        }
         if body.len() < self.lost_from_bytes.load(Ordering::SeqCst) {
             return self.mesh.request(to, channel, body, timeout);
         }
@@ -95,20 +100,51 @@ async fn until(what: &str, condition: impl Fn() -> bool) {
     assert!(tiebeam_world::timeout(TIMEOUT, reached).await.is_ok(), "timed out waiting until {what}");
 }
 
+/// Starts all nodes, and waits until they have caught up and one leads.
+async fn start_all(mesh: &Mesh) -> Vec<Node> {
+    let start = |id| {
+        let mesh = mesh.of(id, Role::Core);
+        let link =
+            Link { mesh, lost_from_bytes: usize::MAX.into(), largest_lost_bytes: 0.into(), is_slow: false.into() };
+        Node::start(id, MemDisk::new(), Arc::new(link))
+    };
+    let nodes = join_all(NODES.map(start)).await;
+    until("all have caught up", || nodes.iter().all(|node| node.group.has_caught_up())).await;
+    until("a node leads", || nodes.iter().any(Node::leads)).await;
+    nodes
+}
+
+/// Fails if a replica takes silence for the answer that there is nothing to apply. Its node would be ready too early.
+#[tokio::test]
+async fn replica_has_not_caught_up_while_its_leader_is_too_slow_to_say_what_it_lacks() {
+    let mut nodes = start_all(&Mesh::default()).await;
+    let first = nodes.remove(nodes.iter().position(Node::leads).unwrap());
+    // The others vote, but can't campaign.
+    nodes.iter().for_each(|node| node.link.is_slow.store(true, Ordering::SeqCst));
+    first.group.wait_until_leader().await;
+    let late = nodes.remove(0);
+    late.groups.stop().await;
+    first.group.propose(vec![1; LARGE_BYTES].into()).await.unwrap();
+
+    first.lose_requests_from(LARGE_BYTES);
+    let late = Node::start(late.id, late.disk.kill(), late.link).await;
+    until("the replica knows its leader", || late.group.leader() == Some(first.id)).await;
+    tiebeam_world::sleep(Duration::from_secs(1)).await;
+    assert!(!late.group.has_caught_up(), "the replica lacks a committed entry");
+
+    late.link.is_slow.store(false, Ordering::SeqCst);
+    first.lose_requests_from(usize::MAX);
+    until("the replica has caught up", || late.group.has_caught_up()).await;
+    assert_eq!(late.group.read(|journal| journal.seen.len()), 1);
+}
+
 /// Fails if a replica that led after its start keeps waiting for the entries that the next leader has removed. Its node
 /// would never become ready.
 #[tokio::test]
 async fn replica_catches_up_although_the_next_leader_removes_its_entries() {
     const UNCOMMITTED: usize = 50;
     let mesh = Mesh::default();
-    let start = |id| {
-        let mesh = mesh.of(id, Role::Core);
-        let link = Link { mesh, lost_from_bytes: usize::MAX.into(), largest_lost_bytes: 0.into() };
-        Node::start(id, MemDisk::new(), Arc::new(link))
-    };
-    let mut others = join_all(NODES.map(start)).await;
-    until("all have caught up", || others.iter().all(|node| node.group.has_caught_up())).await;
-    until("a node leads", || others.iter().any(Node::leads)).await;
+    let mut others = start_all(&mesh).await;
     let first = others.remove(others.iter().position(Node::leads).unwrap());
     // The others vote, but can't campaign.
     others.iter().for_each(|node| node.lose_requests_from(0));

@@ -177,6 +177,7 @@ async fn node_is_ready_only_when_its_replicas_have_caught_up() {
     let configs: Vec<PathBuf> = laid_out.into_iter().map(|node| node.config).collect();
     let mut nodes = start_all(&configs).await;
     until("all are ready", async || nodes.iter().all(|node| node.health().ready)).await;
+    site::until_upgraded(&nodes[2]).await;
     let topics = nodes[0].handle().topics().clone();
     let group = create(&topics, 1, SettingChanges::new()).await.partitions[0].group;
     let applied = |node: &Node| node.groups().unwrap().status_of(group).map_or(0, |replica| replica.applied);
