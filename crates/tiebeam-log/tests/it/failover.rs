@@ -41,7 +41,9 @@ async fn follower_refuses_a_proposal_and_names_the_leader() {
 /// Fails if a command can be committed without the one that was appended before it.
 #[tokio::test]
 async fn appended_commands_keep_their_order_and_are_lost_together() {
-    let cluster = Cluster::start(quick()).await;
+    // Unlike `propose`, `append` doesn't renew the leader's lease, so that must outlast a stall of the machine.
+    let election_timeout = (Duration::from_secs(2), Duration::from_secs(4));
+    let cluster = Cluster::start(GroupConfig { election_timeout, ..quick() }).await;
     let leader = cluster.leader().await;
     let group = &cluster.nodes[&leader].group;
     group.propose(command(0)).await.unwrap();

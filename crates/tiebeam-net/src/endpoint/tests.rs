@@ -136,7 +136,7 @@ async fn connection_to_an_older_node_ends_with_the_certificate_that_it_saw() {
     let authority = Authority::ephemeral("skies").unwrap();
     let (ours, old) = (endpoint(&authority, 1, |_| {}), endpoint_supporting(&authority, 2, 1, 1, 0));
     let later = ours.local.handshake_config().credentials.clone();
-    let brief = crate::ca::valid_for(Duration::from_secs(2));
+    let brief = crate::ca::valid_for(Duration::from_secs(5));
     let issued = authority.issue_valid(ours.identity().clone(), brief).unwrap();
     let (certificate, key) = (issued.certificate.as_bytes(), issued.key.as_bytes());
     ours.rotate(Credentials::from_pem(authority.pem().as_bytes(), certificate, key).unwrap()).unwrap();
@@ -240,8 +240,10 @@ async fn refused_ping_ends_the_connection_without_waiting() {
     let (ours, theirs) = (endpoint(&authority, 1, |_| {}), endpoint(&authority, 2, |_| {}));
     let (dialled, _accepted) = connect(&ours, &theirs).await;
     let dialled = dialled.unwrap();
-    // Acknowledgements and the search for the largest datagram end meanwhile.
-    tiebeam_world::sleep(Duration::from_millis(200)).await;
+    // Acknowledgements and the search for the largest datagram end meanwhile. One stall can't use up many sleeps.
+    for _ in 0..40 {
+        tiebeam_world::sleep(Duration::from_millis(5)).await;
+    }
     tokio::time::pause();
     theirs.release_port();
     dialled.lane(Lane { service: Service::ACTOR, index: 0 }).send(Bytes::from_static(b"anybody there?")).unwrap();

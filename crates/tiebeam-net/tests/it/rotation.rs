@@ -21,7 +21,7 @@ async fn connect_with_handlers(one: &Endpoint, two: &Endpoint) -> (Peer, Peer) {
 }
 
 /// The remaining validity of a certificate. It is long enough for a handshake.
-const SHORT_VALIDITY: Duration = Duration::from_secs(3);
+const SHORT_VALIDITY: Duration = Duration::from_secs(6);
 
 fn expiring_endpoint(authority: &Authority, node: u64) -> Endpoint {
     Endpoint::bind(config_valid(authority, node, Role::Core, valid_for(SHORT_VALIDITY))).unwrap()
