@@ -29,8 +29,8 @@ pub struct ProbeAnswer {
     pub supported: ClusterVersion,
     /// Whether the node started without data, and has met no core that had any.
     pub is_founding: bool,
-    /// Whether the node knows the time of a majority of the voters.
-    pub is_clock_verified: bool,
+    /// The time of a majority of the voters in milliseconds since 1970, if the node knows it.
+    pub agreed_ms: Option<i64>,
 }
 
 impl Probe {
@@ -68,9 +68,10 @@ mod tests {
     #[test]
     fn probe_and_answer_are_golden() {
         let (version, supported) = (ClusterVersion::V2, ClusterVersion::V3);
-        let answer = ProbeAnswer { wall_clock_ms: 5, version, supported, is_founding: true, is_clock_verified: false };
+        let answer = ProbeAnswer { wall_clock_ms: 5, version, supported, is_founding: true, agreed_ms: None };
         assert_eq!(Probe { version }.encode(), [0xf1, 2][..]);
         assert_eq!(answer.encode(), [0xf1, 10, 2, 3, 1, 0][..]);
+        assert_eq!(ProbeAnswer { agreed_ms: Some(6), ..answer }.encode(), [0xf1, 10, 2, 3, 1, 1, 12][..]);
         assert_eq!(ProbeAnswer::decode(&answer.encode()), Some(answer));
         assert_eq!(Probe::decode(b""), None);
     }

@@ -191,6 +191,8 @@ impl Broker {
         if self.topics.is_offline(&partition).await {
             return Err(ResponseError::NotLeaderOrFollower.into());
         }
+        // Append times and the limits of timestamps need the time of the cores.
+        self.clock.timestamp_ms(timeout).await.ok_or(ResponseError::RequestTimedOut)?;
         let mut produce = Produce::default();
         if let (Some((stamp, true)), Some(id)) = (first, request.transactional_id) {
             let open = request.transaction.get_or_init(|| self.find_transaction(id, stamp)).await;

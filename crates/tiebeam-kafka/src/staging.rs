@@ -89,13 +89,14 @@ impl Broker {
         }
         let staging = self.staging_partition(id).await?;
         let extent = self.topics.extent(&staging).await.map_err(|_| ResponseError::CoordinatorNotAvailable)?;
+        let now_ms = self.topics.timestamp_ms().await.map_err(|_| ResponseError::CoordinatorNotAvailable)?;
         let changed = entry::change(&self.kv, id, |found| {
             let mut entry = found.ok_or(ResponseError::InvalidProducerIdMapping)?;
             entry.check(producer, epoch)?;
             match entry.state {
                 State::Open { .. } => {}
                 State::Idle => {
-                    let until_ms = self.clock.now_ms().saturating_add(i64::from(entry.timeout_ms));
+                    let until_ms = now_ms.saturating_add(i64::from(entry.timeout_ms));
                     entry.state = State::Open { from: extent.end, until_ms };
                 }
                 State::Committing { .. } | State::Aborting { .. } => return Err(ResponseError::ConcurrentTransactions),

@@ -118,7 +118,7 @@ impl Jobs {
             self.create_queue(model).await?;
             self.kv.put(&queue_key(model), Vec::new()).await.map_err(unavailable)?;
         }
-        let submitted_ms = self.topics.now_ms();
+        let submitted_ms = self.topics.timestamp_ms().await.map_err(unavailable)?;
         let record = Record { timestamp_ms: submitted_ms, ..Record::new(request) };
         let positions =
             self.topics.publish_all(&topic.name, vec![(Some(0), record)]).await.map_err(|error| match error {

@@ -45,9 +45,18 @@ enum Outcome {
 impl Outcome {
     /// Returns what the node's wall clock shows now, if it has answered.
     fn wall_clock_ms(&self) -> Option<i64> {
+        self.time_now(|answer| Some(answer.wall_clock_ms))
+    }
+
+    /// Returns what the majority's time is now, if the node has answered and knows it.
+    fn agreed_ms(&self) -> Option<i64> {
+        self.time_now(|answer| answer.agreed_ms)
+    }
+
+    fn time_now(&self, time_ms: impl FnOnce(&ProbeAnswer) -> Option<i64>) -> Option<i64> {
         let Self::Answered { answer, read_at } = self else { return None };
         let since_ms = i64::try_from(tiebeam_world::now().since(*read_at).as_millis()).unwrap_or(i64::MAX);
-        Some(answer.wall_clock_ms.saturating_add(since_ms))
+        Some(time_ms(answer)?.saturating_add(since_ms))
     }
 }
 
@@ -99,7 +108,7 @@ impl Probes {
         }
         let (mut events, mut interval, started) = (self.cluster.subscribe(), INTERVAL_MIN, tiebeam_world::now());
         loop {
-            let outcomes = self.probe_all(self.cluster.voters().nodes.iter().copied(), self.cluster.version()).await;
+            let outcomes = self.probe_voters().await;
             self.clock.compare(self.cluster.node(), &outcomes);
             self.versions.learn(&outcomes).await;
             let is_only_core = self.layout.layout().cores.iter().eq([&self.cluster.node()]);
@@ -139,8 +148,19 @@ impl Probes {
             version: self.cluster.version(),
             supported: ClusterVersion::NEWEST,
             is_founding: self.versions.is_founding(),
-            is_clock_verified: self.cluster.clock().verified_now_ms().is_some(),
+            agreed_ms: self.cluster.clock().verified_now_ms(),
         }
+    }
+
+    /// Probes all voters. The clock gets each answer at once, because a silent voter delays the end of the round.
+    async fn probe_voters(&self) -> BTreeMap<NodeId, Outcome> {
+        let (voters, version) = (self.cluster.voters(), self.cluster.version());
+        let probes = voters.nodes.iter().map(|&node| async move {
+            let outcome = self.probe(node, version).await;
+            self.clock.adopt_if_unverified(&outcome);
+            (node, outcome)
+        });
+        join_all(probes).await.into_iter().collect()
     }
 
     async fn probe_all(

@@ -188,7 +188,8 @@ impl Run<'_> {
 
     /// Returns `None` if the record has become a dead letter.
     async fn send(&self, mut record: Record) -> Result<Option<Receipt>, BridgeError> {
-        record.timestamp_ms = self.context.topics.now_ms();
+        let now_ms = self.context.topics.timestamp_ms().await;
+        record.timestamp_ms = now_ms.map_err(|error| BridgeError::new("time of the cluster is unknown", &error))?;
         // Runs that overlap must choose the same partition for a message, where only one of them isn't fenced.
         let key = record.key.as_ref().or_else(|| record.header(MESSAGE_ID));
         let partition = key.map(|key| partition_of(key, self.producer.partitions()));

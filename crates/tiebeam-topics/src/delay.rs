@@ -86,7 +86,8 @@ impl Topics {
             // The topic would refuse such records when they are due, and nobody could be told then.
             let target = self.entry(topic).await?;
             let time_ms = delay.as_micros().div_ceil(1_000) as i64;
-            let limits = TimestampLimits::of(&target.settings, || self.inner.client.clock().now_ms() + time_ms);
+            let now_ms = self.timestamp_ms().await?;
+            let limits = TimestampLimits::of(&target.settings, || now_ms + time_ms);
             for (number, (partition, record)) in records.iter().enumerate() {
                 check_publishable(&target, number, *partition, record, limits.filter(|_| record.timestamp_ms > 0))?;
             }

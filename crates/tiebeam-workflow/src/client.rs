@@ -303,12 +303,14 @@ impl Workflows {
         let mut results = Vec::with_capacity(items.len());
         for chunk in chunks(items) {
             let ids: Vec<(usize, String)> = chunk.iter().map(|(at, new)| (*at, new.id.clone())).collect();
-            let at_ms = self.client.clock().now_ms().max(earliest_ms);
-            let commands = chunk.into_iter().map(|(_, NewInstance { id, definition, input })| {
-                Command::StartInstance(StartInstance { id, definition, version: 0, input, at_ms })
-            });
-            let reply = self.propose(partition, &Command::Batch(commands.collect())).await;
-            match reply {
+            let reply = async {
+                let at_ms = self.timestamp_ms(partition).await?.max(earliest_ms);
+                let commands = chunk.into_iter().map(|(_, NewInstance { id, definition, input })| {
+                    Command::StartInstance(StartInstance { id, definition, version: 0, input, at_ms })
+                });
+                self.propose(partition, &Command::Batch(commands.collect())).await
+            };
+            match reply.await {
                 Ok(Reply::Batch(replies)) if replies.len() == ids.len() => {
                     let each = ids.into_iter().zip(replies);
                     results.extend(each.map(|((at, id), reply)| (at, started(id, reply))));
@@ -349,6 +351,15 @@ impl Workflows {
         let reply = self.client.propose(&self.routes[partition as usize], command, self.timeout).await;
         let reply = reply.map_err(|source| WorkflowsError::from_client(partition, source))?;
         Reply::decode(&reply).map_err(|source| WorkflowsError::Decode { partition, source })
+    }
+
+    /// Returns the time for a command from which deadlines or retention count. `partition` is for the error.
+    async fn timestamp_ms(&self, partition: u32) -> Result<i64, WorkflowsError> {
+        self.client.clock().timestamp_ms(self.timeout).await.ok_or_else(|| {
+            let last = "no majority of the cores has answered since this node started".to_owned();
+            let source = ClientError { group: self.routes[partition as usize].group, waited: self.timeout, last };
+            WorkflowsError::Client { partition, source }
+        })
     }
 
     /// Returns whether the cluster has version 3. `partition` is for the error.

@@ -73,7 +73,7 @@ pub async fn sleep(duration: Duration) {
     tokio::time::sleep(duration).await;
 }
 
-/// Waits until `moment`. Returns at once if it has passed.
+/// Waits until `moment`. If it has passed, the wait ends with the timer's next millisecond.
 pub async fn sleep_until(moment: Instant) {
     sleep(moment.since(now())).await;
 }

@@ -92,7 +92,7 @@ impl Surroundings {
         let host = &self.instance.host;
         let opened = host.modules.producers.get(&host.clients.topics, host.context.cluster.node(), topic).await;
         let producer = opened.map_err(text)?;
-        record.timestamp_ms = host.clients.topics.now_ms();
+        record.timestamp_ms = host.clients.topics.timestamp_ms().await.map_err(text)?;
         let written =
             async { producer.send_with_receipt(None, record).await.map_err(text)?.wait().await.map_err(text) };
         let written = written.await;

@@ -28,7 +28,7 @@ async fn version_is_right_before_the_first_request_and_after_a_raise() {
     let served = node.clone();
     let answer = move |_, _| {
         let (version, supported) = (served.version(), ClusterVersion::NEWEST);
-        let answer = ProbeAnswer { wall_clock_ms: 0, version, supported, is_founding: false, is_clock_verified: true };
+        let answer = ProbeAnswer { wall_clock_ms: 0, version, supported, is_founding: false, agreed_ms: Some(0) };
         std::future::ready(Ok(answer.encode())).boxed()
     };
     node.serve(Service::ADMIN, Arc::new(answer));

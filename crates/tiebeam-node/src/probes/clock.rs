@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tiebeam_metrics::Scrape;
-use tiebeam_wire::{Instant, NodeId};
+use tiebeam_wire::{ClusterVersion, Instant, NodeId};
 use tiebeam_world::{CLOCK_SKEW_MAX, ClusterClock, lock};
 
 use super::Outcome;
@@ -51,7 +51,7 @@ pub(super) struct ClockCheck {
 
 impl ClockCheck {
     pub(super) fn new(clock: ClusterClock) -> Self {
-        clock.set_unverified();
+        clock.set_pending();
         let (last, trusts_own) = (Mutex::new(Verdict::NoMajority), AtomicBool::new(false));
         Self { clock, started: tiebeam_world::now(), last, trusts_own }
     }
@@ -62,18 +62,31 @@ impl ClockCheck {
         self.clock.trust_own();
     }
 
+    /// Takes the majority's time from a voter that knows it, unless this node knows it too.
+    pub(super) fn adopt_if_unverified(&self, outcome: &Outcome) {
+        // During an upgrade, the first new program trusts its own clock, which nobody has compared.
+        let is_upgraded = matches!(outcome, Outcome::Answered { answer, .. } if answer.version >= ClusterVersion::V3);
+        if let (true, None, Some(agreed_ms)) = (is_upgraded, self.clock.verified_now_ms(), outcome.agreed_ms()) {
+            self.clock.set_agreed(agreed_ms);
+        }
+    }
+
     /// Takes the outcomes of probing all voters. Without a result, the time that was last agreed on keeps running.
     pub(super) fn compare(&self, me: NodeId, outcomes: &BTreeMap<NodeId, Outcome>) {
         // Read once, so that it cancels out of the agreed time.
         let own_ms = tiebeam_world::wall_clock_ms();
-        let ahead_ms: Vec<i64> =
-            outcomes.values().filter_map(|outcome| Some(outcome.wall_clock_ms()?.saturating_sub(own_ms))).collect();
+        // A node that hasn't read the layout yet may know only the founder, which follows the cores that joined it.
+        let is_only_other = outcomes.len() == 1 && !outcomes.contains_key(&me);
+        let time_ms = if is_only_other { Outcome::agreed_ms } else { Outcome::wall_clock_ms };
+        let ahead_ms: Vec<i64> = outcomes.values().filter_map(time_ms).map(|ms| ms.saturating_sub(own_ms)).collect();
         // Older programs can't tell their time, so they abstain.
         let older = outcomes.values().filter(|outcome| matches!(outcome, Outcome::Unsupported)).count();
         let mut voters = outcomes.len() - older;
-        let is_overdue = self.clock.verified_now_ms().is_none() && tiebeam_world::now().since(self.started) >= PATIENCE;
+        let (is_verified, has_quorum) =
+            (self.clock.verified_now_ms().is_some(), ahead_ms.len() + older > outcomes.len() / 2);
+        let is_overdue = !is_verified && tiebeam_world::now().since(self.started) >= PATIENCE;
         // With their help the cluster has a quorum and must work, even if the voters that are down never return.
-        if is_overdue && older > 0 && ahead_ms.len() + older > outcomes.len() / 2 {
+        if is_overdue && older > 0 && has_quorum {
             voters = ahead_ms.len();
         }
         let is_alone = !outcomes.is_empty() && (voters == 0 || voters == 1 && outcomes.contains_key(&me));
@@ -82,6 +95,10 @@ impl ClockCheck {
             self.clock.set_agreed(own_ms);
         }
         let verdict = if is_alone { Verdict::Ahead(0) } else { majority_time(ahead_ms, voters) };
+        if has_quorum && !is_verified && !matches!(verdict, Verdict::Ahead(_)) {
+            // No better time is to be had, and a cluster with a quorum must take records and start workflows.
+            self.clock.set_unverified();
+        }
         match verdict {
             Verdict::NoMajority => return,
             Verdict::Contradictory => {}
@@ -142,7 +159,6 @@ fn majority_time(mut ahead_ms: Vec<i64>, voters: usize) -> Verdict {
 #[cfg(test)]
 mod tests {
     use tiebeam_cluster::probe::ProbeAnswer;
-    use tiebeam_wire::ClusterVersion;
 
     use super::*;
 
@@ -151,9 +167,36 @@ mod tests {
     /// Returns the answer of a node whose clock is `ahead_ms` ahead of this node's.
     fn at(ahead_ms: i64) -> Outcome {
         let (wall_clock_ms, version) = (tiebeam_world::wall_clock_ms() + ahead_ms, ClusterVersion::V3);
-        let answer =
-            ProbeAnswer { wall_clock_ms, version, supported: version, is_founding: false, is_clock_verified: true };
+        let answer = ProbeAnswer { wall_clock_ms, version, supported: version, is_founding: false, agreed_ms: None };
         Outcome::Answered { answer, read_at: tiebeam_world::now() }
+    }
+
+    /// Returns the answer of a node at `version` whose own clock is a week ahead, and which has agreed on a time that is
+    /// `agreed_ahead_ms` ahead of this node's.
+    fn verified(version: ClusterVersion, agreed_ahead_ms: i64) -> Outcome {
+        let Outcome::Answered { answer, read_at } = at(7 * DAY) else { unreachable!() };
+        let agreed_ms = Some(tiebeam_world::wall_clock_ms() + agreed_ahead_ms);
+        Outcome::Answered { answer: ProbeAnswer { version, agreed_ms, ..answer }, read_at }
+    }
+
+    #[test]
+    fn time_of_a_voter_is_adopted_only_after_an_upgrade_and_only_once() {
+        let clock = ClusterClock::default();
+        let check = ClockCheck::new(clock.clone());
+        let days_ahead = |outcome| {
+            check.adopt_if_unverified(&outcome);
+            clock.verified_now_ms().map(|now_ms| (now_ms - tiebeam_world::wall_clock_ms() + DAY / 2) / DAY)
+        };
+        assert_eq!(days_ahead(verified(ClusterVersion::V2, 7 * DAY)), None);
+        assert_eq!(days_ahead(verified(ClusterVersion::V3, DAY)), Some(1));
+        assert_eq!(days_ahead(verified(ClusterVersion::V3, 2 * DAY)), Some(1));
+    }
+
+    #[test]
+    fn node_that_knows_only_the_founder_takes_its_agreed_time_and_not_its_clock() {
+        let clock = ClusterClock::default();
+        ClockCheck::new(clock.clone()).compare(NodeId(4), &[(NodeId(1), verified(ClusterVersion::V3, DAY))].into());
+        assert_eq!((clock.now_ms() - tiebeam_world::wall_clock_ms() + DAY / 2) / DAY, 1);
     }
 
     /// On paused time the wall clock stands still while the monotonic one advances, as if it had been set back.
@@ -175,6 +218,19 @@ mod tests {
             check.compare(NodeId(1), &[(NodeId(1), at(0)), (NodeId(2), other)].into());
             tiebeam_world::sleep(Duration::from_hours(24)).await;
             assert_eq!((clock.now_ms() - tiebeam_world::wall_clock_ms() + DAY / 2) / DAY, 1, "{other:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn timestamps_wait_for_a_quorum_but_not_for_its_agreement() {
+        for other in [at(10 * DAY), Outcome::Unsupported] {
+            let clock = ClusterClock::default();
+            let check = ClockCheck::new(clock.clone());
+            check.compare(NodeId(1), &(1..).map(NodeId).zip([at(0), Outcome::Silent, Outcome::Silent]).collect());
+            assert_eq!(clock.timestamp_ms(Duration::from_secs(1)).await, None);
+            check.compare(NodeId(1), &(1..).map(NodeId).zip([at(0), other, Outcome::Silent]).collect());
+            assert!(clock.timestamp_ms(Duration::ZERO).await.is_some(), "{other:?}");
+            assert_eq!(clock.verified_now_ms(), None, "{other:?}");
         }
     }
 

@@ -27,7 +27,7 @@ impl Probes {
             let clock_skew_ms = outcome.wall_clock_ms().map(|ms| ms.saturating_sub(self.cluster.clock().now_ms()));
             let name = members.iter().find(|member| member.node == node).map(|member| member.name.clone());
             let (id, name, role) = (node.0, name.unwrap_or_default(), roles[&node].to_string());
-            let waits_for_time = matches!(outcome, Outcome::Answered { answer, .. } if !answer.is_clock_verified);
+            let waits_for_time = matches!(outcome, Outcome::Answered { answer, .. } if answer.agreed_ms.is_none());
             NodeVersionView { id, name, role, version, supported, clock_skew_ms, waits_for_time }
         };
         let nodes: Vec<NodeVersionView> = outcomes.into_iter().map(view).collect();

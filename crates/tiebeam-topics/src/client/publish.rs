@@ -169,7 +169,7 @@ impl Topics {
         Box::pin(async move {
             let entry = self.entry(topic).await?;
             let TopicEntry { meta, settings, .. } = &*entry;
-            let now = self.inner.client.clock().now_ms();
+            let now = self.timestamp_ms().await?;
             let timestamps = TimestampLimits::of(settings, || now);
             for (number, (partition, record)) in records.iter_mut().enumerate() {
                 if record.timestamp_ms <= 0 {
@@ -244,6 +244,18 @@ impl Topics {
         Ok(try_join_all(waits).await?)
     }
 
+    /// Returns the time for records that have none. Retention counts from it.
+    ///
+    /// # Errors
+    /// [`TopicError::Unavailable`] if this node has just started, and doesn't learn the time of the cores.
+    #[doc(hidden)]
+    pub async fn timestamp_ms(&self) -> Result<i64, TopicError> {
+        let now_ms = self.inner.client.clock().timestamp_ms(PUBLISH_TIMEOUT).await;
+        now_ms.ok_or_else(|| {
+            TopicError::Unavailable("no majority of the cores has answered since this node started".into())
+        })
+    }
+
     /// Publishes the records that their partitions take, and returns the outcome of each. It doesn't wait for room in a
     /// full partition. A record whose timestamp the topic refuses gets the present time.
     #[doc(hidden)]
@@ -253,7 +265,7 @@ impl Topics {
         records: Vec<(Option<u32>, Record)>,
     ) -> Result<Vec<Result<Position, PublishError>>, PublishError> {
         let entry = self.entry(topic).await?;
-        let now = self.inner.client.clock().now_ms();
+        let now = self.timestamp_ms().await?;
         let timestamps = TimestampLimits::of(&entry.settings, || now);
         let producer = self.producer(&entry.meta)?;
         producer.set_settings(Arc::clone(&entry.settings));

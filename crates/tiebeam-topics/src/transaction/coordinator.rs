@@ -252,6 +252,8 @@ impl Coordinator {
         id: &str,
         mut change: impl FnMut(Option<Entry>) -> Result<Entry, TransactionError>,
     ) -> Result<Current, TransactionError> {
+        // Other nodes abort a transaction by the times in its entry.
+        self.topics.timestamp_ms().await?;
         for _ in 0..ATTEMPTS {
             let before = self.load(id).await?;
             let entry = change(before.as_ref().map(|before| before.entry.clone()))?;

@@ -195,7 +195,8 @@ impl Transaction<'_> {
             self.begin_step()?;
             let entry = self.producer.coordinator.topics.entry(topic).await?;
             self.producer.coordinator.topics.check_schemas(&entry, &records).await?;
-            let (order, by_partition) = distribute(&entry, records, self.producer.coordinator.now_ms())?;
+            let now_ms = self.producer.coordinator.topics.timestamp_ms().await?;
+            let (order, by_partition) = distribute(&entry, records, now_ms)?;
             let members: Vec<Member> =
                 by_partition.keys().map(|at| member(&entry, *at, true)).collect::<Result<_, _>>()?;
             let number = self.add_partitions(&members).await?;

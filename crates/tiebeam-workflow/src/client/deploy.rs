@@ -286,7 +286,7 @@ impl Workflows {
                 attributes.extend(search_attributes(&document.value, &parsed).map_err(bad_attribute)?);
             }
             let (partition, version) = (partition_of(id), definition.version);
-            let at_ms = self.client.clock().now_ms().max(earliest_ms);
+            let at_ms = self.timestamp_ms(partition).await?.max(earliest_ms);
             let start = StartInstance { id: id.to_owned(), definition: name.to_owned(), version, input, at_ms };
             let start = match attributes.is_empty() {
                 true => Operation::Command(Command::StartInstance(start)),

@@ -115,7 +115,7 @@ impl Workflows {
                 definition: details.view.definition.clone(),
                 version: details.version,
                 input: input.unwrap_or(details.input),
-                at_ms: self.client.clock().now_ms(),
+                at_ms: self.timestamp_ms(partition_of(new_id)).await?,
             };
             let attributes = self.attributes_of_fork(id, &start, kept.is_empty()).await?;
             let operation = match (kept.is_empty(), attributes.is_empty()) {

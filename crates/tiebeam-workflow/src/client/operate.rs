@@ -129,7 +129,7 @@ impl Workflows {
     /// [`OperateError`]
     pub async fn retry(&self, id: &str) -> Result<(), OperateError> {
         let (what, partition) = ("retried", partition_of(id));
-        let retry = Command::Retry { id: id.to_owned(), at_ms: self.client.clock().now_ms() };
+        let retry = Command::Retry { id: id.to_owned(), at_ms: self.timestamp_ms(partition).await? };
         let mut reply = self.propose(partition, &retry).await?;
         if reply == Reply::NotDeployed {
             let no_definition = || OperateError::NoDefinition(id.to_owned());

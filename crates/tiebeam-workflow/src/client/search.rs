@@ -65,7 +65,7 @@ impl Workflows {
     /// # Errors
     /// [`OperateError`]; this needs cluster version 3.
     pub async fn redrive(&self, id: &str, token: &str) -> Result<(), OperateError> {
-        let at_ms = self.client.clock().now_ms();
+        let at_ms = self.timestamp_ms(partition_of(id)).await?;
         match self
             .operate(partition_of(id), Operation::Redrive { id: id.to_owned(), token: token.to_owned(), at_ms })
             .await?

@@ -107,7 +107,8 @@ impl Workflows {
     pub async fn report_task(&self, token: &str, report: TaskReport) -> Result<(), OperateError> {
         let no_task = || OperateError::NoTask(token.to_owned());
         let (id, _) = token.rsplit_once('/').ok_or_else(no_task)?;
-        let message = Message::ReportTask { token: token.to_owned(), at_ms: self.client.clock().now_ms(), report };
+        let at_ms = self.timestamp_ms(partition_of(id)).await?;
+        let message = Message::ReportTask { token: token.to_owned(), at_ms, report };
         let command = Command::Send { id: id.to_owned(), message_id: tiebeam_world::random(), message };
         match self.propose(partition_of(id), &command).await? {
             Reply::Sent => Ok(()),

@@ -85,6 +85,7 @@ impl InstanceArgs {
 
 /// Runs an instance from its journal until it ends or sleeps.
 pub(super) async fn run(mut args: InstanceArgs) -> Exit {
+    args.clock.wait_while_pending().await;
     if let Some(source) = args.load.source.take() {
         return Box::pin(execution::run(args, source)).await;
     }

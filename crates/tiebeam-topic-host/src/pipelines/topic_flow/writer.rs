@@ -93,6 +93,7 @@ impl ExactlyOnce {
 
     /// Applies the functions to `inputs`, and writes the results and the late events.
     async fn write_results(&mut self, partition: &TopicPartition, inputs: Vec<Input>) -> Result<(), ProcessError> {
+        self.node.cluster.clock().wait_while_pending().await;
         // Topics for late events are opened at once, so that a wrong name doesn't stop the flow weeks later.
         let mut made: BTreeMap<Arc<str>, Vec<Record>> =
             self.plan.late_topics.iter().map(|topic| (Arc::clone(topic), Vec::new())).collect();

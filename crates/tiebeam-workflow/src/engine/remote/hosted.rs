@@ -55,6 +55,7 @@ impl Actor for HostedInstance {
             let (parents, workflows) =
                 (WaitingParents::new(Arc::clone(&parents_changed)), registry.workflows().cloned());
             let (clock, version) = (cluster.clock(), Arc::new(move || cluster.version()));
+            clock.wait_while_pending().await;
             let mut code = if let Some(code) = code {
                 code.run().wake(load.inbox, parents.clone());
                 code
