@@ -5,6 +5,7 @@ mod files;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tiebeam_api::model::{ModelList, ModelReplicaState};
@@ -158,6 +159,8 @@ fn models_load_once_for_all_who_wait_and_the_least_recently_used_one_makes_room(
     let client = &cluster.client;
     ["a", "b", "c"].into_iter().for_each(|name| cluster.add(&spec(name, name, json!({})), 0, "is stored"));
     assert_eq!(client.loaded().into_keys().collect::<Vec<_>>(), ["b", "c"]);
+    // The edges report their idle times up to a second apart, so the two uses must be further apart than that.
+    thread::sleep(Duration::from_secs(2));
     client.answerer("b", "a");
     let answerers: Vec<_> = thread::scope(|scope| {
         [(); 50].map(|()| scope.spawn(|| client.answerer("a", "a"))).map(|call| call.join().unwrap()).into()
