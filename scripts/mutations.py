@@ -35,7 +35,7 @@ MUTATIONS = [
     ("start-twice", "a workflow is started again under the same id", "tiebeam-workflow", "outcome_is_exact_although_leaders_die"),
     ("sleep-on-report", "a workflow falls asleep with a worker's report unread", "tiebeam-sim", "whole_nodes_keep_their_records_and_end_their_workflows"),
     ("reply-before-commit", "a durable actor answers before its commit", "tiebeam", "call_is_not_answered_without_a_majority_to_commit_it"),
-    ("forget-reply", "a repeated call of a durable actor runs again", "tiebeam", "transfers_happen_once_while_a_core_and_an_edge_are_killed"),
+    ("forget-reply", "a repeated call of a durable actor runs again", "tiebeam", "repeated_request_gets_the_first_answer_also_after_a_restart"),
     ("deliver-twice", "a repeated message between durable actors arrives again", "tiebeam", "transfers_happen_once_while_a_core_and_an_edge_are_killed"),
     ("publish-twice", "a new leader publishes a durable actor's records again", "tiebeam", "record_that_another_leader_has_published_is_not_published_again"),
     ("drop-unhandled-events", "a crashed worker of a pipeline loses its events", "tiebeam-pipeline", "crashed_worker_loses_and_repeats_nothing"),
