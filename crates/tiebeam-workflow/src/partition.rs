@@ -376,6 +376,12 @@ impl Partition {
         self.instances.indexes.statistics.cancelled
     }
 
+    /// Returns a value that changes whenever an instance is queued, a message arrives, or the next sleep ends at another
+    /// time. Most entries only record steps, and leave it as it is.
+    pub(crate) fn agenda(&self) -> impl PartialEq + Send + use<> {
+        (self.next_queue_number, self.messages, self.next_wake_ms(), self.is_paused())
+    }
+
     /// Returns at most `limit` instances of the run queue, from the queue number `from` on.
     pub(crate) fn queued(&self, from: u64, limit: usize) -> Vec<(u64, String)> {
         let limit = if self.is_paused() { 0 } else { limit };

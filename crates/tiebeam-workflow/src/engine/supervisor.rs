@@ -43,7 +43,7 @@ pub(super) struct InstanceSupervisor<R: Replica> {
     backlog: Backlog,
     parked: ParkedRuns,
     sweep: Sweep,
-    /// Makes this actor look for instances to start, as an applied entry does.
+    /// Makes this actor look for instances to start, as a change of [`Partition::agenda`] does.
     recheck: Arc<Notify>,
     /// Instances that wait to be loaded again, by the tag of their timer, which is their queue
     /// number. They count towards the limit of running instances.
@@ -92,7 +92,7 @@ struct Running {
     mismatch: Arc<Mismatch>,
 }
 
-/// Signals that more entries were applied, which may have started instances.
+/// Signals that entries were applied which may have started instances, sent messages or changed timers.
 struct EntriesApplied;
 
 /// Signals that the partition has woken the instances whose sleep ended with the alarm.
@@ -298,13 +298,18 @@ impl<R: Replica> InstanceSupervisor<R> {
     fn watch(&self, ctx: &mut Ctx<Self>) {
         let (replica, recheck, addr) = (self.shared.replica.clone(), Arc::clone(&self.recheck), ctx.addr());
         ctx.spawn_task(async move {
-            let mut seen = 0;
+            let (mut seen, mut agenda) = (0, None);
             loop {
                 tokio::select! {
                     biased;
+                    () = recheck.notified() => agenda = None,
                     applied = replica.applied_past(seen) => seen = applied,
-                    () = recheck.notified() => {}
                 }
+                let current = Some(replica.read(Partition::agenda));
+                if agenda == current {
+                    continue;
+                }
+                agenda = current;
                 // This is a call and not a cast, so that all entries that are applied while this actor is busy lead to
                 // a single message.
                 if addr.call(EntriesApplied).await.is_err() {

@@ -105,7 +105,7 @@ impl<R: Replica> InstanceSupervisor<R> {
     }
 
     async fn request_permit(&mut self, key: QueueKey, turn: Turn, ctx: &Ctx<Self>) {
-        if self.placements(&key).is_empty() {
+        if self.shared.registry.find(&key.definition).is_none() && self.placements(&key).is_empty() {
             self.backlog.queue(&key).lacks_code = true;
             return;
         }
