@@ -32,7 +32,8 @@ async fn run_core(node_ctx: NodeContext, cores: Cores, leads: Leads) {
         let own_ms = tiebeam_world::wall_clock_ms();
         let (published, started) =
             futures::join!(topics.publish("orders", "a"), workflows.start("first", "nothing", ""));
-        (published.unwrap(), started.unwrap());
+        published.unwrap();
+        started.unwrap();
         let page = topics.read("orders", &Cursor([(0, Offset::ZERO)].into()), &ReadOptions::default()).await.unwrap();
         let instance = workflows.details("first").await.unwrap().unwrap();
         *lock(&leads) = Some([page.records[0].1.timestamp_ms, instance.started_ms].map(|ms| (ms - own_ms) / 60_000));
