@@ -154,7 +154,7 @@ fn new_version_takes_over_without_a_failed_request_and_a_broken_one_changes_noth
 }
 
 #[test]
-#[expect(clippy::disallowed_methods, reason = "real nodes run on real time")]
+#[expect(clippy::disallowed_methods, reason = "the test waits for real processes")]
 fn models_load_once_for_all_who_wait_and_the_least_recently_used_one_makes_room() {
     let cluster = Cluster::start(2, "");
     let client = &cluster.client;

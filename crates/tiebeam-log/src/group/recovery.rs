@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tiebeam_metrics::Scrape;
+use tiebeam_resilience::Backoff;
 use tiebeam_wire::{ClusterVersion, GroupId, NodeId, codec};
 use tiebeam_world::lock;
 
@@ -18,8 +19,9 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a replica that delays its node's start checks whether its group has a majority.
 const MAJORITY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The pause before a leader that didn't answer in time is asked again how much it has applied.
-const SLOW_LEADER_PAUSE: Duration = Duration::from_millis(500);
+/// The pauses before a leader that didn't answer in time is asked again how much it has applied. They grow, because the
+/// questions of thousands of replicas may be what makes it slow.
+const SLOW_LEADER: Backoff = Backoff { first: Duration::from_millis(500), max: Duration::from_secs(30) };
 
 const SECOND_FOUNDING: &str = "this node has founded the cluster a second time, because it has lost its data and is \
     the only one in its cluster.cores; hint: stop it, move its directory aside, and add the other cores to its \
@@ -188,22 +190,25 @@ impl Replica {
     /// Returns how many entries this replica must apply. A leader's heartbeats don't tell, since they announce no more
     /// than their receiver has.
     async fn recovery_target(&self) -> u64 {
+        let mut attempt = 0;
         loop {
-            let leader = self.leadership().leader;
-            if leader == Some(self.parts.node) {
+            if self.leadership().leader == Some(self.parts.node) {
                 return self.store().count();
             }
             if self.parts.transport.cluster_version() < ClusterVersion::V3 {
                 return 0;
             }
             let answers = self.poll_others(Kind::Applied).await;
+            // Raft names a leader a moment after its first request, so it is read after the poll.
+            let leader = self.leadership().leader;
             // A leader is slow just when this replica has much to copy. The others may have applied less.
-            let is_slow_leader = |answer| matches!(answer, &Err(TransportError::Timeout(node)) if Some(node) == leader);
+            let is_slow_leader = |answer| matches!(answer, &Err(TransportError::Timeout(node)) if leader.is_none_or(|leader| leader == node));
             if !answers.iter().any(is_slow_leader) {
                 let counts = answers.iter().flatten().filter_map(|answer| codec::decode(WIRE_VERSION, answer).ok());
                 return counts.max().unwrap_or(0);
             }
-            tiebeam_world::sleep(SLOW_LEADER_PAUSE).await;
+            tiebeam_world::sleep(SLOW_LEADER.delay(attempt, tiebeam_world::random())).await;
+            attempt = attempt.saturating_add(1);
         }
     }
 
