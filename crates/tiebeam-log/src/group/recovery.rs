@@ -199,9 +199,9 @@ impl Replica {
                 return 0;
             }
             let answers = self.poll_others(Kind::Applied).await;
-            // Raft names a leader a moment after its first request, so it is read after the poll.
+            // Read after the poll, because Raft reports a new leader only after it has handled that leader's first append.
             let leader = self.leadership().leader;
-            // A leader is slow just when this replica has much to copy. The others may have applied less.
+            // Only the leader's count is enough, since followers may lag. It often times out while it sends the backlog.
             let is_slow_leader = |answer| matches!(answer, &Err(TransportError::Timeout(node)) if leader.is_none_or(|leader| leader == node));
             if !answers.iter().any(is_slow_leader) {
                 let counts = answers.iter().flatten().filter_map(|answer| codec::decode(WIRE_VERSION, answer).ok());
