@@ -5,6 +5,8 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use crate::small_bytes::SmallBytes;
+
 /// The memory that a row takes beside its key and its value.
 const ROW_OVERHEAD_BYTES: usize = 128;
 
@@ -13,35 +15,34 @@ pub(crate) type Row = (Bytes, Option<Bytes>);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Buffer {
-    rows: BTreeMap<Bytes, Option<Bytes>>,
+    rows: BTreeMap<SmallBytes, Option<SmallBytes>>,
     bytes: usize,
     /// The size of the older rows that its deletions make garbage.
     pub(crate) garbage_bytes: u64,
 }
 
 impl Buffer {
-    pub(crate) fn insert(&mut self, key: Bytes, value: Option<Bytes>) {
-        let key_bytes = key.len();
-        self.bytes += cost(key_bytes, value.as_ref());
-        if let Some(old) = self.rows.insert(key, value) {
-            self.bytes -= cost(key_bytes, old.as_ref());
+    pub(crate) fn insert(&mut self, key: &[u8], value: Option<&[u8]>) {
+        self.bytes += cost(key, value);
+        if let Some(old) = self.rows.insert(SmallBytes::new(key), value.map(SmallBytes::new)) {
+            self.bytes -= cost(key, old.as_deref());
         }
     }
 
     pub(crate) fn remove(&mut self, key: &[u8]) {
         if let Some(old) = self.rows.remove(key) {
-            self.bytes -= cost(key.len(), old.as_ref());
+            self.bytes -= cost(key, old.as_deref());
         }
     }
 
     /// Returns `None` if this buffer knows nothing of `key`.
     pub(crate) fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
-        self.rows.get(key).cloned()
+        self.rows.get(key).map(|value| value.as_ref().map(SmallBytes::to_bytes))
     }
 
     pub(crate) fn from<'a>(&'a self, key: &[u8]) -> impl Iterator<Item = Row> + Send + use<'a> {
         let rows = self.rows.range::<[u8], _>((Bound::Included(key), Bound::Unbounded));
-        rows.map(|(key, value)| (key.clone(), value.clone()))
+        rows.map(|(key, value)| (key.to_bytes(), value.as_ref().map(SmallBytes::to_bytes)))
     }
 
     /// Returns the approximate memory of the rows.
@@ -50,6 +51,6 @@ impl Buffer {
     }
 }
 
-fn cost(key_bytes: usize, value: Option<&Bytes>) -> usize {
-    ROW_OVERHEAD_BYTES + key_bytes + value.map_or(0, Bytes::len)
+fn cost(key: &[u8], value: Option<&[u8]>) -> usize {
+    ROW_OVERHEAD_BYTES + key.len() + value.map_or(0, <[u8]>::len)
 }

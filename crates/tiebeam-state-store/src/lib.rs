@@ -30,6 +30,7 @@ mod merge;
 mod run;
 mod run_writer;
 mod scan;
+mod small_bytes;
 mod store;
 
 pub use files::{Download, Files};

@@ -74,16 +74,16 @@ impl Store {
     }
 
     /// Sets the value of `key`.
-    pub fn put(&mut self, key: Vec<u8>, value: Vec<u8>) {
-        self.buffer.insert(key.into_boxed_slice().into(), Some(value.into_boxed_slice().into()));
+    pub fn put(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
+        self.buffer.insert(key.as_ref(), Some(value.as_ref()));
     }
 
     /// Removes `key`.
-    pub fn delete(&mut self, key: Vec<u8>) {
+    pub fn delete(&mut self, key: impl AsRef<[u8]>) {
         if self.sealed.is_empty() && self.runs.is_empty() {
-            self.buffer.remove(&key);
+            self.buffer.remove(key.as_ref());
         } else {
-            self.buffer.insert(key.into_boxed_slice().into(), None);
+            self.buffer.insert(key.as_ref(), None);
         }
     }
 

@@ -23,7 +23,7 @@ impl StateMachine for Rows {
     fn apply(&mut self, _: u64, key: &Bytes) -> Bytes {
         if key == "clear" {
             for (key, value) in self.store.scan(b"row").collect::<Vec<_>>() {
-                self.store.delete(key.into());
+                self.store.delete(key);
                 self.store.count_garbage(value.len() as u64);
             }
             self.count = 0;
@@ -32,7 +32,7 @@ impl StateMachine for Rows {
         if self.store.get(key).is_some() {
             return "old".into();
         }
-        self.store.put(key.to_vec(), key.repeat(50));
+        self.store.put(key, key.repeat(50));
         self.count += 1;
         "new".into()
     }

@@ -71,11 +71,11 @@ impl Partition {
         let store = &mut self.instances.store;
         for (key, value) in rows {
             match value {
-                Some(value) => store.put(key.into(), value.into()),
-                None => store.delete(key.into()),
+                Some(value) => store.put(key, value),
+                None => store.delete(key),
             }
         }
-        store.put(LAST_BATCH.into(), id.to_be_bytes().into());
+        store.put(LAST_BATCH, id.to_be_bytes());
         store.count_garbage(garbage_bytes);
         Ok(())
     }

@@ -67,7 +67,7 @@ impl DumpReader {
             if self.head.is_none() {
                 self.head = Some(take(VERSION, &mut bytes)?);
             } else if let Some((key, value)) = take::<Row>(VERSION, &mut bytes)? {
-                store.put(key.into(), value.into());
+                store.put(key, value);
             } else {
                 self.has_ended = true;
             }

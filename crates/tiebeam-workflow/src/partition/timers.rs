@@ -24,7 +24,7 @@ pub(super) struct Timers {
 
 impl Timers {
     pub(super) fn add(&mut self, store: &mut Store, due_ms: i64, id: &str) {
-        store.put(Key::timer(due_ms, id).0, Vec::new());
+        store.put(Key::timer(due_ms, id).0, []);
         if self.frontier_ms.is_none_or(|frontier_ms| due_ms < frontier_ms) {
             self.early.insert((due_ms, id.to_owned()));
         }
