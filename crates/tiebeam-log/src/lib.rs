@@ -42,6 +42,7 @@
 mod active_replicas;
 mod checkpoints;
 mod client;
+mod commit_delay;
 mod compaction;
 mod config;
 mod deprecated;
@@ -54,6 +55,7 @@ mod groups;
 mod heartbeats;
 mod message;
 mod network;
+mod peek_waiters;
 mod placement_rules;
 mod raft_logging;
 mod shared_state;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::stream::{BoxStream, Stream, StreamExt};
+use futures::stream::{BoxStream, Stream};
 use openraft::OptionalSend;
 use openraft::errors::{NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
@@ -24,9 +24,11 @@ use serde::de::DeserializeOwned;
 use tiebeam_wire::{GroupId, NodeId, codec};
 use tiebeam_world::{blocking_io, error_chain};
 
+use crate::commit_delay::delay_commit_only_appends;
 use crate::heartbeats::PendingReads;
 use crate::message::{Kind, SnapshotChunk, WIRE_VERSION, envelope};
 use crate::snapshot::{Meta, Snapshot, SnapshotData};
+use crate::state_machine::IsPeeked;
 use crate::store::from_disk;
 use crate::transport::{Channel, Transport, TransportError};
 use crate::type_config::{LogId, Member, RaftTypes, Vote};
@@ -53,6 +55,7 @@ pub(crate) struct NetworkFactory {
     pub(crate) replicated: u64,
     /// How long a heartbeat waits for those of other groups.
     pub(crate) batch_wait: Duration,
+    pub(crate) is_peeked: IsPeeked,
 }
 
 impl RaftNetworkFactory<RaftTypes> for NetworkFactory {
@@ -60,8 +63,9 @@ impl RaftNetworkFactory<RaftTypes> for NetworkFactory {
 
     async fn new_client(&mut self, target: u64, _: &Member) -> ReplicaClient {
         let (transport, reads) = (Arc::clone(&self.transport), Arc::clone(&self.reads));
-        let (group, replicated, batch_wait) = (self.group, self.replicated, self.batch_wait);
-        ReplicaClient { group, target: NodeId(target), transport, reads, replicated, batch_wait, is_heartbeat: false }
+        let Self { group, replicated, batch_wait, is_peeked, .. } = *self;
+        let target = NodeId(target);
+        ReplicaClient { group, target, transport, reads, replicated, batch_wait, is_peeked, is_heartbeat: false }
     }
 }
 
@@ -74,40 +78,13 @@ pub(crate) struct ReplicaClient {
     /// See [`NetworkFactory::replicated`].
     replicated: u64,
     batch_wait: Duration,
+    is_peeked: IsPeeked,
     /// Whether the append in flight is a heartbeat.
     is_heartbeat: bool,
 }
 
 type RemoteError = RaftError<RaftTypes>;
 type RpcError = RPCError<RaftTypes>;
-
-/// Delays appends without entries, which only announce the commit index, until the next entries carry it as well. Only
-/// one append is in flight at a time, so otherwise each command would wait for the announcement of the one before.
-fn delay_commit_only_appends<S>(input: S) -> impl Stream<Item = AppendEntriesRequest<RaftTypes>>
-where
-    S: Stream<Item = AppendEntriesRequest<RaftTypes>> + Unpin,
-{
-    // The first append isn't delayed, because openraft may send it to find out which entries the follower has.
-    futures::stream::unfold((input.fuse(), true), |(mut input, is_first)| async move {
-        let mut request = input.next().await?;
-        if request.entries.is_empty() && !is_first {
-            let next = async {
-                while let Some(next) = input.next().await {
-                    request = next;
-                    if !request.entries.is_empty() {
-                        return;
-                    }
-                }
-            };
-            // After the timeout, the delayed append is sent alone.
-            let _ = tiebeam_world::timeout(COMMIT_DELAY, next).await;
-        }
-        Some((request, (input, false)))
-    })
-}
-
-/// The longest delay of a commit index.
-const COMMIT_DELAY: Duration = Duration::from_millis(2);
 
 impl ReplicaClient {
     async fn ask<Q: Serialize, A: DeserializeOwned>(
@@ -248,7 +225,8 @@ impl RaftNetworkV2<RaftTypes> for ReplicaClient {
         // openraft sends each heartbeat as a stream with exactly one append, and all other appends in streams without
         // an end.
         self.is_heartbeat = input.size_hint() == (1, Some(1));
-        stream_append_sequential(self, Box::pin(delay_commit_only_appends(input)), option)
+        let appends = Box::pin(delay_commit_only_appends(input, self.is_peeked));
+        stream_append_sequential(self, appends, option)
     }
 
     async fn vote(
@@ -345,34 +323,18 @@ mod tests {
     async fn large_append_gets_through_a_slow_link() {
         let transport = Arc::new(SlowLink) as Arc<dyn Transport>;
         let reads = Arc::new(PendingReads::new(HeartbeatBatcher::new(Arc::clone(&transport))));
-        let mut network =
-            NetworkFactory { group: GroupId(7), transport, reads, replicated: 0, batch_wait: Duration::ZERO };
+        let mut network = NetworkFactory {
+            group: GroupId(7),
+            transport,
+            reads,
+            replicated: 0,
+            batch_wait: Duration::ZERO,
+            is_peeked: |_| true,
+        };
         let mut replica = network.new_client(2, &Member).await;
         let mut large = append(1);
         large.entries[0].payload = EntryPayload::Normal(Command(vec![0; 8 * 1024 * 1024].into()));
         let heartbeat_timeout = RPCOption::new(Duration::from_millis(100));
         replica.append_entries(large, heartbeat_timeout).await.expect("a slow link is not a failure");
-    }
-
-    /// Fails if a commit index is sent before entries that could carry it, or is never sent.
-    #[tokio::test(start_paused = true)]
-    async fn commit_index_is_sent_with_entries_or_alone_after_a_delay() {
-        let (sender, receiver) = tokio::sync::mpsc::unbounded_channel();
-        let input =
-            futures::stream::unfold(receiver, |mut receiver| async move { Some((receiver.recv().await?, receiver)) });
-        let mut output = Box::pin(delay_commit_only_appends(Box::pin(input)));
-        let mut next = async || output.next().await.map(|request| request.entries.len());
-        for entries in [0, 2, 0, 0, 3, 0] {
-            sender.send(append(entries)).unwrap();
-        }
-        let began = tiebeam_world::now();
-        assert_eq!([next().await, next().await, next().await], [Some(0), Some(2), Some(3)]);
-        assert_eq!(tiebeam_world::now(), began, "no append was delayed");
-        assert_eq!(next().await, Some(0));
-        // The exact delay depends on the resolution of the timer.
-        assert_ne!(tiebeam_world::now(), began, "the commit index was delayed");
-        sender.send(append(0)).unwrap();
-        drop(sender);
-        assert_eq!([next().await, next().await], [Some(0), None]);
     }
 }

@@ -10,6 +10,7 @@ use tiebeam_world::{error_chain, read_lock, write_lock};
 use tokio::sync::watch;
 
 use crate::compaction::SnapshotProgress;
+use crate::peek_waiters::PeekWaiters;
 use crate::snapshot::Meta;
 use crate::state_machine::{AnyStateMachine, StateMachine};
 use crate::stored::StoreFiles;
@@ -24,6 +25,7 @@ pub(crate) struct SharedState {
     applied: watch::Sender<u64>,
     /// The last [`StateMachine::peek_version`], and how often waiting requests were woken.
     answer_changes: watch::Sender<(Option<u64>, u64)>,
+    pub(crate) peek_waiters: PeekWaiters,
     /// The progress of snapshots and checkpoints.
     pub(crate) snapshots: Arc<SnapshotProgress>,
     /// The files of the state's store, if it has one.
@@ -40,6 +42,7 @@ impl SharedState {
             state: RwLock::new(state),
             applied: watch::Sender::new(0),
             answer_changes: watch::Sender::default(),
+            peek_waiters: PeekWaiters::default(),
             snapshots: Arc::default(),
             files: OnceLock::new(),
             halted: OnceLock::new(),
@@ -101,16 +104,18 @@ impl SharedState {
         restored.map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))
     }
 
-    /// Applies a command. Returns its reply and the new [`StateMachine::peek_version`].
+    /// Applies a command, and wakes the requests whose key it names. Returns its reply and the new
+    /// [`StateMachine::peek_version`].
     pub(crate) fn apply(&self, term: u64, index: u64, command: &Bytes) -> io::Result<(Bytes, Option<u64>)> {
         let mut state = self.write();
         let reply = state.try_apply(term, index, command).map_err(|unknown| {
             self.halt(index, &format!("{}; hint: run a newer program on this node", error_chain(&unknown)))
         })?;
-        match state.stored().and_then(|state| state.store().failure()) {
-            Some(failure) => Err(self.halt(index, failure)),
-            None => Ok((reply, state.peek_version())),
+        if let Some(failure) = state.stored().and_then(|state| state.store().failure()) {
+            return Err(self.halt(index, failure));
         }
+        state.wake_peeks(&self.peek_waiters);
+        Ok((reply, state.peek_version()))
     }
 
     /// Captures the state for a snapshot of the entries of `meta`. The function that is returned blocks.

@@ -6,6 +6,7 @@ use tiebeam_wire::ClusterVersion;
 use tiebeam_world::ClusterClock;
 
 use crate::external::ExternalData;
+use crate::peek_waiters::PeekWaiters;
 use crate::stored::StoredState;
 
 /// The applied entries that a state machine still reads from the log.
@@ -81,9 +82,30 @@ pub trait StateMachine: Send + Sync + 'static {
     }
 
     /// Returns a number that changes whenever [`StateMachine::peek`] may have a new answer; waiting requests are tried
-    /// again only then. Returns `None`, the default, if any entry may lead to a new answer.
+    /// again only then, or for their [key](StateMachine::peek_key). Returns `None`, the default, if any entry may lead
+    /// to a new answer.
     fn peek_version(&self) -> Option<u64> {
         None
+    }
+
+    /// Returns a hash of the one thing that `request` waits for. With [`StateMachine::changed_peek_keys`], a command
+    /// then wakes only the requests that it concerns, however many others wait. Default: none.
+    fn peek_key(&self, request: &[u8]) -> Option<u32> {
+        let _ = request;
+        None
+    }
+
+    /// Returns the [keys](StateMachine::peek_key) of the requests for which the last command may have brought an
+    /// answer. [`StateMachine::peek_version`] needn't change for them. Default: none.
+    fn changed_peek_keys(&self) -> impl Iterator<Item = u32> {
+        std::iter::empty()
+    }
+
+    /// Returns whether a [`StateMachine::peek`] may wait for `command`. If not, followers may learn of its commit a
+    /// tenth of a second later, which saves messages. Default: it may.
+    fn is_peeked(command: &[u8]) -> bool {
+        let _ = command;
+        true
     }
 
     /// Returns which applied entries [`Group::commands`](crate::Group::commands) may still read. The log keeps them on
@@ -128,6 +150,9 @@ pub trait StateMachine: Send + Sync + 'static {
 /// Encodes a state as it was when this function was made.
 pub(crate) type Frozen = Box<dyn FnOnce() -> Vec<u8> + Send>;
 
+/// The function [`StateMachine::is_peeked`].
+pub(crate) type IsPeeked = fn(&[u8]) -> bool;
+
 /// A [`StateMachine`] of any type. Replicas hold it as a trait object, so that openraft is compiled once and not for
 /// each type.
 pub(crate) trait AnyStateMachine: Any + Send + Sync {
@@ -136,6 +161,9 @@ pub(crate) trait AnyStateMachine: Any + Send + Sync {
     fn query(&self, request: &[u8]) -> Bytes;
     fn peek(&self, request: &[u8]) -> Option<Bytes>;
     fn peek_version(&self) -> Option<u64>;
+    fn peek_key(&self, request: &[u8]) -> Option<u32>;
+    fn wake_peeks(&self, waiters: &PeekWaiters);
+    fn is_peeked(&self) -> IsPeeked;
     fn needed_log(&self) -> NeededLog;
     fn external(&self) -> Option<Arc<dyn ExternalData>>;
     fn stored(&self) -> Option<&dyn StoredState>;
@@ -164,6 +192,18 @@ impl<S: StateMachine> AnyStateMachine for S {
 
     fn peek_version(&self) -> Option<u64> {
         StateMachine::peek_version(self)
+    }
+
+    fn peek_key(&self, request: &[u8]) -> Option<u32> {
+        StateMachine::peek_key(self, request)
+    }
+
+    fn wake_peeks(&self, waiters: &PeekWaiters) {
+        self.changed_peek_keys().for_each(|key| waiters.wake(key));
+    }
+
+    fn is_peeked(&self) -> IsPeeked {
+        <S as StateMachine>::is_peeked
     }
 
     fn needed_log(&self) -> NeededLog {

@@ -294,7 +294,7 @@ impl Workflows {
         }
     }
 
-    async fn start_in_partition(
+    pub(crate) async fn start_in_partition(
         &self,
         partition: u32,
         items: Vec<(usize, NewInstance)>,

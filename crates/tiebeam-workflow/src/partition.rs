@@ -25,6 +25,7 @@ mod memory_limits;
 mod open_tasks;
 mod operations;
 mod overload;
+mod peek_keys;
 mod restoration;
 mod retention;
 mod rows;
@@ -86,8 +87,11 @@ pub struct Partition {
     messages: u64,
     counts: Counts,
     restoration: Restoration,
-    /// Counts the instances that have ended or become stuck, for queries that wait. This and the rest aren't replicated.
-    ended: u64,
+    /// The keys of the instances that the last command has ended or made stuck, for queries that wait. This and the rest
+    /// aren't replicated.
+    ended: Vec<u32>,
+    /// Counts the restores, after which any query may have an answer.
+    restores: u64,
     export: ExportSlot,
     overload: OverloadCheck,
 }
@@ -117,6 +121,7 @@ impl Partition {
 
     /// Carries out one command.
     pub fn execute(&mut self, command: Command) -> Reply {
+        self.clear_peek_keys();
         self.execute_within(command, REASON_BYTES_MAX)
     }
 
@@ -146,7 +151,7 @@ impl Partition {
         }
         let each = operations.into_iter().map(|operation| match operation {
             Operation::Command(Command::Batch(_)) => Reply::Refused(Refusal::Nested),
-            Operation::Command(command) => self.execute(command),
+            Operation::Command(command) => self.execute_within(command, REASON_BYTES_MAX),
             operation => self.operate(operation),
         });
         Reply::Batch(each.collect())
@@ -344,7 +349,7 @@ impl Partition {
 
     /// Removes an instance that has ended from the running ones.
     fn end(&mut self, id: &str) {
-        self.ended = self.ended.wrapping_add(1);
+        self.ended.push(peek_keys::of(id));
         let instance = self.instances.get_mut(id).expect("the caller has just recorded its end");
         self.run_queue.remove(&instance.queue_number);
         self.open_tasks.remove_all(id, instance);

@@ -10,6 +10,7 @@ use futures::{FutureExt, TryFutureExt};
 use tiebeam_log::BatchedReply;
 use tiebeam_resilience::Backoff;
 use tiebeam_wire::ClusterVersion;
+use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::command::{Command, Reply};
@@ -47,19 +48,23 @@ impl Proposer {
         (Self { queue }, run_proposer(replica, term, queued))
     }
 
-    /// Commits `command` together with the other waiting commands, and returns the answer to it.
+    /// Commits `command` together with the other waiting commands, and returns the answer to it. It may be committed
+    /// even if the future is never polled.
     pub(crate) fn propose(&self, command: Command) -> BoxFuture<'static, Result<Reply, OutcomeUnknown>> {
         self.propose_operation(Operation::Command(command))
     }
 
     /// As [`Proposer::propose`]. The cluster must have version 3.
     pub(crate) fn propose_operation(&self, operation: Operation) -> BoxFuture<'static, Result<Reply, OutcomeUnknown>> {
+        let (tx, rx) = oneshot::channel();
+        let reply = rx.map(|reply| reply.unwrap_or_else(|_| Err(OutcomeUnknown("proposer is gone".to_owned()))));
+        // The queue nearly always has room, and then the future needn't hold the operation.
+        let Err(TrySendError::Full(queued)) = self.queue.try_send((operation, tx)) else { return reply.boxed() };
         let queue = self.queue.clone();
         Box::pin(async move {
-            let (tx, rx) = oneshot::channel();
-            let stopped = || OutcomeUnknown("proposer is gone".to_owned());
-            queue.send((operation, tx)).await.map_err(|_| stopped())?;
-            rx.await.map_err(|_| stopped())?
+            // An error drops the sender of the reply.
+            drop(queue.send(queued).await);
+            reply.await
         })
     }
 
@@ -170,4 +175,30 @@ async fn commit<R: Replica>(replica: &R, term: u64, operations: Vec<Operation>) 
         return Ok(replies);
     }
     Err(OutcomeUnknown(format!("batch of {count} commands got {} replies", replies.len())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Fails if a command is lost when the queue is full, or waits for ever after the proposer has ended.
+    #[tokio::test]
+    async fn command_waits_for_room_and_fails_without_a_proposer() {
+        let (queue, mut queued) = mpsc::channel(1);
+        let proposer = Proposer { queue };
+        let propose = |until_ms| proposer.propose(Command::Wake { until_ms });
+        let (first, mut second, third) = (propose(1), propose(2), propose(3));
+        assert_eq!((&mut second).now_or_never(), None);
+        for count in [1, 2] {
+            let (operation, reply) = queued.try_recv().unwrap();
+            assert!(
+                matches!(operation, Operation::Command(Command::Wake { until_ms }) if until_ms == i64::from(count))
+            );
+            assert_eq!((&mut second).now_or_never(), None);
+            reply.send(Ok(Reply::Woken { count })).unwrap();
+        }
+        assert_eq!([first.await, second.await], [1, 2].map(|count| Ok(Reply::Woken { count })));
+        drop(queued);
+        assert!(third.await.is_err() && propose(4).await.is_err());
+    }
 }

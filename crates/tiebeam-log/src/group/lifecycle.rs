@@ -73,6 +73,7 @@ impl Started {
             reads: Arc::clone(&parts.reads),
             replicated: hibernated.map_or(0, |state| state.entries),
             batch_wait: parts.config.heartbeat_interval / 5,
+            is_peeked: shared.read().is_peeked(),
         };
         let store = Store::new(parts.wal.group(id), parts.config.append_bytes_max);
         let store = store.with_external(shared.read().external());

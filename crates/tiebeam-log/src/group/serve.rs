@@ -4,6 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::OptionFuture;
 use openraft::errors::{Fatal, RaftError};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse};
 use serde::Serialize;
@@ -93,7 +94,7 @@ impl Replica {
                 Err("replica was quiesced".to_owned())
             }
             Kind::PreVote => encode_answer(filtered(raft().await?.pre_vote(candidacy()?)).await),
-            Kind::SnapshotChunk => encode_answer(self.receive_chunk(decode_request(body)?).await?),
+            Kind::SnapshotChunk => encode_answer(Box::pin(self.receive_chunk(decode_request(body)?)).await?),
             Kind::StoreFile => self.serve_store_file(decode_request(body)?).await,
             Kind::TransferLeader => {
                 let raft = raft().await?;
@@ -128,8 +129,9 @@ impl Replica {
             Kind::Remove if asker.role != Role::Core => {
                 return Err(format!("node {} has role {}; only core nodes hold replicas", asker.node, asker.role));
             }
-            Kind::Remove => self.remove_member(asker.node).await.into(),
-            Kind::IsMember => reply_of(self.is_member(asker.node).await),
+            // Boxed, so that the frequent requests don't have the memory of these.
+            Kind::Remove => Box::pin(self.remove_member(asker.node)).await.into(),
+            Kind::IsMember => reply_of(Box::pin(self.is_member(asker.node)).await),
             _ => return Err("neither a proposal nor a read".to_owned()),
         };
         Ok(codec::encode(WIRE_VERSION, &reply).into())
@@ -160,9 +162,11 @@ impl Replica {
     async fn peek(&self, request: &[u8]) -> GroupReply {
         let mut changes = self.shared.answer_changes();
         let mut leadership = self.watch_leadership();
+        let key = self.shared.read().peek_key(request);
         loop {
-            // Mark the current version as seen before the state is read, so that any later change wakes this task.
+            // These come before the state is read, so that any later change wakes this task.
             changes.borrow_and_update();
+            let woken = OptionFuture::from(key.map(|key| self.shared.peek_waiters.woken(key)));
             if let Some(reason) = self.leadership().stopped {
                 return GroupReply::Unavailable(reason);
             }
@@ -172,6 +176,7 @@ impl Replica {
             }
             // This future keeps the replica and its disk in use, so it must end when the replica stops.
             tokio::select! {
+                Some(()) = woken => {}
                 _ = changes.changed() => {}
                 _ = leadership.wait_for(|now| now.stopped.is_some()) => {}
             }

@@ -12,6 +12,7 @@ mod hibernate;
 mod join_point;
 mod membership;
 mod outdated_disk;
+mod peek;
 mod quiesce;
 mod recovery;
 mod remove;

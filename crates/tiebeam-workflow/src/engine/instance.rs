@@ -14,7 +14,7 @@ use crate::partition::{Inbox, LoadedInstance};
 use crate::proposer::Proposer;
 use crate::registry::Registry;
 use crate::waiting_parents::WaitingParents;
-use crate::wf::{Exit, Run, VersionSource};
+use crate::wf::{Code, Exit, Run, VersionSource};
 
 pub(super) struct InstanceArgs {
     pub(super) id: String,
@@ -47,9 +47,10 @@ pub(super) struct InstanceActor;
 struct Ended(Exit);
 
 impl Actor for InstanceActor {
-    type Args = InstanceArgs;
+    // Boxed, because each future on the way to the task would have room for it twice.
+    type Args = Box<InstanceArgs>;
 
-    async fn init(args: InstanceArgs, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+    async fn init(args: Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         let addr = ctx.addr();
         ctx.spawn_task(async move {
             let exit = run(args).await;
@@ -81,23 +82,29 @@ impl InstanceArgs {
             mismatch: Arc::clone(&self.mismatch),
         }
     }
+
+    /// Returns the parked code, or else new code that replays the journal.
+    fn into_code(self) -> Code {
+        let Self { id, term, load, registry, waiting, clock, version, parked, .. } = self;
+        if let Some(ParkedRun { run: Parked::Code(code), .. }) = parked {
+            code.run().wake(load.inbox, waiting);
+            return code;
+        }
+        let run = Run::new(id, term, &load, registry.workflows().cloned(), waiting, clock, version);
+        begin_code(&registry, &load, &Arc::new(run))
+    }
 }
 
 /// Runs an instance from its journal until it ends or sleeps.
-pub(super) async fn run(mut args: InstanceArgs) -> Exit {
+pub(super) async fn run(mut args: Box<InstanceArgs>) -> Exit {
     args.clock.wait_while_pending().await;
     if let Some(source) = args.load.source.take() {
-        return Box::pin(execution::run(args, source)).await;
+        return Box::pin(execution::run(*args, source)).await;
     }
     let recorder = args.recorder();
-    let InstanceArgs { id, term, load, inbox, registry, waiting, clock, version, mismatch, parked, parking, .. } = args;
-    let mut code = if let Some(ParkedRun { run: Parked::Code(code), .. }) = parked {
-        code.run().wake(load.inbox, waiting);
-        code
-    } else {
-        let run = Run::new(id, term, &load, registry.workflows().cloned(), waiting, clock.clone(), version);
-        begin_code(&registry, &load, &Arc::new(run))
-    };
+    let (inbox, parking) = (args.inbox.clone(), args.parking.take());
+    let (clock, mismatch) = (args.clock.clone(), Arc::clone(&args.mismatch));
+    let mut code = args.into_code();
     let exit = run_code(&mut code, inbox, Box::new(move |record| recorder.write(record))).await;
     if let Exit::MustReload(why) = &exit {
         mismatch.run_stopped(why);

@@ -116,7 +116,7 @@ impl Partition {
         let mut details = finished.details(id);
         details.view.result = self.instances.result(id, &finished);
         if details.has_history {
-            details.input = rows::chunk(&self.instances.store, id, 0).input;
+            details.input = rows::input(&self.instances.store, id);
         }
         Some(details)
     }

@@ -136,7 +136,7 @@ impl Instances {
 
     /// Returns the input of the unfinished `instance`.
     pub(super) fn input(&self, id: &str, instance: &Instance) -> Bytes {
-        if instance.chunks == 0 { instance.start.input.clone() } else { rows::chunk(&self.store, id, 0).input }
+        if instance.chunks == 0 { instance.start.input.clone() } else { rows::input(&self.store, id) }
     }
 
     /// Moves the changed instances to rows, unless they run.

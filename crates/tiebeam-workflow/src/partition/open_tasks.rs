@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::awaited::AwaitedTask;
 use super::instance::Instance;
+use super::peek_keys;
 use crate::event::Event;
 use crate::query::Counts;
 
@@ -14,9 +15,9 @@ use crate::query::Counts;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct OpenTasks {
     activities: BTreeMap<String, BTreeSet<(i64, String, u64)>>,
-    /// Counts the tasks that were added, for queries that wait. It isn't replicated.
+    /// The keys of the activities that have got a task with the last command, for queries that wait. It isn't replicated.
     #[serde(skip)]
-    added: u64,
+    pub(super) added: Vec<u32>,
 }
 
 impl OpenTasks {
@@ -24,7 +25,7 @@ impl OpenTasks {
         if awaited.is_open() {
             let activity = self.activities.entry(awaited.activity.clone()).or_default();
             activity.insert((awaited.since_ms, id.to_owned(), task));
-            self.added = self.added.wrapping_add(1);
+            self.added.push(peek_keys::of(&awaited.activity));
         }
     }
 
@@ -39,11 +40,6 @@ impl OpenTasks {
     /// Instances and tasks of an activity.
     pub(super) fn of<'a>(&'a self, activity: &str) -> impl Iterator<Item = (&'a str, u64)> {
         self.activities.get(activity).into_iter().flatten().map(|(_, id, task)| (&**id, *task))
-    }
-
-    /// Changes whenever a task is added.
-    pub(super) const fn changes(&self) -> u64 {
-        self.added
     }
 
     /// Returns the number of tasks, to check the index.

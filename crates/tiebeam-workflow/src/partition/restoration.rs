@@ -185,7 +185,7 @@ impl Partition {
             term: self.term,
             next_queue_number: self.next_queue_number.max(restored.next_queue_number),
             messages: self.messages.saturating_add(restored.messages),
-            ended: self.ended.wrapping_add(self.open_tasks.changes()).wrapping_add(1),
+            restores: self.restores + 1,
             restoration: Restoration::Paused { id },
             overload: self.overload.clone(),
             ..restored

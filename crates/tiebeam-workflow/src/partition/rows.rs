@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tiebeam_state_store::Store;
-use tiebeam_wire::codec;
+use tiebeam_wire::codec::{self, DecodeError};
 
 use super::journal::Journal;
 use super::keys::Key;
@@ -39,10 +39,25 @@ pub(super) fn chunk_key(id: &str, number: u32) -> Key {
 
 /// Returns one of the chunks that the instance `id` has.
 pub(super) fn chunk(store: &Store, id: &str, number: u32) -> History {
-    get(store, &chunk_key(id, number)).unwrap_or_else(|| {
+    encoded_chunk(store, id, number).and_then(|chunk| decode(store, &chunk)).unwrap_or_default()
+}
+
+/// Returns the input of the instance `id`, which has a chunk. The events behind it aren't decoded.
+pub(super) fn input(store: &Store, id: &str) -> Bytes {
+    let Some(chunk) = encoded_chunk(store, id, 0) else { return Bytes::new() };
+    let events_bytes = match codec::decode_any_size::<Bytes>(ROW_VERSION, &chunk) {
+        Err(DecodeError::Trailing { left }) => left,
+        _ => 0,
+    };
+    decode(store, &chunk[..chunk.len() - events_bytes]).unwrap_or_default()
+}
+
+fn encoded_chunk(store: &Store, id: &str, number: u32) -> Option<Bytes> {
+    let chunk = store.get(&chunk_key(id, number).0);
+    if chunk.is_none() {
         store.fail(format!("chunk {number} of the history of workflow {id:?} is missing"));
-        History::default()
-    })
+    }
+    chunk
 }
 
 /// Returns the history of the instance `id`, which has this many chunks.

@@ -9,7 +9,7 @@ use tiebeam_wire::codec::DecodeError;
 use super::checks::size_refusal;
 use super::dump::{self, Dump, DumpReader};
 use super::instances::Instances;
-use super::{Partition, RestoreCommand, actor_rows, snapshot};
+use super::{Partition, RestoreCommand, actor_rows, peek_keys, snapshot};
 use crate::command::{Command, LONG_REASON_VERSION, Refusal, Reply};
 use crate::limits::{ERROR_BYTES_MAX, REASON_BYTES_MAX};
 use crate::operation::{OPERATIONS_VERSION, Operation};
@@ -23,6 +23,7 @@ impl StateMachine for Partition {
 
     fn try_apply(&mut self, _index: u64, command: &Bytes) -> Result<Bytes, UnknownCommand> {
         self.export.expire();
+        self.clear_peek_keys();
         if let Some(command) = RestoreCommand::decode(command) {
             return Ok(self.apply_restore(command).encode());
         }
@@ -89,7 +90,20 @@ impl StateMachine for Partition {
     }
 
     fn peek_version(&self) -> Option<u64> {
-        Some(self.ended.wrapping_add(self.open_tasks.changes()))
+        Some(self.restores)
+    }
+
+    fn peek_key(&self, request: &[u8]) -> Option<u32> {
+        peek_keys::of_query(&Query::decode(request).ok()?)
+    }
+
+    fn changed_peek_keys(&self) -> impl Iterator<Item = u32> {
+        self.peek_keys()
+    }
+
+    fn is_peeked(command: &[u8]) -> bool {
+        // Only the leader reads the rows of actors.
+        command.first() != Some(&actor_rows::VERSION)
     }
 
     fn stored(&self) -> Option<&dyn StoredState> {

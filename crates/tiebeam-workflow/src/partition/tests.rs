@@ -15,6 +15,7 @@ use crate::query::{Answer, Query};
 
 mod deployed;
 mod stored;
+mod waiting;
 
 fn step(name: &str) -> StepId {
     StepId { name: name.to_owned(), occurrence: 1 }

@@ -11,7 +11,7 @@ use tiebeam_world::error_chain;
 use super::handle::WorkflowHandle;
 use super::json;
 use super::names::Workflow;
-use crate::client::{NewInstance, StartDeployedError, StartError, Started, Workflows};
+use crate::client::{NewInstance, StartDeployedError, StartError, Started, Workflows, partition_of};
 
 impl Workflows {
     /// Starts an instance and waits until that is durable. There are two forms:
@@ -38,7 +38,8 @@ impl Workflows {
     }
 
     async fn start_one(&self, new: NewInstance) -> Result<Started, StartError> {
-        self.start_many(vec![new]).await.pop().expect("one result for each")
+        let results = self.start_in_partition(partition_of(&new.id), vec![(0, new)], i64::MIN).await;
+        results.into_iter().next().expect("one result for each").1
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 
 use futures::future::BoxFuture;
 
@@ -86,7 +86,7 @@ impl Driver<'_> {
             let Poll::Ready(reply) = pending_write.reply.as_mut().poll(cx) else { return Poll::Pending };
             let sent = pending_write.sent;
             self.pending_write = None;
-            if let Some(exit) = self.handle_reply(sent, reply) {
+            if let Some(exit) = self.handle_reply(sent, reply, cx.waker()) {
                 return Poll::Ready(exit);
             }
         }
@@ -97,10 +97,11 @@ impl Driver<'_> {
         &mut self,
         SentRecord { position, count, sleeps }: SentRecord,
         reply: Result<Reply, OutcomeUnknown>,
+        waker: &Waker,
     ) -> Option<Exit> {
         match reply {
             Ok(Reply::Recorded { position: after }) if after == position.saturating_add(count) => {
-                self.run.record_written(after);
+                self.run.record_written(after, waker);
                 sleeps.then_some(Exit::Ended)
             }
             Ok(Reply::Ended { status: Status::Stuck }) => Some(Exit::Ended),

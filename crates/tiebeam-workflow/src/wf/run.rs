@@ -3,7 +3,7 @@
 use std::fmt;
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::task::Poll;
+use std::task::{Poll, Waker};
 
 use bytes::Bytes;
 use tiebeam_wire::ClusterVersion;
@@ -399,10 +399,12 @@ impl Run {
         is_needed.then_some(Record { position, events, received, sleep })
     }
 
-    /// Records that all events before `position` are in the journal.
-    pub(super) fn record_written(&self, position: u32) {
+    /// Records that all events before `position` are in the journal. The task of `driver` isn't woken, because it polls
+    /// the code next.
+    pub(super) fn record_written(&self, position: u32, driver: &Waker) {
         let mut state = self.state();
         state.durable = position;
+        state.waiting.retain(|waker| !waker.will_wake(driver));
         state.wake();
     }
 

@@ -40,13 +40,13 @@ struct HandOver {
 }
 
 impl Actor for Relay {
-    type Args = (InstanceArgs, Addr<CodeHost>);
+    type Args = (Box<InstanceArgs>, Addr<CodeHost>);
 
     async fn init((args, host): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         let recorder = Recorder { node: host.pid().node.0, ..args.recorder() };
         // The supervisor waits for `init`, and must not wait for the host.
         let dispatcher = args.registry.dispatcher().clone();
-        let InstanceArgs { load, size, parked, parking, inbox, waiting, .. } = args;
+        let InstanceArgs { load, size, parked, parking, inbox, waiting, .. } = *args;
         let relay = Self { recorder, host: host.pid(), parking, parents: waiting, waiting_guard: None };
         ctx.continue_with(HandOver { host, dispatcher, load, size, is_parked: parked.is_some(), inbox });
         Ok(relay)

@@ -147,7 +147,7 @@ impl<R: Replica> InstanceSupervisor<R> {
         let Some(placement) = choose(placements, parked.as_ref()) else { return self.wait_for_code(&slot, &id) };
         let (sender, inbox) = watch::channel(load.inbox.clone());
         let replica = self.shared.replica.clone();
-        let args = InstanceArgs {
+        let args = Box::new(InstanceArgs {
             id: id.clone(),
             term: self.term,
             node: ctx.pid().node.0,
@@ -163,7 +163,7 @@ impl<R: Replica> InstanceSupervisor<R> {
             version: Arc::new(move || replica.cluster_version()),
             is_reload: slot.reloads > 0,
             mismatch: Arc::clone(&mismatch),
-        };
+        });
         let host = placement.id(ctx.pid());
         let started: Result<Pid, ExitReason> = match placement {
             Placement::Here => ctx.spawn_link::<InstanceActor>(args).await.map(|addr| addr.pid()),

@@ -7,6 +7,7 @@ use tiebeam_wire::codec;
 
 use super::{Active, Instances, write_tail};
 use crate::event::Event;
+use crate::limits::RESULT_KEPT_BYTES_MAX;
 use crate::partition::finished::{Finished, Outcome};
 use crate::partition::keys::{self, Key};
 use crate::partition::listing::{Listing, ROW_VERSION};
@@ -39,8 +40,10 @@ impl Instances {
     }
 
     /// Returns the result. It is empty if the instance failed, or if the result was removed with the history.
-    pub(in crate::partition) fn result(&self, id: &str, Finished { outcome, chunks, .. }: &Finished) -> Bytes {
-        let last = chunks.checked_sub(1).filter(|_| outcome.status == Status::Completed && outcome.result.is_empty());
+    pub(in crate::partition) fn result(&self, id: &str, Finished { outcome, chunks, bytes, .. }: &Finished) -> Bytes {
+        // The row has the result unless that is large, which it can't be in a small history.
+        let may_be_large = outcome.result.is_empty() && *bytes > RESULT_KEPT_BYTES_MAX as u64;
+        let last = chunks.checked_sub(1).filter(|_| outcome.status == Status::Completed && may_be_large);
         match last.and_then(|last| rows::chunk(&self.store, id, last).journal.events.pop()) {
             Some(Event::Completed { result }) => result,
             _ => outcome.result.clone(),

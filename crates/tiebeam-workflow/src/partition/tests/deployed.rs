@@ -368,7 +368,7 @@ fn report(token: &str, report: TaskReport) -> Message {
     Message::ReportTask { token: token.to_owned(), at_ms: 9, report }
 }
 
-fn awaited(task: u64, activity: &str) -> Event {
+pub(super) fn awaited(task: u64, activity: &str) -> Event {
     let token = format!("i/{task}");
     Event::TaskAwaited { task, token, activity: activity.to_owned(), input: Bytes::from_static(b"1") }
 }

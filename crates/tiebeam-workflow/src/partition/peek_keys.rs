@@ -1,0 +1,36 @@
+//! Tells the log which waiting queries a command concerns: those for an instance that has ended, and those for an
+//! activity that has a new task.
+
+use tiebeam_wire::checksum::crc32c;
+
+use super::Partition;
+use crate::limits::PARTITIONS;
+use crate::query::Query;
+
+/// Returns the key of an instance's id or an activity's name.
+pub(super) fn of(name: &str) -> u32 {
+    // The remainder is the same for all instances of a partition.
+    crc32c(name.as_bytes()) / PARTITIONS
+}
+
+/// Returns the key of a query that can wait.
+pub(super) fn of_query(query: &Query) -> Option<u32> {
+    match query {
+        Query::Outcome { id } => Some(of(id)),
+        Query::OpenTasks { activity } => Some(of(activity)),
+        _ => None,
+    }
+}
+
+impl Partition {
+    /// Returns the keys of the last command.
+    pub(super) fn peek_keys(&self) -> impl Iterator<Item = u32> {
+        self.ended.iter().chain(&self.open_tasks.added).copied()
+    }
+
+    /// Forgets the keys of the last command, before the next one.
+    pub(super) fn clear_peek_keys(&mut self) {
+        self.ended.clear();
+        self.open_tasks.added.clear();
+    }
+}
