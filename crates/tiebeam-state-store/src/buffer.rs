@@ -7,8 +7,8 @@ use bytes::Bytes;
 
 use crate::small_bytes::SmallBytes;
 
-/// The memory that a row takes beside its key and its value.
-const ROW_OVERHEAD_BYTES: usize = 128;
+/// The memory of a row in the tree. Ascending keys leave its nodes only a little more than half full.
+const ROW_BYTES: usize = 176;
 
 /// A key with its value, or with `None` if the row is deleted and an older file may still have it.
 pub(crate) type Row = (Bytes, Option<Bytes>);
@@ -52,5 +52,5 @@ impl Buffer {
 }
 
 fn cost(key: &[u8], value: Option<&[u8]>) -> usize {
-    ROW_OVERHEAD_BYTES + key.len() + value.map_or(0, <[u8]>::len)
+    ROW_BYTES + SmallBytes::allocated(key) + value.map_or(0, SmallBytes::allocated)
 }

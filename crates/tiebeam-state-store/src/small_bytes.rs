@@ -25,6 +25,11 @@ impl SmallBytes {
         Self::Inline { length: content.len() as u8, bytes }
     }
 
+    /// Returns how many bytes [`SmallBytes::new`] allocates for `content`.
+    pub(crate) const fn allocated(content: &[u8]) -> usize {
+        if content.len() > INLINE_MAX { content.len() } else { 0 }
+    }
+
     pub(crate) fn to_bytes(&self) -> Bytes {
         match self {
             Self::Inline { .. } => Bytes::copy_from_slice(self),
