@@ -113,6 +113,13 @@ impl SnapshotProgress {
         });
     }
 
+    /// Returns whether a new snapshot is due after `applied` entries, with a store's buffer of `buffered_bytes`.
+    pub(crate) fn is_due(&self, config: &GroupConfig, every: u64, applied: u64, buffered_bytes: Option<usize>) -> bool {
+        let newest = self.newest.borrow();
+        newest.is_due(config, every, applied, self.applied_bytes())
+            || buffered_bytes.is_some_and(|bytes| newest.is_flush_due(config, bytes))
+    }
+
     /// Returns whether an earlier state should become the snapshot now.
     pub(crate) fn has_due_candidate(&self, needed: NeededLog) -> bool {
         lock(&self.candidates).is_due(needed)

@@ -7,9 +7,10 @@ use bytes::Bytes;
 use tiebeam_state_store::Rewrite;
 use tiebeam_wire::checksum::{crc32c, extend};
 use tiebeam_world::{error_chain, read_lock, write_lock};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::compaction::SnapshotProgress;
+use crate::config::{GroupConfig, Snapshots};
 use crate::peek_waiters::PeekWaiters;
 use crate::snapshot::Meta;
 use crate::state_machine::{AnyStateMachine, StateMachine};
@@ -28,6 +29,8 @@ pub(crate) struct SharedState {
     pub(crate) peek_waiters: PeekWaiters,
     /// The progress of snapshots and checkpoints.
     pub(crate) snapshots: Arc<SnapshotProgress>,
+    /// Signals that [a snapshot may be due](SharedState::is_snapshot_due), so that no task is woken for each entry.
+    pub(crate) snapshot_due: Notify,
     /// The files of the state's store, if it has one.
     pub(crate) files: OnceLock<Arc<StoreFiles>>,
     /// Why no further entry is applied, after an unknown command or a failed read of the store.
@@ -44,6 +47,7 @@ impl SharedState {
             answer_changes: watch::Sender::default(),
             peek_waiters: PeekWaiters::default(),
             snapshots: Arc::default(),
+            snapshot_due: Notify::new(),
             files: OnceLock::new(),
             halted: OnceLock::new(),
             is_installing: AtomicBool::new(false),
@@ -153,6 +157,14 @@ impl SharedState {
     /// Returns the size of the rows that the next snapshot writes to a file; `None` if the state uses no files.
     pub(crate) fn buffered_bytes(&self) -> Option<usize> {
         self.read().stored().filter(|state| state.uses_files()).map(|state| state.store().buffered_bytes())
+    }
+
+    /// Returns whether the applied entries or the store's buffer call for a snapshot, or an earlier state can become one.
+    pub(crate) fn is_snapshot_due(&self, config: &GroupConfig) -> bool {
+        let Snapshots::Every(every) = config.snapshots else { return false };
+        let needed = self.read().needed_log();
+        let applied = *self.applied.borrow();
+        self.snapshots.has_due_candidate(needed) || self.snapshots.is_due(config, every, applied, self.buffered_bytes())
     }
 
     /// Makes the state's store use a new file.

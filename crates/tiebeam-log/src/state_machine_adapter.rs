@@ -100,6 +100,8 @@ impl StateMachineAdapter {
         self.membership = meta.membership;
         self.shared.publish(self.last_applied.map_or(0, |id| id.index() + 1), None);
         self.shared.is_installing.store(false, Ordering::Release);
+        // The restored state may need less of the log.
+        self.shared.snapshot_due.notify_one();
     }
 
     fn meta(&self) -> Meta {
@@ -140,6 +142,9 @@ impl RaftStateMachine<RaftTypes> for StateMachineAdapter {
             if let Some(responder) = responder {
                 responder.send(Reply(reply));
             }
+        }
+        if self.shared.is_snapshot_due(&self.config) {
+            self.shared.snapshot_due.notify_one();
         }
         Ok(())
     }

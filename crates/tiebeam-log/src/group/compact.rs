@@ -24,23 +24,14 @@ const SEGMENTS_KEPT: u64 = 4;
 
 impl Replica {
     /// Keeps the log's size in proportion to the state, for as long as the replica lives.
-    pub(super) async fn compact(self: Arc<Self>, every: u64) {
-        let (mut applied, progress) = (self.shared.applied(), &self.shared.snapshots);
+    pub(super) async fn compact(self: Arc<Self>) {
         // An earlier version may have kept more entries.
         self.purge(0).await;
         let mut failures = 0;
         loop {
             // Even if nothing can be purged, the encoded states speed up the next start.
-            let is_due = |now: &u64| {
-                progress.has_due_candidate(self.shared.read().needed_log())
-                    || progress.newest().is_due(&self.parts.config, every, *now, progress.applied_bytes())
-                    || self
-                        .shared
-                        .buffered_bytes()
-                        .is_some_and(|n| progress.newest().is_flush_due(&self.parts.config, n))
-            };
-            if applied.wait_for(is_due).await.is_err() {
-                return;
+            while !self.shared.is_snapshot_due(&self.parts.config) {
+                self.shared.snapshot_due.notified().await;
             }
             if self.attempt_snapshot().await {
                 failures = 0;

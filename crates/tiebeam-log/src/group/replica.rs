@@ -144,8 +144,8 @@ impl Replica {
             tiebeam_world::spawn("log.prefer_leader", Arc::clone(&replica).transfer_to_preferred_leader()).into_guard(),
         ];
         tasks.push(tiebeam_world::spawn("log.recovery", Arc::clone(&replica).recover(has_log).boxed()).into_guard());
-        if let Snapshots::Every(entries) = replica.parts.config.snapshots {
-            tasks.push(tiebeam_world::spawn("log.compact", Arc::clone(&replica).compact(entries)).into_guard());
+        if replica.parts.config.snapshots != Snapshots::Never {
+            tasks.push(tiebeam_world::spawn("log.compact", Arc::clone(&replica).compact()).into_guard());
         }
         if let Some(files) = replica.shared.files.get().cloned() {
             tasks.push(tiebeam_world::spawn("log.store", Arc::clone(&replica).maintain_store(files)).into_guard());
