@@ -70,14 +70,20 @@ impl Proposer {
 
     /// Commits a command as [`Proposer::propose`] does. Returns it if it can't share an entry with others.
     pub(crate) fn propose_encoded(&self, encoded: Bytes) -> Result<BatchedReply, Bytes> {
-        let only_operation = || <[Operation; 1]>::try_from(Operation::decode_all(&encoded).ok()?).ok();
-        let reply = match (Command::decode(&encoded), only_operation()) {
-            (_, Some([operation])) => self.propose_operation(operation).map_ok(|only| Reply::Batch(vec![only])).boxed(),
-            // Batches can't contain batches. The partition itself refuses commands that can't be decoded.
-            (Ok(Command::Batch(_)) | Err(_), None) => return Err(encoded),
-            (Ok(command), None) => self.propose(command),
+        // Clients send even a single start as a batch.
+        let (operations, is_batch) = match Command::decode(&encoded) {
+            Ok(Command::Batch(commands)) => (commands.into_iter().map(Operation::Command).collect(), true),
+            Ok(command) => (vec![Operation::Command(command)], false),
+            // The partition itself refuses commands that can't be decoded.
+            Err(_) => (Operation::decode_all(&encoded).unwrap_or_default(), true),
         };
-        Ok(Box::pin(async move { reply.await.map(|reply| reply.encode()).map_err(|error| error.to_string()) }))
+        let operation = match <[Operation; 1]>::try_from(operations) {
+            // Batches can't contain batches.
+            Ok([Operation::Command(Command::Batch(_))]) | Err(_) => return Err(encoded),
+            Ok([operation]) => operation,
+        };
+        let encode = move |reply| if is_batch { Reply::Batch(vec![reply]) } else { reply }.encode();
+        Ok(self.propose_operation(operation).map_ok(encode).map_err(|error| error.to_string()).boxed())
     }
 }
 
@@ -179,7 +185,29 @@ async fn commit<R: Replica>(replica: &R, term: u64, operations: Vec<Operation>) 
 
 #[cfg(test)]
 mod tests {
+    use tiebeam_log::StateMachine;
+
     use super::*;
+
+    /// Fails if a client's start gets an entry of its own, or a reply of another form than it would get from that entry.
+    #[tokio::test]
+    async fn single_commands_share_entries_also_inside_a_batch() {
+        let (queue, mut queued) = mpsc::channel(1);
+        let proposer = Proposer { queue };
+        let start = || Command::Start { id: "i".to_owned(), definition: "d".to_owned(), input: Bytes::new() };
+        let operations = |count| Operation::encode_all(&vec![Operation::Command(start()); count]);
+        for encoded in [start().encode(), Command::Batch(vec![start()]).encode(), operations(1)] {
+            let reply = proposer.propose_encoded(encoded.clone()).unwrap();
+            let (operation, to) = queued.try_recv().unwrap();
+            assert!(matches!(operation, Operation::Command(command) if command == start()));
+            to.send(Ok(Reply::Started)).unwrap();
+            assert_eq!(reply.await.unwrap(), Partition::new().apply(1, &encoded));
+        }
+        let batches = [vec![], vec![start(), start()], vec![Command::Batch(vec![start()])]];
+        for encoded in batches.map(|of| Command::Batch(of).encode()).into_iter().chain([operations(2), "?".into()]) {
+            assert_eq!(proposer.propose_encoded(encoded.clone()).err(), Some(encoded));
+        }
+    }
 
     /// Fails if a command is lost when the queue is full, or waits for ever after the proposer has ended.
     #[tokio::test]

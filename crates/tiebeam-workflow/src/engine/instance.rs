@@ -52,8 +52,10 @@ impl Actor for InstanceActor {
 
     async fn init(args: Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         let addr = ctx.addr();
+        // Boxed for the same reason.
+        let run = Box::pin(run(args));
         ctx.spawn_task(async move {
-            let exit = run(args).await;
+            let exit = run.await;
             addr.cast(Ended(exit)).await;
         });
         Ok(Self)

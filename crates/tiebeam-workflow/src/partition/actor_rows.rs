@@ -87,6 +87,8 @@ mod tests {
     use tiebeam_wire::ClusterVersion;
 
     use super::*;
+    use crate::command::Command;
+    use crate::operation::Operation;
 
     fn batch(after: u64, id: u64, value: &'static str) -> Bytes {
         ActorBatch { term: 2, after, id, garbage_bytes: 3, rows: vec![("!".into(), Some(value.into()))] }.encode()
@@ -113,5 +115,13 @@ mod tests {
     fn batch_matches_golden_bytes_and_no_client_may_propose_one() {
         assert_eq!(batch(0, 7, "a"), [5, 2, 0, 7, 3, 1, 1, b'!', 1, 1, b'a'][..]);
         assert!(Partition::new().admit(&batch(0, 7, "a"), ClusterVersion::NEWEST).is_err());
+    }
+
+    /// Fails if a caller that waits at a follower would get the result of a workflow late.
+    #[test]
+    fn followers_may_apply_only_batches_late() {
+        assert!(!Partition::is_peeked(&batch(0, 7, "a")));
+        assert!(Partition::is_peeked(&Command::Wake { until_ms: 0 }.encode()));
+        assert!(Partition::is_peeked(&Operation::encode_all(&[])));
     }
 }

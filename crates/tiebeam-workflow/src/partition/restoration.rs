@@ -255,6 +255,7 @@ mod tests {
             assert_eq!(copy, target);
             assert_eq!((target.queued(0, 9), target.next_wake_ms()), (Vec::new(), None));
         }
+        assert_ne!(target.peek_version(), Partition::new().peek_version(), "waiting queries are tried again");
         assert_eq!(apply(&mut target, RestoreStep::Start), RestoreReply::Installed);
         target.check();
         assert_eq!((target.queued(0, 9), target.next_wake_ms()), (vec![(2, "queued".to_owned())], Some(9)));
