@@ -159,7 +159,8 @@ impl SharedState {
         self.read().stored().filter(|state| state.uses_files()).map(|state| state.store().buffered_bytes())
     }
 
-    /// Returns whether the applied entries or the store's buffer call for a snapshot, or an earlier state can become one.
+    /// Returns whether the applied entries or the store's buffer call for a snapshot, or whether an earlier state can
+    /// become one.
     pub(crate) fn is_snapshot_due(&self, config: &GroupConfig) -> bool {
         let Snapshots::Every(every) = config.snapshots else { return false };
         let needed = self.read().needed_log();

@@ -89,8 +89,8 @@ pub trait StateMachine: Send + Sync + 'static {
     }
 
     /// Returns a hash of the one thing that `request` waits for. With [`StateMachine::changed_peek_keys`], a command
-    /// then wakes only the requests that it concerns, as long as [`StateMachine::peek_version`] returns the same number.
-    /// Default: none.
+    /// then wakes only the requests that it concerns, as long as [`StateMachine::peek_version`] returns the same
+    /// number. Default: none.
     fn peek_key(&self, request: &[u8]) -> Option<u32> {
         let _ = request;
         None

@@ -45,11 +45,15 @@ fn rows(scan: Scan<'_>) -> Vec<(Vec<u8>, Vec<u8>)> {
     scan.map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
 }
 
+fn random_bytes(count: usize) -> Vec<u8> {
+    (0..count).map(|_| tiebeam_world::random() as u8).collect()
+}
+
 /// Returns a flushed store of `count` rows that don't compress.
 fn filled(files: &Files, count: u32) -> Store {
     let mut store = Store::default();
     for number in 0..count {
-        store.put(number.to_be_bytes().to_vec(), (0..200).map(|_| tiebeam_world::random() as u8).collect());
+        store.put(number.to_be_bytes(), random_bytes(200));
     }
     flush(&mut store, files);
     store
@@ -138,9 +142,9 @@ fn merges_bound_the_files_and_free_the_space_of_deleted_rows() {
     let disk = MemDisk::new();
     let (files, mut store) = (files(&disk), Store::default());
     for round in 0..300_u32 {
-        store.put(round.to_be_bytes().to_vec(), (0..1_000).map(|_| tiebeam_world::random() as u8).collect());
+        store.put(round.to_be_bytes(), random_bytes(1_000));
         if let Some(old) = round.checked_sub(20) {
-            store.delete(old.to_be_bytes().to_vec());
+            store.delete(old.to_be_bytes());
         }
         flush(&mut store, &files);
         merge(&mut store, &files);
@@ -157,7 +161,7 @@ fn garbage_is_freed_without_further_writes() {
     let mut store = filled(&files, 1_000);
     let full = store.manifest().0[0].bytes;
     for (deleted, files_left) in [(0..300_u32, 2), (300..900, 1)] {
-        deleted.clone().for_each(|number| store.delete(number.to_be_bytes().to_vec()));
+        deleted.clone().for_each(|number| store.delete(number.to_be_bytes()));
         store.count_garbage(200 * deleted.len() as u64);
         flush(&mut store, &files);
         merge(&mut store, &files);
@@ -227,10 +231,10 @@ fn filter_passes_few_missing_keys() {
 #[test]
 fn file_and_manifest_are_golden() {
     let (files, mut store) = (files(&MemDisk::new()), Store::default());
-    store.put(b"gone".to_vec(), Vec::new());
+    store.put(b"gone", []);
     flush(&mut store, &files);
-    store.put(b"key".to_vec(), b"value".to_vec());
-    store.delete(b"gone".to_vec());
+    store.put(b"key", b"value");
+    store.delete(b"gone");
     flush(&mut store, &files);
     let golden = "bc29f34d1c0000002204000100f005676f6e6503000000060000006b657976616c7565\
                   f5194b3e10000000f00101036b65790100230003034db2a91c002300000000000000";

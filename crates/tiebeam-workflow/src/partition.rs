@@ -87,8 +87,8 @@ pub struct Partition {
     messages: u64,
     counts: Counts,
     restoration: Restoration,
-    /// The keys of the instances that the last command has ended or made stuck, for queries that wait. This and the rest
-    /// aren't replicated.
+    /// The keys of the instances that the last command has ended or made stuck, for queries that wait. This and the
+    /// rest aren't replicated.
     ended: Vec<u32>,
     /// Counts the restores, after which any query may have an answer.
     restores: u64,

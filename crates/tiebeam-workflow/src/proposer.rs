@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::pin::pin;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,7 +10,8 @@ use futures::future::{BoxFuture, Either, select};
 use futures::{FutureExt, TryFutureExt};
 use tiebeam_log::BatchedReply;
 use tiebeam_resilience::Backoff;
-use tiebeam_wire::ClusterVersion;
+use tiebeam_wire::{ClusterVersion, Instant};
+use tiebeam_world::lock;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 
@@ -28,6 +30,10 @@ const RETRY: Backoff = Backoff { first: Duration::from_millis(20), max: Duration
 /// How often the proposer looks whether a backup still holds the partition.
 const HOLD_PAUSE: Duration = Duration::from_millis(2);
 
+/// How long an entry may take until the commands of clients no longer wait behind it. The log then tells them at once
+/// that the disk is full or the majority is lost, and their attempts don't pile up here.
+const STALLED_AFTER: Duration = Duration::from_millis(500);
+
 /// A command whose outcome is unknown: it may have been committed or not.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("command may not be committed: {0}")]
@@ -39,17 +45,23 @@ type Queued = (Operation, oneshot::Sender<Result<Reply, OutcomeUnknown>>);
 #[derive(Clone, Debug)]
 pub(crate) struct Proposer {
     queue: mpsc::Sender<Queued>,
+    committing_since: CommittingSince,
 }
+
+/// When the entry in flight was first proposed, if there is one.
+type CommittingSince = Arc<Mutex<Option<Instant>>>;
 
 impl Proposer {
     /// Makes a proposer for `term` and its background task, which ends when the last handle is dropped.
     pub(crate) fn new<R: Replica>(replica: R, term: u64) -> (Self, impl Future<Output = ()> + Send) {
         let (queue, queued) = mpsc::channel(QUEUE_MAX);
-        (Self { queue }, run_proposer(replica, term, queued))
+        let committing_since = CommittingSince::default();
+        let work = run_proposer(replica, term, queued, Arc::clone(&committing_since));
+        (Self { queue, committing_since }, work)
     }
 
     /// Commits `command` together with the other waiting commands, and returns the answer to it. It may be committed
-    /// even if the future is never polled.
+    /// even if the future is dropped before it is polled.
     pub(crate) fn propose(&self, command: Command) -> BoxFuture<'static, Result<Reply, OutcomeUnknown>> {
         self.propose_operation(Operation::Command(command))
     }
@@ -68,8 +80,12 @@ impl Proposer {
         })
     }
 
-    /// Commits a command as [`Proposer::propose`] does. Returns it if it can't share an entry with others.
+    /// Commits a command as [`Proposer::propose`] does. Returns it if it can't share an entry with others, or if the
+    /// log has stalled.
     pub(crate) fn propose_encoded(&self, encoded: Bytes) -> Result<BatchedReply, Bytes> {
+        if lock(&self.committing_since).is_some_and(|since| tiebeam_world::now().since(since) > STALLED_AFTER) {
+            return Err(encoded);
+        }
         // Clients send even a single start as a batch.
         let (operations, is_batch) = match Command::decode(&encoded) {
             Ok(Command::Batch(commands)) => (commands.into_iter().map(Operation::Command).collect(), true),
@@ -92,7 +108,12 @@ impl Proposer {
 ///
 /// After an entry, the instances with commands in it run first, because most of them propose their next command
 /// immediately. So concurrent instances share entries instead of alternating.
-async fn run_proposer<R: Replica>(replica: R, term: u64, mut queued: mpsc::Receiver<Queued>) {
+async fn run_proposer<R: Replica>(
+    replica: R,
+    term: u64,
+    mut queued: mpsc::Receiver<Queued>,
+    committing_since: CommittingSince,
+) {
     let mut pending: VecDeque<Queued> = VecDeque::new();
     loop {
         if pending.is_empty() {
@@ -104,12 +125,20 @@ async fn run_proposer<R: Replica>(replica: R, term: u64, mut queued: mpsc::Recei
         {
             pending.push_back(next);
         }
+        // A caller that has given up may have repeated its command, or reported a failure long ago.
+        pending.retain(|(_, reply)| !reply.is_closed());
+        if pending.is_empty() {
+            continue;
+        }
         let (commands, waiting) = batch(&mut pending);
         // This comes after the batch is complete, so that a backup has nothing that was decided during its hold.
         while replica.read(Partition::is_held) {
             tiebeam_world::sleep(HOLD_PAUSE).await;
         }
-        match commit(&replica, term, commands).await {
+        *lock(&committing_since) = Some(tiebeam_world::now());
+        let outcome = commit(&replica, term, commands).await;
+        *lock(&committing_since) = None;
+        match outcome {
             Ok(replies) => waiting.into_iter().zip(replies).for_each(|(to, reply)| drop(to.send(Ok(reply)))),
             Err(error) => waiting.into_iter().for_each(|to| drop(to.send(Err(error.clone())))),
         }
@@ -185,15 +214,18 @@ async fn commit<R: Replica>(replica: &R, term: u64, operations: Vec<Operation>) 
 
 #[cfg(test)]
 mod tests {
+    use std::future::pending;
+
     use tiebeam_log::StateMachine;
+    use tiebeam_world::ClusterClock;
 
     use super::*;
 
-    /// Fails if a client's start gets an entry of its own, or a reply of another form than it would get from that entry.
+    /// Fails if a client's start gets an entry of its own, or another reply than it would get from that entry.
     #[tokio::test]
     async fn single_commands_share_entries_also_inside_a_batch() {
         let (queue, mut queued) = mpsc::channel(1);
-        let proposer = Proposer { queue };
+        let proposer = Proposer { queue, committing_since: Arc::default() };
         let start = || Command::Start { id: "i".to_owned(), definition: "d".to_owned(), input: Bytes::new() };
         let operations = |count| Operation::encode_all(&vec![Operation::Command(start()); count]);
         for encoded in [start().encode(), Command::Batch(vec![start()]).encode(), operations(1)] {
@@ -213,7 +245,7 @@ mod tests {
     #[tokio::test]
     async fn command_waits_for_room_and_fails_without_a_proposer() {
         let (queue, mut queued) = mpsc::channel(1);
-        let proposer = Proposer { queue };
+        let proposer = Proposer { queue, committing_since: Arc::default() };
         let propose = |until_ms| proposer.propose(Command::Wake { until_ms });
         let (first, mut second, third) = (propose(1), propose(2), propose(3));
         assert_eq!((&mut second).now_or_never(), None);
@@ -228,5 +260,66 @@ mod tests {
         assert_eq!([first.await, second.await], [1, 2].map(|count| Ok(Reply::Woken { count })));
         drop(queued);
         assert!(third.await.is_err() && propose(4).await.is_err());
+    }
+
+    /// A log whose disk is full until the test says otherwise.
+    #[derive(Clone, Default)]
+    struct FullDisk(Arc<Mutex<(bool, Partition)>>);
+
+    impl Replica for FullDisk {
+        type BatchingGuard = ();
+
+        async fn propose(&self, command: Bytes) -> Result<Bytes, OutcomeUnknown> {
+            let (has_room, partition) = &mut *lock(&self.0);
+            has_room.then(|| partition.apply(1, &command)).ok_or_else(|| OutcomeUnknown("disk is full".to_owned()))
+        }
+
+        fn read<T>(&self, read: impl FnOnce(&Partition) -> T) -> T {
+            read(&lock(&self.0).1)
+        }
+
+        async fn wait_until_leader(&self) -> u64 {
+            1
+        }
+
+        async fn wait_until_deposed(&self, _: u64) {
+            pending().await
+        }
+
+        fn batch_proposals(&self, _: Proposer) {}
+
+        fn clock(&self) -> ClusterClock {
+            ClusterClock::default()
+        }
+
+        fn cluster_version(&self) -> ClusterVersion {
+            ClusterVersion::NEWEST
+        }
+
+        async fn applied_past(&self, _: u64) -> u64 {
+            pending().await
+        }
+    }
+
+    /// Fails if clients can't learn why the log has stalled, or if a start that was given up runs after the stall.
+    #[tokio::test(start_paused = true)]
+    async fn clients_bypass_a_stalled_entry_and_abandoned_commands_are_dropped() {
+        let log = FullDisk::default();
+        let (proposer, work) = Proposer::new(log.clone(), 1);
+        let _work = tiebeam_world::spawn("test.proposer", work).into_guard();
+        let start = |id: &str| {
+            let command = Command::Start { id: id.to_owned(), definition: "d".to_owned(), input: Bytes::new() };
+            proposer.propose_encoded(command.encode()).ok()
+        };
+        let first = start("first").unwrap();
+        tiebeam_world::sleep(STALLED_AFTER / 2).await;
+        drop(start("abandoned").unwrap());
+        tiebeam_world::sleep(STALLED_AFTER).await;
+        assert!(start("bypasses").is_none());
+        lock(&log.0).0 = true;
+        first.await.unwrap();
+        start("later").unwrap().await.unwrap();
+        let exists = ["first", "abandoned", "later"].map(|id| log.read(|partition| partition.status(id).is_some()));
+        assert_eq!(exists, [true, false, true]);
     }
 }

@@ -107,7 +107,7 @@ impl Workflows {
         }
     }
 
-    /// Proposes operations as one entry. The reply is a [`Reply::Batch`], unless all are refused.
+    /// Proposes operations for the same entry. The reply is a [`Reply::Batch`], unless all are refused.
     pub(super) fn operate_all(
         &self,
         partition: u32,

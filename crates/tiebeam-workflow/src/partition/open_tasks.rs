@@ -15,7 +15,8 @@ use crate::query::Counts;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct OpenTasks {
     activities: BTreeMap<String, BTreeSet<(i64, String, u64)>>,
-    /// The keys of the activities that have got a task with the last command, for queries that wait. It isn't replicated.
+    /// The keys of the activities that have got a task with the last command, for queries that wait. They aren't
+    /// replicated.
     #[serde(skip)]
     pub(super) added: Vec<u32>,
 }

@@ -417,7 +417,7 @@ async fn dump_is_restored_part_by_part_across_restarts_and_is_invisible_until_th
 #[test]
 fn undecodable_row_fails_the_store_and_all_answers() {
     let mut partition = stored();
-    partition.store_mut().put(b"\x02i".to_vec(), vec![9]);
+    partition.store_mut().put(b"\x02i", [9]);
     let answer = Answer::decode(&partition.query(&Query::Details { id: "i".to_owned() }.encode())).unwrap();
     assert!(matches!(answer, Answer::Refused(why) if why.contains("can't be decoded")));
     assert!(partition.store().failure().is_some());

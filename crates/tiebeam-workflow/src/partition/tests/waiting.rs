@@ -6,7 +6,7 @@ use super::deployed::{append, awaited, completed_with, details, start_version};
 use super::*;
 use crate::limits::RESULT_KEPT_BYTES_MAX;
 
-fn outcome(id: &str) -> Bytes {
+fn outcome(id: &str) -> Vec<u8> {
     Query::Outcome { id: id.to_owned() }.encode()
 }
 
