@@ -125,6 +125,12 @@ impl Partition {
         self.execute_within(command, REASON_BYTES_MAX)
     }
 
+    /// Forgets which waiting queries the last command has concerned, before the next one.
+    fn clear_peek_keys(&mut self) {
+        self.ended.clear();
+        self.open_tasks.added.clear();
+    }
+
     fn execute_within(&mut self, command: Command, reason_bytes_max: usize) -> Reply {
         let mut execute = |command: Command| match check_size("reason", command.reason_bytes(), 0, reason_bytes_max) {
             Ok(()) => self.operate(Operation::Command(command)),

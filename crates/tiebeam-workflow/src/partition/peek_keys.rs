@@ -3,7 +3,6 @@
 
 use tiebeam_wire::checksum::crc32c;
 
-use super::Partition;
 use crate::limits::PARTITIONS;
 use crate::query::Query;
 
@@ -19,18 +18,5 @@ pub(super) fn of_query(query: &Query) -> Option<u32> {
         Query::Outcome { id } => Some(of(id)),
         Query::OpenTasks { activity } => Some(of(activity)),
         _ => None,
-    }
-}
-
-impl Partition {
-    /// Returns the keys of the last command.
-    pub(super) fn peek_keys(&self) -> impl Iterator<Item = u32> {
-        self.ended.iter().chain(&self.open_tasks.added).copied()
-    }
-
-    /// Forgets the keys of the last command, before the next one.
-    pub(super) fn clear_peek_keys(&mut self) {
-        self.ended.clear();
-        self.open_tasks.added.clear();
     }
 }

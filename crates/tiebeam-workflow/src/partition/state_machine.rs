@@ -98,7 +98,7 @@ impl StateMachine for Partition {
     }
 
     fn changed_peek_keys(&self) -> impl Iterator<Item = u32> {
-        self.peek_keys()
+        self.ended.iter().chain(&self.open_tasks.added).copied()
     }
 
     fn is_peeked(command: &[u8]) -> bool {
