@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
-/// Keys with the same remainder share a slot, and wake each other's requests in vain.
+/// Keys with the same remainder share a slot, which causes spurious wake-ups.
 const SLOTS: usize = 512;
 
 /// Takes no memory until a request waits, and nothing has to be removed when a request ends.

@@ -129,7 +129,7 @@ impl Replica {
             Kind::Remove if asker.role != Role::Core => {
                 return Err(format!("node {} has role {}; only core nodes hold replicas", asker.node, asker.role));
             }
-            // Boxed, so that the frequent requests don't have the memory of these.
+            // Boxed, so that these rare requests don't enlarge the future of every request.
             Kind::Remove => Box::pin(self.remove_member(asker.node)).await.into(),
             Kind::IsMember => reply_of(Box::pin(self.is_member(asker.node)).await),
             _ => return Err("neither a proposal nor a read".to_owned()),

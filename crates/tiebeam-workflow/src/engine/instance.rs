@@ -47,12 +47,12 @@ pub(super) struct InstanceActor;
 struct Ended(Exit);
 
 impl Actor for InstanceActor {
-    // Boxed, because each future on the way to the task would have room for it twice.
+    // Boxed, because it is large and would enlarge every future that passes it on.
     type Args = Box<InstanceArgs>;
 
     async fn init(args: Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         let addr = ctx.addr();
-        // Boxed for the same reason.
+        // Boxed, because each async wrapper of the task would double the size of this future.
         let run = Box::pin(run(args));
         ctx.spawn_task(async move {
             let exit = run.await;
