@@ -112,7 +112,7 @@ fn parse_cron(text: &str) -> Result<Cron, ScheduleError> {
     for (field, (unit, count)) in text.split_whitespace().zip(CRON_FIELDS) {
         let mut steps = field.split(',').filter_map(|part| part.split_once('/')?.1.parse::<u64>().ok());
         if let Some(step) = steps.find(|step| *step > count) {
-            let reason = format!("a step of {step} {unit} begins anew after {count}; for such an interval use every");
+            let reason = format!("a step of {step} {unit} is longer than the {count} of its field; use every instead");
             return Err(invalid(&reason));
         }
     }
@@ -231,7 +231,7 @@ mod tests {
             ("CRON_TZ=CET 0 2 * * *", "UTC", None, "cron: \"CRON_TZ=CET 0 2 * * *\" is not valid: the time zone"),
             ("60 * * * *", "UTC", None, "cron: \"60 * * * *\" is not valid"),
             ("*/0 * * * *", "UTC", None, "cron: \"*/0 * * * *\" is not valid"),
-            ("*/90 * * * *", "UTC", None, "cron: \"*/90 * * * *\" is not valid: a step of 90 minutes begins anew"),
+            ("*/90 * * * *", "UTC", None, "cron: \"*/90 * * * *\" is not valid: a step of 90 minutes is longer than"),
             ("0 1,2/36 * * *", "UTC", None, "cron: \"0 1,2/36 * * *\" is not valid: a step of 36 hours"),
             ("ü * * * ß", "UTC", None, "cron: \"ü * * * ß\" is not valid"),
             ("0 0 30 2 *", "UTC", None, "cron: no day matches"),

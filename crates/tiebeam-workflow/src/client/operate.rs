@@ -7,6 +7,9 @@ use super::{Workflows, WorkflowsError, partition_of};
 use crate::command::{Command, Message, Refusal, Reply};
 use crate::query::Status;
 
+/// The operation of [`Workflows::retry`] in errors.
+const RETRIED: &str = "retried";
+
 /// Describes why an operation on an instance failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -56,8 +59,8 @@ pub enum OperateError {
 /// Returns a hint at another operation that the status allows.
 fn alternative(status: Status, what: &str) -> &'static str {
     match (status, what) {
-        (Status::Cancelled, "retried") => {
-            "; hint: RedriveExecution of the API of Step Functions continues a definition"
+        (Status::Cancelled, RETRIED) => {
+            "; hint: start a new instance or, if it ran a deployed definition, call RedriveExecution of Step Functions"
         }
         _ => "",
     }
@@ -138,7 +141,7 @@ impl Workflows {
     /// # Errors
     /// [`OperateError`]
     pub async fn retry(&self, id: &str) -> Result<(), OperateError> {
-        let (what, partition) = ("retried", partition_of(id));
+        let (what, partition) = (RETRIED, partition_of(id));
         let retry = Command::Retry { id: id.to_owned(), at_ms: self.timestamp_ms(partition).await? };
         let mut reply = self.propose(partition, &retry).await?;
         if reply == Reply::NotDeployed {

@@ -86,27 +86,31 @@ impl TaskRunner for Storage {
     }
 }
 
+async fn run_map_until_full(count: i64, concurrency: u32, runner: Arc<dyn TaskRunner>) {
+    let source = format!(
+        r#"{{"StartAt":"M","States":{{"M":{{"Type":"Map","End":true,"MaxConcurrency":{concurrency},
+        "ToleratedFailureCount":1,"ItemSelector":{{"n.$":"$$.Map.Item.Value"}},
+        "ResultWriter":{{"Resource":"arn:aws:states:::s3:putObject","Parameters":{{"Bucket":"b"}},
+            "WriterConfig":{{"Transformation":"COMPACT","OutputType":"JSON"}}}},
+        "ItemProcessor":{{"ProcessorConfig":{{"Mode":"DISTRIBUTED","ExecutionType":"STANDARD"}},"StartAt":"A",
+            "States":{{"A":{{"Type":"Task","Resource":"http://h/a","OutputPath":"$.n","End":true}}}}}}}}}}}}"#
+    );
+    let (log, mut registry) = (MemoryLog::new(), Registry::new());
+    let items: Vec<i64> = (0..count).collect();
+    log.start_definition("i", &source, &format!("{items:?}"));
+    log.lead(1);
+    registry.set_task_runner(runner);
+    let _engine = engine(&log, registry, Config::default()).await;
+    log.until(|p| p.counts().running == 0).await;
+    assert_eq!(log.result("i"), format!("Failed {JOURNAL_FULL}"));
+}
+
 /// With 43 items, it is the last result that doesn't fit.
 #[tokio::test(start_paused = true)]
 async fn map_that_fills_its_journal_writes_each_item_as_succeeded_failed_or_pending() {
     for (count, concurrency) in [(100, 7), (43, 1)] {
-        let source = format!(
-            r#"{{"StartAt":"M","States":{{"M":{{"Type":"Map","End":true,"MaxConcurrency":{concurrency},
-            "ToleratedFailureCount":1,"ItemSelector":{{"n.$":"$$.Map.Item.Value"}},
-            "ResultWriter":{{"Resource":"arn:aws:states:::s3:putObject","Parameters":{{"Bucket":"b"}},
-                "WriterConfig":{{"Transformation":"COMPACT","OutputType":"JSON"}}}},
-            "ItemProcessor":{{"ProcessorConfig":{{"Mode":"DISTRIBUTED","ExecutionType":"STANDARD"}},"StartAt":"A",
-                "States":{{"A":{{"Type":"Task","Resource":"http://h/a","OutputPath":"$.n","End":true}}}}}}}}}}}}"#
-        );
-        let (log, mut registry, storage) = (MemoryLog::new(), Registry::new(), Arc::new(Storage::default()));
-        let items: Vec<i64> = (0..count).collect();
-        log.start_definition("i", &source, &format!("{items:?}"));
-        log.lead(1);
-        registry.set_task_runner(storage.clone());
-        let _engine = engine(&log, registry, Config::default()).await;
-        log.until(|p| p.counts().running == 0).await;
-        assert_eq!(log.result("i"), format!("Failed {JOURNAL_FULL}"));
-
+        let storage = Arc::new(Storage::default());
+        run_map_until_full(count, concurrency, storage.clone()).await;
         let mut files = storage.0.lock().unwrap().clone();
         assert_eq!(files.pop().unwrap().0, "manifest.json");
         let entries = |name: &str| {
@@ -117,6 +121,40 @@ async fn map_that_fills_its_journal_writes_each_item_as_succeeded_failed_or_pend
         assert_eq!(failed.iter().map(|entry| entry.get("Input").unwrap()).collect::<Vec<_>>(), [&r#"{"n":2}"#.into()]);
         let mut all: Vec<i64> = succeeded.iter().chain(pending).map(|item| item.as_i64().unwrap()).chain([2]).collect();
         all.sort_unstable();
-        assert_eq!(all, items);
+        assert_eq!(all, Vec::from_iter(0..count));
     }
+}
+
+/// Never answers item 0, and records for each file whether that request was still open.
+#[derive(Default)]
+struct Stalling {
+    storage: Storage,
+    request: Arc<()>,
+    was_open: Arc<Mutex<Vec<bool>>>,
+}
+
+impl TaskRunner for Stalling {
+    fn run(&self, task: TaskCall) -> BoxFuture<'static, Result<Value, TaskError>> {
+        if task.input.get("n").and_then(Value::as_i64) == Some(0) {
+            let request = Arc::clone(&self.request);
+            return std::future::pending().inspect(move |_| drop(request)).boxed();
+        }
+        let (request, was_open) = (Arc::downgrade(&self.request), Arc::clone(&self.was_open));
+        let (is_file, answer) = (task.input.get("Key").is_some(), self.storage.run(task));
+        Box::pin(async move {
+            if is_file {
+                tiebeam_world::sleep(Duration::from_millis(1)).await;
+                was_open.lock().unwrap().push(request.strong_count() > 1);
+            }
+            answer.await
+        })
+    }
+}
+
+/// Fails if an item that the files call pending may still be processed.
+#[tokio::test(start_paused = true)]
+async fn requests_of_a_full_map_end_before_its_files_are_written() {
+    let runner = Arc::new(Stalling::default());
+    run_map_until_full(100, 7, runner.clone()).await;
+    assert_eq!(*runner.was_open.lock().unwrap(), [false; 4]);
 }
