@@ -1,10 +1,11 @@
-//! Saves appends that only announce the commit index.
+//! Announces the commit index late. That saves appends, and lets followers apply several entries at once.
 
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
 use openraft::EntryPayload;
 use openraft::raft::AppendEntriesRequest;
+use tiebeam_wire::Instant;
 
 use crate::state_machine::IsPeeked;
 use crate::type_config::{Command, Entry, LogId, RaftTypes};
@@ -12,8 +13,11 @@ use crate::type_config::{Command, Entry, LogId, RaftTypes};
 /// The longest delay of a commit index for which a request at the follower may wait.
 const SHORT_DELAY: Duration = Duration::from_millis(2);
 
-/// The longest delay of any other one.
+/// The delay of any other one. It can apply twice: while entries are sent, and after the last of them.
 const LONG_DELAY: Duration = Duration::from_millis(100);
+
+/// Commands of this total size are announced at once, so that a follower never has many to apply.
+const WITHHELD_BYTES_MAX: usize = 64 * 1024;
 
 type Append = AppendEntriesRequest<RaftTypes>;
 
@@ -22,30 +26,54 @@ struct Sent {
     /// The last entry for which a request at the follower may wait.
     awaited: Option<LogId>,
     committed: Option<LogId>,
+    /// When `committed` was sent, and the size of the commands since then.
+    announced: Instant,
+    bytes_since: usize,
 }
 
 impl Sent {
     /// Nothing is known about the entries before the `first` append, so they count as awaited.
-    const fn before(first: &Append) -> Self {
-        Self { awaited: first.prev_log_id, committed: None }
+    fn before(first: &Append) -> Self {
+        Self { awaited: first.prev_log_id, committed: None, announced: tiebeam_world::now(), bytes_since: 0 }
     }
 
-    fn add(&mut self, append: &Append, is_peeked: IsPeeked) {
+    /// Records an append, and gives it the previous commit index if nobody waits for a newer one.
+    fn add(&mut self, append: &mut Append, is_peeked: IsPeeked) {
         let is_awaited = |entry: &&Entry| match &entry.payload {
             EntryPayload::Normal(Command(command)) => is_peeked(command),
             EntryPayload::Blank | EntryPayload::Membership(_) => true,
         };
         self.awaited = self.awaited.max(append.entries.iter().rfind(is_awaited).map(|entry| entry.log_id));
-        self.committed = append.leader_commit;
+        self.bytes_since += append.entries.iter().map(command_bytes).sum::<usize>();
+        let now = tiebeam_world::now();
+        let is_due =
+            self.is_awaited() || self.bytes_since >= WITHHELD_BYTES_MAX || now.since(self.announced) >= LONG_DELAY;
+        // The commit of an entry leads to another append, which can announce these too.
+        let is_followed = append.entries.last().map(|entry| entry.log_id) > append.leader_commit;
+        if is_followed && !is_due {
+            append.leader_commit = self.committed;
+        } else {
+            (self.committed, self.announced, self.bytes_since) = (append.leader_commit, now, 0);
+        }
+    }
+
+    fn is_awaited(&self) -> bool {
+        self.awaited > self.committed
     }
 
     fn delay(&self) -> Duration {
-        if self.awaited > self.committed { SHORT_DELAY } else { LONG_DELAY }
+        if self.is_awaited() { SHORT_DELAY } else { LONG_DELAY }
     }
+}
+
+const fn command_bytes(entry: &Entry) -> usize {
+    if let EntryPayload::Normal(Command(command)) = &entry.payload { command.len() } else { 0 }
 }
 
 /// Delays appends without entries, which only announce the commit index, until the next entries carry it as well. Only
 /// one append is in flight at a time, so otherwise each command would wait for the announcement of the one before.
+///
+/// While no request at the follower may wait for the entries, only some appends announce a newer commit index.
 pub(crate) fn delay_commit_only_appends<S>(input: S, is_peeked: IsPeeked) -> impl Stream<Item = Append>
 where
     S: Stream<Item = Append> + Unpin,
@@ -66,7 +94,7 @@ where
             let _ = tiebeam_world::timeout(sent.delay(), next).await;
         }
         let mut sent = sent.unwrap_or_else(|| Sent::before(&append));
-        sent.add(&append, is_peeked);
+        sent.add(&mut append, is_peeked);
         Some((append, (input, Some(sent))))
     })
 }
@@ -135,5 +163,28 @@ mod tests {
         assert!(!is_late(append(10, &[], 8)).await);
         assert!(!is_late(append(10, &[], 9)).await);
         assert!(is_late(append(10, &[], 10)).await);
+    }
+
+    /// Fails if a follower applies each entry by itself, or if it stays behind for long, by much, or for good.
+    #[tokio::test(start_paused = true)]
+    async fn commit_index_that_nobody_waits_for_is_withheld_within_limits() {
+        let (sender, mut output) = delayed();
+        let mut announced = async |append| {
+            sender.send(append).unwrap();
+            output.next().await.unwrap().leader_commit.unwrap().index()
+        };
+        assert_eq!(announced(append(5, &["other"], 5)).await, 5);
+        assert_eq!(announced(append(6, &["other"], 6)).await, 5);
+        assert_eq!(announced(append(7, &["other"], 7)).await, 5);
+        tiebeam_world::sleep(LONG_DELAY).await;
+        assert_eq!(announced(append(8, &["other"], 8)).await, 8, "the time is over");
+        let half: &str = "x".repeat(WITHHELD_BYTES_MAX / 2).leak();
+        assert_eq!(announced(append(9, &[half], 9)).await, 8);
+        assert_eq!(announced(append(10, &[half], 10)).await, 10, "the commands are large");
+        assert_eq!(announced(append(11, &["other"], 12)).await, 12, "no further append may follow");
+        assert_eq!(announced(append(12, &["other", "peeked"], 13)).await, 13);
+        assert_eq!(announced(append(14, &["other"], 14)).await, 14, "a request may wait for entry 14");
+        assert_eq!(announced(append(15, &["other"], 15)).await, 14);
+        assert_eq!(announced(append(16, &[], 16)).await, 16);
     }
 }

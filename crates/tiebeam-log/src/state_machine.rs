@@ -102,8 +102,8 @@ pub trait StateMachine: Send + Sync + 'static {
         std::iter::empty()
     }
 
-    /// Returns whether a [`StateMachine::peek`] may wait for `command`. If not, followers may learn of its commit a
-    /// tenth of a second later, which saves messages. Default: it may.
+    /// Returns whether a [`StateMachine::peek`] may wait for `command`. If not, followers may learn of its commit
+    /// about 200 ms later, which saves messages and lets them apply several commands at once. Default: it may.
     fn is_peeked(command: &[u8]) -> bool {
         let _ = command;
         true
