@@ -84,6 +84,12 @@ impl Database {
         }
     }
 
+    /// Returns whether the next batch would have any rows.
+    pub(crate) fn has_changes(&self) -> bool {
+        let Changed { counter, kinds, outboxes } = &self.changed;
+        *counter || !kinds.is_empty() || !outboxes.is_empty() || self.rows.pending_bytes() > 0
+    }
+
     /// Adds the rows in memory that have changed to the next batch. Returns the outboxes among them.
     pub(crate) fn flush(&mut self) -> BTreeSet<Destination> {
         let Changed { counter, kinds, outboxes } = std::mem::take(&mut self.changed);

@@ -1,8 +1,8 @@
 //! Runs the actors of a partition while this node leads it.
 //!
 //! One task does all of it, in rounds: it takes requests and due work, runs jobs, and collects their changes. One batch is
-//! committed at a time, and meanwhile the next one grows. Any failure of a commit ends the run, and the next one begins
-//! with the committed rows, as after a change of the leader.
+//! committed at a time, and meanwhile the next one grows. On a saturated node it may also wait for a permit. Any failure of
+//! a commit ends the run, and the next one begins with the committed rows, as after a change of the leader.
 
 mod commit;
 mod jobs;
@@ -27,10 +27,11 @@ use tiebeam_workflow::{Partition, Workflows};
 use tiebeam_world::lock;
 use tokio::sync::{mpsc, oneshot};
 
-use self::commit::{Answers, Committed};
+use self::commit::{Answers, CommitStep};
 use self::jobs::{Activation, BusyHost, Returned};
 use self::requests::{Command, OpenRequests};
 use crate::client::DurableActors;
+use crate::commit_limit::{CommitLimit, Permit};
 use crate::database::{Cleaner, Database, Stored};
 use crate::effects::{ActorId, Destination};
 use crate::host::{Codes, SCOPE};
@@ -79,12 +80,19 @@ struct Engine {
     open_requests: OpenRequests,
     /// The answers that wait for the next batch.
     waiting: Answers,
+    /// The number of calls that the last batch answered.
+    last_calls: usize,
+    /// The permit for which the next batch has waited.
+    permit: Option<Permit>,
     senders: BTreeMap<Destination, Sender>,
     progress: mpsc::UnboundedSender<Progress>,
 }
 
 impl Engines {
     /// Prepares the engines of a node that has `codes`. `overload` returns why it takes no new work, and must not block.
+    ///
+    /// # Panics
+    /// Outside of a tokio runtime.
     pub fn new(
         cluster: Cluster,
         codes: Codes,
@@ -100,6 +108,7 @@ impl Engines {
             workflows,
             open_producer,
             overload,
+            commit_limit: CommitLimit::of_runtime(),
             counters,
             unreadable,
             led,
@@ -168,6 +177,8 @@ impl Engine {
             busy_hosts: BTreeMap::new(),
             open_requests: OpenRequests::new(),
             waiting: Answers::default(),
+            last_calls: 0,
+            permit: None,
             senders: BTreeMap::new(),
             progress,
         };
@@ -182,7 +193,7 @@ impl Engine {
             Ok(hosts) => hosts,
             Err(error) => return error.to_string(),
         };
-        let mut committing: Option<BoxFuture<'static, Result<Committed, String>>> = None;
+        let mut commit_step: Option<BoxFuture<'static, Result<CommitStep, String>>> = None;
         let mut woke = None;
         loop {
             let Some(now_ms) = group.clock().verified_now_ms() else {
@@ -197,19 +208,20 @@ impl Engine {
                 self.accept(request);
             }
             let pause = self.round();
-            if committing.is_none() {
-                committing = self.commit();
+            if commit_step.is_none() {
+                commit_step = self.next_commit_step();
             }
             let has_room = self.has_room(BATCH_BYTES);
             tokio::select! {
                 biased;
-                Some(committed) = OptionFuture::from(committing.as_mut()) => match committed {
-                    Ok(committed) => {
-                        committing = None;
-                        self.committed(committed);
+                Some(ended) = OptionFuture::from(commit_step.as_mut()) => {
+                    commit_step = None;
+                    match ended {
+                        Ok(CommitStep::Admitted(permit)) => self.permit = Some(permit),
+                        Ok(CommitStep::Committed(committed)) => self.committed(committed),
+                        Err(reason) => return reason,
                     }
-                    Err(reason) => return reason,
-                },
+                }
                 Some(progress) = reports.recv() => self.sent(progress),
                 Some(returned) = self.remote.next(), if has_room => self.returned(returned),
                 request = requests.recv(), if has_room => woke = request,

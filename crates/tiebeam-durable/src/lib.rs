@@ -28,6 +28,7 @@
 //! - Nothing leaves the engine before the rows that it was decided on are committed.
 
 mod client;
+mod commit_limit;
 mod database;
 mod engine;
 #[cfg(test)]

@@ -11,6 +11,7 @@ use tiebeam_topics::producer::{OpenError, Producer};
 use tiebeam_workflow::{Partition, Workflows};
 
 use crate::client::DurableActors;
+use crate::commit_limit::CommitLimit;
 use crate::effects::Destination;
 use crate::host::Codes;
 use crate::job::Reply;
@@ -26,6 +27,7 @@ pub(crate) struct Shared {
     pub(crate) open_producer: OpenProducer,
     /// Returns why the node takes no new work.
     pub(crate) overload: Box<dyn Fn() -> Option<String> + Send + Sync>,
+    pub(crate) commit_limit: CommitLimit,
     pub(crate) counters: Counters,
     /// The calls, and the attempts of messages, for which no code could read the actor.
     pub(crate) unreadable: AtomicU64,

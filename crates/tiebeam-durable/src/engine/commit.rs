@@ -2,18 +2,23 @@
 
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_log::Group;
 use tiebeam_workflow::{ActorBatch, Partition};
 use tokio::sync::oneshot;
 
-use super::Engine;
+use super::{BACKGROUND_BYTES, Engine};
+use crate::commit_limit::{Admission, Permit};
 use crate::effects::Destination;
 use crate::outbox::{Progress, Sender};
 use crate::protocol::Response;
 
 /// About the memory of an answer without its text.
 const ANSWER_BYTES: usize = 128;
+
+/// A partition whose last batch answered fewer calls has too few callers to fill a batch that waits.
+const BUSY_CALLS_MIN: usize = 4;
 
 /// How often the engine looks whether a backup still holds the partition.
 const HOLD_PAUSE: Duration = Duration::from_millis(2);
@@ -24,6 +29,8 @@ pub(super) struct Answers {
     all: Vec<(oneshot::Sender<Response>, Response)>,
     /// About their size. It counts towards the next batch, so that reads don't pile up while a commit stalls.
     pub(super) bytes: usize,
+    /// How many calls of actors they answer.
+    pub(super) calls: usize,
 }
 
 impl Answers {
@@ -45,13 +52,35 @@ pub(super) struct Committed {
     outboxes: Vec<(Destination, u64)>,
 }
 
+/// The result of [`Engine::next_commit_step`].
+pub(super) enum CommitStep {
+    /// The batch has waited, and is to be committed next.
+    Admitted(Permit),
+    Committed(Committed),
+}
+
 impl Engine {
-    /// Begins to commit the changes, if there are any or an answer waits.
-    pub(super) fn commit(&mut self) -> Option<BoxFuture<'static, Result<Committed, String>>> {
-        let changed = self.database.flush();
-        if self.waiting.all.is_empty() && self.database.rows.pending_bytes() == 0 {
+    /// Begins to commit the changes or to wait for a permit, if there are any changes or an answer waits.
+    pub(super) fn next_commit_step(&mut self) -> Option<BoxFuture<'static, Result<CommitStep, String>>> {
+        let (permit, has_changes) = (self.permit.take(), self.database.has_changes());
+        if self.waiting.all.is_empty() && !has_changes {
             return None;
         }
+        // Reads write no entry, and a large batch has no need to grow.
+        let should_grow = has_changes && self.last_calls >= BUSY_CALLS_MIN && self.has_room(BACKGROUND_BYTES);
+        let admission = match permit {
+            None if should_grow => self.shared.commit_limit.admit(),
+            permit => Admission::Now(permit.unwrap_or(Permit::EXEMPT)),
+        };
+        Some(match admission {
+            Admission::Now(permit) => self.commit(permit),
+            Admission::Later(permit) => permit.map(|permit| Ok(CommitStep::Admitted(permit))).boxed(),
+        })
+    }
+
+    fn commit(&mut self, permit: Permit) -> BoxFuture<'static, Result<CommitStep, String>> {
+        let changed = self.database.flush();
+        self.last_calls = self.waiting.calls;
         let outboxes = changed.into_iter().map(|to| (self.database.outboxes[&to].end, to)).map(|(end, to)| (to, end));
         let mut committed = Committed { outboxes: outboxes.collect(), answers: std::mem::take(&mut self.waiting) };
         if tiebeam_world::mutation("reply-before-commit") {
@@ -64,7 +93,9 @@ impl Engine {
         }
         let batch = ActorBatch { term: self.term.0, after, id: self.last_batch, garbage_bytes, rows };
         let group = self.group.clone();
-        Some(Box::pin(async move { commit(&group, batch).await.map(|()| committed) }))
+        Box::pin(
+            async move { permit.hold_during(commit(&group, batch)).await.map(|()| CommitStep::Committed(committed)) },
+        )
     }
 
     pub(super) fn committed(&mut self, Committed { mut answers, outboxes }: Committed) {

@@ -100,6 +100,7 @@ impl Engine {
     /// Answers a request that has changed nothing, so that a repetition may run again.
     pub(super) fn answer(&mut self, ticket: &Ticket, response: Response) {
         let Some((_, mut attempts)) = self.open_requests.remove(ticket) else { return };
+        self.waiting.calls += 1;
         let last = attempts.pop();
         attempts.into_iter().for_each(|attempt| self.waiting.push(attempt, response.clone()));
         if let Some(last) = last {

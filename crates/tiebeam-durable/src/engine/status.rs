@@ -55,6 +55,8 @@ impl Engines {
         );
         let help = "Calls, and attempts of messages, for which no code could read the durable actor.";
         scrape.counter("tiebeam_durable_unreadable_total", help, self.0.unreadable.load(Ordering::Relaxed));
+        let help = "Commits of durable actors that have waited for others, because the node was saturated.";
+        scrape.counter("tiebeam_durable_commit_waits_total", help, self.0.commit_limit.waits());
         let counted =
             OUTCOMES.into_iter().zip(&self.0.counters.0).map(|(of, count)| ([of], count.load(Ordering::Relaxed)));
         scrape.counters(

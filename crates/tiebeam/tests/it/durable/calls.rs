@@ -157,3 +157,27 @@ async fn bad_calls_are_refused_with_their_reason() {
     }
     assert_eq!(cluster.show("account", "ada").await, None);
 }
+
+/// Fails if a saturated core delays a few callers, if it doesn't limit the commits of many, or if a call is lost then.
+#[tokio::test]
+async fn saturated_core_limits_commits_only_for_many_callers() {
+    let cluster = Cluster::start(1, &[Account::APP]).await;
+    let waits = || cluster.counter("tiebeam_durable_commit_waits_total");
+    let credit_all = async |keys: std::ops::Range<u32>, expected| {
+        let credit = async |key: u32| cluster.of::<Account>().get(key.to_string()).credit(1).await;
+        let balances = join_all(keys.map(credit)).await;
+        assert!(balances.iter().all(|balance| *balance == Ok(expected)), "{balances:?}");
+    };
+    cluster.saturate();
+    for round in 1..=50 {
+        credit_all(0..3, round).await;
+    }
+    assert_eq!(waits(), 0);
+    let mut rounds = 0;
+    until("many commits have waited", async || {
+        rounds += 1;
+        credit_all(3..259, rounds).await;
+        waits() >= 100
+    })
+    .await;
+}

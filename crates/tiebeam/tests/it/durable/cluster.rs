@@ -1,6 +1,8 @@
 //! Nodes with a runtime each, so that a test can kill them.
 
 use std::collections::BTreeMap;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -64,6 +66,26 @@ impl Cluster {
 
     pub(super) fn kill(&mut self, name: &str) {
         self.nodes.remove(name).unwrap();
+    }
+
+    /// Keeps the worker of the first core busy from now on.
+    pub(super) fn saturate(&self) {
+        self.nodes["core-1"].0.0.as_ref().unwrap().spawn(async {
+            loop {
+                let began = tiebeam_world::now();
+                while tiebeam_world::now().since(began) < Duration::from_micros(200) {}
+                tokio::task::yield_now().await;
+            }
+        });
+    }
+
+    /// Returns a counter of the first core.
+    pub(super) fn counter(&self, name: &str) -> u64 {
+        let (mut stream, mut text) = (TcpStream::connect(self.nodes["core-1"].1.http()).unwrap(), String::new());
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        write!(stream, "GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+        stream.read_to_string(&mut text).unwrap();
+        text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).expect(&text)
     }
 
     pub(super) fn handle(&self) -> &Handle {

@@ -1,0 +1,180 @@
+//! Limits the concurrent commits of a node while its workers are saturated.
+//!
+//! An entry of the log costs as much processor time as several calls. More commits at once don't help a node that is short
+//! of that time, but larger batches do, and a batch grows while it waits for a permit.
+
+use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tiebeam_wire::Instant;
+use tiebeam_world::lock;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// Workers are saturated if they were busy for at least this share of the time between two samples.
+const SATURATED: f64 = 0.7;
+
+/// The minimum time between samples. They are taken only while no permit is free.
+const SAMPLE_TIME: Duration = Duration::from_millis(100);
+
+/// The longest time for which a batch waits for a permit, and for which its commit holds one.
+const WAIT_MAX: Duration = Duration::from_millis(25);
+
+/// The permits of a node: one for each worker.
+pub(crate) struct CommitLimit {
+    permits: Arc<Semaphore>,
+    /// Returns how long the workers have been busy so far, on average.
+    busy_time: Box<dyn Fn() -> Duration + Send + Sync>,
+    sample: Mutex<Sample>,
+    waits: AtomicU64,
+}
+
+struct Sample {
+    at: Instant,
+    busy_time: Duration,
+    is_saturated: bool,
+}
+
+/// When a commit may begin.
+pub(crate) enum Admission {
+    Now(Permit),
+    Later(BoxFuture<'static, Permit>),
+}
+
+/// Lets a commit begin.
+pub(crate) struct Permit(Option<OwnedSemaphorePermit>);
+
+impl Permit {
+    /// For a commit that doesn't count towards the limit.
+    pub(crate) const EXEMPT: Self = Self(None);
+
+    /// Awaits `commit`. If that stalls, for example without a majority, the permit is released before its end.
+    pub(crate) async fn hold_during<F: Future>(self, commit: F) -> F::Output {
+        let mut commit = pin!(commit);
+        if let Some(_permit) = self.0
+            && let Ok(output) = tiebeam_world::timeout(WAIT_MAX, &mut commit).await
+        {
+            return output;
+        }
+        commit.await
+    }
+}
+
+impl CommitLimit {
+    /// Makes the limit for the workers of the current runtime. A current-thread runtime never counts as saturated,
+    /// because simulations use it, and must not depend on real time.
+    pub(crate) fn of_runtime() -> Self {
+        let runtime = Handle::current();
+        if runtime.runtime_flavor() == RuntimeFlavor::CurrentThread {
+            return Self::new(1, || Duration::ZERO);
+        }
+        let metrics = runtime.metrics();
+        let workers = metrics.num_workers();
+        Self::new(workers, move || {
+            (0..workers).map(|worker| metrics.worker_total_busy_duration(worker)).sum::<Duration>() / workers as u32
+        })
+    }
+
+    fn new(workers: usize, busy_time: impl Fn() -> Duration + Send + Sync + 'static) -> Self {
+        let sample = Mutex::new(Sample { at: tiebeam_world::now(), busy_time: busy_time(), is_saturated: false });
+        Self { permits: Arc::new(Semaphore::new(workers)), busy_time: Box::new(busy_time), sample, waits: 0.into() }
+    }
+
+    pub(crate) fn admit(&self) -> Admission {
+        let permit = Arc::clone(&self.permits).try_acquire_owned().ok();
+        if permit.is_some() || !self.is_saturated() {
+            return Admission::Now(Permit(permit));
+        }
+        self.waits.fetch_add(1, Ordering::Relaxed);
+        let acquired = tiebeam_world::timeout(WAIT_MAX, Arc::clone(&self.permits).acquire_owned());
+        Admission::Later(acquired.map(|permit| Permit(permit.ok().and_then(Result::ok))).boxed())
+    }
+
+    /// Returns how many batches have waited for a permit.
+    pub(crate) fn waits(&self) -> u64 {
+        self.waits.load(Ordering::Relaxed)
+    }
+
+    fn is_saturated(&self) -> bool {
+        let (mut sample, now) = (lock(&self.sample), tiebeam_world::now());
+        let elapsed = now.since(sample.at);
+        if elapsed >= SAMPLE_TIME {
+            let busy_time = (self.busy_time)();
+            let is_saturated = busy_time.saturating_sub(sample.busy_time) >= elapsed.mul_f64(SATURATED);
+            *sample = Sample { at: now, busy_time, is_saturated };
+        }
+        sample.is_saturated
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The limit for two workers, and the time for which those have been busy.
+    struct Node(CommitLimit, Arc<Mutex<Duration>>);
+
+    impl Node {
+        fn new() -> Self {
+            let busy_time = Arc::<Mutex<Duration>>::default();
+            let read = Arc::clone(&busy_time);
+            Self(CommitLimit::new(2, move || *lock(&read)), busy_time)
+        }
+
+        async fn work(&self, percent: u32) {
+            tiebeam_world::sleep(SAMPLE_TIME).await;
+            *lock(&self.1) += SAMPLE_TIME * percent / 100;
+        }
+
+        /// Returns the permits that 16 partitions get at once.
+        fn take_all(&self) -> Vec<Permit> {
+            (0..16)
+                .filter_map(|_| if let Admission::Now(permit) = self.0.admit() { Some(permit) } else { None })
+                .collect()
+        }
+
+        fn wait(&self) -> BoxFuture<'static, Permit> {
+            let Admission::Later(permit) = self.0.admit() else { panic!("a permit is free") };
+            permit
+        }
+    }
+
+    /// Fails if commits wait on a node that has time for all of them, also after it had none.
+    #[tokio::test(start_paused = true)]
+    async fn commits_are_limited_only_while_the_workers_are_saturated() {
+        let node = Node::new();
+        for (percent, commits) in [(0, 16), (60, 16), (90, 2), (100, 2), (60, 16)] {
+            node.work(percent).await;
+            assert_eq!(node.take_all().len(), commits, "at {percent} %");
+        }
+    }
+
+    /// Fails if a partition that has just committed can overtake one that waits.
+    #[tokio::test(start_paused = true)]
+    async fn permit_passes_to_the_partition_that_waits() {
+        let node = Node::new();
+        node.work(100).await;
+        let mut taken = node.take_all();
+        let mut waiting = node.wait();
+        assert!(futures::poll!(&mut waiting).is_pending());
+        taken.pop().unwrap().hold_during(std::future::ready(())).await;
+        assert!(node.take_all().is_empty());
+        assert!(futures::poll!(&mut waiting).is_ready());
+    }
+
+    /// Fails if partitions without a majority stop the others, or keep delaying them.
+    #[tokio::test(start_paused = true)]
+    async fn stalled_commits_delay_the_others_only_once() {
+        let node = Node::new();
+        node.work(100).await;
+        let mut taken = node.take_all();
+        assert!(tiebeam_world::timeout(2 * WAIT_MAX, node.wait()).await.is_ok());
+        let mut stalled = pin!(taken.pop().unwrap().hold_during(std::future::pending::<()>()));
+        assert!(tiebeam_world::timeout(2 * WAIT_MAX, &mut stalled).await.is_err());
+        assert_eq!(node.take_all().len(), 1);
+    }
+}
