@@ -4,6 +4,7 @@ mod calls;
 mod cluster;
 mod events;
 mod faults;
+mod hosts;
 mod rows;
 mod timers;
 mod versions;
