@@ -59,7 +59,8 @@ fn instance_shows_the_limit_or_the_code_that_it_waits_for() {
     assert_eq!(node.outcome("mail:sent"), Ok(json!(1)));
     assert_eq!(lines(&node, &["show", "mail:sent"])[0].get("waits_for"), None);
     node.outcome("mail:cancelled").unwrap_err();
-    node.expect(&["workflow", "retry", "mail:cancelled"], 1, "deployed definition, call RedriveExecution");
+    let refusal = "can't be retried; hint: start a new instance or, if it ran a deployed definition, call Redrive";
+    node.expect(&["workflow", "retry", "mail:cancelled"], 1, refusal);
 }
 
 /// Returns a map whose item 3 fails, and whose other items call `url`.
