@@ -1,4 +1,4 @@
-//! Limits the concurrent commits of a node while its workers are saturated.
+//! Limits the concurrent commits of a node while tokio's worker threads are saturated.
 //!
 //! An entry of the log costs as much processor time as several calls. More commits at once don't help a node that is short
 //! of that time, but larger batches do, and a batch grows while it waits for a permit.
@@ -16,7 +16,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Workers are saturated if they were busy for at least this share of the time between two samples.
-const SATURATED: f64 = 0.7;
+const BUSY_SHARE_MIN: f64 = 0.7;
 
 /// The minimum time between samples. They are taken only while no permit is free.
 const SAMPLE_TIME: Duration = Duration::from_millis(100);
@@ -104,7 +104,7 @@ impl CommitLimit {
         let elapsed = now.since(sample.at);
         if elapsed >= SAMPLE_TIME {
             let busy_time = (self.busy_time)();
-            let is_saturated = busy_time.saturating_sub(sample.busy_time) >= elapsed.mul_f64(SATURATED);
+            let is_saturated = busy_time.saturating_sub(sample.busy_time) >= elapsed.mul_f64(BUSY_SHARE_MIN);
             *sample = Sample { at: now, busy_time, is_saturated };
         }
         sample.is_saturated

@@ -112,7 +112,8 @@ fn parse_cron(text: &str) -> Result<Cron, ScheduleError> {
     for (field, (unit, count)) in text.split_whitespace().zip(CRON_FIELDS) {
         let mut steps = field.split(',').filter_map(|part| part.split_once('/')?.1.parse::<u64>().ok());
         if let Some(step) = steps.find(|step| *step > count) {
-            let reason = format!("a step of {step} {unit} is longer than the {count} of its field; use every instead");
+            let reason =
+                format!("a step of {step} {unit} is longer than {count} {unit}; for an interval, set \"every\"");
             return Err(invalid(&reason));
         }
     }
