@@ -73,10 +73,7 @@ impl CommitLimit {
             return Self::new(1, || Duration::ZERO);
         }
         let metrics = runtime.metrics();
-        let workers = metrics.num_workers();
-        Self::new(workers, move || {
-            (0..workers).map(|worker| metrics.worker_total_busy_duration(worker)).sum::<Duration>() / workers as u32
-        })
+        Self::new(metrics.num_workers(), move || tiebeam_world::busy_time(&metrics))
     }
 
     fn new(workers: usize, busy_time: impl Fn() -> Duration + Send + Sync + 'static) -> Self {

@@ -35,10 +35,8 @@ async fn report(cluster: &Cluster, status: &AdminBackend) {
 /// Returns how long the runtime's workers have been busy on average since their start, in nanoseconds. That includes
 /// the time spent on actors.
 fn busy_nanos() -> u64 {
-    let metrics = tokio::runtime::Handle::current().metrics();
-    let workers = metrics.num_workers();
-    let busy: Duration = (0..workers).map(|worker| metrics.worker_total_busy_duration(worker)).sum();
-    u64::try_from(busy.as_nanos() / workers.max(1) as u128).unwrap_or(u64::MAX)
+    let busy = tiebeam_world::busy_time(&tokio::runtime::Handle::current().metrics());
+    u64::try_from(busy.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// The smoothed share of time in which the workers are busy.

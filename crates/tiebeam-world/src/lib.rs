@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tiebeam_wire::Instant;
+use tokio::runtime::RuntimeMetrics;
 use tokio::task::{AbortHandle, JoinHandle};
 
 pub use self::cluster_clock::{CLOCK_SKEW_MAX, ClusterClock};
@@ -215,6 +216,14 @@ where
         }
     });
     Task { handle: tokio::spawn(watched) }
+}
+
+/// Returns how long the workers of a runtime have been busy since their start, on average. This is real time, also
+/// where the clock is paused.
+#[must_use]
+pub fn busy_time(runtime: &RuntimeMetrics) -> Duration {
+    let workers = runtime.num_workers();
+    (0..workers).map(|worker| runtime.worker_total_busy_duration(worker)).sum::<Duration>() / workers as u32
 }
 
 thread_local! {
