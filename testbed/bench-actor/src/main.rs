@@ -67,8 +67,12 @@ fn main() -> anyhow::Result<()> {
         std::process::exit(0);
     }
     if options.crowd || options.flood || options.upgrades.is_some() {
-        let runtime =
-            tokio::runtime::Builder::new_multi_thread().worker_threads(peer::WORKERS).enable_time().build()?;
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(peer::WORKERS)
+            // As the workers of a node, which ask for this when they receive datagrams.
+            .on_thread_start(tiebeam_world::shorten_time_slices)
+            .enable_time()
+            .build()?;
         return runtime.block_on(async {
             if options.crowd {
                 tokio::spawn(crowd::run()).await??;
