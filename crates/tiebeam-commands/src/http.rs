@@ -7,6 +7,7 @@ mod forward_proxy;
 mod node_filter;
 
 use std::fmt;
+use std::pin::{Pin, pin};
 use std::process::ExitCode;
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -103,7 +104,7 @@ impl Node {
     }
 
     pub(crate) fn send<O: Operation<Answer: Answer>>(&self, operation: O) -> Result<<O::Answer as Answer>::Value> {
-        self.runtime.block_on(self.ask(operation))
+        self.block_on(self.ask(operation))
     }
 
     /// As [`Node::send`], for a command that has several requests in flight.
@@ -116,12 +117,20 @@ impl Node {
         &self,
         operation: O,
     ) -> Result<<O::Answer as Answer>::Value, (ErrorKind, anyhow::Error)> {
-        self.runtime.block_on(self.client.send(operation)).map_err(|error| (error.kind(), self.explain(&error)))
+        self.block_on(self.client.send(operation)).map_err(|error| (error.kind(), self.explain(&error)))
     }
 
     /// Waits for the next event of a stream; none if the stream is complete.
     pub(crate) fn next_event<T: DeserializeOwned>(&self, events: &mut EventStream<T>) -> Result<Option<T>, Error> {
-        self.runtime.block_on(events.next())
+        self.block_on(events.next())
+    }
+
+    /// Runs `future` to its end. Its type is erased, so that tokio's code for this is compiled once, and not for each
+    /// operation.
+    fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
+        let mut output = None;
+        self.runtime.block_on::<Pin<&mut dyn Future<Output = ()>>>(pin!(async { output = Some(future.await) }));
+        output.expect("the future has ended")
     }
 
     /// Returns a page of the dashboard, whatever its status.
@@ -136,7 +145,7 @@ impl Node {
             let (head, mut body) = self.client.request(request).await?.into_parts();
             Ok(http::Response::from_parts(head, body.read_to_end().await?))
         };
-        self.runtime.block_on(answer).map_err(|error| self.explain(&error))
+        self.block_on(answer).map_err(|error| self.explain(&error))
     }
 
     fn explain(&self, error: &Error) -> anyhow::Error {
