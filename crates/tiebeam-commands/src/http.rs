@@ -125,8 +125,8 @@ impl Node {
         self.block_on(events.next())
     }
 
-    /// Runs `future` to its end. Its type is erased, so that tokio's code for this is compiled once, and not for each
-    /// operation.
+    /// Runs `future` to completion. Its type is erased, so that [`Runtime::block_on`] is compiled once, and not for
+    /// each operation.
     fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
         let mut output = None;
         self.runtime.block_on::<Pin<&mut dyn Future<Output = ()>>>(pin!(async { output = Some(future.await) }));

@@ -69,7 +69,7 @@ fn main() -> anyhow::Result<()> {
     if options.crowd || options.flood || options.upgrades.is_some() {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(peer::WORKERS)
-            // As the workers of a node, which ask for this when they receive datagrams.
+            // The worker threads of a node have short time slices too.
             .on_thread_start(tiebeam_world::shorten_time_slices)
             .enable_time()
             .build()?;
