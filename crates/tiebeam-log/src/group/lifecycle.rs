@@ -131,21 +131,35 @@ impl Replica {
     }
 
     /// Publishes the leadership and the membership that the core reports.
+    ///
+    /// A leader counts as deposed as soon as a later leader is heard. The core reports that only after it has stored
+    /// the new vote, and while the disk stalls, readers would stay with a replica that gets nothing new.
     async fn follow(&self, raft: &Raft) -> Fatal<RaftTypes> {
-        let mut metrics = raft.server_metrics();
+        let (mut metrics, mut heard_leader) = (raft.server_metrics(), self.election_timer.watch_heard_leader());
         loop {
-            let (now, membership) = {
+            let (mut now, membership) = {
                 let m = metrics.borrow_watched();
                 let leader = m.current_leader.map(NodeId);
                 (Leadership { term: m.vote.leader_id().term, leader, stopped: None }, Arc::clone(&m.membership_config))
             };
+            if let Some((term, leader)) = *heard_leader.borrow_and_update()
+                && now.leader == Some(self.parts.node)
+                && (now.term, self.parts.node) < (term, leader)
+            {
+                (now.term, now.leader) = (term, Some(leader));
+            }
             self.last_membership.send_replace(membership);
             // A quiesced replica relies on the leader that it agreed with.
             if self.publish(now) {
                 self.election_timer.restart_after(Duration::ZERO);
                 self.wake_alone();
             }
-            if metrics.changed().await.is_err() {
+            let has_ended = tokio::select! {
+                biased;
+                changed = metrics.changed() => changed.is_err(),
+                _ = heard_leader.changed() => false,
+            };
+            if has_ended {
                 let state = raft.metrics().borrow_watched().running_state.clone();
                 return state.err().unwrap_or(Fatal::Panicked);
             }

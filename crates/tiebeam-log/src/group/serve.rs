@@ -74,7 +74,7 @@ impl Replica {
                 if let Some(later) = self.later_vote_than(&append.vote) {
                     return encode_answer(Ok(AppendEntriesResponse::<RaftTypes>::HigherVote(later)));
                 }
-                self.on_append(append.vote.leader_id().term);
+                self.on_append(append.vote.leader_id().term, from);
                 // Heartbeats are accepted, so that this node doesn't become a candidate. Entries would wait in memory.
                 if !append.entries.is_empty()
                     && let Some(blocked) = self.parts.wal.blocked()

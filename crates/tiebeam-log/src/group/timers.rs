@@ -10,7 +10,7 @@ use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tiebeam_wire::Instant;
+use tiebeam_wire::{Instant, NodeId};
 use tiebeam_world::lock;
 use tokio::sync::watch;
 
@@ -20,18 +20,24 @@ use crate::message::Kind;
 /// When the election timeout of a replica begins.
 pub(super) struct ElectionTimer {
     start: Mutex<Instant>,
-    heard_leader: watch::Sender<bool>,
+    /// The latest leader that has sent an append, with its term. In openraft, a leader with a higher id can replace
+    /// another within one term, so these pairs are ordered as their leaders are.
+    heard_leader: watch::Sender<Option<(u64, NodeId)>>,
 }
 
 impl ElectionTimer {
     pub(super) fn new() -> Self {
-        Self { start: Mutex::new(tiebeam_world::now()), heard_leader: watch::Sender::new(false) }
+        Self { start: Mutex::new(tiebeam_world::now()), heard_leader: watch::Sender::new(None) }
     }
 
     /// Lets the timeout begin again after `delay`, unless it begins later anyway.
     pub(super) fn restart_after(&self, delay: Duration) {
         let mut start = lock(&self.start);
         *start = (*start).max(tiebeam_world::now() + delay);
+    }
+
+    pub(super) fn watch_heard_leader(&self) -> watch::Receiver<Option<(u64, NodeId)>> {
+        self.heard_leader.subscribe()
     }
 
     fn start(&self) -> Instant {
@@ -41,20 +47,26 @@ impl ElectionTimer {
 
 impl Replica {
     /// Records an append of the leader of `term`. The election timeout begins when that leader's lease ends.
-    pub(super) fn on_append(&self, term: u64) {
+    pub(super) fn on_append(&self, term: u64, leader: NodeId) {
         if term >= self.leadership().term {
             self.election_timer.restart_after(self.parts.config.election_timeout.1);
-            self.election_timer.heard_leader.send_if_modified(|heard| !std::mem::replace(heard, true));
+            self.election_timer.heard_leader.send_if_modified(|heard| {
+                let is_later = *heard < Some((term, leader));
+                if is_later {
+                    *heard = Some((term, leader));
+                }
+                is_later
+            });
         }
     }
 
     /// Waits until this replica leads, or has heard from a leader since it was opened.
     pub(super) async fn until_led(&self) {
-        let mut heard_leader = self.election_timer.heard_leader.subscribe();
+        let mut heard_leader = self.election_timer.watch_heard_leader();
         tokio::select! {
             biased;
             () = self.until_elected() => {}
-            _ = heard_leader.wait_for(|heard| *heard) => {}
+            _ = heard_leader.wait_for(Option::is_some) => {}
         }
     }
 

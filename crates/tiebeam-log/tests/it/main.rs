@@ -18,5 +18,6 @@ mod recovery;
 mod remove;
 mod second_founding;
 mod snapshot;
+mod stalled_disk;
 mod stored;
 mod unknown_command;
