@@ -69,7 +69,7 @@ impl Disks {
         let is_last = node_ctx.cluster.voters().nodes.iter().max() == Some(&node_ctx.node());
         let (is_unreliable, chance) = (is_last && !node_ctx.env.is_healed(), random_in(0..8));
         let (disk, event) = match chance {
-            0 if is_unreliable => (MemDisk::new(), "finds its disk empty"),
+            0 if is_unreliable && !node_ctx.env.state().had_too_few_cores => (MemDisk::new(), "finds its disk empty"),
             0..4 => (before.crash(tiebeam_world::random()), "lost power"),
             _ => (before.kill(), "was killed"),
         };

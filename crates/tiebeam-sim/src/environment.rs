@@ -31,6 +31,8 @@ pub(crate) struct State {
     pub(crate) exited: Vec<NodeId>,
     /// The nodes that were removed from the cluster for good, as soon as one node knows it.
     pub(crate) removed: BTreeSet<NodeId>,
+    /// Whether the cluster has ever shrunk so far that one lost disk could cost a group its majority.
+    pub(crate) had_too_few_cores: bool,
     pub(crate) paused_nanos: BTreeMap<NodeId, u64>,
     pub(crate) sent_bytes: BTreeMap<NodeId, u64>,
     is_logging_datagrams: bool,
@@ -47,6 +49,7 @@ impl Environment {
             healed_at: None,
             exited: Vec::new(),
             removed: BTreeSet::new(),
+            had_too_few_cores: false,
             paused_nanos: BTreeMap::new(),
             sent_bytes: BTreeMap::new(),
             is_logging_datagrams: true,

@@ -11,9 +11,9 @@ use crate::node_context::{NodeContext, random_in};
 /// The smallest number of voting cores.
 const CORES_MIN: usize = 3;
 
-/// Changes the cores now and then, until the network is healed, and records removed nodes in the environment.
+/// Changes the cores now and then, until the network is healed, and records their outcome in the environment.
 pub(super) async fn change(node_ctx: NodeContext, manager: LayoutManager) {
-    join(begin_changes(&node_ctx, &manager), record_removed(&node_ctx, &manager)).await;
+    join(begin_changes(&node_ctx, &manager), record_outcome(&node_ctx, &manager)).await;
 }
 
 async fn begin_changes(node_ctx: &NodeContext, manager: &LayoutManager) {
@@ -43,10 +43,15 @@ async fn begin_changes(node_ctx: &NodeContext, manager: &LayoutManager) {
     }
 }
 
-async fn record_removed(node_ctx: &NodeContext, manager: &LayoutManager) {
+async fn record_outcome(node_ctx: &NodeContext, manager: &LayoutManager) {
     let mut layout = manager.changed_from(None).await;
     loop {
         node_ctx.env.state().removed.extend(&layout.removed);
+        // Each node decides by its own copy of the layout, so their changes together can leave fewer cores.
+        let staying = layout.cores.difference(&layout.placement.draining).count();
+        if staying < CORES_MIN && !std::mem::replace(&mut node_ctx.env.state().had_too_few_cores, true) {
+            node_ctx.env.log(node_ctx.node(), format!("only {staying} cores stay, so no more disks are lost"));
+        }
         layout = manager.changed_from(Some(&layout)).await;
     }
 }
