@@ -17,20 +17,23 @@ const WAIT_MAX: Duration = Duration::from_secs(15);
 
 /// A real disk whose syncs wait while it is stalled.
 #[derive(Clone, Debug, Default)]
-struct StallingDisk(Arc<(Mutex<bool>, Condvar)>);
+struct StallingDisk {
+    is_stalled: Arc<Mutex<bool>>,
+    changed: Arc<Condvar>,
+}
 
 #[derive(Debug)]
 struct StallingFile(Arc<dyn DiskFile>, StallingDisk);
 
 impl StallingDisk {
     fn set_stalled(&self, is_stalled: bool) {
-        *self.0.0.lock().unwrap() = is_stalled;
-        self.0.1.notify_all();
+        *self.is_stalled.lock().unwrap() = is_stalled;
+        self.changed.notify_all();
     }
 
     /// Waits at most [`TIMEOUT`], so that a test that has failed can still end.
     fn wait_while_stalled(&self) {
-        drop(self.0.1.wait_timeout_while(self.0.0.lock().unwrap(), TIMEOUT, |is_stalled| *is_stalled));
+        drop(self.changed.wait_timeout_while(self.is_stalled.lock().unwrap(), TIMEOUT, |is_stalled| *is_stalled));
     }
 }
 
