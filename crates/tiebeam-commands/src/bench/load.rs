@@ -49,9 +49,10 @@ pub(super) struct Moved {
 #[derive(Debug, Default)]
 pub(super) struct Measured {
     pub(super) operation: &'static str,
+    /// Until the last answer, since that is counted too.
     pub(super) took: Duration,
     pub(super) moved: Moved,
-    /// Those of the requests that succeeded, and for those that weren't sent, how long they had been due at the end.
+    /// Those of all requests, failed ones too. For those that weren't sent, how long they had been due at the end.
     pub(super) latencies: Latencies,
     pub(super) succeeded: u64,
     pub(super) failed: u64,
@@ -144,10 +145,9 @@ impl Run {
 
     fn finish(self) -> Measured {
         let (mut measured, took) = (self.measured.into_inner(), tiebeam_world::now().since(self.began));
-        let Some(rate) = self.plan.rate else { return Measured { took, ..measured } };
-        // The wait for the last answers doesn't lower the rate at which requests were sent.
-        measured.took = took.min(self.plan.duration);
-        let (sent, due) = (self.scheduled.get(), (measured.took * rate.get()).as_secs());
+        measured.took = took;
+        let Some(rate) = self.plan.rate else { return measured };
+        let (sent, due) = (self.scheduled.get(), (took.min(self.plan.duration) * rate.get()).as_secs());
         measured.unsent = due.saturating_sub(sent);
         let step = measured.unsent.div_ceil(UNSENT_STEPS_MAX).max(1);
         for number in (sent..due).step_by(step as usize) {
@@ -164,11 +164,11 @@ impl Run {
 
     async fn call(&self, caller: u32, request: &impl AsyncFn(u32) -> Result<Option<Moved>>) {
         while let Some(due) = self.next_turn().await {
-            match request(caller).await {
-                Ok(None) => return,
-                Ok(Some(Moved { items, bytes })) => {
+            let Some(answer) = request(caller).await.transpose() else { return };
+            self.measured.borrow_mut().latencies.add(tiebeam_world::now().since(due), 1);
+            match answer {
+                Ok(Moved { items, bytes }) => {
                     let mut measured = self.measured.borrow_mut();
-                    measured.latencies.add(tiebeam_world::now().since(due), 1);
                     measured.succeeded += 1;
                     measured.moved.items += items;
                     measured.moved.bytes += bytes;
@@ -248,7 +248,35 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn requests_that_are_still_due_at_the_end_count_with_their_wait() {
         let stalled = with_a_stall(100, 11_000).await;
-        assert_eq!((stalled.succeeded, stalled.unsent, stalled.took), (101, 899, Duration::from_secs(10)));
+        assert_eq!((stalled.succeeded, stalled.unsent, stalled.took), (101, 899, Duration::from_secs(12)));
         assert!((5_900.0..6_100.0).contains(&stalled.latencies.within_ms(500).unwrap()));
+    }
+
+    /// Runs 16 callers for a second. Each request takes four seconds, and ends with what `answer` returns.
+    async fn with_slow_requests(rate: u32, answer: fn() -> Result<Option<Moved>>) -> Measured {
+        let plan = Plan { callers: 16, duration: Duration::from_secs(1), rate: NonZeroU32::new(rate) };
+        let run = Run::new("test", plan);
+        let request = async |_| {
+            tiebeam_world::sleep(Duration::from_secs(4)).await;
+            answer()
+        };
+        run.call_all(&request).await;
+        run.finish()
+    }
+
+    /// Fails if answers that come after the end are counted, but the wait for them isn't.
+    #[tokio::test(start_paused = true)]
+    async fn reported_rate_is_no_higher_than_the_callers_can_reach() {
+        for rate in [0, 10, 100] {
+            let Measured { succeeded, took, .. } = with_slow_requests(rate, || Ok(Some(Moved::new(1, 0)))).await;
+            assert!((2.0..=4.0).contains(&(succeeded as f64 / took.as_secs_f64())), "{succeeded} in {took:?}");
+        }
+    }
+
+    /// Fails if the percentiles look good while requests time out.
+    #[tokio::test(start_paused = true)]
+    async fn failed_requests_count_with_their_wait() {
+        let failing = with_slow_requests(0, || bail!("timed out")).await;
+        assert_eq!((failing.succeeded, failing.failed, failing.latencies.within_ms(500)), (0, 16, Some(4_000.0)));
     }
 }
