@@ -8,7 +8,7 @@ mod readiness;
 mod services;
 
 use std::io::Write as _;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::Duration;
@@ -36,6 +36,9 @@ const KAFKA_PORT: u16 = 9092;
 
 /// The longest time that a node may take to stop gracefully before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// How long `tiebeam dev start` waits for the node to accept connections.
+const LISTEN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long ports may still be in use at the start: by nodes whose parent was killed a moment ago, and which stop now.
 const PORTS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -87,7 +90,7 @@ enum DevCommand {
     /// Print the nodes of the running cluster, with their process ids.
     #[command(after_help = "Example: tiebeam dev status")]
     Status,
-    /// Start a node that was stopped or killed, or that failed.
+    /// Start a node that was stopped or killed, or that failed, and wait until it accepts connections.
     #[command(after_help = "Example: tiebeam dev start core-2")]
     Start { node: String },
     /// Stop a node gracefully, and wait until it has stopped.
@@ -111,7 +114,10 @@ pub(crate) fn run(args: &DevArgs) -> Result<()> {
     }
     let nodes = match command {
         DevCommand::Status => control::send_request(&args.dir, &Request::Status)?,
-        DevCommand::Start { node } => control::send_request(&args.dir, &Request::Start { node: node.clone() })?,
+        DevCommand::Start { node } => {
+            let nodes = control::send_request(&args.dir, &Request::Start { node: node.clone() })?;
+            wait_until_listening(&args.dir, node, nodes)?
+        }
         DevCommand::Kill { node } => control::send_request(&args.dir, &Request::Kill { node: node.clone() })?,
         DevCommand::Stop { node } => {
             let nodes = control::send_request(&args.dir, &Request::Stop { node: node.clone() })?;
@@ -128,11 +134,35 @@ fn wait_until_stopped(dir: &Path, name: &str, mut nodes: Vec<NodeStatus>) -> Res
         if tiebeam_node::world::now().since(began) > STOP_TIMEOUT {
             bail!("node {name} still runs after {STOP_TIMEOUT:?}; hint: tiebeam dev kill {name}");
         }
-        #[expect(clippy::disallowed_methods, reason = "a command is a plain thread, outside every runtime")]
-        std::thread::sleep(POLL_INTERVAL);
-        nodes = control::send_request(dir, &Request::Status)?;
+        nodes = next_status(dir)?;
     }
     Ok(nodes)
+}
+
+/// Doesn't wait until the node is ready, since that may need other nodes, which are started after it.
+fn wait_until_listening(dir: &Path, name: &str, mut nodes: Vec<NodeStatus>) -> Result<Vec<NodeStatus>> {
+    let began = tiebeam_node::world::now();
+    let is_starting = |node: &&NodeStatus| {
+        node.name == name && TcpStream::connect(node.http.trim_start_matches("http://").trim_end_matches('/')).is_err()
+    };
+    while let Some(node) = nodes.iter().find(is_starting) {
+        if node.pid.is_none() {
+            bail!("node {name} didn't start: {}; hint: the terminal of tiebeam dev shows why", node.state);
+        }
+        if tiebeam_node::world::now().since(began) > LISTEN_TIMEOUT {
+            note(&format!("{name} runs, but doesn't accept connections yet"));
+            break;
+        }
+        nodes = next_status(dir)?;
+    }
+    Ok(nodes)
+}
+
+/// Pauses for [`POLL_INTERVAL`], and asks for the nodes again.
+fn next_status(dir: &Path) -> Result<Vec<NodeStatus>> {
+    #[expect(clippy::disallowed_methods, reason = "a command is a plain thread, outside every runtime")]
+    std::thread::sleep(POLL_INTERVAL);
+    control::send_request(dir, &Request::Status)
 }
 
 fn print(nodes: &[NodeStatus]) {

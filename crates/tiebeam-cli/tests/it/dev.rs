@@ -100,6 +100,22 @@ fn every_node_serves_commands_right_after_the_banner() {
 }
 
 #[test]
+fn start_returns_when_the_node_serves_commands_and_fails_if_it_ends() {
+    let dev = Dev::start();
+    assert!(dev.command(&["stop", "core-1"]).0);
+    let (success, status) = dev.command(&["start", "core-1"]);
+    assert!(success, "{status}");
+    let core = status.split_whitespace().find(|word| word.starts_with("http://")).unwrap();
+    let output = Command::new(EXE).args(["kv", "list", "none", "--node", core]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+
+    assert!(dev.command(&["stop", "edge-1"]).0);
+    std::fs::write(format!("{}/edge-1.toml", dev.dir), "no configuration").unwrap();
+    let (success, text) = dev.command(&["start", "edge-1"]);
+    assert!(!success && text.contains("node edge-1 didn't start: ended (exit status: "), "{text}");
+}
+
+#[test]
 fn nodes_are_stopped_and_killed_from_another_terminal() {
     let dev = Dev::start();
     let (core, edge) = (dev.pid("core-1"), dev.pid("edge-1"));
