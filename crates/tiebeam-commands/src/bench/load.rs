@@ -1,6 +1,7 @@
 //! Repeats an operation from concurrent callers, and records how long each request takes.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
@@ -14,6 +15,10 @@ use super::latencies::Latencies;
 
 /// How long a caller pauses after a failure, so that it doesn't flood a node in trouble.
 const FAILURE_PAUSE: Duration = Duration::from_millis(100);
+
+/// The shortest wait with which a request that didn't succeed counts in the latencies. Stalls must show there, but
+/// quick refusals would make a node look fast.
+const STALL_MIN: Duration = Duration::from_secs(1);
 
 /// In how many groups the requests that weren't sent are added to the latencies.
 const UNSENT_STEPS_MAX: u64 = 10_000;
@@ -52,13 +57,23 @@ pub(super) struct Measured {
     /// Until the last answer, since that is counted too.
     pub(super) took: Duration,
     pub(super) moved: Moved,
-    /// Those of all requests, failed ones too. For those that weren't sent, how long they had been due at the end.
+    /// Those of the requests that succeeded or stalled, and for those that weren't sent, how long they had been due at
+    /// the end.
     pub(super) latencies: Latencies,
     pub(super) succeeded: u64,
     pub(super) failed: u64,
     /// The requests of a fixed rate for which no caller was free until the end.
     pub(super) unsent: u64,
     first_error: Option<Error>,
+}
+
+impl Measured {
+    /// Counts the wait of a request that has failed or was cut off.
+    fn add_if_stalled(&mut self, waited: Duration) {
+        if waited >= STALL_MIN {
+            self.latencies.add(waited, 1);
+        }
+    }
 }
 
 impl Moved {
@@ -134,18 +149,22 @@ struct Run {
     began: Instant,
     /// The number of requests that were scheduled.
     scheduled: Cell<u64>,
+    /// When the request was due for which a caller waits.
+    in_flight: RefCell<BTreeMap<u32, Instant>>,
     measured: RefCell<Measured>,
 }
 
 impl Run {
     fn new(operation: &'static str, plan: Plan) -> Self {
         let measured = RefCell::new(Measured { operation, ..Measured::default() });
-        Self { plan, began: tiebeam_world::now(), scheduled: Cell::new(0), measured }
+        Self { plan, began: tiebeam_world::now(), scheduled: Cell::new(0), in_flight: RefCell::default(), measured }
     }
 
     fn finish(self) -> Measured {
-        let (mut measured, took) = (self.measured.into_inner(), tiebeam_world::now().since(self.began));
+        let (mut measured, now) = (self.measured.into_inner(), tiebeam_world::now());
+        let took = now.since(self.began);
         measured.took = took;
+        self.in_flight.into_inner().into_values().for_each(|due| measured.add_if_stalled(now.since(due)));
         let Some(rate) = self.plan.rate else { return measured };
         let (sent, due) = (self.scheduled.get(), (took.min(self.plan.duration) * rate.get()).as_secs());
         measured.unsent = due.saturating_sub(sent);
@@ -164,16 +183,21 @@ impl Run {
 
     async fn call(&self, caller: u32, request: &impl AsyncFn(u32) -> Result<Option<Moved>>) {
         while let Some(due) = self.next_turn().await {
-            let Some(answer) = request(caller).await.transpose() else { return };
-            self.measured.borrow_mut().latencies.add(tiebeam_world::now().since(due), 1);
+            self.in_flight.borrow_mut().insert(caller, due);
+            let answer = request(caller).await;
+            self.in_flight.borrow_mut().remove(&caller);
+            let waited = tiebeam_world::now().since(due);
             match answer {
-                Ok(Moved { items, bytes }) => {
+                Ok(None) => return,
+                Ok(Some(Moved { items, bytes })) => {
                     let mut measured = self.measured.borrow_mut();
+                    measured.latencies.add(waited, 1);
                     measured.succeeded += 1;
                     measured.moved.items += items;
                     measured.moved.bytes += bytes;
                 }
                 Err(error) => {
+                    self.measured.borrow_mut().add_if_stalled(waited);
                     self.measured.borrow_mut().failed += 1;
                     self.measured.borrow_mut().first_error.get_or_insert(error);
                     tiebeam_world::sleep(FAILURE_PAUSE).await;
@@ -252,15 +276,15 @@ mod tests {
         assert!((5_900.0..6_100.0).contains(&stalled.latencies.within_ms(500).unwrap()));
     }
 
-    /// Runs 16 callers for a second. Each request takes four seconds, and ends with what `answer` returns.
-    async fn with_slow_requests(rate: u32, answer: fn() -> Result<Option<Moved>>) -> Measured {
+    /// Runs 16 callers for a second, and interrupts them after ten. Each request ends with `answer` after `wait_ms`.
+    async fn with_requests(rate: u32, wait_ms: u64, answer: fn() -> Result<Option<Moved>>) -> Measured {
         let plan = Plan { callers: 16, duration: Duration::from_secs(1), rate: NonZeroU32::new(rate) };
         let run = Run::new("test", plan);
         let request = async |_| {
-            tiebeam_world::sleep(Duration::from_secs(4)).await;
+            tiebeam_world::sleep(Duration::from_millis(wait_ms)).await;
             answer()
         };
-        run.call_all(&request).await;
+        let _ = tiebeam_world::timeout(Duration::from_secs(10), run.call_all(&request)).await;
         run.finish()
     }
 
@@ -268,15 +292,18 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn reported_rate_is_no_higher_than_the_callers_can_reach() {
         for rate in [0, 10, 100] {
-            let Measured { succeeded, took, .. } = with_slow_requests(rate, || Ok(Some(Moved::new(1, 0)))).await;
+            let Measured { succeeded, took, .. } = with_requests(rate, 4_000, || Ok(Some(Moved::new(1, 0)))).await;
             assert!((2.0..=4.0).contains(&(succeeded as f64 / took.as_secs_f64())), "{succeeded} in {took:?}");
         }
     }
 
-    /// Fails if the percentiles look good while requests time out.
+    /// Fails if the percentiles look good while requests time out, hang or are refused.
     #[tokio::test(start_paused = true)]
-    async fn failed_requests_count_with_their_wait() {
-        let failing = with_slow_requests(0, || bail!("timed out")).await;
-        assert_eq!((failing.succeeded, failing.failed, failing.latencies.within_ms(500)), (0, 16, Some(4_000.0)));
+    async fn requests_that_do_not_succeed_count_with_their_wait_if_they_have_stalled() {
+        for (wait_ms, failed, median_ms) in [(4_000, 16, Some(4_000.0)), (60_000, 0, Some(10_000.0)), (100, 80, None)] {
+            let measured = with_requests(0, wait_ms, || bail!("no answer")).await;
+            assert_eq!((measured.succeeded, measured.failed), (0, failed));
+            assert_eq!(measured.latencies.within_ms(500), median_ms);
+        }
     }
 }
