@@ -8,7 +8,7 @@ mod readiness;
 mod services;
 
 use std::io::Write as _;
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::Duration;
@@ -16,6 +16,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use tiebeam_commands::deploy::Watch;
+use tiebeam_commands::health;
 use tiebeam_commands::output::table;
 use tiebeam_node::local::{self, LocalCluster, LocalError, LocalNode, Ports};
 use tiebeam_node::wire::Role;
@@ -37,8 +38,8 @@ const KAFKA_PORT: u16 = 9092;
 /// The longest time that a node may take to stop gracefully before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How long `tiebeam dev start` waits for the node to accept connections.
-const LISTEN_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long `tiebeam dev start` waits for the node's first answer.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long ports may still be in use at the start: by nodes whose parent was killed a moment ago, and which stop now.
 const PORTS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -90,7 +91,7 @@ enum DevCommand {
     /// Print the nodes of the running cluster, with their process ids.
     #[command(after_help = "Example: tiebeam dev status")]
     Status,
-    /// Start a node that was stopped or killed, or that failed, and wait until it accepts connections.
+    /// Start a node that was stopped or killed, or that failed, and wait until it answers.
     #[command(after_help = "Example: tiebeam dev start core-2")]
     Start { node: String },
     /// Stop a node gracefully, and wait until it has stopped.
@@ -116,7 +117,7 @@ pub(crate) fn run(args: &DevArgs) -> Result<()> {
         DevCommand::Status => control::send_request(&args.dir, &Request::Status)?,
         DevCommand::Start { node } => {
             let nodes = control::send_request(&args.dir, &Request::Start { node: node.clone() })?;
-            wait_until_listening(&args.dir, node, nodes)?
+            wait_until_started(&args.dir, node, nodes)?
         }
         DevCommand::Kill { node } => control::send_request(&args.dir, &Request::Kill { node: node.clone() })?,
         DevCommand::Stop { node } => {
@@ -139,18 +140,21 @@ fn wait_until_stopped(dir: &Path, name: &str, mut nodes: Vec<NodeStatus>) -> Res
     Ok(nodes)
 }
 
-/// Doesn't wait until the node is ready, since that may need other nodes, which are started after it.
-fn wait_until_listening(dir: &Path, name: &str, mut nodes: Vec<NodeStatus>) -> Result<Vec<NodeStatus>> {
+/// Waits for an answer, since a node listens before it opens its data. Doesn't wait until the node is ready, since that
+/// may need other nodes, which are started after it.
+fn wait_until_started(dir: &Path, name: &str, mut nodes: Vec<NodeStatus>) -> Result<Vec<NodeStatus>> {
     let began = tiebeam_node::world::now();
-    let is_starting = |node: &&NodeStatus| {
-        node.name == name && TcpStream::connect(node.http.trim_start_matches("http://").trim_end_matches('/')).is_err()
-    };
-    while let Some(node) = nodes.iter().find(is_starting) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    while let Some(node) = nodes.iter().find(|node| node.name == name) {
+        let address = node.http.trim_start_matches("http://").trim_end_matches('/').parse()?;
+        if runtime.block_on(health::readiness(address)).is_some() {
+            break;
+        }
         if node.pid.is_none() {
             bail!("node {name} didn't start: {}; hint: the terminal of tiebeam dev shows why", node.state);
         }
-        if tiebeam_node::world::now().since(began) > LISTEN_TIMEOUT {
-            note(&format!("{name} runs, but doesn't accept connections yet"));
+        if tiebeam_node::world::now().since(began) > START_TIMEOUT {
+            note(&format!("{name} runs, but doesn't answer yet"));
             break;
         }
         nodes = next_status(dir)?;

@@ -28,8 +28,13 @@ pub struct Args {
 
 /// Returns whether the node with this HTTP address answers, and is ready.
 pub async fn is_ready(address: SocketAddr) -> bool {
-    let Ok(client) = Client::builder(NodeAddress::from(address)).build() else { return false };
-    client.timeout(TIMEOUT).send(GetHealth::new()).await.is_ok_and(|health| health.ready)
+    readiness(address).await == Some(true)
+}
+
+/// Returns whether the node with this HTTP address is ready; none if it doesn't answer.
+pub async fn readiness(address: SocketAddr) -> Option<bool> {
+    let client = Client::builder(NodeAddress::from(address)).build().ok()?;
+    Some(client.timeout(TIMEOUT).send(GetHealth::new()).await.ok()?.ready)
 }
 
 /// Prints the state of the node. The exit status of every failure is 1, the only one that Docker allows.

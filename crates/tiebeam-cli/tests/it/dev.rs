@@ -110,7 +110,10 @@ fn start_returns_when_the_node_serves_commands_and_fails_if_it_ends() {
     assert!(output.status.success(), "{output:?}");
 
     assert!(dev.command(&["stop", "edge-1"]).0);
-    std::fs::write(format!("{}/edge-1.toml", dev.dir), "no configuration").unwrap();
+    // A node finds this only after it has begun to listen.
+    let wal = format!("{}/edge-1/wal", dev.dir);
+    std::fs::remove_dir_all(&wal).unwrap();
+    std::fs::write(&wal, "no directory").unwrap();
     let (success, text) = dev.command(&["start", "edge-1"]);
     assert!(!success && text.contains("node edge-1 didn't start: ended (exit status: "), "{text}");
 }
