@@ -54,7 +54,7 @@ pub(super) struct Moved {
 #[derive(Debug, Default)]
 pub(super) struct Measured {
     pub(super) operation: &'static str,
-    /// Until the last answer, since that is counted too.
+    /// The time until the last answer, which can come after the planned duration.
     pub(super) took: Duration,
     pub(super) moved: Moved,
     /// Those of the requests that succeeded or stalled, and for those that weren't sent, how long they had been due at
@@ -149,7 +149,7 @@ struct Run {
     began: Instant,
     /// The number of requests that were scheduled.
     scheduled: Cell<u64>,
-    /// When the request was due for which a caller waits.
+    /// For each caller with a request in flight, the time at which that request was due.
     in_flight: RefCell<BTreeMap<u32, Instant>>,
     measured: RefCell<Measured>,
 }
