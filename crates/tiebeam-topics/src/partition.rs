@@ -159,11 +159,9 @@ impl Partition {
     }
 
     /// Returns the bytes that the index counts although this replica lacks them, above all because the topic is or was
-    /// compacted. Batches that move to segments meanwhile count too, which only delays a deletion.
+    /// compacted.
     fn freed_bytes(&self) -> u64 {
-        let Some((segments, moved)) = self.segments() else { return 0 };
-        let kept = segments.bytes_within(moved) + self.unmoved().map_or(0, |unmoved| unmoved.bytes);
-        self.index.bytes().saturating_sub(kept)
+        self.kept_bytes().map_or(0, |kept| self.index.bytes().saturating_sub(kept))
     }
 
     /// Returns whether records have timestamps far beyond `now_ms`. They would keep all later records from expiring,

@@ -501,6 +501,29 @@ async fn size_limit_counts_only_what_compaction_has_left() {
     assert_eq!([2_000_000, 1_500_000].map(expired), [None, Some(at(2))]);
 }
 
+/// Fails if a batch counts as freed while it moves from the log to a segment.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn size_limit_deletes_the_same_records_while_batches_move() {
+    let cluster = start(&[MemDisk::new()]).await.unwrap();
+    let group = leader(&cluster).await;
+    group.propose(USE_SEGMENTS).await.unwrap();
+    let limit = Retention { max_bytes: Some(2_000_000), ..Retention::default() };
+    // Records are deleted in pairs, and one pair fits into the limit.
+    for end in (4..=32).step_by(2) {
+        while group.read(Partition::end) < at(end) {
+            put_all(&group, &[(0, "a", 600_000)]).await;
+        }
+        let mover = group.clone();
+        let moving = tiebeam_world::spawn("mover", async move { mover.shorten_log().await });
+        // Without a pause, because the fault lasts for microseconds.
+        while !moving.is_finished() {
+            assert_eq!(group.read(|partition| partition.expired(limit, 0)), Some(at(end - 2)));
+        }
+        assert!(moving.await.unwrap());
+        assert_eq!(group.read(Partition::unmoved), None);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn timestamp_from_the_future_delays_compaction_only_by_the_lag() {
     let cluster = start(&[MemDisk::new()]).await.unwrap();
