@@ -2,13 +2,16 @@
 //!
 //! Every such file is checked unless `unlinted.txt` lists it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+
+use toml::Table;
 
 use crate::{Finding, Tree};
 
 /// One path in each line; `#` begins a comment.
 const UNLINTED: &str = "crates/xtask/unlinted.txt";
+const TESTBED: &str = "testbed/Cargo.toml";
 
 /// The paths that each linter checks.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -19,8 +22,8 @@ pub struct Files<'a> {
     pub mypy: Vec<&'a str>,
     /// Shell scripts.
     pub shellcheck: Vec<&'a str>,
-    /// The manifests of crates outside the main workspace.
-    pub clippy: Vec<&'a str>,
+    /// The names of the crates outside the main workspace, by the manifest of their own workspace.
+    pub clippy: BTreeMap<&'a str, Vec<String>>,
 }
 
 /// Assigns the files of `tree` to linters, by their extension or their `#!` line.
@@ -37,10 +40,16 @@ pub fn files(tree: &Tree) -> Files<'_> {
         } else if extension == "sh" || matches!(interpreter, "sh" | "bash") {
             files.shellcheck.push(path);
         } else if path.starts_with("testbed/") && path.ends_with("/Cargo.toml") && text.contains("[package]") {
-            files.clippy.push(path);
+            let workspace = if text.contains("[workspace]") { path } else { TESTBED };
+            // Cargo refuses a path as a name, so a broken manifest fails the check.
+            files.clippy.entry(workspace).or_default().push(package_name(text).unwrap_or_else(|| path.to_owned()));
         }
     }
     files
+}
+
+fn package_name(manifest: &str) -> Option<String> {
+    Some(manifest.parse::<Table>().ok()?.get("package")?.get("name")?.as_str()?.to_owned())
 }
 
 /// Reports the exempt files that no longer exist, so that a new file can't inherit an exemption with its name.
@@ -82,14 +91,19 @@ mod tests {
             ("scripts/old.sh", ""),
             ("scripts/test_new.py", ""),
             ("testbed/Cargo.toml", "[workspace]\n[workspace.package]"),
-            ("testbed/new/Cargo.toml", "[package]"),
-            ("testbed/old/Cargo.toml", "[package]"),
+            ("testbed/apart/Cargo.toml", "[workspace]\n[package]\nname = 'apart'"),
+            ("testbed/new/Cargo.toml", "[package]\nname = 'newer'"),
+            ("testbed/old/Cargo.toml", "[package]\nname = 'old'"),
+            ("testbed/unnamed/Cargo.toml", "[package]"),
         ]);
         let expected = Files {
             ruff: vec!["crates/a/tests/client.py", "hooks/report", "scripts/new.py", "scripts/test_new.py"],
             mypy: vec!["hooks/report", "scripts/new.py"],
             shellcheck: vec!["hooks/push", "scripts/new.sh"],
-            clippy: vec!["testbed/new/Cargo.toml"],
+            clippy: BTreeMap::from([
+                (TESTBED, vec!["newer".into(), "testbed/unnamed/Cargo.toml".into()]),
+                ("testbed/apart/Cargo.toml", vec!["apart".into()]),
+            ]),
         };
         assert_eq!(files(&tree), expected);
     }

@@ -79,9 +79,11 @@ fn run_linters(root: &Path) -> anyhow::Result<bool> {
     for path in files.mypy {
         add(linter("mypy"), &["--cache-dir", &format!("{LINTERS}/mypy-cache"), "--no-error-summary"], &[path]);
     }
-    for manifest in files.clippy {
-        let options = ["clippy", "--all-targets", "--no-deps", "--locked", "--manifest-path"];
-        add("cargo".into(), &options, &[manifest, "--", "-D", "warnings"]);
+    // All crates of a workspace at once, so that their dependencies get one set of features and are checked once.
+    for (manifest, names) in &files.clippy {
+        let mut options = vec!["clippy", "--all-targets", "--no-deps", "--locked", "--manifest-path", manifest];
+        options.extend(names.iter().flat_map(|name| ["--package", name]));
+        add("cargo".into(), &options, &["--", "-D", "warnings"]);
     }
     let mut failed = Vec::new();
     for mut command in commands {
