@@ -22,6 +22,8 @@ GB ?= 10
 MODELS_PYTHON := ORT_DISABLE_TELEMETRY=1 target/tools/models/python/bin/python
 # Everything that users of the crate `tiebeam` can enable, so that all its examples are compiled.
 FEATURES := tiebeam/node,tiebeam/docker,tiebeam/protobuf,tiebeam/graph,tiebeam/onnx,tiebeam/rabbitmq,tiebeam/schemas,tiebeam/wasm
+# The tests enable this feature too. With it, rustdoc reuses the dependencies that clippy has checked.
+DOC_FEATURES := $(FEATURES),tracing-subscriber/default
 
 ##@ Every day
 .PHONY: help verify fix test build-tests doc demo
@@ -35,10 +37,10 @@ verify: ## check format, lints, project rules, docs and dependencies; writes not
 	@# With --bin instead of -p, xtask shares its compiled dependencies with the tests.
 	cargo run -q --locked --bin xtask -- tidy
 	cargo run -q --locked --bin xtask -- lint
-	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --features $(FEATURES) --no-deps --locked
+	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --features $(DOC_FEATURES) --no-deps --locked
 	@# Rustdoc links only to crates that it has documented before, and `surface` follows those links.
 	rm -r $(TARGET)/doc/tiebeam
-	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --features $(FEATURES) --no-deps --locked
+	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --features $(DOC_FEATURES) --no-deps --locked
 	cargo run -q --locked --bin xtask -- surface
 	cargo run -q --locked --bin xtask -- policy
 	@# Without lock files, which nobody who installs a library reads, and which take a minute to resolve.
@@ -58,7 +60,7 @@ build-tests: ## compile the tests without running them
 	cargo test --workspace --features $(FEATURES) --locked --no-run $(ARGS)
 
 doc: ## build the documentation, warnings as errors
-	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --features $(FEATURES) --no-deps --locked
+	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --features $(DOC_FEATURES) --no-deps --locked
 
 demo: ## build, start five nodes, stream the flights, kill nodes on the way, print a table that is exact
 	cargo build --release --locked -p tiebeam-cli
