@@ -161,7 +161,8 @@ impl Partition {
     /// Returns the bytes that the index counts although this replica lacks them, above all because the topic is or was
     /// compacted.
     fn freed_bytes(&self) -> u64 {
-        self.kept_bytes().map_or(0, |kept| self.index.bytes().saturating_sub(kept))
+        let Some((segments, moved, unmoved)) = self.segments_and_unmoved_bytes() else { return 0 };
+        self.index.bytes().saturating_sub(segments.bytes_within(moved) + unmoved)
     }
 
     /// Returns whether records have timestamps far beyond `now_ms`. They would keep all later records from expiring,

@@ -86,14 +86,14 @@ impl Partition {
 
     /// Returns the size of the batches that this replica keeps. The index has their sizes before compaction.
     pub(super) fn stored_bytes(&self) -> u64 {
-        // These come first: batches that move meanwhile are counted twice instead of missed.
-        let unmoved = self.unmoved().map_or(0, |unmoved| unmoved.bytes);
-        let after_compaction = self.segments().and_then(|(segments, moved)| {
+        let after_compaction = self.segments_and_unmoved_bytes().and_then(|(segments, moved, unmoved)| {
             let is_compacted =
                 self.settings().get().retention.compact || segments.compacted_to(moved.start) > moved.start;
             let all = is_compacted.then(|| segments.consecutive_from(moved.start))?;
             let is_complete = all.last().map_or(moved.start, |last| last.offsets.end) >= moved.end;
-            is_complete.then(|| unmoved + all.iter().map(|segment| segment.bytes).sum::<u64>())
+            // The first segment counts as a whole, so that an index is read only while batches move.
+            let start = all.first().map_or(moved.start, |first| first.offsets.start);
+            is_complete.then(|| unmoved + segments.bytes_within(start..moved.end))
         });
         self.index.bytes().min(after_compaction.unwrap_or(u64::MAX))
     }

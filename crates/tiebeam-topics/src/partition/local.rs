@@ -69,23 +69,16 @@ impl Partition {
     /// Returns this replica's segments and the kept offsets that they should have, if the partition uses segments.
     #[must_use]
     pub fn segments(&self) -> Option<(Arc<Segments>, Range<Offset>)> {
+        self.segments_and_unmoved_bytes().map(|(segments, moved, _)| (segments, moved))
+    }
+
+    /// As [`Self::segments`], with the size of the batches after those offsets. Both are read under one lock, so a batch
+    /// that moves meanwhile is in exactly one of them.
+    pub(super) fn segments_and_unmoved_bytes(&self) -> Option<(Arc<Segments>, Range<Offset>, u64)> {
         let segments = self.local.segments.clone().filter(|_| self.uses_segments())?;
-        Some((segments, self.offsets_before(&lock(&self.local.tail))))
-    }
-
-    fn offsets_before(&self, tail: &Tail) -> Range<Offset> {
-        self.start()..tail.start().clamp(self.start(), self.end())
-    }
-
-    /// Returns the size of the kept batches in this replica's segments and log, if the partition uses segments. May
-    /// read the indexes of two segments.
-    pub(super) fn kept_bytes(&self) -> Option<u64> {
-        let segments = self.local.segments.as_ref().filter(|_| self.uses_segments())?;
-        // Under one lock, so that a batch that moves meanwhile is counted exactly once.
         let tail = lock(&self.local.tail);
-        let (moved, unmoved) = (self.offsets_before(&tail), tail.unmoved());
-        drop(tail);
-        Some(segments.bytes_within(moved) + unmoved.map_or(0, |unmoved| unmoved.bytes))
+        let moved = self.start()..tail.start().clamp(self.start(), self.end());
+        Some((segments, moved, tail.unmoved().map_or(0, |unmoved| unmoved.bytes)))
     }
 
     /// Returns the size of this replica's segments, also of those that a new replica has copied and doesn't use yet.

@@ -513,15 +513,36 @@ async fn size_limit_deletes_the_same_records_while_batches_move() {
         while group.read(Partition::end) < at(end) {
             put_all(&group, &[(0, "a", 600_000)]).await;
         }
-        let mover = group.clone();
-        let moving = tiebeam_world::spawn("mover", async move { mover.shorten_log().await });
-        // Without a pause, because the fault lasts for microseconds.
-        while !moving.is_finished() {
-            assert_eq!(group.read(|partition| partition.expired(limit, 0)), Some(at(end - 2)));
-        }
-        assert!(moving.await.unwrap());
-        assert_eq!(group.read(Partition::unmoved), None);
+        check_while_batches_move(&group, |partition| assert_eq!(partition.expired(limit, 0), Some(at(end - 2)))).await;
     }
+}
+
+/// Fails if a batch counts twice while it moves, which would halt a compacted partition below its limit.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn size_of_a_compacted_partition_stays_the_same_while_batches_move() {
+    let cluster = start(&[MemDisk::new()]).await.unwrap();
+    let group = leader(&cluster).await;
+    group.propose(USE_SEGMENTS).await.unwrap();
+    for _ in 0..5 {
+        put_all(&group, &[(0, "a", 600_000)]).await;
+    }
+    Cleaner::default().run_if_due(&group, &eager(), UNBOUNDED, 0).await.unwrap();
+    for kept in 2..16 {
+        put_all(&group, &[(0, "b", 600_000)]).await;
+        check_while_batches_move(&group, |partition| assert_eq!(partition.extent().bytes / 600_000, kept)).await;
+    }
+}
+
+/// Moves all batches to segments, and meanwhile runs `check` without a pause, to see states that last microseconds.
+async fn check_while_batches_move(group: &Group<Partition>, check: impl Fn(&Partition)) {
+    let mover = group.clone();
+    let moving = tiebeam_world::spawn("mover", async move { mover.shorten_log().await });
+    while !moving.is_finished() {
+        group.read(&check);
+    }
+    assert!(moving.await.unwrap());
+    assert_eq!(group.read(Partition::unmoved), None);
+    group.read(&check);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
