@@ -5,6 +5,7 @@
 #   SCENARIOS=10000    how many random scenarios of each kind `oracle` compares with OTP
 #   SEEDS=200          how many seeds `sim` and `power` run; `sim` from FROM=1 on, and SEED=n runs that one alone
 #   TIME=60            seconds for each target of `fuzz`; FUZZ="net_hello .." takes these alone
+#   BUILD=whole        `test` uses the build of `test-slow`, so that both need one build
 #   DEMO_EXIT=1        the demo exits when it is done; status 0 only if every total is exact
 #   BINARY=FILE        a static binary for `image` and `testbed-up`, which otherwise build one
 #   GB=10              gigabytes that `retention` writes and `restart` keeps
@@ -24,47 +25,51 @@ MODELS_PYTHON := ORT_DISABLE_TELEMETRY=1 target/tools/models/python/bin/python
 FEATURES := tiebeam/node,tiebeam/docker,tiebeam/protobuf,tiebeam/graph,tiebeam/onnx,tiebeam/rabbitmq,tiebeam/schemas,tiebeam/wasm
 # The tests enable this feature too. With it, rustdoc reuses the dependencies that clippy has checked.
 DOC_FEATURES := $(FEATURES),tracing-subscriber/default
+# The packages that clippy checks: all but the exempt ones of the testbed. The fuzz targets are no member of the workspace.
+LINTED := --workspace $(shell sed -nE '/fuzz/d; s|^testbed/(.*)/Cargo.toml$$|--exclude \1|p' crates/xtask/unlinted.txt)
+# Builds a program of the testbed. Naming the command too gives all crates the features that they have in it, so both share one build.
+build-testbed = cargo build --release --locked -p tiebeam-cli -p $(1) --bin $(1)
 
 ##@ Every day
-.PHONY: help verify fix test build-tests doc demo
+.PHONY: help verify fix test test-slow build-tests doc demo
 
 help: ## list these targets
 	@sed -nE 's/^##@ (.*)$$/\n\1/p; s/^([a-z-]+):.*## (.*)$$/  make \1\t\2/p' Makefile | expand -t 25
 
 verify: ## check format, lints, project rules, docs and dependencies; writes nothing but build output
 	cargo fmt --all --check
-	cargo clippy --workspace --all-targets --features $(FEATURES) --locked -- -D warnings
+	cargo clippy $(LINTED) --all-targets --no-deps --features $(FEATURES) --locked -- -D warnings
 	@# With --bin instead of -p, xtask shares its compiled dependencies with the tests.
 	cargo run -q --locked --bin xtask -- tidy
 	cargo run -q --locked --bin xtask -- lint
-	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --features $(DOC_FEATURES) --no-deps --locked
+	RUSTDOCFLAGS="-D warnings" cargo doc --features $(DOC_FEATURES) --no-deps --locked
 	@# Rustdoc links only to crates that it has documented before, and `surface` follows those links.
 	rm -r $(TARGET)/doc/tiebeam
-	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --features $(DOC_FEATURES) --no-deps --locked
+	RUSTDOCFLAGS="-D warnings" cargo doc --features $(DOC_FEATURES) --no-deps --locked
 	cargo run -q --locked --bin xtask -- surface
 	cargo run -q --locked --bin xtask -- policy
 	@# Without lock files, which nobody who installs a library reads, and which take a minute to resolve.
-	cargo package --workspace --no-verify --allow-dirty --exclude-lockfile -q
-	cargo update --workspace --locked -q --manifest-path testbed/Cargo.toml
+	cargo package --no-verify --allow-dirty --exclude-lockfile -q
 	cargo update --workspace --locked -q --manifest-path testbed/fuzz/Cargo.toml
 
 fix: ## format, and fix what clippy can fix
-	cargo clippy --workspace --all-targets --features $(FEATURES) --fix --allow-dirty --allow-staged
+	cargo clippy $(LINTED) --all-targets --no-deps --features $(FEATURES) --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
-test: ## install what the tests need, then run them all
-	scripts/setup-tests.sh
-	cargo test --workspace --features $(FEATURES) --locked --no-fail-fast
+test: ## run the quick tests, which need no large library and no foreign client; some of them with ARGS=NAME
+	@FEATURES=$(FEATURES) scripts/test.sh quick $(ARGS)
 
-build-tests: ## compile the tests without running them
-	cargo test --workspace --features $(FEATURES) --locked --no-run $(ARGS)
+test-slow: ## compile the integrations, install foreign clients, and run all other tests
+	@FEATURES=$(FEATURES) scripts/test.sh slow $(ARGS)
+
+build-tests: ## compile the tests of both tiers without running them
+	@FEATURES=$(FEATURES) scripts/test.sh build $(ARGS)
 
 doc: ## build the documentation, warnings as errors
-	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --features $(DOC_FEATURES) --no-deps --locked
+	RUSTDOCFLAGS="-D warnings" cargo doc --features $(DOC_FEATURES) --no-deps --locked
 
-demo: ## build, start five nodes, stream the flights, kill nodes on the way, print a table that is exact
-	cargo build --release --locked -p tiebeam-cli
-	$(TARGET)/release/tiebeam demo
+demo: ## build what the demo needs, start five nodes, stream the flights, kill nodes on the way, print a table that is exact
+	@scripts/demo.sh
 
 ##@ Deeper checks of the code
 .PHONY: sim power oracle loom sanitize mutations fuzz advisories
@@ -166,7 +171,7 @@ modules-integration: ## follow the guide of modules with a compiler for WebAssem
 
 module-upgrades: ## upgrade 10,000 actors of a module under calls and roll them back, 50 times; pauses and memory
 	scripts/build-modules.sh
-	cargo build --release --locked --manifest-path testbed/bench-actor/Cargo.toml --target-dir $(TARGET) --features mimalloc
+	$(call build-testbed,bench-actor) --features bench-actor/mimalloc
 	$(TARGET)/release/bench-actor --upgrades 50
 
 .PHONY: kubernetes-integration
@@ -227,22 +232,22 @@ WORKFLOW_CASES = have_the_recorded_ as_recorded the_reference_implementation the
 workflow-cases: ## run the recorded executions of AWS Step Functions in the folder ASL_CASES; table of passed and total, each miss with its reason
 	@test -n "$$ASL_CASES" || { echo "ASL_CASES must name the folder with the recorded cases"; exit 1; }
 	@scripts/setup-tests.sh >/dev/null
-	@# With these options, it runs the programs that `make test` has compiled.
-	@cargo test --workspace --features $(FEATURES) --locked -q --tests -- --nocapture --test-threads 1 $(WORKFLOW_CASES) \
+	@# With these options, it runs the programs that `make test-slow` has compiled.
+	@cargo test --features $(FEATURES) --locked -q --tests -- --nocapture --test-threads 1 $(WORKFLOW_CASES) \
 		> $(TARGET)/workflow-cases.txt || { cat $(TARGET)/workflow-cases.txt; exit 1; }
 	@echo '| file                   | total | passed | the others, by reason |'
 	@grep '^|' $(TARGET)/workflow-cases.txt
 
 histories: ## inject faults into the key store, and check that it is linearizable; ARGS="--minutes 60"
-	cargo build --release --locked --manifest-path testbed/histories/Cargo.toml --target-dir $(TARGET)
+	$(call build-testbed,histories)
 	$(TARGET)/release/histories $(ARGS)
 
 rolling: ## restart five nodes one after the other under load; ARGS="--deaths 50": show how soon all know of a death
-	cargo build --release --locked --manifest-path testbed/rolling/Cargo.toml --target-dir $(TARGET)
+	$(call build-testbed,rolling)
 	$(TARGET)/release/rolling $(ARGS)
 
 workflow-kills: ## kill the owner of running workflows 20 times; show pauses, losses and repeated effects; ARGS="--count 5"
-	cargo build --release --locked --manifest-path testbed/bench-workflow/Cargo.toml --target-dir $(TARGET)
+	$(call build-testbed,bench-workflow)
 	$(TARGET)/release/bench-workflow kills $(ARGS)
 
 ##@ Containers
@@ -284,7 +289,7 @@ service-faults: ## call deployments in a testbed while they are updated, nodes a
 	scripts/service-faults.py --bin $(TARGET)/release/tiebeam $(ARGS)
 
 chaos: ## inject faults into the testbed under load, and check what clients saw; ARGS="--seed 7 --minutes 15 --only kill"
-	cargo rustc --release --locked --manifest-path testbed/chaos/Cargo.toml --target-dir $(TARGET) -- -C target-feature=+crt-static
+	cargo rustc --release --locked -p chaos -- -C target-feature=+crt-static
 	$(TARGET)/release/chaos $(ARGS)
 	@# Transactions follow on a cluster of their own, unless the arguments ask for something that only the testbed has.
 	$(if $(filter --load% --check% %fill-disk,$(ARGS)),,$(MAKE) kafka-chaos)
@@ -302,40 +307,40 @@ bench-peers: ## install what the benchmarks compare with, where that is allowed
 
 bench-actor: ## measure actors beside BEAM, bare tokio, ractor, kameo and tellus; table, and target/bench/actor.json
 	-scripts/build-modules.sh
-	cargo build --release --locked --manifest-path testbed/bench-actor/Cargo.toml --target-dir $(TARGET)
+	$(call build-testbed,bench-actor)
 	$(TARGET)/release/bench-actor
 
 bench-net: ## measure actors across two nodes beside distributed Erlang over TLS and tellus; table, and target/bench/net.json
-	cargo build --release --locked --manifest-path testbed/bench-net/Cargo.toml --target-dir $(TARGET)
+	$(call build-testbed,bench-net)
 	$(TARGET)/release/bench-net
 
 bench-kv: ## measure keys on three nodes beside etcd; table, and target/bench/kv.json
-	cargo build --release --locked --manifest-path testbed/bench-kv/Cargo.toml --target-dir $(TARGET)
+	$(call build-testbed,bench-kv)
 	$(TARGET)/release/bench-kv
 
 bench-topics: ## measure topics beside JetStream and Redis streams; table, and target/bench/topics.json
-	cargo build --release --locked --manifest-path testbed/bench-topics/Cargo.toml --target-dir $(TARGET)
+	$(call build-testbed,bench-topics)
 	$(TARGET)/release/bench-topics $(ARGS)
 
 bench-kafka: ## measure Kafka's client librdkafka beside the disk; table, and target/bench/kafka.json
 	scripts/setup-tests.sh
-	cargo build --release --locked --manifest-path testbed/bench-kafka/Cargo.toml --target-dir $(TARGET)
+	$(call build-testbed,bench-kafka)
 	$(TARGET)/release/bench-kafka $(ARGS)
 
 bench-pipeline: ## measure pipelines beside tokio tasks and a stream of futures; table, and target/bench/pipeline.json
-	cargo build --release --locked --manifest-path testbed/bench-pipeline/Cargo.toml --target-dir $(TARGET)
+	$(call build-testbed,bench-pipeline)
 	$(TARGET)/release/bench-pipeline --rounds 15
 
 bench-workflow: ## measure workflows of five steps, on a core and on an edge, beside Temporal's development server; table, and target/bench/workflow.json
-	cargo build --release --locked --manifest-path testbed/bench-workflow/Cargo.toml --target-dir $(TARGET)
+	$(call build-testbed,bench-workflow)
 	$(TARGET)/release/bench-workflow
 
 bench-durable: ## measure durable actors beside keys and PostgreSQL; table, and target/bench/durable.json; 10 million actors with ARGS=scale
-	cargo build --release --locked --manifest-path testbed/bench-durable/Cargo.toml --target-dir $(TARGET)
+	$(call build-testbed,bench-durable)
 	$(TARGET)/release/bench-durable $(ARGS)
 
 bench-foundation: ## measure settings, events and metrics; table, and target/bench/foundation.json; memory with ARGS="--soak 10" or ARGS="--idle OLD NEW"
-	cargo build --release --locked --manifest-path testbed/bench-foundation/Cargo.toml --target-dir $(TARGET)
+	$(call build-testbed,bench-foundation)
 	$(TARGET)/release/bench-foundation $(ARGS)
 
 ##@ Tests at scale
@@ -347,7 +352,7 @@ backup-scale: ## back up 5 GB and 100,000 workflows under load to a real S3 serv
 	scripts/backup-test.py --bin $(TARGET)/release/tiebeam $(ARGS)
 
 crowd: ## show a million actors and a tree of 100,000 start and end, and a flood at each kind of full mailbox
-	cargo build --release --locked --manifest-path testbed/bench-actor/Cargo.toml --target-dir $(TARGET)
+	$(call build-testbed,bench-actor)
 	MALLOC_ARENA_MAX=1 $(TARGET)/release/bench-actor --crowd --flood
 
 large-store: ## write 200,000 and 2,000,000 keys to three nodes, restart one, and start it with an empty disk; time and memory
@@ -394,17 +399,17 @@ service-scaling: ## let a deployment follow a rising and falling lag; table, and
 	scripts/service-scaling.py --bin $(TARGET)/release/tiebeam --plot $(TARGET)/service-scaling.svg $(ARGS)
 
 restart: ## keep GB gigabytes beside a topic that keeps little, kill the node, and print what its disk and its start take
-	cargo build --release --locked --manifest-path testbed/bench-topics/Cargo.toml --target-dir $(TARGET)
+	$(call build-testbed,bench-topics)
 	$(TARGET)/release/bench-topics --restart $(GB)
 
 retention: ## write GB gigabytes to a topic that keeps little, kill its node on the way, and print what it needs
-	cargo build --release --locked --manifest-path testbed/bench-topics/Cargo.toml --target-dir $(TARGET)
+	$(call build-testbed,bench-topics)
 	$(TARGET)/release/bench-topics --retention $(GB)
 
 workflow-scale: ## have 10,000 workflows run and 1,000,000 wait on three nodes; ARGS="--waiting 100000 --start-within 90"
-	cargo build --release --locked --manifest-path testbed/bench-workflow/Cargo.toml --target-dir $(TARGET)
+	$(call build-testbed,bench-workflow)
 	$(TARGET)/release/bench-workflow scale $(ARGS)
 
 workflow-store: ## keep 3 million workflows on three nodes; memory, restarts, old histories and searches; ARGS="--finished 200000"
-	cargo build --release --locked --manifest-path testbed/bench-workflow/Cargo.toml --target-dir $(TARGET)
+	$(call build-testbed,bench-workflow)
 	$(TARGET)/release/bench-workflow store $(ARGS)

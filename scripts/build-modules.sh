@@ -4,7 +4,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 tools=$(scripts/setup-wasm.sh)
 for version in first second broken; do
-    PATH=$tools:$PATH cargo build -q --release --locked --manifest-path testbed/module/Cargo.toml \
+    PATH=$tools:$PATH cargo build -q --release --locked -p module \
         --target wasm32-unknown-unknown --target-dir target/modules --features "${version#first}"
     cp target/modules/wasm32-unknown-unknown/release/module.wasm "target/modules/$version.wasm"
 done

@@ -7,6 +7,6 @@ cd "$(dirname "$0")/.."
 old=$(sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"$/\1/p' Cargo.toml)
 sed -i -E "/^\[workspace.package\]/,/^\[/s/^version = .*/version = \"$1\"/; s/^(tiebeam[a-z-]* = \{ version = )\"[^\"]*\"/\1\"$1\"/" Cargo.toml
 # Entries of our own crates have no source; an entry's version follows its name.
-sed -i -E "/^name = \"(tiebeam.*|xtask)\"$/{n;s/^version = \"${old//./\\.}\"$/version = \"$1\"/}" Cargo.lock testbed/Cargo.lock testbed/fuzz/Cargo.lock
+sed -i -E "/^name = \"(tiebeam.*|xtask)\"$/{n;s/^version = \"${old//./\\.}\"$/version = \"$1\"/}" Cargo.lock testbed/fuzz/Cargo.lock
 sed -i -E "s/^(version|appVersion): .*/\1: $1/" cluster/kubernetes/chart/Chart.yaml
 echo "version $old is now $1"

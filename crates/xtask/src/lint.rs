@@ -1,17 +1,14 @@
-//! Decides which linters check which files: Python, shell scripts, and the crates of `testbed/`.
+//! Decides which linters check which files: Python, shell scripts, and crates outside the workspace.
 //!
 //! Every such file is checked unless `unlinted.txt` lists it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
-
-use toml::Table;
 
 use crate::{Finding, Tree};
 
 /// One path in each line; `#` begins a comment.
 const UNLINTED: &str = "crates/xtask/unlinted.txt";
-const TESTBED: &str = "testbed/Cargo.toml";
 
 /// The paths that each linter checks.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -22,8 +19,8 @@ pub struct Files<'a> {
     pub mypy: Vec<&'a str>,
     /// Shell scripts.
     pub shellcheck: Vec<&'a str>,
-    /// The names of the crates outside the main workspace, by the manifest of their own workspace.
-    pub clippy: BTreeMap<&'a str, Vec<String>>,
+    /// The manifests of the crates that are a workspace of their own. `make verify` checks the members of the main one.
+    pub clippy: Vec<&'a str>,
 }
 
 /// Assigns the files of `tree` to linters, by their extension or their `#!` line.
@@ -39,17 +36,11 @@ pub fn files(tree: &Tree) -> Files<'_> {
             files.mypy.extend((!is_test(path)).then_some(path));
         } else if extension == "sh" || matches!(interpreter, "sh" | "bash") {
             files.shellcheck.push(path);
-        } else if path.starts_with("testbed/") && path.ends_with("/Cargo.toml") && text.contains("[package]") {
-            let workspace = if text.contains("[workspace]") { path } else { TESTBED };
-            // Cargo refuses a path as a name, so a broken manifest fails the check.
-            files.clippy.entry(workspace).or_default().push(package_name(text).unwrap_or_else(|| path.to_owned()));
+        } else if path.starts_with("testbed/") && path.ends_with("/Cargo.toml") && text.contains("[workspace]") {
+            files.clippy.push(path);
         }
     }
     files
-}
-
-fn package_name(manifest: &str) -> Option<String> {
-    Some(manifest.parse::<Table>().ok()?.get("package")?.get("name")?.as_str()?.to_owned())
 }
 
 /// Reports the exempt files that no longer exist, so that a new file can't inherit an exemption with its name.
@@ -90,20 +81,15 @@ mod tests {
             ("scripts/old.py", ""),
             ("scripts/old.sh", ""),
             ("scripts/test_new.py", ""),
-            ("testbed/Cargo.toml", "[workspace]\n[workspace.package]"),
             ("testbed/apart/Cargo.toml", "[workspace]\n[package]\nname = 'apart'"),
-            ("testbed/new/Cargo.toml", "[package]\nname = 'newer'"),
-            ("testbed/old/Cargo.toml", "[package]\nname = 'old'"),
-            ("testbed/unnamed/Cargo.toml", "[package]"),
+            ("testbed/member/Cargo.toml", "[package]\nname = 'member'"),
+            ("testbed/old/Cargo.toml", "[workspace]\n[package]\nname = 'old'"),
         ]);
         let expected = Files {
             ruff: vec!["crates/a/tests/client.py", "hooks/report", "scripts/new.py", "scripts/test_new.py"],
             mypy: vec!["hooks/report", "scripts/new.py"],
             shellcheck: vec!["hooks/push", "scripts/new.sh"],
-            clippy: BTreeMap::from([
-                (TESTBED, vec!["newer".into(), "testbed/unnamed/Cargo.toml".into()]),
-                ("testbed/apart/Cargo.toml", vec!["apart".into()]),
-            ]),
+            clippy: vec!["testbed/apart/Cargo.toml"],
         };
         assert_eq!(files(&tree), expected);
     }

@@ -12,7 +12,7 @@ use xtask::{Finding, Tree, lint, tidy};
 const USAGE: &str = "usage: cargo xtask tidy | lint | policy | surface [--write]
 
   tidy     layers, import cycles, names, leftovers, lengths, links, indexes: everything in crates/xtask/src/tidy
-  lint     ruff, mypy, shellcheck, and clippy in testbed/, on all files but those in crates/xtask/unlinted.txt
+  lint     ruff, mypy, shellcheck, and clippy outside the workspace, on all files but those in crates/xtask/unlinted.txt
   policy   licences, bans, sources and duplicates of the dependencies, as deny.toml states them
   surface  after `make doc`: the crate tiebeam documents what its public-items.txt lists; --write updates that list";
 
@@ -79,10 +79,8 @@ fn run_linters(root: &Path) -> anyhow::Result<bool> {
     for path in files.mypy {
         add(linter("mypy"), &["--cache-dir", &format!("{LINTERS}/mypy-cache"), "--no-error-summary"], &[path]);
     }
-    // All crates of a workspace at once, so that their dependencies get one set of features and are checked once.
-    for (manifest, names) in &files.clippy {
-        let mut options = vec!["clippy", "--all-targets", "--no-deps", "--locked", "--manifest-path", manifest];
-        options.extend(names.iter().flat_map(|name| ["--package", name]));
+    for manifest in files.clippy {
+        let options = ["clippy", "--all-targets", "--no-deps", "--locked", "--manifest-path", manifest];
         add("cargo".into(), &options, &["--", "-D", "warnings"]);
     }
     let mut failed = Vec::new();

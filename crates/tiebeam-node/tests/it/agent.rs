@@ -282,6 +282,7 @@ async fn no_call_fails_when_the_only_instance_is_updated_and_when_its_node_stops
     cluster.stop().await;
 }
 
+#[cfg(feature = "docker")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn container_is_limited_called_and_adopted_and_an_orphan_is_removed() {
     let mut cluster = Cluster::start(1).await;
@@ -314,6 +315,7 @@ async fn container_is_limited_called_and_adopted_and_an_orphan_is_removed() {
     engine.wait().unwrap();
 }
 
+#[cfg(feature = "docker")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn container_keeps_its_new_network_hides_its_secret_and_has_the_timeout_of_its_file() {
     let cluster = Cluster::start(1).await;

@@ -1,5 +1,6 @@
 //! Tests the listener for Kafka's clients with messages of Kafka's protocol.
 
+#[cfg(feature = "backup")]
 mod backup;
 mod broker_settings;
 pub(crate) mod client;

@@ -26,11 +26,11 @@ impl Cluster {
     pub(super) async fn start(edges: usize) -> Self {
         let mut cluster = Self { core: None, edges: Vec::new(), dir: tempfile::tempdir().unwrap() };
         std::fs::write(cluster.script(), include_str!("worker.py")).unwrap();
-        let services = format!(
-            "[services]\nallow_programs = [\"python3 {0}/*\"]\n\
-             allow_images = [\"shop/*\"]\ndocker_socket = \"{0}/engine.sock\"\n",
-            cluster.dir().display()
-        );
+        let dir = cluster.dir().display();
+        let mut services = format!("[services]\nallow_programs = [\"python3 {dir}/*\"]\n");
+        if cfg!(feature = "docker") {
+            services += &format!("allow_images = [\"shop/*\"]\ndocker_socket = \"{dir}/engine.sock\"\n");
+        }
         let sections = |name: &str| if name == "core-1" { String::new() } else { services.clone() };
         let nodes = local::lay_out(cluster.dir(), 1, edges, Ports::Free, sections).unwrap();
         cluster.core = Some(cluster.start_node("core-1").await);
@@ -51,6 +51,7 @@ impl Cluster {
     }
 
     /// Starts the imitated engine, which ends with its input.
+    #[cfg(feature = "docker")]
     pub(super) fn start_engine(&self) -> Child {
         let script = self.dir().join("engine.py");
         std::fs::write(&script, include_str!("engine.py")).unwrap();
