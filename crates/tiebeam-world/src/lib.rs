@@ -13,6 +13,9 @@ mod error_text;
 mod locks;
 mod mutation;
 pub mod spans;
+#[cfg(feature = "testkit")]
+#[doc(hidden)]
+pub mod testkit;
 mod thread_yield;
 
 use std::cell::{Cell, RefCell};

@@ -14,8 +14,9 @@ use tempfile::TempDir;
 use tiebeam_api::ClusterView;
 use tiebeam_net::ca::Authority;
 use tiebeam_node::{Config, Credentials};
+use tiebeam_world::testkit::claim_loopback_address;
 
-use crate::site::{EXE, Process, host};
+use crate::site::{EXE, Process};
 
 /// Longest wait until a cluster has its stored data. It only affects how long a failing test takes.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -44,7 +45,7 @@ impl ReleasedCluster {
         let dir = tempfile::tempdir().unwrap();
         unpack(archive, dir.path());
         let cluster = only_entry(&dir.path().join(".tiebeam"));
-        let host = host().to_string();
+        let host = claim_loopback_address().to_string();
         let mut nodes = Vec::new();
         for file in files(&cluster).into_iter().filter(|path| path.extension().is_some_and(|ending| ending == "toml")) {
             let text = std::fs::read_to_string(&file).unwrap();

@@ -3,10 +3,9 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Output, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use tempfile::TempDir;
 use tiebeam_net::Identity;
 use tiebeam_net::ca::Authority;
 use tiebeam_node::wire::{NodeId, Role};
+use tiebeam_world::testkit::claim_loopback_address;
 
 pub(crate) const CLUSTER: &str = "tests";
 pub(crate) const COOKIE: &str = "a secret of the tests";
@@ -42,7 +42,7 @@ impl Site {
         let cluster = CLUSTER.to_owned();
         let issued = self.authority.issue(Identity { node: NodeId(id), name: name.clone(), role, cluster }).unwrap();
         issued.write(&self.path("certs")).unwrap();
-        let host = host();
+        let host = claim_loopback_address();
         let (quic, http) = (SocketAddr::from((host, 4400)), SocketAddr::from((host, 4000)));
         NodeFile {
             id,
@@ -168,15 +168,6 @@ impl NodeFile {
 pub(crate) fn without_resource_warnings(printed: &str) -> String {
     let is_warning = |line: &&str| line.starts_with("warning: ") && line.contains(" is low on resources: ");
     printed.split_inclusive('\n').filter(|line| !is_warning(line)).collect()
-}
-
-/// A loopback address that no other node of this process has, nor one of another that runs at the same time.
-pub(crate) fn host() -> Ipv4Addr {
-    const PER_PROCESS: u32 = 1024;
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    let number = NEXT.fetch_add(1, Ordering::Relaxed);
-    assert!(number < PER_PROCESS, "this process has used all its addresses");
-    Ipv4Addr::from_bits(Ipv4Addr::new(127, 1, 0, 0).to_bits() + std::process::id() % 16_000 * PER_PROCESS + number)
 }
 
 /// A running node; killed when dropped.

@@ -1,15 +1,12 @@
 //! Starts single-node clusters for tests.
 
-use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::net::SocketAddr;
 
 use tempfile::TempDir;
 use tiebeam_net::ca::Authority;
 use tiebeam_node::wire::{ClusterVersion, NodeId, Role};
 use tiebeam_node::{Config, Identity, Node};
-
-/// Counts the nodes of this process.
-static NODES: AtomicU8 = AtomicU8::new(2);
+use tiebeam_world::testkit::claim_loopback_address;
 
 /// Starts a node with all its data in the returned directory, which is removed when it is dropped.
 pub(crate) async fn start() -> (Node, TempDir) {
@@ -56,9 +53,7 @@ async fn start_in(dir: TempDir, kafka: &str) -> (Node, TempDir) {
     let authority = Authority::create(&dir.path().join("ca"), "tests").unwrap();
     let identity = Identity { node: NodeId(1), name: "one".to_owned(), role: Role::Core, cluster: "tests".to_owned() };
     authority.issue(identity).unwrap().write(dir.path()).unwrap();
-    // Each node needs an address that no concurrent test uses.
-    let [a, b, ..] = std::process::id().to_le_bytes();
-    let quic = SocketAddr::from((Ipv4Addr::new(127, a.clamp(1, 254), b, NODES.fetch_add(1, Ordering::Relaxed)), 4400));
+    let quic = SocketAddr::from((claim_loopback_address(), 4400));
     let text = format!(
         "[node]\nid = 1\nname = \"one\"\nrole = \"core\"\ndir = {0:?}\ndrain_ms = 0\n\
          [listen]\nquic = \"{quic}\"\nhttp = \"127.0.0.1:0\"\n\
