@@ -50,7 +50,7 @@ WAITING_MIN_S = 90
 
 
 def test_binaries() -> dict[str, str]:
-    """Builds the tests as `make test` does, so that nothing is compiled twice. Returns each crate's program of integration tests."""
+    """Builds the tests as `make test-slow` does, so that nothing is compiled twice. Returns each crate's program of integration tests."""
     command = ["make", "-s", "--no-print-directory", "build-tests", "ARGS=--message-format=json-render-diagnostics"]
     built = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
     if built.returncode != 0:

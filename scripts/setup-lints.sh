@@ -43,13 +43,9 @@ install_shellcheck() {
     fi
 }
 
-# Debian has no package of it. A build from conda-forge saves several minutes of compiling.
 install_cargo_deny() {
-    local prefix=$DIR/deny
-    rm -rf "$prefix"
-    if ! command -v micromamba >/dev/null || ! micromamba create -q -y -p "$prefix" -c conda-forge "cargo-deny=$CARGO_DENY"; then
-        cargo install --locked --root "$prefix" "cargo-deny@$CARGO_DENY"
-    fi
+    rm -rf "$DIR/deny"
+    scripts/install-cargo-tool.sh "$DIR/deny" cargo-deny "$CARGO_DENY"
     ln -sf deny/bin/cargo-deny "$DIR"
 }
 

@@ -1,6 +1,10 @@
 #!/usr/bin/env bash
-# Installs the programs that `make test` needs. If one can't be installed, prints which tests are skipped and why.
+# Installs the programs that the tests need. If one can't be installed, prints which tests are skipped and why.
+#
+#   scripts/setup-tests.sh [quick]      with `quick`, only what `make test` needs
 set -euo pipefail
+cd "$(dirname "$0")/.."
+readonly NEXTEST=0.9.132
 say() { echo "setup-tests: $*"; }
 
 # Prints the command prefix for running as root, which is empty for root. Fails if sudo would ask for a password.
@@ -80,6 +84,17 @@ fetch_aws_models() {
 
 command -v cargo >/dev/null || { say "cargo is missing: install Rust 1.95 or newer" >&2; exit 1; }
 command -v cc >/dev/null || { say "no C compiler: install gcc, ring and zstd are built with it" >&2; exit 1; }
+
+ensure_python || say "Python 3 with its module venv is missing: the tests of ports and of deployed programs need python3"
+# The first nextest on this path is the one that runs. It refuses the project's configuration if it is too old.
+if PATH=$PATH:target/tools/nextest/bin command -v cargo-nextest >/dev/null ||
+    scripts/install-cargo-tool.sh "$PWD/target/tools/nextest" cargo-nextest "$NEXTEST"; then
+    say "cargo-nextest is there"
+else
+    say "cargo-nextest can't be installed, and no test runs without it" >&2
+    exit 1
+fi
+[ "${1:-}" != quick ] || exit 0
 
 if command -v erl >/dev/null || install_packages erlang-base; then
     say "erl is there"

@@ -22,11 +22,26 @@ jobs:
       - run: rustup default 1.95.0 && rustup component add clippy rustfmt
       # The build takes more room than a runner has beside its SDKs.
       - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
+      # It keeps the compiled dependencies.
+      - uses: Swatinem/rust-cache@v2
       - run: .ci/run
+        env:
+          CARGO_TARGET_DIR: ${{ github.workspace }}/target
+
+  # The two commands of the README. They build without the integrations, which `.ci/run` always includes.
+  readme:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup default 1.95.0
+      - uses: Swatinem/rust-cache@v2
+      - run: make test
+      - run: DEMO_EXIT=1 make demo
 
   build:
     if: github.ref_type == 'tag'
-    needs: test
+    needs: [test, readme]
     strategy:
       matrix:
         include:

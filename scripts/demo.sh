@@ -1,0 +1,43 @@
+#!/usr/bin/env bash
+# Runs `tiebeam demo` with an optimised command of these sources if there is one, and otherwise builds tiebeam-lite for it.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+readonly target=${CARGO_TARGET_DIR:-target}
+say() { echo "demo: $*" >&2; }
+
+# Returns whether a binary that cargo has built is newer than all its inputs. Cargo lists the sources beside it, for make.
+is_newer_than_its_sources() {
+    local binary=$1 sources source
+    [ -f "$binary.d" ] || return 1
+    # shellcheck disable=SC2162 # A backslash escapes a blank in that list.
+    read -a sources <"$binary.d"
+    # Another checkout may have built into the same folder.
+    [[ " ${sources[*]} " == *" $(pwd -P)/crates/tiebeam-cli/src/main.rs "* ]] || return 1
+    for source in "${sources[@]:1}" Cargo.lock Cargo.toml crates/*/Cargo.toml; do
+        [ -e "$source" ] && [ "$binary" -nt "$source" ] || return 1
+    done
+}
+
+# Returns whether a binary was built from the commit that is checked out, and no file has changed since.
+is_of_this_commit() {
+    local commit
+    commit=$(git rev-parse HEAD 2>/dev/null) && git diff --quiet HEAD && [[ $("$1" --version) == *"(${commit:0:9})" ]]
+}
+
+# The binary of `make image` has no demo.
+has_demo() {
+    "$1" demo --help >/dev/null 2>&1
+}
+
+if is_newer_than_its_sources "$target/release/tiebeam" && has_demo "$target/release/tiebeam"; then
+    binary=$target/release/tiebeam
+    say "$binary is current, so nothing is built"
+elif binary=$(command -v tiebeam) && is_of_this_commit "$binary" && has_demo "$binary"; then
+    say "$binary is current, so nothing is built"
+else
+    binary=$target/demo/tiebeam-lite
+    say "building $binary: the command without its integrations, and optimised only on its hot paths"
+    say "the first build takes DEMO_BUILD on two cores, and the run about a minute"
+    cargo build --locked --profile demo -p tiebeam-lite
+fi
+exec "$binary" demo

@@ -1,0 +1,72 @@
+#!/usr/bin/env bash
+# Runs one tier of the tests with cargo-nextest, or only compiles the tests. .config/nextest.toml says which tests are in which tier.
+#
+#   scripts/test.sh quick|slow [OPTIONS OF cargo nextest run]
+#   scripts/test.sh build [OPTIONS OF cargo test]
+#
+# The Makefile sets FEATURES. With BUILD=whole the quick tier uses the build of the slow one, so that both tiers need one build.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+readonly command=${1:?usage: scripts/test.sh quick|slow|build [OPTIONS]}
+shift
+
+# These packages need a large library, or enable features that do.
+readonly INTEGRATIONS=(cli docker graph onnx operator rabbitmq schema-registry schemas wasm)
+# No time limit of nextest applies to documentation tests. This one is for all examples of one crate.
+readonly DOC_TESTS_LIMIT=10m
+
+fail() {
+    echo "error: $*" >&2
+    exit 2
+}
+
+whole=(--features "${FEATURES:?run this script through make}")
+light=(--features "tiebeam/node,tiebeam/protobuf" --package xtask)
+for crate in crates/tiebeam*; do
+    [[ " ${INTEGRATIONS[*]} " == *" ${crate#crates/tiebeam-} "* ]] || light+=(--package "${crate#crates/}")
+done
+
+# Tests wait for timers much of the time, so more of them run at once than there are processors.
+export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$((3 * $(nproc)))}
+# A nextest that is installed already comes first.
+export PATH=$PATH:$PWD/target/tools/nextest/bin
+
+# `--tests` leaves out the examples: the tests of the crate `tiebeam` contain them, and each would link a whole node.
+case $command in
+build)
+    cargo test --locked --no-run --tests "${whole[@]}" "$@"
+    ;;
+quick)
+    case ${BUILD:-light} in
+    light) packages=("${light[@]}") ;;
+    whole) packages=("${whole[@]}") ;;
+    *) fail "BUILD is $BUILD, and must be light or whole" ;;
+    esac
+    scripts/setup-tests.sh quick
+    status=0
+    cargo nextest run --locked --tests "${packages[@]}" --profile quick "$@" || status=$?
+    cat <<TEXT
+
+Left to \`make test-slow\`:
+  - the tests of these packages: ${INTEGRATIONS[*]/#/tiebeam-}
+  - the tests that need one of their libraries, Erlang, Prometheus, or the clients of Kafka or AWS
+  - the long tests of clusters and of the simulator, which .config/nextest.toml lists
+  - the examples in the documentation
+TEXT
+    exit "$status"
+    ;;
+slow)
+    scripts/setup-tests.sh
+    status=0
+    cargo nextest run --locked --tests "${whole[@]}" --profile slow --ignore-default-filter -E 'not default()' "$@" || status=$?
+    # Options select or configure tests of nextest, which has no documentation tests.
+    if [ $# = 0 ]; then
+        cargo test --locked --doc --no-fail-fast "${whole[@]}" \
+            --config "target.'cfg(unix)'.runner = ['timeout', '--verbose', '$DOC_TESTS_LIMIT']" || status=$?
+    fi
+    exit "$status"
+    ;;
+*)
+    fail "unknown command $command; hint: use quick, slow or build"
+    ;;
+esac
