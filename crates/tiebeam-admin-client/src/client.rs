@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{Request, Response};
 use tiebeam_api::Operation;
+use tiebeam_api::operation::{Declaration, InvalidRequest};
 
 use crate::answer::{Answer, AnswerReader};
 use crate::error::{Error, ErrorKind};
@@ -56,9 +57,20 @@ impl Client {
         &self,
         operation: O,
     ) -> Result<<O::Answer as Answer>::Value, Error> {
-        let request = operation.to_request().map_err(|error| Error::new(ErrorKind::Invalid, error.to_string()))?;
-        let answer = self.request(request).await?;
-        O::Answer::read(AnswerReader::expect(answer, O::DECLARATION).await?).await
+        let answer = self.exchange(operation.to_request(), O::DECLARATION).await?;
+        O::Answer::read(answer).await
+    }
+
+    /// The part of [`Client::send`] that is the same for all operations, so that it is compiled once.
+    fn exchange(
+        &self,
+        request: Result<Request<Bytes>, InvalidRequest>,
+        declaration: &'static Declaration,
+    ) -> BoxFuture<'_, Result<AnswerReader, Error>> {
+        Box::pin(async move {
+            let request = request.map_err(|error| Error::new(ErrorKind::Invalid, error.to_string()))?;
+            AnswerReader::expect(self.request(request).await?, declaration).await
+        })
     }
 
     /// Sends a request that isn't a declared operation, such as one for a page of the dashboard. Its address is only a

@@ -212,13 +212,16 @@ where
     let watched: BoxFuture<'static, F::Output> = Box::pin(async move {
         match futures::FutureExt::catch_unwind(std::panic::AssertUnwindSafe(future)).await {
             Ok(value) => value,
-            Err(panic) => {
-                tracing::error!(task = name, panic = panic_message(&*panic), "task panicked");
-                std::panic::resume_unwind(panic)
-            }
+            Err(panic) => log_and_resume_panic(name, panic),
         }
     });
     Task { handle: tokio::spawn(watched) }
+}
+
+/// Not part of [`spawn`], where the code of the log line would be compiled for each future.
+fn log_and_resume_panic(task: &'static str, panic: Box<dyn std::any::Any + Send>) -> ! {
+    tracing::error!(task, panic = panic_message(&*panic), "task panicked");
+    std::panic::resume_unwind(panic)
 }
 
 /// Returns how long the workers of a runtime have been busy since their start, on average. This is real time, also
@@ -250,6 +253,11 @@ pub fn run_blocking_inline_with(duration: fn() -> Duration) {
 /// # Errors
 /// [`TaskError::Panicked`] if it panicked.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, TaskError> {
+    // Boxed, so that tokio's code for tasks is compiled once for each type of result, not for each closure.
+    blocking_boxed(Box::new(work)).await
+}
+
+async fn blocking_boxed<T: Send + 'static>(work: Box<dyn FnOnce() -> T + Send>) -> Result<T, TaskError> {
     if let Some(duration) = INLINE_DURATION.get() {
         let done = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work));
         let duration = duration();
