@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tiebeam_actor::{Actor, Ctx, ExitReason, Handler, Info, Pid, TimerId};
+use tiebeam_resilience::Backoff;
 use tokio::sync::{Notify, watch};
 
 use self::launch::HostsChanged;
@@ -70,6 +71,9 @@ const RETENTION_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
 /// The maximum time between reads of the wall clock, which may be set in the meantime.
 const ALARM_PAUSE_MAX: Duration = Duration::from_secs(60 * 60);
+
+/// The pauses between attempts to wake a supervisor that is too busy.
+const WAKE_RETRY: Backoff = Backoff { first: Duration::from_millis(20), max: Duration::from_secs(1) };
 
 /// An instance that runs or will be loaded again.
 struct Slot {
@@ -302,6 +306,7 @@ impl<R: Replica> InstanceSupervisor<R> {
         let (replica, recheck, addr) = (self.shared.replica.clone(), Arc::clone(&self.recheck), ctx.addr());
         ctx.spawn_task(async move {
             let (mut seen, mut agenda) = (0, None);
+            let mut failures = 0;
             loop {
                 tokio::select! {
                     biased;
@@ -315,9 +320,16 @@ impl<R: Replica> InstanceSupervisor<R> {
                 agenda = current;
                 // This is a call and not a cast, so that all entries that are applied while this actor is busy lead to
                 // a single message.
-                if addr.call(EntriesApplied).await.is_err() {
-                    tracing::debug!("instance supervisor was too busy to be woken, trying again");
-                    recheck.notify_one();
+                match addr.call(EntriesApplied).await {
+                    Ok(()) => failures = 0,
+                    Err(error) if error.is_retryable() => {
+                        tracing::debug!(%error, "instance supervisor was too busy to be woken, trying again");
+                        tiebeam_world::sleep(WAKE_RETRY.delay(failures, tiebeam_world::random())).await;
+                        failures = failures.saturating_add(1);
+                        recheck.notify_one();
+                    }
+                    // The supervisor has ended.
+                    Err(_) => return,
                 }
             }
         });
