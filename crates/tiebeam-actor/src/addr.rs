@@ -140,6 +140,7 @@ impl<A: Actor> Addr<A> {
     /// connection is lost before the actor has ended, and [`CallError::Incompatible`] if the node's version can't stop
     /// actors for other nodes.
     pub async fn stop(&self, reason: ExitReason) -> Result<ExitReason, CallError> {
+        tiebeam_world::consume_budget().await;
         if !self.is_local() {
             return self.system().stop_remote(self.pid().node, Dest::Pid(self.pid()), &reason).await;
         }
@@ -197,6 +198,7 @@ impl<A: Actor> NamedAddr<A> {
     /// [`CallError::NoProc`] if no process has the name. For another node also [`CallError::NoConnection`], and
     /// [`CallError::Overloaded`] if too many calls are pending.
     pub async fn whereis(&self) -> Result<Addr<A>, CallError> {
+        tiebeam_world::consume_budget().await;
         let (sender, found) = oneshot::channel();
         self.system.find(self.node, &self.name, move |holder| drop(sender.send(holder)));
         let holder = found.await.unwrap_or(Err(CallError::NoConnection))?;
@@ -211,6 +213,7 @@ impl<A: Actor> NamedAddr<A> {
         if self.node == self.system.node() {
             return self.whereis().await?.stop(reason).await;
         }
+        tiebeam_world::consume_budget().await;
         self.system.stop_remote(self.node, Dest::Name(self.name.clone()), &reason).await
     }
 

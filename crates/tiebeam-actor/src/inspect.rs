@@ -55,6 +55,7 @@ impl System {
     }
 
     async fn inspect<T>(&self, pid: Pid, request: fn(Sender<T>) -> Inspection) -> Result<T, CallError> {
+        tiebeam_world::consume_budget().await;
         let process = self.process(pid).ok_or(CallError::NoProc)?;
         let (sender, receiver) = channel();
         process.signal(Signal::Inspect(request(sender))).map_err(|_| CallError::NoProc)?;
@@ -73,6 +74,7 @@ impl<A: Actor> Addr<A> {
         &self,
         access: impl FnOnce(&mut A) -> T + Send + 'static,
     ) -> Result<T, CallError> {
+        tiebeam_world::consume_budget().await;
         let (sender, receiver) = channel();
         let inspect = StateAccess(move |actor: &mut A| sender.send(access(actor)));
         self.local_cell().ok_or(CallError::NoProc)?.push(Envelope::system(inspect)).map_err(|_| CallError::NoProc)?;
@@ -88,6 +90,7 @@ impl<A: Actor> Addr<A> {
     where
         A: Handler<M>,
     {
+        tiebeam_world::consume_budget().await;
         let (caller, reply) = channel();
         let call = CallMessage::<A, M, ImmediateReply> { message, reply_to: ReplyTo::local(caller) };
         self.local_cell().ok_or(CallError::NoProc)?.push(Envelope::system(call)).map_err(|_| CallError::NoProc)?;

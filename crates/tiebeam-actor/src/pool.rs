@@ -187,6 +187,7 @@ impl<W: Actor> Pool<W> {
     /// # Errors
     /// [`PoolError::Overloaded`] and [`PoolError::Timeout`].
     pub async fn check_out(&self, timeout: Duration) -> Result<Worker<W>, PoolError> {
+        tiebeam_world::consume_budget().await;
         let waiter = {
             let mut state = self.state();
             if let Some(idle) = state.take_idle(|pid| self.shared.system.is_alive(pid)) {

@@ -148,6 +148,7 @@ impl<K: Key, V: Value> Registry<K, V> {
     /// # Errors
     /// [`RegistryError::Taken`], [`RegistryError::NoProc`], [`RegistryError::TooMany`] or [`RegistryError::Call`].
     pub async fn register(&self, pid: Pid, key: K, value: V) -> Result<(), RegistryError> {
+        tiebeam_world::consume_budget().await;
         self.registrar()?.call(Register { pid, key, value }).await?
     }
 
@@ -156,6 +157,7 @@ impl<K: Key, V: Value> Registry<K, V> {
     /// # Errors
     /// [`RegistryError::Missing`] or [`RegistryError::Call`].
     pub async fn unregister(&self, pid: Pid, key: K) -> Result<(), RegistryError> {
+        tiebeam_world::consume_budget().await;
         self.registrar()?.call(Unregister { pid, key }).await?
     }
 
@@ -164,6 +166,7 @@ impl<K: Key, V: Value> Registry<K, V> {
     /// # Errors
     /// [`RegistryError::Missing`] or [`RegistryError::Call`].
     pub async fn update_value(&self, pid: Pid, key: K, value: V) -> Result<(), RegistryError> {
+        tiebeam_world::consume_budget().await;
         self.registrar()?.call(UpdateValue { pid, key, value }).await?
     }
 

@@ -27,7 +27,7 @@ use std::time::Duration;
 use crossbeam_deque::{Injector, Steal, Stealer, Worker as Queue};
 use futures::task::AtomicWaker;
 use tiebeam_wire::Instant;
-use tiebeam_world::lock;
+use tiebeam_world::{TurnBudget, lock};
 
 use crate::Polled;
 use crate::process::Process;
@@ -347,7 +347,8 @@ fn start(hooks: Box<dyn Hooks>) -> Arc<Shared> {
     for (index, queue) in queues.into_iter().enumerate() {
         let worker_queue = Some(WorkerQueue { shared: Arc::clone(&shared), queue, brief: Cell::new(0) });
         // Exempt from tokio's cooperative budget, which is meant for a single task. Once it is used up, every process
-        // on this worker would find all tokio resources pending until the worker's next poll.
+        // on this worker would find all tokio resources pending until the worker's next poll. Each turn has a
+        // `TurnBudget` instead.
         let worker = tokio::task::unconstrained(Worker {
             shared: Arc::clone(&shared),
             index,
@@ -550,6 +551,7 @@ impl Worker {
     fn work(&mut self, cx: &mut Context<'_>) {
         let started = tiebeam_world::now();
         let (mut lifo_turns, mut turns) = (0, 0);
+        let budget = TurnBudget::enter();
         // Tokio's other tasks have run since, and may have woken processes.
         self.is_injector_due = true;
         loop {
@@ -565,6 +567,7 @@ impl Worker {
                     },
                 },
             };
+            budget.refill();
             // A process catches the panics of its actor. This catches faults of the runtime itself, so that the other
             // processes survive them.
             let handle = &self.shared.handles[self.index];

@@ -90,6 +90,7 @@ impl Starter {
     }
 
     pub(crate) async fn spawn_with<A: Actor>(self, initializer: impl Initialize<A>) -> Result<Addr<A>, ExitReason> {
+        tiebeam_world::consume_budget().await;
         let (started, start) = channel();
         let parent = self.parent();
         let mailbox = (self.mailbox_messages_max, self.overflow);

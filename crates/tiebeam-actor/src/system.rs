@@ -165,7 +165,13 @@ impl System {
     pub fn wait(&self, pid: Pid) -> impl Future<Output = ExitReason> + Send + use<> {
         let (waiter, ended) = oneshot::channel();
         self.send(pid, Signal::Wait(waiter));
-        async move { ended.await.unwrap_or(ExitReason::NoProc) }
+        async move {
+            let reason = ended.await.unwrap_or(ExitReason::NoProc);
+            if reason == ExitReason::NoProc {
+                tiebeam_world::consume_budget().await;
+            }
+            reason
+        }
     }
 
     /// Registers a process of this node under a name. A process can have several names. They are free again when it

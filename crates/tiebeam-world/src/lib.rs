@@ -7,6 +7,7 @@
 //! This is the only crate below `tiebeam-actor`, `tiebeam-net` and `tiebeam-storage` that depends on tokio. These
 //! crates don't depend on each other, and all of them need it (ADR 0018).
 
+mod budget;
 mod cluster_clock;
 mod deprecated;
 mod error_text;
@@ -31,6 +32,7 @@ use tiebeam_wire::Instant;
 use tokio::runtime::RuntimeMetrics;
 use tokio::task::{AbortHandle, JoinHandle};
 
+pub use self::budget::{TurnBudget, consume_budget, poll_budget};
 pub use self::cluster_clock::{CLOCK_SKEW_MAX, ClusterClock};
 #[allow(deprecated, reason = "programs may still use these names")]
 pub use self::deprecated::{block_here, clock, give_way, give_way_if_busy, give_way_if_due, moved};

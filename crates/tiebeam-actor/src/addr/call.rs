@@ -54,6 +54,8 @@ enum State<'a, A: Dispatch<M, Mode>, M: Send + 'static, Mode: 'static> {
     WaitingForRoom(BoxFuture<'static, Result<Waiting<A::Answer>, CallError>>),
     Waiting(Waiting<A::Answer>),
     Remote(BoxFuture<'static, Result<A::Answer, CallError>>),
+    /// The call has failed, perhaps without waiting. It counts against the caller's budget before it returns the error.
+    Failed(CallError),
     Done,
 }
 
@@ -80,7 +82,7 @@ impl<A: Dispatch<M, Mode>, M: Send + 'static, Mode: 'static> Future for CallFutu
                     let State::New(call) = std::mem::replace(&mut self.state, State::Done) else { unreachable!() };
                     match call.begin(cx) {
                         Ok(state) => self.state = state,
-                        Err(error) => return Poll::Ready(Err(error)),
+                        Err(error) => self.state = State::Failed(error),
                     }
                     continue;
                 }
@@ -95,12 +97,20 @@ impl<A: Dispatch<M, Mode>, M: Send + 'static, Mode: 'static> Future for CallFutu
                 }
                 State::Waiting(waiting) => waiting.poll(cx),
                 State::Remote(answer) => answer.as_mut().poll(cx),
+                State::Failed(_) => {
+                    std::task::ready!(tiebeam_world::poll_budget(cx));
+                    let State::Failed(error) = std::mem::replace(&mut self.state, State::Done) else { unreachable!() };
+                    return Poll::Ready(Err(error));
+                }
                 State::Done => panic!("a call was polled after it completed"),
             };
-            if polled.is_ready() {
-                self.state = State::Done;
+            match std::task::ready!(polled) {
+                Ok(answer) => {
+                    self.state = State::Done;
+                    return Poll::Ready(Ok(answer));
+                }
+                Err(error) => self.state = State::Failed(error),
             }
-            return polled;
         }
     }
 }

@@ -39,6 +39,17 @@ impl<'a, A: Dispatch<M, Mode>, M: Send + 'static, Mode: 'static> Cast<'a, A, M, 
         Self { to, message: Some(message), waiting_for_room: None, mode: PhantomData }
     }
 
+    /// Counts a dropped message against the sender's budget. A full mailbox makes senders yield, but an ended actor has
+    /// no mailbox.
+    #[cold]
+    fn poll_dropped(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let polled = tiebeam_world::poll_budget(cx);
+        if polled.is_pending() {
+            self.waiting_for_room = Some(Box::pin(std::future::ready(Ok(()))));
+        }
+        polled
+    }
+
     /// Sends the message if there is room. Otherwise returns a future that does it.
     #[cold]
     fn begin(&self, message: M) -> Result<Option<BoxFuture<'static, Result<(), CallError>>>, CallError> {
@@ -97,6 +108,7 @@ impl<A: Dispatch<M, Mode>, M: Send + 'static, Mode: 'static> Future for Cast<'_,
         };
         if let Err(error) = sent {
             tracing::trace!(to = ?self.to, message = std::any::type_name::<M>(), %error, "cast dropped");
+            return self.poll_dropped(cx);
         }
         Poll::Ready(())
     }

@@ -83,6 +83,7 @@ impl System {
     /// As for a call to another node. The tags that the runtime reserves are [`CallError::Incompatible`].
     #[doc(hidden)]
     pub async fn call_encoded(&self, to: Pid, message: Encoded, timeout: Duration) -> Result<Vec<u8>, CallError> {
+        tiebeam_world::consume_budget().await;
         if let Some((inbox, process)) = self.inbox_for(to, &message)? {
             return (inbox.call)(process, message, timeout).await;
         }
@@ -97,6 +98,7 @@ impl System {
     /// Casts a message that the caller has encoded, and waits while the mailbox is full, as [`Addr::cast`] does.
     #[doc(hidden)]
     pub async fn cast_encoded(&self, to: Pid, message: Encoded) {
+        tiebeam_world::consume_budget().await;
         match self.inbox_for(to, &message) {
             Err(_) => {}
             Ok(Some((inbox, process))) => (inbox.cast)(process, message).await,

@@ -49,6 +49,22 @@ async fn spawn_on<A: Actor, Q: Serialize>(
     args: Q,
     attach_to: Option<(Arc<dyn Process>, Attachment)>,
 ) -> Result<(Addr<A>, Ref), SpawnError> {
+    let started = request_start(system, node, offer, args, attach_to).await;
+    if started.is_err() {
+        // Only a failure can come without waiting.
+        tiebeam_world::consume_budget().await;
+    }
+    started
+}
+
+/// Sends the request of [`spawn_on`], and waits for the reply.
+async fn request_start<A: Actor, Q: Serialize>(
+    system: System,
+    node: NodeId,
+    offer: Offer<A, Q>,
+    args: Q,
+    attach_to: Option<(Arc<dyn Process>, Attachment)>,
+) -> Result<(Addr<A>, Ref), SpawnError> {
     let (offer, encoding) = (offer.name(), offer.args);
     let args = encoding.encode(system.format_for([node]), &args).map(Bytes::from).map_err(|error| {
         tracing::warn!(%node, offer, %error, "could not send the arguments of an actor");

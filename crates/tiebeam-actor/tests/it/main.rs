@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that can't go on should stop there")]
 
 mod agents;
+mod budget;
 mod calls;
 mod deadlines;
 mod event_managers;
