@@ -125,8 +125,12 @@ impl MemberEvents {
             // Mark the version as seen before reading the state, so that a concurrent change triggers another read.
             let stopped = self.version.borrow_and_update().stopped;
             let event = self.reported.next_event(&self.node.view().live);
-            if event.is_some() || stopped {
+            if event.is_some() {
                 return event;
+            }
+            if stopped {
+                tiebeam_world::consume_budget().await;
+                return None;
             }
             self.version.changed().await.ok()?;
         }

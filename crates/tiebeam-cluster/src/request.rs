@@ -22,6 +22,7 @@ pub(crate) fn send(
     timeout: Duration,
 ) -> BoxFuture<'_, Result<Bytes, RequestError>> {
     Box::pin(async move {
+        tiebeam_world::consume_budget().await;
         let answer = async {
             if to == node.me.node {
                 return handle_here(node, service, body).await;

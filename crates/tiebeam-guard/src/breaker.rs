@@ -34,6 +34,7 @@ impl Breaker {
     where
         F: IntoFuture<Output = Result<T, E>>,
     {
+        tiebeam_world::consume_budget().await;
         let call = self.begin()?;
         let result = work().await;
         call.finish(if result.is_ok() { Outcome::Success } else { Outcome::Failure });

@@ -78,6 +78,7 @@ impl Bulkhead {
     /// # Errors
     /// [`BulkheadFull`]: at once if too many callers wait already, otherwise after [`BulkheadConfig::wait_max`].
     pub async fn enter(&self) -> Result<BulkheadPermit, BulkheadFull> {
+        tiebeam_world::consume_budget().await;
         let wait_max = self.config.wait_max;
         let full = BulkheadFull { waited_max: wait_max };
         let admitted = Arc::clone(&self.admitted).try_acquire_owned().map_err(|_| full)?;

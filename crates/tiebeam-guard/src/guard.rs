@@ -135,6 +135,7 @@ impl Guard {
     where
         F: IntoFuture<Output = Result<T, E>>,
     {
+        tiebeam_world::consume_budget().await;
         let deadline = tiebeam_world::now() + self.timeout;
         let left = || deadline.since(tiebeam_world::now());
         if let Some(retries) = &self.retries {

@@ -194,6 +194,7 @@ impl Client {
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Option<Bytes>, ClientError>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             check_size(route, request)?;
             let start = tiebeam_world::now();
             let body = envelope(route.group, Kind::Peek, request);
@@ -262,6 +263,7 @@ impl Client {
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Answer, ClientError>> {
         async move {
+            tiebeam_world::consume_budget().await;
             check_size(route, body)?;
             let start = tiebeam_world::now();
             let request = envelope(route.group, kind, body);

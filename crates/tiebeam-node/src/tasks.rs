@@ -113,6 +113,7 @@ impl Tasks {
         name: &str,
         work: impl Future<Output = T> + Send + 'static,
     ) -> Result<BackgroundTask<T>, SpawnTaskError> {
+        tiebeam_world::consume_budget().await;
         check_name(name)?;
         let slot = Arc::clone(&self.slots).acquire_owned().await.map_err(|_| SpawnTaskError::Stopping)?;
         self.start(name, slot, work.boxed()).await
@@ -127,6 +128,7 @@ impl Tasks {
         name: &str,
         work: impl Future<Output = T> + Send + 'static,
     ) -> Result<BackgroundTask<T>, SpawnTaskError> {
+        tiebeam_world::consume_budget().await;
         check_name(name)?;
         let slot = Arc::clone(&self.slots).try_acquire_owned().map_err(|error| match error {
             TryAcquireError::Closed => SpawnTaskError::Stopping,
@@ -149,6 +151,7 @@ impl Tasks {
     /// # Errors
     /// [`CancelTaskError`].
     pub async fn cancel(&self, pid: Pid) -> Result<(), CancelTaskError> {
+        tiebeam_world::consume_budget().await;
         if !self.running.contains(pid) {
             return Err(CancelTaskError::NotFound(pid));
         }

@@ -123,7 +123,10 @@ impl<T: Send + Sync + 'static> Input<T> {
             let room = std::pin::pin!(self.shared.has_room.notified());
             match self.shared.try_push(event) {
                 Ok(()) => return Ok(()),
-                Err(Refused::Closed(event)) => return Err(InputClosed(event)),
+                Err(Refused::Closed(event)) => {
+                    tiebeam_world::consume_budget().await;
+                    return Err(InputClosed(event));
+                }
                 Err(Refused::Full(refused)) => event = refused,
             }
             match &self.shared.spilling {

@@ -108,6 +108,7 @@ impl Leases {
     /// # Errors
     /// Each [`LeaseError`] describes why the resource isn't held.
     pub async fn acquire(&self, resource: &str, timeout: Duration) -> Result<Lease, LeaseError> {
+        tiebeam_world::consume_budget().await;
         let mut claim = Claim::new(&self.node, resource)?;
         // The state decides, because the lease may be granted just after the timeout.
         let _ = tiebeam_world::timeout(timeout, claim.held()).await;
@@ -148,6 +149,7 @@ impl Lease {
 
     /// Waits until the lease is lost because no majority renewed it in time. Cancel safe.
     pub async fn lost(&mut self) {
+        tiebeam_world::consume_budget().await;
         self.claim.ended().await;
     }
 

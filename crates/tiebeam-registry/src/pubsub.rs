@@ -208,8 +208,12 @@ impl<M> Subscriber<M> {
         loop {
             let stopped = version.borrow_and_update().stopped;
             let message = lock(&self.buffer.messages).pop_front();
-            if message.is_some() || stopped {
+            if message.is_some() {
                 return message;
+            }
+            if stopped {
+                tiebeam_world::consume_budget().await;
+                return None;
             }
             tokio::select! {
                 () = self.buffer.wake.notified() => {}

@@ -196,6 +196,7 @@ impl RemoteTasks {
         Q: Serialize,
         R: DeserializeOwned,
     {
+        tiebeam_world::consume_budget().await;
         let node = &self.node;
         let pid = self.choose(on, function.name())?;
         let _in_flight = node.tasks().track_task(pid.node);

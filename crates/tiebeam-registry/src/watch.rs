@@ -74,8 +74,12 @@ impl<S: RegistrySchema> RegistryWatch<S> {
             // Mark the version as seen before reading the state, so that a concurrent change triggers another read.
             let stopped = self.version.borrow_and_update().stopped;
             let reported = S::registry(&self.node).read(|state| state.entries.next_change(self.id));
-            if reported.is_some() || stopped {
+            if reported.is_some() {
                 return reported;
+            }
+            if stopped {
+                tiebeam_world::consume_budget().await;
+                return None;
             }
             tokio::select! {
                 () = self.wake.notified() => {}

@@ -164,6 +164,7 @@ impl<A: Actor> ServiceClient<A> {
         M: Clone + Send + 'static,
         Mode: 'static,
     {
+        tiebeam_world::consume_budget().await;
         let (begun, metrics) = (tiebeam_world::now(), &self.inner.metrics);
         let answer = self.try_instances(key, message, timeout).await;
         match answer {

@@ -411,7 +411,10 @@ impl Producer {
         // A partition's sender that stops releases its permits, so this wait always ends.
         let room = self.inner.room.acquire_many(size as u32).await;
         let room = room.expect("the semaphore is never closed");
-        sender.send(record, room, receipt).await?;
+        if let Err(error) = sender.send(record, room, receipt).await {
+            tiebeam_world::consume_budget().await;
+            return Err(error.into());
+        }
         // Other callers may be waiting for permits, which this record holds until it is sent.
         if self.inner.room.available_permits() == 0 {
             self.send_now();

@@ -82,6 +82,7 @@ impl QuorumEvents {
                 return Some(*self.status.borrow_and_update());
             }
             if stopped {
+                tiebeam_world::consume_budget().await;
                 return None;
             }
             tokio::select! {

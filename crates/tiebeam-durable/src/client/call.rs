@@ -155,6 +155,7 @@ impl Untyped {
     fn send(self) -> BoxFuture<'static, Response> {
         let Self { to: ActorRef { client, actor }, method, arguments, origin, idempotency_key, timeout } = self;
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             let checked = check_length("the name of a method", &method, NAME_BYTES_MAX).and_then(|()| {
                 idempotency_key.iter().try_for_each(|key| check_length("the idempotency key", key, KEY_BYTES_MAX))?;
                 if timeout > CALL_TIMEOUT_MAX {

@@ -28,6 +28,7 @@ mod schemas;
 mod settings;
 mod shared_data;
 mod site;
+mod stopped;
 mod storage_choices;
 mod supervision;
 mod telemetry;

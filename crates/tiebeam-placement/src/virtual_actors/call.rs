@@ -113,6 +113,7 @@ where
 impl<A: Actor> VirtualRef<A> {
     /// Sends a message to the actor's host, and repeats that while no host accepts it.
     async fn send(&self, mode: Mode, mut encode: Encode, timeout: Duration) -> Result<Bytes, VirtualError> {
+        tiebeam_world::consume_budget().await;
         let (tag, checked) = encode(Format::Checked).ok_or(VirtualError::Incompatible)?;
         let size = self.key.len();
         if size > NAME_BYTES_MAX {

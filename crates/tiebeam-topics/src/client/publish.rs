@@ -167,6 +167,7 @@ impl Topics {
         mut records: Vec<(Option<u32>, Record)>,
     ) -> BoxFuture<'a, Result<Vec<Position>, PublishError>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             let entry = self.entry(topic).await?;
             let TopicEntry { meta, settings, .. } = &*entry;
             let now = self.timestamp_ms().await?;

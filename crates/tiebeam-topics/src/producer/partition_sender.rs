@@ -173,6 +173,7 @@ impl PartitionSender {
     }
 
     async fn wait_for<T>(&self, ready: impl Fn(&Progress) -> Option<T>) -> Result<T, ProducerError> {
+        tiebeam_world::consume_budget().await;
         let mut progress = self.progress.clone();
         loop {
             {

@@ -1,0 +1,92 @@
+//! Tests the handles of a node that has stopped.
+
+use std::time::Duration;
+
+use futures::FutureExt;
+use tiebeam_node::Node;
+use tiebeam_node::actor::{Actor, Agent, ChildSpec, Ctx, ExitReason, Handler, MessageTable};
+use tiebeam_node::cache::CacheOptions;
+use tiebeam_node::cluster::rpc::Function;
+use tiebeam_node::cluster::tasks::Placement;
+use tiebeam_node::cluster::virtual_actors::Kind;
+use tiebeam_node::topics::batch::Record;
+use tiebeam_node::wire::NodeId;
+
+/// Far more than tokio's budget. The loops end, so that the test fails instead of hanging.
+const REPETITIONS: u32 = 2_000;
+
+const SECOND: Duration = Duration::from_secs(1);
+const FUNCTION: Function<(), ()> = Function::new("function");
+const KIND: Kind<Idle> = Kind::new("idle");
+
+struct Idle;
+
+impl Actor for Idle {
+    type Args = ();
+
+    async fn init((): (), _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+        Ok(Self)
+    }
+
+    fn table() -> MessageTable<Self> {
+        MessageTable::new().call::<u32>(1)
+    }
+}
+
+impl Handler<u32> for Idle {
+    type Reply = ();
+
+    async fn handle(&mut self, _: u32, _: &mut Ctx<Self>) {}
+}
+
+/// Fails if a loop over an operation would occupy its thread, so that neither a timeout nor an abort could end it.
+#[tokio::test]
+async fn task_that_repeats_an_operation_on_a_stopped_node_yields() {
+    let node = Node::in_memory().await.unwrap();
+    let handle = node.handle().clone();
+    let cluster = handle.cluster();
+    let cache = handle.cache::<u32, u32>("cache", CacheOptions::new(1 << 20, |_| 16)).unwrap();
+    let mut members = cluster.subscribe();
+    let mut quorum = cluster.watch_quorum_status();
+    let mut instances = cluster.services().events("service").unwrap();
+    node.stop().await;
+
+    let mut spinning = Vec::new();
+    macro_rules! repeat {
+        ($($operation:expr;)*) => {$(
+            // Fills the budget again.
+            tokio::task::yield_now().await;
+            let repeated = Box::pin(async {
+                for _ in 0..REPETITIONS {
+                    let _ = $operation.await;
+                }
+            });
+            if repeated.now_or_never().is_some() {
+                spinning.push(stringify!($operation));
+            }
+        )*};
+    }
+    repeat! {
+        handle.system().spawn::<Agent<u32>>(0);
+        handle.supervise(ChildSpec::new("child", |starter| starter.spawn::<Idle>(())));
+        handle.tasks().spawn("task", async {});
+        handle.tasks().try_spawn("task", async {});
+        handle.kv().get("key");
+        handle.kv().put("key", "value");
+        handle.topics().publish("topic", Record::new("value"));
+        handle.workflows().status("instance");
+        handle.durable_actors().call("kind", "key", "method", b"[]");
+        cache.get(&0);
+        cache.invalidate(&0);
+        cluster.rpc().call(cluster.node(), &FUNCTION, &(), SECOND);
+        cluster.rpc().call(NodeId(2), &FUNCTION, &(), SECOND);
+        cluster.tasks().run(Placement::Any(None), &FUNCTION, &(), SECOND);
+        cluster.leases().acquire("resource", SECOND);
+        cluster.virtual_actors().actor_ref(&KIND, "key").call(0_u32);
+        cluster.virtual_actors().actor_ref(&KIND, "key").cast(0_u32);
+        members.next();
+        quorum.next();
+        instances.next();
+    }
+    assert_eq!(spinning, [""; 0]);
+}
