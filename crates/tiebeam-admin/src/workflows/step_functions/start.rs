@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::json;
 use tiebeam_states::failure::names;
-use tiebeam_workflow::{Failure, InstanceDetails, InstanceView, StartDeployedError, Started, Status};
+use tiebeam_workflow::{Backoff, Failure, InstanceDetails, InstanceView, StartDeployedError, Started, Status};
 
 use super::api::Api;
 use super::arn::{self, Qualifier};
@@ -19,6 +19,9 @@ const SYNCHRONOUS_MAX: Duration = Duration::from_secs(300);
 
 /// The longest single wait for its end. A wait doesn't notice that its replica has lost contact with the others.
 const WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// The pauses after waits that have failed.
+const WAIT_RETRY: Backoff = Backoff { first: Duration::from_millis(20), max: Duration::from_secs(1) };
 
 /// The members of the description of an execution that the answer to a synchronous start doesn't have.
 const DESCRIPTION_ONLY: [&str; 4] = ["redriveCount", "redriveDate", "stateMachineVersionArn", "stateMachineAliasArn"];
@@ -120,11 +123,15 @@ pub(super) async fn start_and_wait(api: &Api, request: Start) -> Answer {
     let mut details = begin(api, &machine, request).await?;
     let id = details.view.id.clone();
     let left = || SYNCHRONOUS_MAX.saturating_sub(tiebeam_world::now().since(began));
+    let mut failures = 0;
     while matches!(details.view.status, Status::Running | Status::Compensating) && !left().is_zero() {
         match api.workflows.wait_existing(&id, left().min(WAIT_MAX)).await {
             Ok(found) => details = found.ok_or_else(|| Fault::no_execution(&id))?,
             // After an error the SDK would start a second execution.
-            Err(error) if error.is_retryable() => {}
+            Err(error) if error.is_retryable() => {
+                tiebeam_world::sleep(WAIT_RETRY.delay(failures, tiebeam_world::random()).min(left())).await;
+                failures += 1;
+            }
             Err(error) => return Err(error.into()),
         }
     }
