@@ -6,7 +6,7 @@
 //!
 //! The workers run in the tokio runtime in which the first process was started. After [`TURNS_MAX`] turns or
 //! [`TURN_TIME_MAX`] they yield to the other tasks of that runtime. When the runtime shuts down, the remaining
-//! processes are dropped.
+//! processes are dropped. The workers end earlier if their system is closed or dropped.
 //!
 //! A tokio task that calls a sleeping process runs its turn itself, instead of a worker.
 //!
@@ -83,6 +83,8 @@ pub(crate) struct Shared {
     hooks: Box<dyn Hooks>,
     /// Set while a worker polls the network instead of going to sleep.
     is_network_polled: AtomicBool,
+    /// Set when the workers must end.
+    is_stopping: AtomicBool,
     /// Set when the last worker was dropped. Threads can wait for it.
     stopped: (Mutex<bool>, Condvar),
 }
@@ -211,6 +213,20 @@ impl Scheduler {
             watch(Arc::clone(&shared));
             shared
         });
+    }
+
+    /// Makes the workers end, and the watchdog with them. No process may be left.
+    pub(crate) fn stop(&self) {
+        let Some(shared) = self.shared.get() else { return };
+        shared.is_stopping.store(true, Ordering::Release);
+        // A worker registers its waker before it reads the flag.
+        shared.handles.iter().for_each(|handle| handle.waker.wake());
+    }
+}
+
+impl Drop for Scheduler {
+    fn drop(&mut self) {
+        self.stop();
     }
 }
 
@@ -342,6 +358,7 @@ fn start(hooks: Box<dyn Hooks>) -> Arc<Shared> {
         workers: AtomicUsize::new(count),
         hooks,
         is_network_polled: AtomicBool::new(false),
+        is_stopping: AtomicBool::new(false),
         stopped: (Mutex::new(false), Condvar::new()),
     });
     for (index, queue) in queues.into_iter().enumerate() {
@@ -542,7 +559,7 @@ impl Future for Worker {
         self.worker_queue = WORKER_QUEUE.replace(previous.0);
         self.lifo_slot = LIFO_SLOT.replace(previous.1);
         CURRENT_POOL.set(previous.2);
-        Poll::Pending
+        if self.shared.is_stopping.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
     }
 }
 

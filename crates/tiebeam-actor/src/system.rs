@@ -278,6 +278,14 @@ impl System {
         }
     }
 
+    /// Ends the workers and the watchdog thread as soon as no process is left. Later starts fail. Until then processes
+    /// run and start as before.
+    #[doc(hidden)]
+    pub fn close_when_empty(&self) {
+        self.inner.processes.begin_closing();
+        self.close_if_due();
+    }
+
     /// Runs a closure that blocks or computes for a long time on a separate thread, and waits for its result. At most
     /// [`SystemConfig::blocking_max`] closures run at once; further ones wait. A closure that has started runs to its
     /// end and counts towards the limit, also if the returned future is dropped.
@@ -310,17 +318,29 @@ impl System {
     /// Adds a process to the process table.
     ///
     /// # Errors
-    /// The reason to report to the starter, if the table is full.
+    /// The reason to report to the starter, if the table is full or closed.
     pub(crate) fn insert_process(&self, process: Arc<dyn Process>) -> Result<(), ExitReason> {
         let limit = self.inner.config.processes_max;
-        match self.inner.processes.add(process.pid().serial, process, limit) {
-            true => Ok(()),
-            false => Err(ExitReason::Other(format!("node has reached its limit of {limit} processes"))),
+        if self.inner.processes.add(process.pid().serial, process, limit) {
+            return Ok(());
         }
+        if self.inner.processes.is_closed() {
+            return Err(ExitReason::Other("node has stopped".to_owned()));
+        }
+        // The refused process was counted for a moment, in which the last one may have ended.
+        self.close_if_due();
+        Err(ExitReason::Other(format!("node has reached its limit of {limit} processes")))
     }
 
     pub(crate) fn remove_process(&self, pid: Pid) {
         self.inner.processes.remove(pid.serial);
+        self.close_if_due();
+    }
+
+    fn close_if_due(&self) {
+        if self.inner.processes.close_if_due() {
+            self.inner.scheduler.stop();
+        }
     }
 
     pub(crate) fn release_names(&self, pid: Pid) {

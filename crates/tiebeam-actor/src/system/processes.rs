@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 
 use tiebeam_world::{read_lock, write_lock};
@@ -11,6 +11,12 @@ use crate::process::{MessageCounts, Process};
 
 /// The number of shards. Consecutive serials lie in different shards.
 const SHARDS: usize = 64;
+
+/// The table closes as soon as it is empty.
+const CLOSING: u64 = 1 << 62;
+
+/// The table takes no more processes. With this flag the count exceeds every limit.
+const CLOSED: u64 = 1 << 63;
 
 #[derive(Default)]
 struct Shard {
@@ -21,7 +27,8 @@ struct Shard {
 
 pub(super) struct Processes {
     shards: Box<[RwLock<Shard>]>,
-    count: AtomicU32,
+    /// The number of processes, and the flags [`CLOSING`] and [`CLOSED`]. One value, so that no start overlaps the close.
+    count: AtomicU64,
 }
 
 /// Hashes serials. They count up and can't be chosen by an attacker.
@@ -46,14 +53,14 @@ impl Hasher for SerialHasher {
 
 impl Default for Processes {
     fn default() -> Self {
-        Self { shards: (0..SHARDS).map(|_| RwLock::default()).collect(), count: AtomicU32::new(0) }
+        Self { shards: (0..SHARDS).map(|_| RwLock::default()).collect(), count: AtomicU64::new(0) }
     }
 }
 
 impl Processes {
-    /// Adds a process unless the table already holds `limit` processes.
+    /// Adds a process unless the table already holds `limit` processes, or is closed.
     pub(super) fn add(&self, serial: u64, process: Arc<dyn Process>, limit: u32) -> bool {
-        if self.count.fetch_add(1, Ordering::Relaxed) >= limit {
+        if self.count.fetch_add(1, Ordering::Relaxed) & !CLOSING >= u64::from(limit) {
             self.count.fetch_sub(1, Ordering::Relaxed);
             return false;
         }
@@ -95,7 +102,7 @@ impl Processes {
         for shard in &self.shards {
             all.extend(write_lock(shard).alive.drain().map(|(_, process)| process));
         }
-        self.count.fetch_sub(all.len() as u32, Ordering::Relaxed);
+        self.count.fetch_sub(all.len() as u64, Ordering::Relaxed);
         all
     }
 
@@ -115,7 +122,22 @@ impl Processes {
     }
 
     pub(super) fn count(&self) -> u32 {
-        self.count.load(Ordering::Relaxed)
+        (self.count.load(Ordering::Relaxed) & !(CLOSING | CLOSED)) as u32
+    }
+
+    /// Allows [`close_if_due`](Self::close_if_due) to close the table.
+    pub(super) fn begin_closing(&self) {
+        self.count.fetch_or(CLOSING, Ordering::Relaxed);
+    }
+
+    /// Closes the table if it is closing and empty. Returns whether this call has closed it.
+    pub(super) fn close_if_due(&self) -> bool {
+        self.count.load(Ordering::Relaxed) == CLOSING
+            && self.count.compare_exchange(CLOSING, CLOSED, Ordering::Relaxed, Ordering::Relaxed).is_ok()
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.count.load(Ordering::Relaxed) & CLOSED != 0
     }
 
     const fn shard(&self, serial: u64) -> &RwLock<Shard> {

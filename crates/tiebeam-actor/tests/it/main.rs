@@ -31,3 +31,4 @@ mod supervisors;
 mod tasks;
 mod turns;
 mod wire;
+mod workers;
