@@ -32,6 +32,7 @@ use tiebeam_registry::replicated;
 use tiebeam_registry::request::{PeerIdentity, RequestError, RequestHandler};
 use tiebeam_registry::rpc::{Rpc, RpcContext};
 use tiebeam_registry::tasks::RemoteTasks;
+use tiebeam_registry::tasks::TasksContext;
 use tiebeam_registry::watch::{MonitorHandle, WatchError};
 use tiebeam_services::Services;
 use tiebeam_wire::{ClusterVersion, Incarnation, NodeId, Role};
@@ -613,6 +614,8 @@ impl Cluster {
                 tracing::info!(node = %node.me.node, "stopping while connections are still being closed");
             }
             node.endpoint.release_port();
+            tiebeam_placement::virtual_actors::stop_gateway(&**self.inner()).await;
+            TasksContext::tasks(&**self.inner()).stop(&node.system).await;
             reach::clear(node);
             node.version.send_modify(|version| version.stopped = true);
             // Handlers may hold this cluster, which would then never be dropped.

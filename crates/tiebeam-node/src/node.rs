@@ -294,6 +294,9 @@ impl Node {
     /// [tasks](crate::tasks), and stops its supervision tree in reverse
     /// order of the start, the replicated groups, and the connections. The other nodes are informed. Afterwards the
     /// ports and the data directory are free, even if handles of the node still exist.
+    ///
+    /// Actors that the program has started outside of the supervision tree continue. Once the last actor has ended, the
+    /// node's system starts no more.
     pub fn stop(self) -> BoxFuture<'static, ()> {
         Box::pin(self.stop_all())
     }
@@ -323,6 +326,7 @@ impl Node {
         }
         self.handle.cluster().shutdown().await;
         self.life_cycle.finish();
+        self.handle.system().close_when_empty();
         tracing::info!("node stopped");
     }
 }

@@ -22,7 +22,7 @@ pub use self::activation::Activation;
 use self::activation_manager::Rules;
 pub(crate) use self::activation_manager::SINGLETON_KEY;
 pub use self::call::{VirtualCall, VirtualCast};
-pub use self::host::{VirtualActorHosts, VirtualActorsContext, close_all};
+pub use self::host::{VirtualActorHosts, VirtualActorsContext, close_all, stop_gateway};
 pub use self::ring::SHARDS;
 
 /// The scope of the process groups that list the hosts of each kind.

@@ -32,7 +32,8 @@ pub(crate) struct Endpoint {
 /// Keeps the endpoint running while a handle or connection exists.
 pub(super) struct EndpointTasks {
     shared: Arc<Shared>,
-    _tasks: [TaskGuard; 4],
+    /// Empty once the port is released.
+    guards: Mutex<Vec<TaskGuard>>,
 }
 
 pub(super) struct Shared {
@@ -121,13 +122,13 @@ impl Endpoint {
             incoming: Notify::new(),
             idle: Notify::new(),
         });
-        let tasks = [
+        let guards = vec![
             tiebeam_world::spawn("net.receive", Arc::clone(&shared).receive_loop()).into_guard(),
             tiebeam_world::spawn("net.timers", Arc::clone(&shared).watch_timers()).into_guard(),
             tiebeam_world::spawn("net.later", Arc::clone(&shared).drive_deferred()).into_guard(),
             tiebeam_world::spawn("net.refused", Arc::clone(&shared).watch_refusals()).into_guard(),
         ];
-        let tasks = Arc::new(EndpointTasks { shared: Arc::clone(&shared), _tasks: tasks });
+        let tasks = Arc::new(EndpointTasks { shared: Arc::clone(&shared), guards: Mutex::new(guards) });
         Self { shared, tasks }
     }
 
@@ -215,6 +216,8 @@ impl Endpoint {
 
     pub(crate) fn release_port(&self) {
         self.shared.socket.close();
+        // Handles of a stopped node may keep this endpoint for any time.
+        lock(&self.tasks.guards).clear();
     }
 
     /// Waits until all connections are forgotten.

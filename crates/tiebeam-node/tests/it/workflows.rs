@@ -3,3 +3,4 @@
 mod cluster;
 mod edges;
 mod limits;
+mod stops;

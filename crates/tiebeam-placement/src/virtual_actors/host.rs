@@ -206,6 +206,13 @@ pub fn close_all(node: &Arc<dyn VirtualActorsContext>) -> BoxFuture<'_, ()> {
     })
 }
 
+/// Ends the gateway of a node that has left. While connections exist, it must tell callers to try another node.
+pub async fn stop_gateway(node: &dyn VirtualActorsContext) {
+    if let Some(gateway) = node.virtual_actors().gateway.lock().await.take() {
+        node.system().exit(gateway.pid(), ExitReason::Shutdown);
+    }
+}
+
 /// Delivers a message from this node or another one.
 pub(crate) fn deliver(node: &Arc<dyn VirtualActorsContext>, kind: &str, key: &str, message: IncomingMessage) {
     let Some(host) = node.virtual_actors().host(kind) else { return (message.answer)(Err(Refusal::NoKind)) };

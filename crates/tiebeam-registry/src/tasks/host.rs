@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tiebeam_actor::task::TaskError;
 use tiebeam_actor::{
-    Actor, Addr, ChildError, Ctx, Deferred, DynamicSpec, ExitReason, MessageTable, ReplyTo, TaskSupervisor,
+    Actor, Addr, ChildError, Ctx, Deferred, DynamicSpec, ExitReason, MessageTable, ReplyTo, System, TaskSupervisor,
 };
 use tiebeam_wire::NodeId;
 use tiebeam_world::{lock, read_lock};
@@ -53,6 +53,13 @@ impl TaskHost {
         let host = node.system().spawn::<Host>(Arc::downgrade(node)).await?;
         *running = Some(host.clone());
         Ok(host)
+    }
+
+    /// Ends the host and its tasks, for a node that has left.
+    pub async fn stop(&self, system: &System) {
+        if let Some(host) = self.host.lock().await.take() {
+            system.exit(host.pid(), ExitReason::Shutdown);
+        }
     }
 
     /// Counts a task until the guard is dropped.
