@@ -86,7 +86,7 @@ impl Cluster {
 
 /// Returns the file of the guide's example, with another webhook.
 fn example(endpoint: &Endpoint) -> String {
-    let guide = include_str!("../../../../docs/guides/topics.md").split("\n## Routes\n").nth(1).unwrap();
+    let guide = include_str!("../../../../docs/guides/routes.md");
     let file = guide.split("```toml\n").nth(1).unwrap().split("```").next().unwrap();
     file.replace("127.0.0.1:8080/orders", &format!("{}/sesame", endpoint.address()))
 }
