@@ -30,12 +30,12 @@ mod tests {
 
     use super::*;
 
-    /// Fails if a request or a version is added or removed, and the guide doesn't say so.
+    /// Fails if a request or a version is added or removed, and the reference doesn't say so.
     #[test]
-    fn guide_lists_exactly_the_requests_that_are_served() {
-        let guide =
-            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/kafka.md")).unwrap();
-        let rows = guide.lines().skip_while(|line| !line.starts_with("| Request | Versions |")).skip(2);
+    fn reference_lists_exactly_the_requests_that_are_served() {
+        let page =
+            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/kafka.md")).unwrap();
+        let rows = page.lines().skip_while(|line| !line.starts_with("| Request | Versions |")).skip(2);
         let cells = rows.take_while(|line| line.starts_with('|')).map(|row| row.split('|').skip(1).take(2).collect());
         let listed: BTreeSet<String> = cells.collect();
         let row = |(key, _, Served { versions, .. }): (ApiKey, Subject, &Served)| match versions.clone().into_inner() {
@@ -43,6 +43,6 @@ mod tests {
             (min, max) => format!(" {key:?}  {min} to {max} "),
         };
         let served: BTreeSet<String> = all().map(row).collect();
-        assert!(listed == served, "the guide lacks {:?}, and has {:?}", &served - &listed, &listed - &served);
+        assert!(listed == served, "the page lacks {:?}, and has {:?}", &served - &listed, &listed - &served);
     }
 }
