@@ -294,22 +294,136 @@ fn read_sources(folder: &Path) -> String {
     text
 }
 
+/// Returns the figure and the constant of each row of `limits.md`: `| What | 1 KiB <!-- CONSTANT --> | Refused |`.
+fn limits() -> Vec<(String, String)> {
+    let text = std::fs::read_to_string(repository().join("docs/reference/limits.md")).unwrap();
+    let rows = text.lines().filter(|line| line.starts_with("| ") && !line.starts_with("| What |"));
+    rows.map(|row| {
+        let cells: Vec<&str> = row.trim_matches('|').split('|').map(str::trim).collect();
+        let [_what, limit, beyond] = *cells else { panic!("{row} has other columns") };
+        assert!(!beyond.is_empty(), "{row} doesn't say what happens beyond the limit");
+        let parts = limit.strip_suffix(" -->").and_then(|limit| limit.split_once(" <!-- "));
+        let (figure, constant) = parts.unwrap_or_else(|| panic!("{row} doesn't name its constant in a comment"));
+        (figure.to_owned(), constant.to_owned())
+    })
+    .collect()
+}
+
 /// Fails if a limit in `limits.md` were not the one that holds.
 #[test]
 fn limits_are_those_of_the_code() {
-    let text = std::fs::read_to_string(repository().join("docs/reference/limits.md")).unwrap();
-    let rows: Vec<Vec<&str>> = text
-        .lines()
-        .filter(|line| line.contains("| `tiebeam_"))
-        .map(|row| row.trim_matches('|').split('|').map(str::trim).collect())
-        .collect();
-    assert!(rows.len() > 40, "{} limits were found", rows.len());
-    for row in rows {
-        let [what, limit, constant] = *row else { panic!("{row:?} has other columns") };
-        let constant = code(constant);
-        let found = value(&constant).unwrap_or_else(|| panic!("{constant} ({what}) can't be found or evaluated"));
-        assert_eq!(parse_limit(limit), found, "{what}: {constant}");
+    let limits = limits();
+    assert!(limits.len() > 200, "{} limits were found", limits.len());
+    for (figure, constant) in limits {
+        let found = value(&constant).unwrap_or_else(|| panic!("{constant} can't be found or evaluated"));
+        assert_eq!(parse_limit(&figure), found, "{constant}");
     }
+}
+
+/// Limits that have neither a row nor a doc comment of their own. Most share the comment of the constant before them.
+/// Don't add to this list.
+const UNDOCUMENTED_LIMITS: &[&str] = &[
+    "tiebeam_agent::module::environment::PAGE_KEYS_MAX",
+    "tiebeam_agent::section::PATTERN_BYTES_MAX",
+    "tiebeam_api::deployment::check::CONTAINER_MEMORY_MIN",
+    "tiebeam_api::deployment::module::MEMORY_MAX",
+    "tiebeam_api::model::check::NAME_BYTES_MAX",
+    "tiebeam_api::model::check::REPLICAS_MAX",
+    "tiebeam_api::model::check::SPAN_MAX",
+    "tiebeam_backup::operations::LIST_MAX",
+    "tiebeam_commands::bench::topics::TOPIC_AGE_MS_MAX",
+    "tiebeam_deployments::planner::allocation::FAILED_MAX",
+    "tiebeam_docker::spec::check::DURATION_MAX",
+    "tiebeam_docker::spec::check::DURATION_MIN",
+    "tiebeam_docker::spec::check::MEMORY_BYTES_MIN",
+    "tiebeam_durable_code::limits::TOPIC_NAME_BYTES_MAX",
+    "tiebeam_durable_code::limits::WORKFLOW_ID_BYTES_MAX",
+    "tiebeam_durable_host::operations::TIMEOUT_MS_MAX",
+    "tiebeam_kafka::groups::SESSION_TIMEOUT_MAX",
+    "tiebeam_layout::controller::view::GROUPS_NAMED_MAX",
+    "tiebeam_log::active_replicas::STARTING_TIME_MAX",
+    "tiebeam_macros::durable::TOPIC_BYTES_MAX",
+    "tiebeam_model_host::engine::onnx::INLINE_VECTORS_MAX",
+    "tiebeam_model_host::hub::PAGES_MAX",
+    "tiebeam_model_host::hub::PAGE_BYTES_MAX",
+    "tiebeam_model_host::hub::REDIRECTS_MAX",
+    "tiebeam_models::jobs::BATCH_BYTES_MAX",
+    "tiebeam_net::datagrams::DATAGRAM_BYTES_MAX",
+    "tiebeam_node::config::check::LABEL_BYTES_MAX",
+    "tiebeam_node::probes::INTERVAL_MAX",
+    "tiebeam_pipeline::remote::WAIT_MAX",
+    "tiebeam_ports::driver::CHECK_INTERVAL_MAX",
+    "tiebeam_resources::sampler::BYTES_PER_SECOND_MAX",
+    "tiebeam_resources::sampler::INTERVAL_MAX",
+    "tiebeam_schemas::json::compare::DEPTH_MAX",
+    "tiebeam_sim::workload::topics::records::AGE_MS_MAX",
+    "tiebeam_states::definition::attributes::NAME_BYTES_MAX",
+    "tiebeam_subsystem::aggregator::series::SUBJECT_BYTES_MAX",
+    "tiebeam_topic_host::backup::export::COPIES_MAX",
+    "tiebeam_topic_host::offline_partitions::AGE_MAX",
+    "tiebeam_topic_host::pipelines::spill::BATCH_BYTES_MAX",
+    "tiebeam_topic_host::rooms::BYTES_PER_SECOND_MAX",
+    "tiebeam_topic_host::rooms::INTERVAL_MAX",
+    "tiebeam_topics::hosting::blob_policy::LARGE_PER_SEGMENT_MIN",
+    "tiebeam_topics::hosting::blob_policy::SURPLUS_MAX",
+    "tiebeam_topics::hosting::mover::STEP_BATCHES_MAX",
+    "tiebeam_topics::segments::append::DERIVED_AGE_MIN",
+    "tiebeam_topics::settings::table::LONG_MAX",
+    "tiebeam_wasm::sandbox::REASON_BYTES_MAX",
+    "tiebeam_wire::message::outline::DEPTH_MAX",
+    "tiebeam_workflow::client::transfer::PIECE_BYTES_MAX",
+];
+
+/// Fails if a new constant that ends in `_MAX` or `_MIN` were explained neither in `limits.md` nor by a doc comment.
+#[test]
+fn every_limit_is_on_the_page_or_has_a_doc_comment() {
+    let mut undocumented = BTreeSet::new();
+    for entry in std::fs::read_dir(repository().join("crates")).unwrap() {
+        let entry = entry.unwrap();
+        let package = entry.file_name().to_str().unwrap().replace('-', "_");
+        if package.starts_with("tiebeam") {
+            collect_undocumented_limits(&entry.path().join("src"), &package, &mut undocumented);
+        }
+    }
+    for (_, constant) in limits() {
+        undocumented.remove(&constant);
+    }
+    let known: BTreeSet<String> = UNDOCUMENTED_LIMITS.iter().map(|&constant| constant.to_owned()).collect();
+    let new: Vec<_> = undocumented.difference(&known).collect();
+    assert!(new.is_empty(), "these need a doc comment, or a row in docs/reference/limits.md: {new:#?}");
+    let mended: Vec<_> = known.difference(&undocumented).collect();
+    assert!(mended.is_empty(), "remove these from UNDOCUMENTED_LIMITS: {mended:#?}");
+}
+
+/// Adds the path of each limit without a doc comment, for all modules in `folder`, which belongs to `parent`.
+fn collect_undocumented_limits(folder: &Path, parent: &str, undocumented: &mut BTreeSet<String>) {
+    for entry in std::fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        let module = match path.file_stem().unwrap().to_str().unwrap() {
+            "lib" => parent.to_owned(),
+            name => format!("{parent}::{name}"),
+        };
+        if path.is_dir() {
+            collect_undocumented_limits(&path, &module, undocumented);
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let source = std::fs::read_to_string(path).unwrap();
+            let mut has_comment = false;
+            for line in source.lines().filter(|line| !line.starts_with("#[")) {
+                if !has_comment && let Some(name) = limit_name(line) {
+                    undocumented.insert(format!("{module}::{name}"));
+                }
+                has_comment = line.starts_with("///");
+            }
+        }
+    }
+}
+
+/// Returns the name of the limit that a line declares at the top level of its module.
+fn limit_name(line: &str) -> Option<&str> {
+    let (visibility, declaration) = line.split_once("const ")?;
+    let (name, _) = declaration.split_once(": ")?;
+    let is_top_level = visibility.is_empty() || visibility.starts_with("pub");
+    (is_top_level && (name.ends_with("_MAX") || name.ends_with("_MIN"))).then_some(name)
 }
 
 /// Finds a constant, or the default of a setting, by the path of its module and its name.
@@ -352,7 +466,9 @@ fn parse_limit(limit: &str) -> u64 {
         "MiB" => 1 << 20,
         "GiB" => 1 << 30,
         "s" => 1_000,
+        "min" => 60_000,
         "h" => 3_600_000,
+        "days" => 86_400_000,
         other => panic!("{limit}: {other} is not a unit"),
     };
     number.replace(',', "").parse::<u64>().unwrap() * factor
