@@ -11,7 +11,7 @@ use xtask::{Finding, Tree, lint, tidy};
 
 const USAGE: &str = "usage: cargo xtask tidy | lint | policy | surface [--write]
 
-  tidy     layers, import cycles, names, leftovers, lengths, links, indexes: everything in crates/xtask/src/tidy
+  tidy     layers, import cycles, names, leftovers, lengths, links, examples, indexes: all in crates/xtask/src/tidy
   lint     ruff, mypy, shellcheck, and clippy in testbed/, on all files but those in crates/xtask/unlinted.txt
   policy   licences, bans, sources and duplicates of the dependencies, as deny.toml states them
   surface  after `make doc`: the crate tiebeam documents what its public-items.txt lists; --write updates that list";

@@ -3,6 +3,7 @@
 mod adr;
 mod coined_words;
 mod cycles;
+mod examples;
 mod indexes;
 mod layers;
 mod leftovers;
@@ -28,6 +29,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
         leftovers::check,
         lengths::check,
         links::check,
+        examples::check,
         adr::check,
         indexes::check,
         crate::lint::check_exemptions,

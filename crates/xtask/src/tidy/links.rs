@@ -28,7 +28,7 @@ fn violation(tree: &Tree, path: &str, text: &str, link: &str) -> Option<String> 
 }
 
 /// Returns the path of `link` as seen from the file `from`; nothing if it leaves the repository.
-fn resolve(from: &str, link: &str) -> Option<String> {
+pub(super) fn resolve(from: &str, link: &str) -> Option<String> {
     let mut parts: Vec<&str> = from.split('/').collect();
     parts.pop();
     for part in link.split('/').filter(|part| !part.is_empty() && *part != ".") {
