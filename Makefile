@@ -62,6 +62,11 @@ build-tests: ## compile the tests without running them
 doc: ## build the documentation, warnings as errors
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --features $(DOC_FEATURES) --no-deps --locked
 
+.PHONY: book
+book: ## build the manual as a site with navigation and search in target/book; a broken link or a page outside the navigation fails
+	scripts/setup-book.sh
+	target/tools/book/bin/mkdocs build --config-file docs/book/mkdocs.yml
+
 demo: ## build, start five nodes, stream the flights, kill nodes on the way, print a table that is exact
 	cargo build --release --locked -p tiebeam-cli
 	$(TARGET)/release/tiebeam demo

@@ -95,3 +95,31 @@ jobs:
           helm package cluster/kubernetes/chart --destination release
           (cd release && sha256sum -- * >../SHA256SUMS)
           gh release create "$GITHUB_REF_NAME" --generate-notes release/* SHA256SUMS
+
+  book:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v5
+      - run: make book
+
+  # This job builds the site again, because `release` would attach an earlier artifact to the release.
+  publish-book:
+    needs: [book, release]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    permissions:
+      contents: read
+      pages: write
+      id-token: write
+    environment:
+      name: github-pages
+      url: ${{ steps.deploy.outputs.page_url }}
+    steps:
+      - uses: actions/checkout@v5
+      - run: SOURCE_URL="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME" make book
+      - uses: actions/upload-pages-artifact@v4
+        with:
+          path: target/book
+      - id: deploy
+        uses: actions/deploy-pages@v4
