@@ -66,6 +66,7 @@ mod topics_handlers;
 mod topics_queues;
 mod topics_transactions;
 mod topics_trouble;
+mod tour;
 mod traces;
 mod version;
 mod workflows;
