@@ -22,10 +22,12 @@ step() {
 untimed() { local before; before=$(now_ms); "$@"; began=$((began + $(now_ms) - before)); }
 open_shop() {
     cargo run --quiet >shop.log 2>&1 &
+    # Cargo replaces itself with the program, which so has this process id.
+    shop=$!
     for _ in $(seq 600); do grep -q 'the shop is open' shop.log && return; sleep 0.1; done
     cat shop.log >&2; fail "the shop doesn't open"
 }
-close_shop() { pkill -INT -x shop; wait; }
+close_shop() { kill -INT "$shop"; wait "$shop"; }
 expect() { grep -qF -- "$1" <<<"$2" || fail "expected \"$1\" in: $2"; }
 
 cd "$work"
@@ -41,21 +43,20 @@ awk -v buy="$(block rust 2)" -v arms="$(block rust 3)" \
 # The running shop goes on with its own copy of the program.
 untimed compile
 for expected in 'Ok(6)' 'Ok(2)' 'only 2 left' 'Ok(6)'; do expect "$expected" "$(cargo run --quiet -- buy 2>&1)"; done
-step "3. a key"
-awk -v key="$(block rust 4)" '/^async fn buy/ {buys = 1} buys && /node\.stop\(\)/ {print key; buys = 0} {print}' src/main.rs >new.rs && mv new.rs src/main.rs
+step "3. a durable actor"
+awk -v actor="$(block rust 4)" -v node="$(block rust 5)" -v visit="$(block rust 6)" '
+    /^async fn shop/ {print actor "\n"}
+    /Node::embedded_with/ {print node; next}
+    /^async fn buy/ {buys = 1}
+    buys && /node\.stop\(\)/ {print visit; buys = 0}
+    {print}' src/main.rs >new.rs && mv new.rs src/main.rs
 untimed compile
-expect 'customers so far: 1' "$(cargo run --quiet -- buy 2>&1)"
-close_shop
-open_shop
-expect 'customers so far: 2' "$(cargo run --quiet -- buy 2>&1)"
-step "4. a topic"
-export CARGO_INSTALL_ROOT=$work/installed PATH=$work/installed/bin:$PATH
-untimed eval "$(block sh 4 | sed -n 1p) --quiet"
-commands=$(block sh 4 | sed 1d)
-eval "${commands%tiebeam topic consume*}"
-expect '4 pears' "$(timeout 5 tiebeam topic consume orders || true)"
-step "5. a workflow"
-block yaml 1 >order.asl.yaml
-expect 'completed' "$(eval "$(block sh 5 | sed 's/^tiebeam workflow show/sleep 0.5; &/')")"
+for visits in 1 2; do
+    close_shop
+    open_shop
+    expect "visits so far: $visits" "$(cargo run --quiet -- buy 2>&1)"
+done
+step "4. look inside"
+expect '"visits":2' "$(eval "$(block sh 4)")"
 step
 close_shop
