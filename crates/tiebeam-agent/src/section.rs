@@ -6,6 +6,7 @@ use tiebeam_subsystem::{InvalidValue, Section};
 
 /// The most patterns in an allow list. Each report repeats them.
 const PATTERNS_MAX: usize = 256;
+/// The longest pattern in an allow list.
 const PATTERN_BYTES_MAX: usize = 1024;
 
 /// Service managers kill processes that take long to stop.

@@ -13,7 +13,9 @@ use crate::repository::{Listed, is_id};
 use crate::service::Service;
 use crate::writer::Mode;
 
+/// The number of backups in a list whose request names no limit.
 const LIST_DEFAULT: u32 = 100;
+/// The largest limit that a request for a list of backups may name.
 const LIST_MAX: u32 = 1_000;
 /// Less than clients wait for an answer.
 const LIST_TIMEOUT: Duration = Duration::from_secs(50);

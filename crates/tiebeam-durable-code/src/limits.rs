@@ -45,11 +45,13 @@ pub const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(30 * 60);
 /// Maximum number of actors or dead letters in a page. If exceeded: the request is refused.
 pub const PAGE_MAX: u32 = 1_000;
 
-/// These repeat the limits of workflows and topics, on which this crate can't depend.
+/// The number of partitions of workflows. It is repeated here, because this crate can't depend on workflows.
 #[doc(hidden)]
 pub const PARTITIONS: u32 = 16;
+/// The longest id of a workflow instance. It is repeated here, because this crate can't depend on workflows.
 #[doc(hidden)]
 pub const WORKFLOW_ID_BYTES_MAX: usize = 256;
+/// The longest name of a topic. It is repeated here, because this crate can't depend on topics.
 #[doc(hidden)]
 pub const TOPIC_NAME_BYTES_MAX: usize = 249;
 

@@ -16,8 +16,9 @@ use tiebeam_durable::{DurableActors, DurableError};
 /// The length of a page whose request has no limit.
 pub(crate) const PAGE: u32 = 100;
 
-/// How long a call is tried unless its request says so, and at most, in milliseconds.
+/// How long a call is tried unless its request names a timeout.
 const TIMEOUT_MS: u64 = 10_000;
+/// The longest timeout that the request for a call may name.
 const TIMEOUT_MS_MAX: u64 = 60_000;
 
 pub(crate) fn operations(actors: &DurableActors) -> Operations {

@@ -27,8 +27,9 @@ const POLL_TIME: Duration = Duration::from_secs(20);
 /// How long a replica may take to search, beside waiting.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a query, and a stream, tries other replicas after a failure.
+/// How long a query tries other replicas after a failure.
 const QUERY_PATIENCE: Duration = Duration::from_secs(5);
+/// How long a stream tries other replicas after a failure.
 const STREAM_PATIENCE: Duration = Duration::from_secs(60);
 
 /// The most events in one answer to a stream.

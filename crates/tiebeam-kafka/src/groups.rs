@@ -50,8 +50,9 @@ pub(crate) use self::offsets::KnownOffsets;
 pub use self::settings::PREFIX as SETTINGS_PREFIX;
 pub(crate) use self::settings::{GroupSetting, GroupSettings};
 
-/// The range of session timeouts.
+/// The shortest session timeout that a member may ask for.
 const SESSION_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// The longest session timeout that a member may ask for.
 const SESSION_TIMEOUT_MAX: Duration = Duration::from_mins(30);
 
 /// The most assignment strategies of a member.

@@ -12,8 +12,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 /// While a node has more active replicas, its groups quiesce as soon as they are idle.
 const ACTIVE_MAX: usize = 128;
 
-/// The maximum number of replicas that were opened and have no leader yet, and how long each counts as such.
+/// The maximum number of replicas that were opened and have no leader yet.
 const STARTING_MAX: usize = 64;
+/// How long an opened replica without a leader counts as starting.
 pub(crate) const STARTING_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// The maximum number of replicas that wake their groups at the same time.

@@ -13,8 +13,9 @@ use crate::actor::name_of;
 use crate::client::combine_errors;
 use crate::message::lint_allowances;
 
-/// The longest kind that a cluster accepts, and the longest name of a topic, in bytes.
+/// The longest kind that a cluster accepts.
 const KIND_BYTES_MAX: usize = 128;
+/// The longest name of a topic that a cluster accepts.
 const TOPIC_BYTES_MAX: usize = 249;
 
 struct Options {

@@ -23,8 +23,11 @@ const TOKEN_SETTING: &str = "tiebeam/secrets/huggingface";
 /// How long the hub may be silent.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(30);
 
+/// The most redirects that a request to the hub follows.
 const REDIRECTS_MAX: usize = 5;
+/// The most pages that are read of a repository's list of files.
 const PAGES_MAX: usize = 100;
+/// The largest answer of the hub's API, such as one page of a list of files.
 const PAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');

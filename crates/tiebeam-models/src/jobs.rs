@@ -33,8 +33,9 @@ const RETENTION_MS: i64 = RETENTION.as_millis() as i64;
 /// The number of a model's jobs that are kept. Each has a key, and keys are in the memory of the cores.
 const JOBS_MAX: u64 = 1_000_000;
 
-/// The size of a result, and that of a batch which holds one.
+/// The largest result of a job.
 const RESULT_BYTES_MAX: usize = 15 * 1024 * 1024;
+/// The largest batch in a topic of jobs or results. It has room for the largest result and its headers.
 const BATCH_BYTES_MAX: usize = RESULT_BYTES_MAX + 64 * 1024;
 
 /// How long a job stays with a core that has died.

@@ -84,4 +84,5 @@ impl Socket for SimulatedSocket {
     }
 }
 
+/// The size of the buffer for receiving, which holds any UDP datagram.
 const DATAGRAM_BYTES_MAX: usize = 64 * 1024;

@@ -26,6 +26,7 @@ use crate::data_dir::VersionFile;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause between two rounds after a change of the members. It doubles up to [`INTERVAL_MAX`].
 const INTERVAL_MIN: Duration = Duration::from_millis(50);
+/// The longest pause between two rounds, which is reached while the members don't change.
 const INTERVAL_MAX: Duration = Duration::from_secs(5);
 /// How long the only core of a cluster waits for its edges, before it raises the version by itself.
 const EDGES_WAIT: Duration = Duration::from_secs(15);

@@ -40,8 +40,9 @@ use tokio::sync::mpsc;
 
 use crate::{Ack, BatchConsumer, Batching, BoxError, Output, Producer, Stage};
 
-/// How many events are sent together, and how long the first of them waits for others.
+/// The most events that are sent together.
 const EVENTS_MAX: usize = 500;
+/// How long the first event of a batch waits for others.
 const WAIT_MAX: Duration = Duration::from_millis(1);
 
 /// How many batches may wait at the receiver.

@@ -18,8 +18,9 @@ use crate::output::Output;
 use crate::process_group::ProcessGroup;
 use crate::protocol::{Decoder, Protocol};
 
-/// The shortest and the longest time between two checks for a hung program.
+/// The shortest time between two checks for a hung program.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(10);
+/// The longest time between two checks for a hung program.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// How long the pipes of an ended program are read. They stay open if a child of it has left the group.

@@ -12,10 +12,11 @@ use crate::monitor::ResourceMonitor;
 use crate::process;
 use crate::usage::{Capacity, Usage};
 
-/// The pauses between samples of memory. They shrink with the memory that is left, which must last for a pause at
-/// [`BYTES_PER_SECOND_MAX`]. The other resources are read at the longest.
+/// The shortest pause between samples of memory. Pauses shrink with the memory that is left.
 const INTERVAL_MIN: Duration = Duration::from_millis(50);
+/// The longest pause between samples of memory, and the interval at which the other resources are read.
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// The fastest growth of memory that is expected. The memory that is left must last for a pause at this rate.
 const BYTES_PER_SECOND_MAX: f64 = 4e9;
 
 /// The weight of the last second in the average use of CPU. Full use takes 45 s to show as 90 %.

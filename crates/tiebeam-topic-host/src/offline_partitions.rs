@@ -17,8 +17,9 @@ pub(crate) const OFFLINE_REQUEST: &[u8] = &[VERSION];
 
 const VERSION: u8 = 0xf4;
 
-/// The age at which a client that uses the answer asks again, and that at which it waits for the new one.
+/// The age at which a client that uses the answer asks again.
 const REFRESH_AGE: Duration = Duration::from_secs(1);
+/// The age at which a client stops using the answer, and waits for a new one.
 const AGE_MAX: Duration = Duration::from_secs(10);
 
 /// How long a client waits for the answer.

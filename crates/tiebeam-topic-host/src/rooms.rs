@@ -27,9 +27,11 @@ pub(crate) use self::report::{CoreStorage, REPORT_REQUEST};
 use crate::pace::{are_many, paced};
 use crate::volume::Volume;
 
-/// The pauses between reports. They shrink with the room, which must last for a pause at [`BYTES_PER_SECOND_MAX`].
+/// The shortest pause between reports. Pauses shrink with the room.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
+/// The longest pause between reports.
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// The fastest rate at which a disk is expected to fill. The room must last for a pause at this rate.
 const BYTES_PER_SECOND_MAX: f64 = 4e9;
 
 /// How long a core may take for its report. After that, its previous one stays in force.

@@ -20,8 +20,9 @@ use wasmtime::{
 use crate::abi::{Answer, ENTRY, Event, IMPORTS, Request, Returned};
 use crate::engine::{Engine, SANDBOXES};
 
-/// The size of the head of a request, and of a reason that is kept.
+/// The largest head of a request.
 const HEAD_BYTES_MAX: usize = 128 * 1024;
+/// The length to which text from a module is cut, such as the reason for a crash or what it logs at once.
 const REASON_BYTES_MAX: usize = 4096;
 
 /// What a sandbox counts beside its memory and tables. It bounds the number of actors that have hardly any.

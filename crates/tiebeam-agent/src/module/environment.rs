@@ -16,6 +16,7 @@ use tiebeam_world::{error_chain, timeout};
 use crate::assignment_file::Assigned;
 use crate::instance::Instance;
 
+/// The most keys that an actor of a module gets with one request for a list.
 const PAGE_KEYS_MAX: u32 = 1_000;
 
 /// A producer retries for ever, but a handler must end.

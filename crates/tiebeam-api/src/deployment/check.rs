@@ -20,8 +20,9 @@ pub const SPEC_BYTES_MAX: usize = 32 * 1024;
 /// The longest duration in a spec.
 const SPAN_MAX: TimeSpan = TimeSpan::from_secs(3_600);
 
-/// The smallest limits that Docker accepts for a container.
+/// The smallest limit of CPU that Docker accepts for a container.
 const CONTAINER_CPU_MIN: Cpu = Cpu { millicores: 10 };
+/// The smallest limit of memory that Docker accepts for a container.
 const CONTAINER_MEMORY_MIN: Memory = Memory { bytes: 6 * 1024 * 1024 };
 
 /// Says which key of the file of a deployment, a route or a schedule is wrong, and why.

@@ -14,8 +14,9 @@ pub const MODULE_BYTES_MAX: usize = 15 * 1024 * 1024;
 /// The highest `module.memory`.
 pub const ACTOR_MEMORY_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 
-/// The smallest and the largest memory of an actor: one page, and the address space that a node reserves for it.
+/// The smallest memory of an actor: one page.
 const MEMORY_MIN: Memory = Memory { bytes: 64 * 1024 };
+/// The largest memory of an actor: the address space that a node reserves for it.
 const MEMORY_MAX: Memory = Memory { bytes: ACTOR_MEMORY_BYTES_MAX };
 
 /// The keys of the cluster beside the reserved ones. The tables have the settings, and so the secrets.

@@ -7,8 +7,11 @@ use super::spec::{ModelFiles, ModelSpec, ModelTask, OnnxSpec, ServerSpec};
 use crate::deployment::TimeSpan;
 use crate::deployment::check::{InvalidSpec, check_size, is_name, read, require};
 
+/// The longest name or version of a model. It also limits each part of the name of a repository.
 const NAME_BYTES_MAX: usize = 96;
+/// The most replicas of a model.
 const REPLICAS_MAX: u32 = 1_000;
+/// The longest time span in a model's specification, such as its timeout.
 const SPAN_MAX: TimeSpan = TimeSpan::from_secs(3_600);
 
 type Checked = Result<(), InvalidSpec>;

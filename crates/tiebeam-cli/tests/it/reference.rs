@@ -320,61 +320,7 @@ fn limits_are_those_of_the_code() {
     }
 }
 
-/// Limits that have neither a row nor a doc comment of their own. Most share the comment of the constant before them.
-/// Don't add to this list.
-const UNDOCUMENTED_LIMITS: &[&str] = &[
-    "tiebeam_agent::module::environment::PAGE_KEYS_MAX",
-    "tiebeam_agent::section::PATTERN_BYTES_MAX",
-    "tiebeam_api::deployment::check::CONTAINER_MEMORY_MIN",
-    "tiebeam_api::deployment::module::MEMORY_MAX",
-    "tiebeam_api::model::check::NAME_BYTES_MAX",
-    "tiebeam_api::model::check::REPLICAS_MAX",
-    "tiebeam_api::model::check::SPAN_MAX",
-    "tiebeam_backup::operations::LIST_MAX",
-    "tiebeam_commands::bench::topics::TOPIC_AGE_MS_MAX",
-    "tiebeam_deployments::planner::allocation::FAILED_MAX",
-    "tiebeam_docker::spec::check::DURATION_MAX",
-    "tiebeam_docker::spec::check::DURATION_MIN",
-    "tiebeam_docker::spec::check::MEMORY_BYTES_MIN",
-    "tiebeam_durable_code::limits::TOPIC_NAME_BYTES_MAX",
-    "tiebeam_durable_code::limits::WORKFLOW_ID_BYTES_MAX",
-    "tiebeam_durable_host::operations::TIMEOUT_MS_MAX",
-    "tiebeam_kafka::groups::SESSION_TIMEOUT_MAX",
-    "tiebeam_layout::controller::view::GROUPS_NAMED_MAX",
-    "tiebeam_log::active_replicas::STARTING_TIME_MAX",
-    "tiebeam_macros::durable::TOPIC_BYTES_MAX",
-    "tiebeam_model_host::engine::onnx::INLINE_VECTORS_MAX",
-    "tiebeam_model_host::hub::PAGES_MAX",
-    "tiebeam_model_host::hub::PAGE_BYTES_MAX",
-    "tiebeam_model_host::hub::REDIRECTS_MAX",
-    "tiebeam_models::jobs::BATCH_BYTES_MAX",
-    "tiebeam_net::datagrams::DATAGRAM_BYTES_MAX",
-    "tiebeam_node::config::check::LABEL_BYTES_MAX",
-    "tiebeam_node::probes::INTERVAL_MAX",
-    "tiebeam_pipeline::remote::WAIT_MAX",
-    "tiebeam_ports::driver::CHECK_INTERVAL_MAX",
-    "tiebeam_resources::sampler::BYTES_PER_SECOND_MAX",
-    "tiebeam_resources::sampler::INTERVAL_MAX",
-    "tiebeam_schemas::json::compare::DEPTH_MAX",
-    "tiebeam_sim::workload::topics::records::AGE_MS_MAX",
-    "tiebeam_states::definition::attributes::NAME_BYTES_MAX",
-    "tiebeam_subsystem::aggregator::series::SUBJECT_BYTES_MAX",
-    "tiebeam_topic_host::backup::export::COPIES_MAX",
-    "tiebeam_topic_host::offline_partitions::AGE_MAX",
-    "tiebeam_topic_host::pipelines::spill::BATCH_BYTES_MAX",
-    "tiebeam_topic_host::rooms::BYTES_PER_SECOND_MAX",
-    "tiebeam_topic_host::rooms::INTERVAL_MAX",
-    "tiebeam_topics::hosting::blob_policy::LARGE_PER_SEGMENT_MIN",
-    "tiebeam_topics::hosting::blob_policy::SURPLUS_MAX",
-    "tiebeam_topics::hosting::mover::STEP_BATCHES_MAX",
-    "tiebeam_topics::segments::append::DERIVED_AGE_MIN",
-    "tiebeam_topics::settings::table::LONG_MAX",
-    "tiebeam_wasm::sandbox::REASON_BYTES_MAX",
-    "tiebeam_wire::message::outline::DEPTH_MAX",
-    "tiebeam_workflow::client::transfer::PIECE_BYTES_MAX",
-];
-
-/// Fails if a new constant that ends in `_MAX` or `_MIN` were explained neither in `limits.md` nor by a doc comment.
+/// Fails if a constant that ends in `_MAX` or `_MIN` were explained neither in `limits.md` nor by a doc comment.
 #[test]
 fn every_limit_is_on_the_page_or_has_a_doc_comment() {
     let mut undocumented = BTreeSet::new();
@@ -388,11 +334,10 @@ fn every_limit_is_on_the_page_or_has_a_doc_comment() {
     for (_, constant) in limits() {
         undocumented.remove(&constant);
     }
-    let known: BTreeSet<String> = UNDOCUMENTED_LIMITS.iter().map(|&constant| constant.to_owned()).collect();
-    let new: Vec<_> = undocumented.difference(&known).collect();
-    assert!(new.is_empty(), "these need a doc comment, or a row in docs/reference/limits.md: {new:#?}");
-    let mended: Vec<_> = known.difference(&undocumented).collect();
-    assert!(mended.is_empty(), "remove these from UNDOCUMENTED_LIMITS: {mended:#?}");
+    assert!(
+        undocumented.is_empty(),
+        "these need a doc comment, or a row in docs/reference/limits.md: {undocumented:#?}"
+    );
 }
 
 /// Adds the path of each limit without a doc comment, for all modules in `folder`, which belongs to `parent`.

@@ -13,8 +13,9 @@ use super::value;
 use crate::http::Node;
 use crate::output::warn;
 
-/// What the topic keeps at most, so that neither a long measurement nor one that was killed fills a disk.
+/// How much the topic keeps, so that a long measurement doesn't fill a disk.
 const TOPIC_BYTES_MAX: u64 = 1024 * 1024 * 1024;
+/// How long the topic keeps records, so that those of a killed measurement don't stay on the disk.
 const TOPIC_AGE_MS_MAX: u64 = 4 * 3_600_000;
 
 /// The most bytes of values in one request.

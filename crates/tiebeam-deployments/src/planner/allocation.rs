@@ -10,8 +10,9 @@ use crate::assignment::Assignment;
 use crate::deployment::{Deployment, Rollout};
 use crate::report::{InstanceReport, InstanceState};
 
-/// An instance is failing after this many restarts, or after it has stayed failed for this long.
+/// An instance is failing after this many restarts.
 const RESTARTS_MAX: u32 = 3;
+/// An instance is failing after it has stayed failed for this long.
 const FAILED_MAX: Duration = Duration::from_secs(3);
 
 /// The planner's judgement of an assignment, from the least to the most useful.

@@ -6,8 +6,11 @@ use super::ContainerSpec;
 use crate::engine::LABEL_PREFIX;
 use crate::error::{DockerError, ObjectKind};
 
+/// The smallest limit of memory that Docker accepts.
 const MEMORY_BYTES_MIN: u64 = 6 << 20;
+/// The shortest timeout of a start, and the shortest interval or timeout of a health check.
 const DURATION_MIN: Duration = Duration::from_millis(1);
+/// The longest timeout of a start or a stop, and the longest interval or timeout of a health check.
 const DURATION_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 impl ContainerSpec {

@@ -11,8 +11,9 @@ use super::leaders::has_settled;
 use super::stalls::{self, RETRY_PAUSE, STALL_TIMEOUT};
 use super::survey::{GroupFacts, Survey};
 
-/// The most moves, and the most sentences about groups, that a view lists.
+/// The most moves that a view lists.
 const MOVES_LISTED_MAX: usize = 1_000;
+/// The most sentences about waiting groups in a view, and the most topics that one sentence names.
 const GROUPS_NAMED_MAX: usize = 10;
 
 /// How long a node that is to be emptied may be down until waiting for it counts as futile.

@@ -20,8 +20,9 @@ use super::onnx_format::{self, Format};
 use super::{Engine, Part, Prepared};
 use crate::queue::Limits;
 
-/// The size of a request, and the number of vectors, above which reading or writing would hold up other tasks.
+/// The size of a request above which reading it would hold up other tasks.
 const INLINE_BYTES_MAX: usize = 16 * 1024;
+/// The number of vectors above which writing the answer would hold up other tasks.
 const INLINE_VECTORS_MAX: usize = 32;
 
 /// Starting a run takes about as long as this many tokens.

@@ -16,8 +16,9 @@ use super::{Config, ConfigError, ModelsSection, ServicesSection};
 pub const NAME_BYTES_MAX: usize = 16;
 /// The largest number of configured seeds.
 const SEEDS_MAX: usize = 64;
-/// The limits of labels, which each report to the orchestrator repeats.
+/// The most labels of a node. Each report to the orchestrator repeats them.
 const LABELS_MAX: usize = 64;
+/// The largest size of a label's name and value together.
 const LABEL_BYTES_MAX: usize = 256;
 
 impl Config {

@@ -7,8 +7,9 @@ use serde_json::Value;
 
 use super::documents::Documents;
 
-/// The most pairs of subschemas that are compared, and their deepest nesting. References can multiply both.
+/// The most pairs of subschemas that are compared. References can multiply them.
 const STEPS_MAX: usize = 200_000;
+/// The deepest nesting of subschemas that is compared. References can deepen it.
 const DEPTH_MAX: usize = 128;
 
 const LOWER_BOUNDS: [&str; 5] = ["minimum", "exclusiveMinimum", "minLength", "minItems", "minProperties"];

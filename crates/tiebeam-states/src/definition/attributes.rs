@@ -11,8 +11,9 @@ use crate::value::{self, Value};
 /// The name of the field.
 pub const SEARCH_ATTRIBUTES: &str = "SearchAttributes";
 
-/// The maximum number of attributes that a definition declares, and the longest name. An execution may have more.
+/// The maximum number of attributes that a definition declares. An execution may have more.
 const ATTRIBUTES_MAX: usize = 32;
+/// The longest name of an attribute.
 const NAME_BYTES_MAX: usize = 128;
 
 /// Returns the attributes that a valid `definition` declares for an execution with `input`. A path that finds nothing,

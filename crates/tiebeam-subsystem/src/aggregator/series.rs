@@ -10,15 +10,17 @@ use tiebeam_wire::Instant;
 /// The shortest time for which occurrences are gathered.
 const LINGER: Duration = Duration::from_millis(250);
 
-/// The average time between two events of a series, and the number of events that it may yield in a row.
+/// The average time between two events of a series.
 const PERIOD: Duration = Duration::from_secs(10);
+/// The number of events that a series may yield in a row.
 const BURST: u32 = 5;
 
 /// The number of active series. Further ones share one series for each kind, without details.
 pub(super) const SERIES_MAX: usize = 256;
 
-/// The number of subjects that an event names, and the length of each.
+/// The most subjects that an event names.
 pub(super) const SUBJECTS_MAX: usize = 100;
+/// The length to which a subject is cut.
 const SUBJECT_BYTES_MAX: usize = 512;
 
 /// Something that has happened to one subject, such as a node or an actor.

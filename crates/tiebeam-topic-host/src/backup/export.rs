@@ -25,8 +25,9 @@ use super::format::{self, KAFKA_OFFSETS, SavedPartition, SavedProducer, SavedTop
 use super::records::{Missed, RecordCopy};
 use crate::node_topics::NodeTopics;
 
-/// How many partitions are asked at a time, and how many are copied. Each copy takes about 16 MiB.
+/// How many partitions are asked at a time.
 const QUERIES_MAX: usize = 64;
+/// How many partitions are copied at a time. Each copy takes about 16 MiB.
 const COPIES_MAX: usize = 4;
 
 /// How often the copy of a partition follows its end, because records were gone before they were read.

@@ -18,8 +18,9 @@ use tokio::sync::Mutex;
 use super::state_format::{self, StateFormat};
 use crate::node_topics::{NodeTopics, TopicAccess};
 
-/// The limits of a batch. All records of a batch are in memory when it is read, so they are low.
+/// The most records in a batch. All of them are in memory when it is read, so the limit is low.
 const BATCH_RECORDS_MAX: u32 = 1_000;
+/// The size of a batch and of a read. It is low, because a whole batch is in memory when it is read.
 const BATCH_BYTES_MAX: usize = 128 * 1024;
 
 /// How many bytes of records are read before their disk space is returned.

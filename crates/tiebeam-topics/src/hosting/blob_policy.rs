@@ -9,12 +9,14 @@ use std::time::Duration;
 use tiebeam_storage::Blob;
 use tiebeam_wire::Instant;
 
-/// The average size above which batches are large. In a topic with small segments it is a sixteenth of a segment.
+/// The average size above which batches are large, unless the topic has small segments.
 const LARGE_BYTES: u64 = 512 * 1024;
+/// A segment holds at least this many batches of the size that counts as large. Small segments thus lower that size.
 const LARGE_PER_SEGMENT_MIN: u64 = 16;
 
-/// The surplus that begins a run, and the largest one, in large batches.
+/// The surplus that begins a run, in large batches.
 const SURPLUS_TO_BEGIN: u64 = 8;
+/// The largest surplus, in large batches. It bounds how long a run continues after the batches have become small.
 const SURPLUS_MAX: u64 = 16;
 
 /// A longer pause ends a run. Otherwise a slow partition would get a segment for each batch.

@@ -21,8 +21,9 @@ use crate::partition::{BatchLocation, Partition, Tail, is_append, only_batch};
 use crate::segments::{NotAdopted, Segments, segment_age_max};
 use crate::settings::SharedSettings;
 
-/// The most that is moved with one sync. The log shares the disk, and its next sync waits for these writes.
+/// The most bytes that are moved with one sync. The log shares the disk, and its next sync waits for these writes.
 const STEP_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// The most batches that are moved with one sync.
 const STEP_BATCHES_MAX: usize = 32 * 1024;
 
 pub(super) struct Mover {

@@ -18,8 +18,9 @@ use crate::settings::TopicSettings;
 /// whole.
 const SEGMENTS_PER_LIMIT: u64 = 8;
 
-/// The limits of a topic make no segment smaller or younger than this.
+/// A topic's limit of size makes no segment smaller than this.
 const DERIVED_BYTES_MIN: u64 = 1024 * 1024;
+/// A topic's limit of age ends no segment that is younger than this.
 const DERIVED_AGE_MIN: Duration = Duration::from_secs(1);
 
 /// Returns the size of segments that a topic asks for.

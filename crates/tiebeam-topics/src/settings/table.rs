@@ -16,8 +16,9 @@ pub(super) const STORAGE: &str = "storage";
 pub(super) const WHEN_FULL: &str = "when.full";
 
 const MIB: u64 = 1024 * 1024;
-/// The largest values of Kafka's types.
+/// The largest value of Kafka's type `int`.
 const INT_MAX: u64 = i32::MAX as u64;
+/// The largest value of Kafka's type `long`.
 pub(super) const LONG_MAX: u64 = i64::MAX as u64;
 
 /// A setting of topics.

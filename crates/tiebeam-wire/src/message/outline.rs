@@ -3,8 +3,9 @@
 
 use super::probe::{Find, Kind, Part};
 
-/// How many parts of a type are visited, and how deep. The other parts count as hidden.
+/// How many parts of a type are visited. The other parts count as hidden.
 const PARTS_MAX: usize = 10_000;
+/// How deep the parts of a type are visited. Deeper parts count as hidden.
 const DEPTH_MAX: usize = 64;
 
 /// The structure of a type: its fields and variants with their names, in order. Names of types are not part of it.

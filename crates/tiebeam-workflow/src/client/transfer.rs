@@ -18,8 +18,9 @@ const RESTORE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a leader is asked to drop its copy. It does that by itself later.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The average number of instances in a piece, and the size at which a piece ends in any case.
+/// The average number of instances in a piece.
 const PIECE_INSTANCES: u32 = 128;
+/// The size at which a piece ends in any case.
 const PIECE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The size of the parts in which a snapshot enters the log.

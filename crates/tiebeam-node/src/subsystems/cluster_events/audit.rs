@@ -18,6 +18,7 @@ use tiebeam_world::{lock, now};
 /// summaries; otherwise a busy program would soon push all other events out of the store. Refusals have the same rate
 /// for themselves.
 const SINGLE_ENTRIES_PER_SECOND: u64 = 10;
+/// How many such requests in a row get an event each before that rate applies.
 const SINGLE_ENTRIES_BURST: u64 = 1_000;
 
 /// Turns audit entries into events.

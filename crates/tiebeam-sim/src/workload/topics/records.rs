@@ -16,6 +16,7 @@ use crate::workload::FinalState;
 pub(super) const ORDERS: Topic = Topic { name: "orders", partitions: 3 };
 /// The topic that deletes records after [`AGE_MS_MAX`].
 pub(super) const EVENTS: Topic = Topic { name: "events", partitions: 1 };
+/// How long [`EVENTS`] keeps its records.
 pub(super) const AGE_MS_MAX: u64 = 8_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
