@@ -18,7 +18,8 @@
 //! ```
 //!
 //! Only [`shared_data`] comes from the node: [`Handle::shared_data`](crate::Handle::shared_data).
-//! `docs/guides/clusters.md` says which of them fits which task.
+//! `docs/guides/clusters.md` says which of them fits which task, and `docs/guides/crdts-and-gossip.md` shows shared
+//! data.
 
 #[doc(inline)]
 pub use tiebeam_node::cluster::{

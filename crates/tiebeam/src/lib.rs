@@ -493,17 +493,27 @@ mod pages {
     #[doc = include_str!("../../../docs/guides/actors.md")]
     mod actors {}
 
-    #[cfg(all(feature = "graph", feature = "rabbitmq"))]
+    #[cfg(feature = "rabbitmq")]
     #[doc = include_str!("../../../docs/guides/bridges.md")]
     mod bridges {}
+
+    #[cfg(feature = "graph")]
+    #[doc = include_str!("../../../docs/guides/graph-databases.md")]
+    mod graph_databases {}
 
     #[cfg(feature = "node")]
     #[doc = include_str!("../../../docs/guides/models.md")]
     mod models {}
 
-    #[cfg(feature = "protobuf")]
     #[doc = include_str!("../../../docs/guides/clusters.md")]
     mod clusters {}
+
+    #[doc = include_str!("../../../docs/guides/crdts-and-gossip.md")]
+    mod crdts_and_gossip {}
+
+    #[cfg(feature = "protobuf")]
+    #[doc = include_str!("../../../docs/reference/messages.md")]
+    mod messages {}
 
     #[cfg(feature = "docker")]
     #[doc = include_str!("../../../docs/guides/containers.md")]
@@ -531,6 +541,15 @@ mod pages {
     #[cfg(feature = "protobuf")]
     #[doc = include_str!("../../../docs/guides/topics.md")]
     mod topics {}
+
+    #[doc = include_str!("../../../docs/guides/consumer-groups.md")]
+    mod consumer_groups {}
+
+    #[doc = include_str!("../../../docs/guides/queues.md")]
+    mod queues {}
+
+    #[doc = include_str!("../../../docs/guides/transactions.md")]
+    mod transactions {}
 
     #[doc = include_str!("../../../docs/guides/workflows.md")]
     mod workflows {}

@@ -20,7 +20,8 @@
 //! # }
 //! ```
 //!
-//! `docs/guides/topics.md` shows the same from a terminal and over HTTP.
+//! `docs/guides/topics.md` shows how to publish and read, also from a terminal and over HTTP. `consumer-groups.md`,
+//! `queues.md` and `transactions.md` in the same folder show the rest.
 
 #[doc(inline)]
 pub use tiebeam_node::topics::batch::{Header, PushError, Record};
