@@ -3,7 +3,7 @@
 #   make image
 #   docker-compose --file cluster/compose/docker-compose.yml up --detach
 #
-# The dashboard is at http://127.0.0.1:4000. README.md in the folder above says how to ask and change the cluster.
+# The dashboard is at http://127.0.0.1:4000. docs/operations/install.md says how to ask and change the cluster.
 
 x-node: &node
   image: ${TIEBEAM_IMAGE:-tiebeam:latest}
