@@ -165,10 +165,10 @@ macro_rules! operations {
 /// Declares an enum whose variants are the possible values of a parameter.
 macro_rules! choices {
     (
-        $(#[doc = $doc:literal])+
+        $(#[$attribute:meta])+
         pub enum $name:ident { $($(#[doc = $variant_doc:literal])+ $variant:ident = $text:literal,)+ }
     ) => {
-        $(#[doc = $doc])+
+        $(#[$attribute])+
         #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
         pub enum $name {
             $($(#[doc = $variant_doc])+ #[serde(rename = $text)] $variant,)+
