@@ -98,6 +98,7 @@ impl AnswerReader {
     /// # Errors
     /// Returns [`ErrorKind::NoAnswer`] if the connection ends, or is silent for a minute.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+        tiebeam_world::consume_budget().await;
         match tiebeam_world::timeout(PAUSE_MAX, self.body.next()).await {
             Ok(bytes) => bytes.transpose(),
             Err(_) => Err(self.ended(&format!("sent nothing for {PAUSE_MAX:?}"))),

@@ -68,6 +68,7 @@ impl Client {
         declaration: &'static Declaration,
     ) -> BoxFuture<'_, Result<AnswerReader, Error>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             let request = request.map_err(|error| Error::new(ErrorKind::Invalid, error.to_string()))?;
             AnswerReader::expect(self.request(request).await?, declaration).await
         })
@@ -80,6 +81,7 @@ impl Client {
     /// Returns an [`Error`] if there is no answer. An answer with an error status is an answer.
     pub fn request(&self, request: Request<Bytes>) -> BoxFuture<'_, Result<Response<AnswerReader>, Error>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             let Self { node, transport, timeout } = self;
             let answer = tiebeam_world::timeout(*timeout, transport.send(request)).await.map_err(|_| {
                 let message = format!("node {node} didn't answer within {timeout:?}, so a change may have been made");

@@ -219,7 +219,10 @@ impl AnswerBody {
             if let Some(bytes) = self.bytes.take().filter(|bytes| !bytes.is_empty()) {
                 return Ok(Some(bytes));
             }
-            let Some(answer) = self.answer else { return Ok(None) };
+            let Some(answer) = self.answer else {
+                tiebeam_world::consume_budget().await;
+                return Ok(None);
+            };
             let Piece { bytes, answer } = self.client.exchange(&ClientMessage::NextPiece { answer }).await?;
             (self.bytes, self.answer) = (Some(bytes), answer);
         }

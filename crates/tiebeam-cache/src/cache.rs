@@ -35,6 +35,7 @@ impl<K, V: Clone + Send + Sync + 'static> Cache<K, V> {
     where
         K: Borrow<Q>,
     {
+        tiebeam_world::consume_budget().await;
         Ok(self.table.get(Digest::of(key)?).await)
     }
 
@@ -55,6 +56,7 @@ impl<K, V: Clone + Send + Sync + 'static> Cache<K, V> {
     where
         K: Borrow<Q>,
     {
+        tiebeam_world::consume_budget().await;
         let key = Digest::of(key)?;
         if let Some(value) = self.table.get(key).await {
             return Ok(value);
@@ -89,6 +91,7 @@ impl<K, V: Clone + Send + Sync + 'static> Cache<K, V> {
     where
         K: Borrow<Q>,
     {
+        tiebeam_world::consume_budget().await;
         let keys = keys.into_iter().map(Digest::of).collect::<Result<Vec<_>, _>>()?;
         self.invalidations.send(&self.name, Some(&keys)).await
     }

@@ -114,7 +114,6 @@ impl<V: Clone + Send + Sync + 'static> Table<V> {
     }
 
     pub(crate) async fn get(&self, key: Digest) -> Option<V> {
-        tiebeam_world::consume_budget().await;
         let found = self.find(key).await;
         increment(if found.is_some() { &self.counts.hits } else { &self.counts.misses });
         found

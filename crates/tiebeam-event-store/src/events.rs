@@ -98,6 +98,7 @@ impl Events {
     }
 
     async fn check_version(&self) -> Result<(), StoreError> {
+        tiebeam_world::consume_budget().await;
         if self.topics.are_enabled_soon().await { Ok(()) } else { Err(StoreError::Version) }
     }
 }

@@ -73,6 +73,7 @@ impl Merge {
 }
 
 pub(crate) async fn page(topics: &EventTopics, request: ListEvents) -> Result<EventPage, QueryError> {
+    tiebeam_world::consume_budget().await;
     let ListEvents { since_ms, until_ms, kind, node, correlation, trace, limit, order, cursor, .. } = request;
     let (limit, order) = (limit.unwrap_or(PAGE_EVENTS_DEFAULT), order.unwrap_or(EventOrder::Newest));
     if !(1..=PAGE_EVENTS_MAX).contains(&limit) {
@@ -103,6 +104,7 @@ pub(crate) async fn page(topics: &EventTopics, request: ListEvents) -> Result<Ev
 }
 
 pub(crate) async fn follow(topics: &EventTopics, request: FollowEvents) -> Result<EventStream, QueryError> {
+    tiebeam_world::consume_budget().await;
     let FollowEvents { since_ms, kind, node, correlation, trace, cursor, .. } = request;
     let filter = Filter { since_ms, until_ms: None, kind, node, correlation, trace };
     let mut cursor = cursor.as_deref().map(parse_cursor).transpose()?;

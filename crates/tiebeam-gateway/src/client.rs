@@ -145,6 +145,7 @@ impl DeploymentClient {
     /// [`DeploymentCallError`](crate::DeploymentCallError), which says whether the call may have been handled. An HTTP
     /// status other than 2xx is an error of the worker.
     pub async fn call<R: DeserializeOwned>(&self, request: &(impl Serialize + Sync + ?Sized)) -> Result<R, Error> {
+        tiebeam_world::consume_budget().await;
         let body = serde_json::to_vec(request).map_err(|error| Error::Invalid {
             service: self.route.service.clone(),
             reason: format!("it can't be written as JSON: {error}"),
@@ -179,6 +180,7 @@ impl DeploymentClient {
     /// # Errors
     /// `Unknown` or `NoInstance`.
     pub async fn wait_for_instance(&self) -> Result<(), Error> {
+        tiebeam_world::consume_budget().await;
         if self.route.balancer.choose(b"").is_ok() {
             return Ok(());
         }
@@ -197,6 +199,7 @@ impl DeploymentClient {
 
     fn send(&self, request: Request) -> BoxFuture<'_, Result<(Instance, Response), Error>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             self.check_size(&request)?;
             let (route, deadline) = (&self.route, tiebeam_world::now() + self.timeout);
             let (mut tried, mut refusal, mut lost, mut losses) = (Vec::new(), None, None, 0);

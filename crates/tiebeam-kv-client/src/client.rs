@@ -132,6 +132,7 @@ impl Kv {
     /// Returns [`KvError`]. After [`KvError::Unreachable`] and [`KvError::Forgotten`] the outcome is unknown.
     pub fn txn<'a>(&'a self, txn: &'a Txn) -> BoxFuture<'a, Result<TxnReply, KvError>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             txn.validate()?;
             loop {
                 let request = self.begin_request().await?;

@@ -197,6 +197,7 @@ impl Settings {
         by: &'a str,
     ) -> BoxFuture<'a, Result<(u64, Option<Value>), SettingsError>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             check_path(path)?;
             let (node, at_ms) = (node.map(str::to_owned), tiebeam_world::wall_clock_ms());
             let with = |value: &Option<Value>| {
@@ -263,6 +264,7 @@ impl Settings {
     /// old schema then stays.
     pub fn set_schema<'a>(&'a self, path: &'a str, schema: Option<Value>) -> BoxFuture<'a, Result<(), SettingsError>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             check_path(path)?;
             let schemas = self.kv.table::<Schema>();
             let before = schemas.read(path).await?;

@@ -232,6 +232,7 @@ impl Client {
     /// # Errors
     /// [`TransportError`] if no node answers within `timeout`.
     pub async fn cluster_version(&self, timeout: Duration) -> Result<ClusterVersion, TransportError> {
+        tiebeam_world::consume_budget().await;
         self.transport.fetch_cluster_version(timeout).await
     }
 

@@ -72,6 +72,7 @@ impl Caller {
         read: impl FnOnce(&ModelSpec) -> Result<Request, ModelError>,
         options: CallOptions,
     ) -> Result<Answer, ModelError> {
+        tiebeam_world::consume_budget().await;
         let (began, is_fast) = (now(), options.priority == Priority::Fast);
         let time = options.timeout.unwrap_or(TIMEOUT_MAX);
         if time.is_zero() || time > TIMEOUT_MAX {

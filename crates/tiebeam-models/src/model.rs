@@ -63,6 +63,7 @@ impl Models {
     /// [`ModelErrorKind::NotFound`] if there is no such job, or it is older than 7 days.
     pub fn job<'a>(&'a self, id: &'a str, wait: Duration) -> BoxFuture<'a, Result<ModelJob, ModelError>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             let id = &JobId::parse(id)?;
             let (deadline, job) = (now() + wait, self.jobs.get(id).await?);
             while job.state == ModelJobState::Pending && now() < deadline {
@@ -122,6 +123,7 @@ impl Model {
     /// # Errors
     /// [`ModelError`]; of the kind [`ModelErrorKind::Overloaded`] at once if the answer would be too late.
     pub async fn call<R: DeserializeOwned>(&self, request: &(impl Serialize + Sync + ?Sized)) -> Result<R, ModelError> {
+        tiebeam_world::consume_budget().await;
         let answer = self.call_bytes(encode(request)?).await?;
         let unexpected = |error| ModelErrorKind::Invalid.because(format!("its answer has another type: {error}"));
         serde_json::from_slice(&answer).map_err(|error| unexpected(error).of_model(&self.name))
@@ -142,6 +144,7 @@ impl Model {
             embedding: Vec<f32>,
         }
         if texts.is_empty() {
+            tiebeam_world::consume_budget().await;
             return Ok(Vec::new());
         }
         let input: Vec<_> = texts.iter().map(AsRef::as_ref).collect();
@@ -155,6 +158,7 @@ impl Model {
     /// # Errors
     /// [`ModelError`]. After [`ModelErrorKind::Unavailable`] the job may run nevertheless.
     pub async fn submit(&self, request: &(impl Serialize + Sync + ?Sized)) -> Result<String, ModelError> {
+        tiebeam_world::consume_budget().await;
         self.submit_bytes(encode(request)?).await
     }
 
@@ -171,6 +175,7 @@ impl Model {
     #[doc(hidden)]
     pub fn submit_bytes(&self, request: Bytes) -> BoxFuture<'_, Result<String, ModelError>> {
         let submitted = async move {
+            tiebeam_world::consume_budget().await;
             let (jobs, name) = (&self.models.jobs, &self.name);
             let request = Request::for_model(&Declaration::get(&jobs.kv, name).await?.spec, request)?;
             jobs.submit(name, request.body).await.map(|id| id.to_string())

@@ -117,6 +117,7 @@ impl Pipeline {
     /// A mistake in a stage, or a worker that did not start. Nothing runs then.
     pub fn start(self, system: &System) -> BoxFuture<'_, Result<RunningPipeline, PipelineError>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             if let Some(error) = self.error {
                 return Err(error);
             }

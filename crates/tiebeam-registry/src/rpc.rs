@@ -217,6 +217,7 @@ impl Rpc {
         Q: Serialize,
         R: DeserializeOwned,
     {
+        tiebeam_world::consume_budget().await;
         let (mut plain, mut checked) = (None, None);
         let calls = nodes.into_iter().map(|node| {
             let format = self.format_for(node);
@@ -269,6 +270,9 @@ impl Rpc {
         request: Result<Bytes, RpcError>,
         timeout: Duration,
     ) -> Result<Bytes, RpcError> {
+        if request.is_err() {
+            tiebeam_world::consume_budget().await;
+        }
         let answer = Arc::clone(&self.node).request(node, Service::RPC, request?, timeout).await;
         let answer = answer.map_err(|error| RpcError::from_request(error, node, function.name))?;
         let answer = codec::decode::<Result<Bytes, Refusal>>(VERSION, &answer);

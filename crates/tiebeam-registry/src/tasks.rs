@@ -274,6 +274,7 @@ impl RemoteTasks {
 impl<R> RemoteTaskStream<R> {
     /// Waits for the next result, or returns `None` after the last one. Cancel safe.
     pub async fn next(&mut self) -> Option<Result<R, RemoteTaskError>> {
+        tiebeam_world::consume_budget().await;
         self.results.next().await
     }
 }

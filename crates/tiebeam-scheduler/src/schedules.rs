@@ -100,6 +100,7 @@ impl Schedules {
     /// [`ScheduleError`], for instance if `limit` isn't between 1 and 1,000.
     pub fn list<'a>(&'a self, after: &'a str, limit: u32) -> Outcome<'a, Vec<ScheduleView>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             if !(1..=PAGE_MAX).contains(&limit) {
                 return Err(ScheduleError::invalid("limit", format!("{limit} is not between 1 and {PAGE_MAX}")));
             }
@@ -120,7 +121,10 @@ impl Schedules {
     pub fn pause<'a>(&'a self, name: &'a str, note: &'a str) -> Outcome<'a, ScheduleView> {
         if note.len() > REASON_BYTES_MAX {
             let reason = format!("it has {} bytes, and the limit is {REASON_BYTES_MAX}", note.len());
-            return Box::pin(async { Err(ScheduleError::invalid("note", reason)) });
+            return Box::pin(async {
+                tiebeam_world::consume_budget().await;
+                Err(ScheduleError::invalid("note", reason))
+            });
         }
         self.repeat(name, move |now_ms| self.try_set_pause(name, Some(note), now_ms).boxed()).boxed()
     }
@@ -184,6 +188,7 @@ impl Schedules {
         name: &str,
         attempt: impl Fn(i64) -> Outcome<'a, Option<T>>,
     ) -> Result<T, ScheduleError> {
+        tiebeam_world::consume_budget().await;
         let deadline = tiebeam_world::now() + CHANGE_TIMEOUT;
         loop {
             let error = match self.context.cluster.clock().verified_now_ms() {

@@ -156,6 +156,7 @@ impl Topics {
     /// # Errors
     /// [`TopicError`].
     pub async fn create_with(&self, topic: NewTopic) -> Result<TopicMeta, TopicError> {
+        tiebeam_world::consume_budget().await;
         self.inner.admin.create(topic).await
     }
 
@@ -165,6 +166,7 @@ impl Topics {
     /// # Errors
     /// [`TopicError`].
     pub async fn alter(&self, topic: &str, retention: Retention) -> Result<TopicMeta, TopicError> {
+        tiebeam_world::consume_budget().await;
         self.inner.admin.alter(topic, retention).await
     }
 
@@ -177,6 +179,7 @@ impl Topics {
     /// # Errors
     /// [`TopicError`], also if the topic has more partitions than that.
     pub async fn add_partitions(&self, topic: &str, partitions: u32) -> Result<TopicMeta, TopicError> {
+        tiebeam_world::consume_budget().await;
         self.inner.admin.add_partitions(topic, partitions).await
     }
 
@@ -187,6 +190,7 @@ impl Topics {
     /// [`TopicError`]. [`TopicError::Unavailable`] also if the topic is deleted, but most replicas of one of its
     /// partitions haven't confirmed that.
     pub async fn delete(&self, topic: &str) -> Result<(), TopicError> {
+        tiebeam_world::consume_budget().await;
         let deleted = self.inner.admin.delete(topic).await;
         // Also after an error: the topic may be gone, by this call or by an interrupted one.
         deleted.and(self.delete_queues(topic).await)
@@ -197,6 +201,7 @@ impl Topics {
     /// # Errors
     /// [`TopicError::NotFound`], [`TopicError::Unavailable`].
     pub async fn find(&self, topic: &str) -> Result<TopicMeta, TopicError> {
+        tiebeam_world::consume_budget().await;
         check_name_length(topic)?;
         let found = self.inner.admin.topic(topic).await.map_err(|error| TopicError::Unavailable(error.0))?;
         found.ok_or_else(|| TopicError::NotFound(topic.to_owned()))
@@ -208,6 +213,7 @@ impl Topics {
     /// # Errors
     /// [`TopicError::NotFound`], [`TopicError::Unavailable`].
     pub async fn find_latest(&self, topic: &str) -> Result<TopicMeta, TopicError> {
+        tiebeam_world::consume_budget().await;
         check_name_length(topic)?;
         let found = self.inner.admin.latest_topic(topic).await.map_err(|error| TopicError::Unavailable(error.0))?;
         found.ok_or_else(|| TopicError::NotFound(topic.to_owned()))
@@ -219,6 +225,7 @@ impl Topics {
     /// [`OpenError`]; nothing was done then.
     #[doc(hidden)]
     pub async fn named_producer(&self, topic: &str, name: &str, config: ProducerConfig) -> Result<Producer, OpenError> {
+        tiebeam_world::consume_budget().await;
         Producer::open_on_node(self.inner.client.clone(), self.inner.admin.clone(), topic, name, config).await
     }
 

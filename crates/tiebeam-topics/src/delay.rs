@@ -80,6 +80,7 @@ impl Topics {
         delay: Duration,
     ) -> BoxFuture<'a, Result<(), PublishError>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             if delay > DELAY_MAX {
                 return Err(PublishError::Delay(delay));
             }

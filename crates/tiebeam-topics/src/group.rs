@@ -233,6 +233,7 @@ impl Topics {
         handler: Handler,
         followers_max: usize,
     ) -> Result<Consumption, ConsumeError> {
+        tiebeam_world::consume_budget().await;
         check_name(group)?;
         let dead_letters = options.dead_letter_topic.clone().unwrap_or_else(|| dead_letter_topic(topic, group));
         if dead_letters.len() > TOPIC_NAME_BYTES_MAX {

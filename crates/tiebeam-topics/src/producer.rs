@@ -359,6 +359,7 @@ impl Producer {
     /// # Errors
     /// [`SendError`]; the record was not accepted then.
     pub async fn send_to(&self, partition: u32, record: Record) -> Result<(), SendError> {
+        tiebeam_world::consume_budget().await;
         let size = self.inner.context.rules.check(&record)?;
         self.check_schema(&record).await?;
         self.enqueue(partition, record, size, None).await
@@ -370,6 +371,7 @@ impl Producer {
     /// # Errors
     /// [`SendError`]; the record was not accepted then.
     pub async fn send_with_receipt(&self, partition: Option<u32>, record: Record) -> Result<Receipt, SendError> {
+        tiebeam_world::consume_budget().await;
         self.inner.context.rules.check(&record)?;
         self.check_schema(&record).await?;
         self.send_checked(partition, record).await
@@ -427,6 +429,7 @@ impl Producer {
     /// # Errors
     /// [`ProducerError`] of the first partition that takes no more; others may hold more than is known then.
     pub async fn flush(&self) -> Result<(), ProducerError> {
+        tiebeam_world::consume_budget().await;
         // So that no partition lingers while an earlier one is awaited.
         self.send_now();
         let senders: Vec<&PartitionSender> = self.inner.senders.iter().filter_map(|sender| sender.get()).collect();
@@ -442,6 +445,7 @@ impl Producer {
     /// # Errors
     /// [`SendError::NoPartition`], or [`SendError::Stopped`] if the partition would not open.
     pub async fn appended(&self, partition: u32) -> Result<u64, SendError> {
+        tiebeam_world::consume_budget().await;
         let sender = self.sender(partition).ok_or(SendError::NoPartition(partition))?;
         Ok(sender.appended().await?)
     }

@@ -115,6 +115,7 @@ impl Queue {
 
     /// Refuses a name that no queue can have, and a cluster that has no queues yet.
     async fn check(&self) -> Result<(), QueueError> {
+        tiebeam_world::consume_budget().await;
         check_name(&self.name).map_err(|_| {
             let allowed = format!("1 to {GROUP_NAME_BYTES_MAX} letters, digits, dots, hyphens or underscores");
             QueueError::Invalid(format!("queue name {:?} is not valid: {allowed}", self.name))

@@ -159,6 +159,7 @@ impl Publication<'_> {
     /// # Errors
     /// [`PublishError`] says whether the value may be kept nevertheless.
     pub async fn delay(self, delay: Duration) -> Result<(), PublishError> {
+        tiebeam_world::consume_budget().await;
         self.topics.publish_delayed(self.topic, self.record?, delay).await
     }
 }
@@ -168,6 +169,9 @@ impl<'a> IntoFuture for Publication<'a> {
     type IntoFuture = BoxFuture<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move { self.topics.publish(self.topic, self.record?).await })
+        Box::pin(async move {
+            tiebeam_world::consume_budget().await;
+            self.topics.publish(self.topic, self.record?).await
+        })
     }
 }

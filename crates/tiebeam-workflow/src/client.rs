@@ -205,6 +205,7 @@ impl Workflows {
         earliest_ms: i64,
     ) -> BoxFuture<'_, Vec<Result<Started, StartError>>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             let count = instances.len();
             let mut by_partition: BTreeMap<u32, Vec<(usize, NewInstance)>> = BTreeMap::new();
             for (at, new) in instances.into_iter().enumerate() {
@@ -345,6 +346,7 @@ impl Workflows {
     async fn propose_encoded(&self, partition: u32, command: Bytes) -> Result<Reply, WorkflowsError> {
         if command.len() > COMMAND_BYTES_MAX {
             // The partition would refuse it too, if it could be sent.
+            tiebeam_world::consume_budget().await;
             let (size, max) = (command.len() as u64, COMMAND_BYTES_MAX as u64);
             return Ok(Reply::Refused(Refusal::Size { what: "request".to_owned(), size, min: 0, max }));
         }
@@ -393,6 +395,7 @@ impl Workflows {
     ) -> BoxFuture<'a, Result<Answer, WorkflowsError>> {
         Box::pin(async move {
             let Some(route) = self.routes.get(partition as usize) else {
+                tiebeam_world::consume_budget().await;
                 let answer = format!("there are {PARTITIONS} partitions, from 0");
                 return Err(WorkflowsError::Unexpected { partition, answer });
             };

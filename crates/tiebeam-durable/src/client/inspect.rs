@@ -26,6 +26,7 @@ impl DurableActors {
     /// Returns up to `limit` actors of a kind whose keys follow `after`, in order. Only the page after the last is empty.
     pub fn list<'a>(&'a self, kind: &'a str, after: &'a str, limit: u32) -> Answer<'a, Vec<ActorSummary>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             check_page(kind, limit)?;
             check_cursor(after)?;
             let parts = self.query_all(Query::List { kind: kind.to_owned(), after: after.to_owned(), limit }).await?;
@@ -43,6 +44,7 @@ impl DurableActors {
         rows_after: Option<&'a str>,
     ) -> Answer<'a, Option<ActorView>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             let (actor, rows_after) = (ActorId::new(kind, key), rows_after.map(str::to_owned));
             actor.check().map_err(DurableError::Invalid)?;
             check_cursor(rows_after.as_deref().unwrap_or_default())?;
@@ -52,15 +54,17 @@ impl DurableActors {
 
     /// Deletes an actor with its state, rows, events, timers and waiting messages. Returns whether it had any.
     pub fn delete<'a>(&'a self, kind: &'a str, key: &'a str) -> Answer<'a, bool> {
-        Box::pin(
-            async move { parse(self.request_actor(ActorId::new(kind, key), Action::Delete, None, CALL_TIMEOUT).await) },
-        )
+        Box::pin(async move {
+            tiebeam_world::consume_budget().await;
+            parse(self.request_actor(ActorId::new(kind, key), Action::Delete, None, CALL_TIMEOUT).await)
+        })
     }
 
     /// Returns up to `limit` dead letters of a kind whose ids follow `after`, in order. Only the page after the last is
     /// empty.
     pub fn dead_letters<'a>(&'a self, kind: &'a str, after: u64, limit: u32) -> Answer<'a, Vec<DeadLetter>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             check_page(kind, limit)?;
             let query = Query::DeadLetters { kind: kind.to_owned(), first: after.saturating_add(1), limit };
             Ok(merge(self.query_all(query).await?, limit, |letter: &DeadLetter| letter.id))
@@ -79,6 +83,7 @@ impl DurableActors {
 
     fn resolve<'a>(&'a self, kind: &'a str, id: u64, retries: bool) -> Answer<'a, ()> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             check_page(kind, 1)?;
             let (number, partition) = (id / u64::from(PARTITIONS), (id % u64::from(PARTITIONS)) as u32);
             let request = Request::Resolve { kind: kind.to_owned(), number, retries };

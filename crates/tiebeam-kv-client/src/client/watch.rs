@@ -33,6 +33,7 @@ impl Kv {
     /// Returns [`KvError`] if `after` is none and the current revision can't be read.
     pub fn watch(&self, keys: Keys, after: Option<Revision>) -> BoxFuture<'_, Result<Watch, KvError>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             let seen = match after {
                 Some(after) => after,
                 None => self.revision().await?,

@@ -52,6 +52,7 @@ impl Kv {
         &self,
         act: impl for<'a> Fn(&'a mut Transaction) -> BoxFuture<'a, Result<T, E>> + Send + Sync,
     ) -> Result<(T, Revision), E> {
+        tiebeam_world::consume_budget().await;
         let mut retries = RetryBackoff::default();
         loop {
             let mut rows = self.begin_transaction();

@@ -49,6 +49,10 @@ async fn task_that_repeats_an_operation_on_a_stopped_node_yields() {
     let mut members = cluster.subscribe();
     let mut quorum = cluster.watch_quorum_status();
     let mut instances = cluster.services().events("service").unwrap();
+    let settings = handle.settings();
+    let queue = handle.topics().queue("topic", "no name");
+    let model = handle.model("no name");
+    let long_name = "n".repeat(100_000);
     node.stop().await;
 
     let mut spinning = Vec::new();
@@ -87,6 +91,33 @@ async fn task_that_repeats_an_operation_on_a_stopped_node_yields() {
         members.next();
         quorum.next();
         instances.next();
+        cluster.rpc().multicall(Vec::<NodeId>::new(), &FUNCTION, &(), SECOND);
+        handle.kv().put("", "value");
+        settings.set(None, "no path", None, "test");
+        settings.set_schema("no path", None);
+        handle.topics().find(&long_name);
+        handle.topics().config(&long_name);
+        handle.topics().settings(&long_name);
+        handle.topics().create("no name", 0);
+        handle.topics().publish_delayed("topic", Record::new("value"), Duration::MAX);
+        handle.topics().transactional_producer("id", Duration::ZERO);
+        queue.status();
+        queue.delete();
+        handle.workflows().start_many(Vec::new());
+        handle.workflows().counts_of(u32::MAX);
+        handle.workflows().deploy("no name", "{}");
+        handle.workflows().start_deployed("instance", "name", None, "no JSON");
+        handle.workflows().take_task("activity", "worker", Duration::ZERO);
+        handle.schedules().list("", 0);
+        handle.schedules().pause("schedule", &long_name);
+        handle.durable_actors().list("kind", "", 0);
+        handle.durable_actors().show(&long_name, "key", None, None);
+        handle.durable_actors().delete(&long_name, "key");
+        handle.durable_actors().dead_letters("kind", 0, 0);
+        handle.durable_actors().retry_dead_letter(&long_name, 0);
+        handle.events().flush();
+        model.embed(&[""; 0]);
+        model.submit("request");
     }
     assert_eq!(spinning, [""; 0]);
 }

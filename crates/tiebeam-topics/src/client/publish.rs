@@ -265,6 +265,7 @@ impl Topics {
         topic: &str,
         records: Vec<(Option<u32>, Record)>,
     ) -> Result<Vec<Result<Position, PublishError>>, PublishError> {
+        tiebeam_world::consume_budget().await;
         let entry = self.entry(topic).await?;
         let now = self.timestamp_ms().await?;
         let timestamps = TimestampLimits::of(&entry.settings, || now);

@@ -145,6 +145,7 @@ impl Topics {
         options: &'a ReadOptions,
     ) -> BoxFuture<'a, Result<Page, ReadError>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             match self.read_page(topic, cursor, options, Offline::Skip).await {
                 // There is nothing to delay, and the partition may be about to return.
                 Err(ReadError::Unavailable { reason, .. }) if reason == OFFLINE && options.wait.is_zero() => {

@@ -17,6 +17,7 @@ impl Topics {
         topic: NewTopic,
         settings: SettingChanges,
     ) -> Result<Arc<TopicEntry>, TopicError> {
+        tiebeam_world::consume_budget().await;
         self.inner.admin.create_with_settings(topic, settings, Mode::Apply).await
     }
 
@@ -25,6 +26,7 @@ impl Topics {
     /// # Errors
     /// [`TopicError`]; [`TopicError::Setting`] if a setting can't take effect.
     pub async fn alter_settings(&self, topic: &str, changes: SettingChanges) -> Result<Arc<TopicEntry>, TopicError> {
+        tiebeam_world::consume_budget().await;
         self.inner.admin.alter_settings(topic, changes, Mode::Apply).await
     }
 
@@ -33,6 +35,7 @@ impl Topics {
     /// # Errors
     /// [`TopicError::NotFound`], [`TopicError::Unavailable`].
     pub async fn config(&self, topic: &str) -> Result<TopicConfig, TopicError> {
+        tiebeam_world::consume_budget().await;
         check_name_length(topic)?;
         let found = self.inner.admin.latest_entry(topic).await.map_err(|error| TopicError::Unavailable(error.0))?;
         found.map(|entry| entry.config.clone()).ok_or_else(|| TopicError::NotFound(topic.to_owned()))
@@ -43,6 +46,7 @@ impl Topics {
     /// # Errors
     /// [`TopicError::NotFound`], [`TopicError::Unavailable`].
     pub async fn settings(&self, topic: &str) -> Result<Arc<TopicSettings>, TopicError> {
+        tiebeam_world::consume_budget().await;
         Ok(Arc::clone(&self.entry(topic).await?.settings))
     }
 

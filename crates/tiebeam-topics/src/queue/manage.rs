@@ -26,6 +26,7 @@ impl Queue {
     /// changed options may apply only in some partitions. Calling this again does the rest.
     pub fn create(&self, options: QueueOptions) -> BoxFuture<'_, Result<(), QueueError>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             let lease_ms = lease_ms(options.lease)?;
             let deliveries_max =
                 options.deliveries_max.map(|max| within("limit of deliveries", max, 1..=DELIVERIES_MAX));

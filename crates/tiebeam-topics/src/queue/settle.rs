@@ -100,6 +100,7 @@ impl Queue {
     /// [`QueueError`]; [`QueueError::Stale`] if leases have ended.
     pub fn settle<'a>(&'a self, receipts: &'a [Receipt], outcome: Outcome) -> BoxFuture<'a, Result<(), QueueError>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             within("number of receipts", receipts.len(), 1..=JOBS_MAX)?;
             let settlement = outcome.checked()?;
             self.check().await?;

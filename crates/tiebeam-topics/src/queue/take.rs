@@ -43,6 +43,7 @@ impl Queue {
     /// [`QueueError`]; [`QueueError::Unavailable`] only if no other partition has a job.
     pub fn take(&self, options: TakeOptions) -> BoxFuture<'_, Result<Vec<Job>, QueueError>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             let count = within("number of jobs", options.jobs_max, 1..=JOBS_MAX)?;
             let deadline = now() + within("wait", options.wait, Duration::ZERO..=WAIT_MAX)?;
             let lease_ms = lease_ms(options.lease)?;

@@ -104,6 +104,7 @@ impl Queue {
 
     fn start_worker(&self, options: WorkOptions, handler: Handler) -> BoxFuture<'_, Result<Worker, QueueError>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             within("concurrency", options.concurrency, 1..=JOBS_MAX)?;
             options
                 .delays

@@ -65,6 +65,7 @@ impl Topics {
         timeout: Duration,
     ) -> BoxFuture<'a, Result<TransactionalProducer, TransactionError>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             let coordinator = self.transaction_coordinator(None);
             let producer = retry(|| coordinator.begin_epoch(id, timeout, None)).await?;
             let (id, sequences) = (id.to_owned(), BTreeMap::new());
@@ -79,6 +80,7 @@ impl TransactionalProducer {
     /// # Errors
     /// [`TransactionError`].
     pub async fn begin(&mut self) -> Result<Transaction<'_>, TransactionError> {
+        tiebeam_world::consume_budget().await;
         self.settle().await?;
         Ok(Transaction {
             producer: self,
@@ -192,6 +194,7 @@ impl Transaction<'_> {
         records: Vec<(Option<u32>, Record)>,
     ) -> BoxFuture<'a, Result<Vec<Position>, TransactionError>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             self.begin_step()?;
             let entry = self.producer.coordinator.topics.entry(topic).await?;
             self.producer.coordinator.topics.check_schemas(&entry, &records).await?;
@@ -228,6 +231,7 @@ impl Transaction<'_> {
         cursor: &'a Cursor,
     ) -> BoxFuture<'a, Result<(), TransactionError>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             self.begin_step()?;
             let TransactionalProducer { coordinator, id, producer, is_clean, .. } = &mut *self.producer;
             let entry = coordinator.topics.entry(topic).await?;

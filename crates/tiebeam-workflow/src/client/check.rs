@@ -39,6 +39,7 @@ impl Workflows {
     /// [`DeployError::Invalid`] with all problems, among them each binding that is missing; or an error that is worth
     /// another try.
     pub async fn check_definition(&self, name: &str, source: &str) -> Result<String, DeployError> {
+        tiebeam_world::consume_budget().await;
         let bindings = match self.bindings.as_ref().filter(|_| uses_bindings(source)) {
             Some(store) => store.bindings().await.map_err(DeployError::Unchecked)?,
             None => Arc::<Bindings>::default(),

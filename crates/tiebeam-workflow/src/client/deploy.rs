@@ -160,6 +160,7 @@ impl Workflows {
     /// # Errors
     /// [`DeployError`]; [`DeployError::is_retryable`] says whether another try can help.
     pub async fn deploy(&self, name: &str, source: &str) -> Result<Deployed, DeployError> {
+        tiebeam_world::consume_budget().await;
         if let Some(problem) = name_problem(name) {
             return Err(DeployError::Name(problem));
         }
@@ -274,6 +275,7 @@ impl Workflows {
         mut attributes: Attributes,
     ) -> BoxFuture<'a, Result<(Started, u32), StartDeployedError>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             let bad_input = |reason| StartDeployedError::Input { id: id.to_owned(), reason };
             let parsed = crate::execution::parse(&input).map_err(bad_input)?;
             let not_deployed = || StartDeployedError::NotDeployed { name: name.to_owned(), version };

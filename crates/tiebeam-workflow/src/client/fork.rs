@@ -105,6 +105,7 @@ impl Workflows {
         input: Option<Bytes>,
     ) -> BoxFuture<'a, Result<Started, ForkError>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             if event > 1 && input.is_some() {
                 return Err(ForkError::Input);
             }

@@ -148,6 +148,7 @@ impl Workflows {
         outcome: TaskOutcome,
     ) -> BoxFuture<'a, Result<DryRun, DryRunError>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             dry_run::check(&outcome)?;
             let (details, journal) = self.details_and_journal(id).await?;
             if details.version == 0 {

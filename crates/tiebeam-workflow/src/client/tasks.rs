@@ -48,6 +48,7 @@ impl Workflows {
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Option<TakenTask>, OperateError>> {
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             let start = tiebeam_world::now();
             loop {
                 let left = timeout.saturating_sub(tiebeam_world::now().since(start));
@@ -126,6 +127,7 @@ impl Workflows {
     /// # Errors
     /// [`OperateError::NoTask`] if no instance waits for the task.
     pub async fn report_task(&self, token: &str, report: TaskReport) -> Result<(), OperateError> {
+        tiebeam_world::consume_budget().await;
         let no_task = || OperateError::NoTask(token.to_owned());
         let (id, _) = token.rsplit_once('/').ok_or_else(no_task)?;
         let at_ms = self.timestamp_ms(partition_of(id)).await?;

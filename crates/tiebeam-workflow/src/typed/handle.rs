@@ -116,6 +116,7 @@ impl<O> WorkflowHandle<O> {
     /// # Errors
     /// [`OperateError`]
     pub async fn signal<T: Serialize>(&self, signal: &Signal<T>, payload: &T) -> Result<(), OperateError> {
+        tiebeam_world::consume_budget().await;
         let payload = json::encode(payload).map_err(|reason| OperateError::Payload { id: self.id.clone(), reason })?;
         self.workflows.signal(&self.id, signal.name(), payload).await
     }

@@ -100,6 +100,7 @@ impl<I: Serialize, O: 'static> StartTarget<&I, Direct> for Workflow<I, O> {
         let (mut handle, input) = (workflows.handle(self, id), json::encode(input));
         let (id, name, is_deployed) = (id.to_owned(), self.name(), self.is_deployed());
         Box::pin(async move {
+            tiebeam_world::consume_budget().await;
             let invalid =
                 |why| StartError::Invalid { id: id.clone(), reason: format!("input can't be written as JSON: {why}") };
             let input = input.map_err(invalid)?;
