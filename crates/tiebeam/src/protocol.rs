@@ -156,9 +156,23 @@ pub trait Entries<A: Actor> {
 /// # Errors
 /// [`CallError::Overloaded`] if the cast would have to wait.
 pub fn try_now(mut cast: BoxCast<'_>) -> Result<(), CallError> {
+    // A cast also yields when the caller's budget is used up, which must not look like a full mailbox.
+    let _budget = tiebeam_world::TurnBudget::enter();
     let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
     match cast.as_mut().poll(&mut cx) {
         std::task::Poll::Ready(()) => Ok(()),
         std::task::Poll::Pending => Err(CallError::Overloaded),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn cast_that_only_spends_budget_is_never_overloaded() {
+        for _ in 0..1_000 {
+            assert_eq!(try_now(Box::pin(tiebeam_world::consume_budget())), Ok(()));
+        }
     }
 }
