@@ -82,7 +82,12 @@ impl Watch {
     async fn catch_up(&mut self) -> Result<(), KvError> {
         let query = Query::Changes { keys: Some(self.keys.clone()), after: self.seen, waits: self.is_behind };
         let answer = self.kv.client.query_stale(&self.kv.route, &encode(&query), TIMEOUT).await;
-        let Ok(Some(answer)) = answer else { return Ok(()) };
+        let answer = match answer {
+            Ok(Some(answer)) => answer,
+            // Each further attempt would be refused at once.
+            Err(error) if error.is_too_large() => return Err(error.into()),
+            Ok(None) | Err(_) => return Ok(()),
+        };
         match decode(&answer)? {
             QueryReply::Changes { upto, changes } => {
                 (self.seen, self.ready) = (upto, changes.into());
