@@ -7,16 +7,20 @@ use std::cell::Cell;
 use std::marker::PhantomData;
 use std::task::{Context, Poll};
 
+use tokio::task::coop;
+
 /// How many operations a turn may finish without yielding. Tokio allows a task as many.
 const OPERATIONS_MAX: u8 = 128;
 
-/// How many operations are then refused. More than one, so that all branches of a `select!` yield. Not all, because a
-/// handler that blocks on a future polls it again within the same turn.
+/// How many operations are then refused. More than one, so that all branches of a `select!` yield. Not all, because code
+/// that blocks on a future polls it again before the budget is filled.
 const REFUSALS_MAX: u8 = 32;
 
 thread_local! {
     /// The operations and refusals of the current turn; `None` outside of the workers.
     static SPENT: Cell<Option<u8>> = const { Cell::new(None) };
+    /// The refusals since an operation of a task last proceeded.
+    static TASK_REFUSALS: Cell<u8> = const { Cell::new(0) };
 }
 
 /// Replaces tokio's budget on this thread until it is dropped.
@@ -56,15 +60,34 @@ pub fn consume_budget() -> impl Future<Output = ()> + Send {
 
 /// As [`consume_budget`], for futures that are written by hand.
 pub fn poll_budget(cx: &mut Context<'_>) -> Poll<()> {
-    let Some(spent) = SPENT.get() else {
-        return tokio::task::coop::poll_proceed(cx).map(|proceed| proceed.made_progress());
+    let may_proceed = match SPENT.get() {
+        Some(spent) => spend_of_turn(spent),
+        None => spend_of_task(cx),
     };
-    SPENT.set(Some((spent + 1) % (OPERATIONS_MAX + REFUSALS_MAX)));
-    if spent < OPERATIONS_MAX {
+    if may_proceed {
         return Poll::Ready(());
     }
     cx.waker().wake_by_ref();
     Poll::Pending
+}
+
+fn spend_of_turn(spent: u8) -> bool {
+    SPENT.set(Some((spent + 1) % (OPERATIONS_MAX + REFUSALS_MAX)));
+    spent < OPERATIONS_MAX
+}
+
+fn spend_of_task(cx: &mut Context<'_>) -> bool {
+    // Tokio's own refusal wakes the caller only after the task has yielded, which one that blocks never does.
+    if coop::has_budget_remaining()
+        && let Poll::Ready(proceed) = coop::poll_proceed(cx)
+    {
+        proceed.made_progress();
+        TASK_REFUSALS.set(0);
+        return true;
+    }
+    let refusals = (TASK_REFUSALS.get() + 1) % (REFUSALS_MAX + 1);
+    TASK_REFUSALS.set(refusals);
+    refusals == 0
 }
 
 #[cfg(test)]
@@ -92,5 +115,13 @@ mod tests {
         let _budget = TurnBudget::enter();
         operations_until_yield();
         assert!((0..REFUSALS_MAX).any(|_| consume_budget().now_or_never().is_some()));
+    }
+
+    /// Fails if a program that blocks on an operation within a task would wait for ever.
+    #[tokio::test]
+    async fn task_yields_when_its_budget_is_spent_but_continues_if_it_blocks() {
+        assert!(operations_until_yield() <= 128);
+        assert!((0..REFUSALS_MAX).any(|_| consume_budget().now_or_never().is_some()));
+        assert_eq!(operations_until_yield(), 0);
     }
 }

@@ -95,6 +95,7 @@ impl Lease {
     /// Waits until the lease has ended, or may have ended because the store can't be reached. From then on, the
     /// attached keys may belong to someone else.
     pub async fn ended(&self) {
+        tiebeam_world::consume_budget().await;
         // The sender is gone only when the runtime shuts down.
         let _ = self.has_ended.clone().wait_for(|ended| *ended).await;
     }

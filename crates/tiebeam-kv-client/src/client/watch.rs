@@ -50,7 +50,8 @@ impl Watch {
     /// # Errors
     /// Returns [`KvError::Compacted`] if changes were dropped before this watch could read them; the next call
     /// continues with those that are known. It returns the same error if the store was restored from an older backup
-    /// and has not reached the revision that this watch has seen. What was read before may then be gone.
+    /// and has not reached the revision that this watch has seen. What was read before may then be gone. Returns
+    /// [`KvError::TooLarge`] if the watched keys don't fit into a request.
     pub async fn next(&mut self) -> Result<Changes, KvError> {
         self.next_changes().await
     }

@@ -68,6 +68,7 @@ impl<T: DeserializeOwned + Clone> SettingWatch<T> {
     /// yet, the default is returned.
     pub async fn next(&mut self) -> T {
         loop {
+            tiebeam_world::consume_budget().await;
             if let Some(changes) = &mut self.changes {
                 // The sender lives as long as any of its receivers.
                 let _ = changes.changed().await;

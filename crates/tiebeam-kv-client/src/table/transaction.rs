@@ -88,6 +88,7 @@ impl Transaction {
     /// # Errors
     /// Returns [`TableError`].
     pub async fn read<R: Row>(&mut self, key: &str) -> Result<Option<R>, TableError> {
+        tiebeam_world::consume_budget().await;
         let key = row_key::<R>(key);
         let value = self.get(&key).await?;
         value.map(|value| decode(&key, &value)).transpose()

@@ -101,3 +101,12 @@ async fn watch_reports_compacted_changes_and_continues() {
     let seen: Vec<u64> = receive_revisions(&mut watch, 2).await.into_iter().map(|(revision, _)| revision).collect();
     assert_eq!(seen, [4, 5]);
 }
+
+/// Fails if the watch repeats a request that is refused at once, for ever.
+#[tokio::test(flavor = "multi_thread")]
+async fn watch_of_keys_that_fit_no_request_fails() {
+    let store = Store::start().await;
+    let mut watch = store.kv.watch(Keys::Prefix("k".repeat(32 << 20)), Some(Revision(0))).await.unwrap();
+    let next = tiebeam_world::timeout(std::time::Duration::from_secs(30), watch.next()).await.unwrap();
+    assert!(matches!(next, Err(tiebeam_kv::KvError::TooLarge { .. })), "{next:?}");
+}
