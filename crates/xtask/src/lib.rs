@@ -3,8 +3,10 @@
 //! A rule is a pure function from a [`Tree`] (paths and texts) to [`Finding`]s, so that its test hands it a small tree
 //! that breaks the rule. Only [`Tree::read`] and the command itself do input and output.
 
+mod exports;
 mod finding;
 pub mod lint;
+pub mod release;
 pub mod surface;
 pub mod tidy;
 mod tree;

@@ -7,14 +7,15 @@ use std::process::{Command, ExitCode};
 
 use anyhow::{Context, ensure};
 use xtask::surface::{self, Surface};
-use xtask::{Finding, Tree, lint, tidy};
+use xtask::{Finding, Tree, lint, release, tidy};
 
-const USAGE: &str = "usage: cargo xtask tidy | lint | policy | surface [--write]
+const USAGE: &str = "usage: cargo xtask tidy | lint | policy | surface [--write] | release COMMIT
 
   tidy     layers, import cycles, names, leftovers, lengths, links, indexes: everything in crates/xtask/src/tidy
   lint     ruff, mypy, shellcheck, and clippy in testbed/, on all files but those in crates/xtask/unlinted.txt
   policy   licences, bans, sources and duplicates of the dependencies, as deny.toml states them
-  surface  after `make doc`: the crate tiebeam documents what its public-items.txt lists; --write updates that list";
+  surface  after `make doc`: the crate tiebeam documents what its public-items.txt lists; --write updates that list
+  release  writes the lists and the generated programs of testbed/releases/COMMIT from the sources as they are now";
 
 /// Where `scripts/setup-lints.sh` installs the linters.
 const LINTERS: &str = "target/tools/lints";
@@ -28,6 +29,7 @@ fn main() -> ExitCode {
         ["policy"] => check_policy(&root),
         ["surface"] => check_surface(&root),
         ["surface", "--write"] => write_surface(&root).and_then(|()| check_surface(&root)),
+        ["release", commit] => write_release(&root, commit).map(|()| true),
         ["help" | "--help" | "-h"] => {
             println!("{USAGE}");
             return ExitCode::SUCCESS;
@@ -137,6 +139,16 @@ fn read_surface(root: &Path) -> anyhow::Result<Surface> {
     let is_complete = docs.join(surface::START).exists() && docs.join("tiebeam_node").exists();
     ensure!(is_complete, "{} lacks the workspace's documentation: run `make doc`", docs.display());
     Ok(Surface::read(|page| fs::read_to_string(docs.join(page)).ok()))
+}
+
+fn write_release(root: &Path, commit: &str) -> anyhow::Result<()> {
+    let folder = root.join(release::FOLDER).join(commit);
+    ensure!(!folder.join(release::ITEMS).exists(), "{commit} has its files already, and they are never changed");
+    fs::create_dir_all(folder.join("programs")).with_context(|| format!("cannot create {}", folder.display()))?;
+    for (name, text) in release::files(&Tree::read(root)?) {
+        fs::write(folder.join(name), text).with_context(|| format!("cannot write {name} in {}", folder.display()))?;
+    }
+    Ok(())
 }
 
 fn target_dir(root: &Path) -> PathBuf {

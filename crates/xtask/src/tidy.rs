@@ -3,6 +3,7 @@
 mod adr;
 mod coined_words;
 mod cycles;
+mod exhaustive;
 mod indexes;
 mod layers;
 mod leftovers;
@@ -25,6 +26,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
         names::check,
         coined_words::check,
         packages::check,
+        exhaustive::check,
         leftovers::check,
         lengths::check,
         links::check,

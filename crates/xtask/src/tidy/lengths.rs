@@ -7,14 +7,24 @@ use std::collections::BTreeMap;
 
 use syn::visit::{self, Visit};
 
-use crate::{Finding, Tree};
+use crate::{Finding, Tree, release};
 
 const FILE_LINES_MAX: usize = 1_000;
 const FUNCTION_LINES_MAX: usize = 70;
 /// Lines of `path function lines`; `#` begins a comment.
 const RATCHET: &str = "crates/xtask/ratchet.txt";
 /// The ends of the paths of generated files.
-const GENERATED: [&str; 5] = [".lock", ".csv", ".json", ".jsonl", crate::surface::LIST];
+const GENERATED: [&str; 9] = [
+    ".lock",
+    ".csv",
+    ".json",
+    ".jsonl",
+    release::ITEMS,
+    release::EXHAUSTIVE_TYPES,
+    release::NAMES,
+    release::LITERALS,
+    release::GUEST_LITERALS,
+];
 
 /// Checks the lengths of files and functions.
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
