@@ -13,10 +13,13 @@ mod examples;
 #[cfg(feature = "node")]
 mod getting_started;
 mod protocols;
+mod release_1ddd6b3;
 mod release_3d7c3b7;
 mod release_51780a2;
 mod released_programs;
 mod shapes;
+#[cfg(feature = "node")]
+mod upgraded_programs;
 #[cfg(feature = "node")]
 mod workflows;
 

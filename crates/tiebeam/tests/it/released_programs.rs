@@ -2,6 +2,9 @@
 
 use std::path::Path;
 
+/// The programs of a release that never were examples.
+const GENERATED: [&str; 3] = ["public_names.rs", "literals.rs", "guest_literals.rs"];
+
 /// Lists the released programs whose code differs from today's examples, and `counter` in any case.
 macro_rules! changed {
     ($($(#[$condition:meta])? $name:ident $file:literal)*) => {
@@ -32,7 +35,7 @@ pub(crate) fn count_unchanged(release: &str, changed: &[&str]) -> usize {
     let mut unchanged = 0;
     for program in released.read_dir().unwrap().map(|entry| entry.unwrap().path()) {
         let name = program.file_name().unwrap().to_str().unwrap();
-        if name == "public_names.rs" || changed.iter().any(|file| file.ends_with(name)) {
+        if GENERATED.contains(&name) || changed.iter().any(|file| file.ends_with(name)) {
             continue;
         }
         let example = std::fs::read_to_string(here.join("examples").join(name)).unwrap_or_default();
