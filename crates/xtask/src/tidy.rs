@@ -4,6 +4,7 @@ mod adr;
 mod coined_words;
 mod cycles;
 mod examples;
+mod exhaustive;
 mod indexes;
 mod layers;
 mod leftovers;
@@ -26,6 +27,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
         names::check,
         coined_words::check,
         packages::check,
+        exhaustive::check,
         leftovers::check,
         lengths::check,
         links::check,
