@@ -167,7 +167,6 @@ impl Topics {
         mut records: Vec<(Option<u32>, Record)>,
     ) -> BoxFuture<'a, Result<Vec<Position>, PublishError>> {
         Box::pin(async move {
-            tiebeam_world::consume_budget().await;
             let entry = self.entry(topic).await?;
             let TopicEntry { meta, settings, .. } = &*entry;
             let now = self.timestamp_ms().await?;
@@ -265,7 +264,6 @@ impl Topics {
         topic: &str,
         records: Vec<(Option<u32>, Record)>,
     ) -> Result<Vec<Result<Position, PublishError>>, PublishError> {
-        tiebeam_world::consume_budget().await;
         let entry = self.entry(topic).await?;
         let now = self.timestamp_ms().await?;
         let timestamps = TimestampLimits::of(&entry.settings, || now);

@@ -46,7 +46,6 @@ impl Topics {
     /// # Errors
     /// [`TopicError::NotFound`], [`TopicError::Unavailable`].
     pub async fn settings(&self, topic: &str) -> Result<Arc<TopicSettings>, TopicError> {
-        tiebeam_world::consume_budget().await;
         Ok(Arc::clone(&self.entry(topic).await?.settings))
     }
 
@@ -55,6 +54,7 @@ impl Topics {
     /// # Errors
     /// [`TopicError::NotFound`], [`TopicError::Unavailable`].
     pub async fn entry(&self, topic: &str) -> Result<Arc<TopicEntry>, TopicError> {
+        tiebeam_world::consume_budget().await;
         check_name_length(topic)?;
         let found = self.inner.admin.entry(topic).await.map_err(|error| TopicError::Unavailable(error.0))?;
         found.ok_or_else(|| TopicError::NotFound(topic.to_owned()))
