@@ -5,7 +5,7 @@
 #   SCENARIOS=10000    how many random scenarios of each kind `oracle` compares with OTP
 #   SEEDS=200          how many seeds `sim` and `power` run; `sim` from FROM=1 on, and SEED=n runs that one alone
 #   TIME=60            seconds for each target of `fuzz`; FUZZ="net_hello .." takes these alone
-#   BUILD=whole        `test` uses the build of `test-slow`, so that both need one build
+#   TEST_BUILD=whole   `test` uses the build of `test-slow`, so that both need one build
 #   DEMO_EXIT=1        the demo exits when it is done; status 0 only if every total is exact
 #   BINARY=FILE        a static binary for `image` and `testbed-up`, which otherwise build one
 #   GB=10              gigabytes that `retention` writes and `restart` keeps

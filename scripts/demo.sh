@@ -18,12 +18,6 @@ is_newer_than_its_sources() {
     done
 }
 
-# Returns whether a binary was built from the commit that is checked out, and no file has changed since.
-is_of_this_commit() {
-    local commit
-    commit=$(git rev-parse HEAD 2>/dev/null) && git diff --quiet HEAD && [[ $("$1" --version) == *"(${commit:0:9})" ]]
-}
-
 # The binary of `make image` has no demo.
 has_demo() {
     "$1" demo --help >/dev/null 2>&1
@@ -31,8 +25,6 @@ has_demo() {
 
 if is_newer_than_its_sources "$target/release/tiebeam" && has_demo "$target/release/tiebeam"; then
     binary=$target/release/tiebeam
-    say "$binary is current, so nothing is built"
-elif binary=$(command -v tiebeam) && is_of_this_commit "$binary" && has_demo "$binary"; then
     say "$binary is current, so nothing is built"
 else
     binary=$target/demo/tiebeam-lite

@@ -4,7 +4,7 @@
 #   scripts/test.sh quick|slow [OPTIONS OF cargo nextest run]
 #   scripts/test.sh build [OPTIONS OF cargo test]
 #
-# The Makefile sets FEATURES. With BUILD=whole the quick tier uses the build of the slow one, so that both tiers need one build.
+# The Makefile sets FEATURES. With TEST_BUILD=whole the quick tier uses the build of the slow one, so that both tiers need one build.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 readonly command=${1:?usage: scripts/test.sh quick|slow|build [OPTIONS]}
@@ -37,10 +37,10 @@ build)
     cargo test --locked --no-run --tests "${whole[@]}" "$@"
     ;;
 quick)
-    case ${BUILD:-light} in
+    case ${TEST_BUILD:-light} in
     light) packages=("${light[@]}") ;;
     whole) packages=("${whole[@]}") ;;
-    *) fail "BUILD is $BUILD, and must be light or whole" ;;
+    *) fail "TEST_BUILD is $TEST_BUILD, and must be light or whole" ;;
     esac
     scripts/setup-tests.sh quick
     status=0
@@ -56,6 +56,8 @@ TEXT
     exit "$status"
     ;;
 slow)
+    # Nextest would add that filter's tests to the whole tier.
+    [[ " $* " != *" -E"* && " $* " != *" --filterset"* ]] || fail "the slow tier takes no filterset; hint: give a part of a test's name"
     scripts/setup-tests.sh
     status=0
     cargo nextest run --locked --tests "${whole[@]}" --profile slow --ignore-default-filter -E 'not default()' "$@" || status=$?
