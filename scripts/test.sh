@@ -31,10 +31,16 @@ export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$((3 * $(nproc)))}
 # A nextest that is installed already comes first.
 export PATH=$PATH:$PWD/target/tools/nextest/bin
 
-# `--tests` leaves out the examples: the tests of the crate `tiebeam` contain them, and each would link a whole node.
+# `--tests` leaves out the examples, each of which would link a whole node. The tests of the crate `tiebeam` contain them as modules,
+# apart from two that they start as programs.
+build_examples() {
+    cargo build --locked --example durable_cart --example getting_started "$@"
+}
+
 case $command in
 build)
     cargo test --locked --no-run --tests "${whole[@]}" "$@"
+    build_examples "${whole[@]}"
     ;;
 quick)
     case ${TEST_BUILD:-light} in
@@ -43,6 +49,7 @@ quick)
     *) fail "TEST_BUILD is $TEST_BUILD, and must be light or whole" ;;
     esac
     scripts/setup-tests.sh quick
+    build_examples "${packages[@]}"
     status=0
     cargo nextest run --locked --tests "${packages[@]}" --profile quick "$@" || status=$?
     cat <<TEXT
@@ -59,6 +66,7 @@ slow)
     # Nextest would add that filter's tests to the whole tier.
     [[ " $* " != *" -E"* && " $* " != *" --filterset"* ]] || fail "the slow tier takes no filterset; hint: give a part of a test's name"
     scripts/setup-tests.sh
+    build_examples "${whole[@]}"
     status=0
     cargo nextest run --locked --tests "${whole[@]}" --profile slow --ignore-default-filter -E 'not default()' "$@" || status=$?
     # Options select or configure tests of nextest, which has no documentation tests.

@@ -107,6 +107,6 @@ async fn watch_reports_compacted_changes_and_continues() {
 async fn watch_of_keys_that_fit_no_request_fails() {
     let store = Store::start().await;
     let mut watch = store.kv.watch(Keys::Prefix("k".repeat(32 << 20)), Some(Revision(0))).await.unwrap();
-    let next = tiebeam_world::timeout(std::time::Duration::from_secs(30), watch.next()).await.unwrap();
-    assert!(matches!(next, Err(tiebeam_kv::KvError::TooLarge { .. })), "{next:?}");
+    let next = tiebeam_world::timeout(Duration::from_secs(30), watch.next()).await.unwrap();
+    assert!(matches!(next, Err(KvError::TooLarge(_))), "{next:?}");
 }
