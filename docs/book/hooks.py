@@ -31,6 +31,18 @@ SOURCE_URL = os.environ.get("SOURCE_URL", "").rstrip("/")
 SOURCE_SCHEME = "source:"
 # The theme can load scripts from other hosts. With this policy, the browser refuses them.
 CONTENT_POLICY = "default-src 'self' 'unsafe-inline' data:"
+# A match in a decision record counts this much, so that it ranks below the same match in any other page.
+DECISION_BOOST = 0.01
+# The theme leaves stop words out of its index, but not out of a query, where it takes each word as a prefix: "a" finds "admin".
+# This runs before the theme's listener, and drops them. It keeps the last word, which the reader may still be typing.
+DROP_STOP_WORDS = """\
+"use strict";
+addEventListener("message", ({ data: message }) => {
+  if (typeof message.data !== "string") return;
+  const words = message.data.trim().split(/\\s+/);
+  message.data = words.filter((word, index) => index === words.length - 1 || lunr.stopWordFilter(word.toLowerCase())).join(" ");
+});
+"""
 PARSER = MarkdownIt("commonmark").enable(["table", "strikethrough"])
 
 # With `strict`, each warning of this logger fails the build.
@@ -187,6 +199,8 @@ def on_config(config: Any) -> None:
 def on_page_markdown(markdown: str, page: Any, **_: Any) -> str:
     extension.path = page.file.src_uri
     extension.text = markdown
+    if page.file.src_uri.startswith("adr/"):
+        page.meta["search"] = {"boost": DECISION_BOOST}
     # Python-Markdown runs no step on an empty page, and `CommonMark` discards this text.
     return "unused"
 
@@ -201,6 +215,8 @@ def on_post_page(output: str, **_: Any) -> str:
 
 
 def on_post_build(config: Any) -> None:
+    [worker] = Path(config.site_dir, "assets/javascripts/workers").glob("search.*.js")
+    worker.write_text(DROP_STOP_WORDS + worker.read_text(encoding="utf-8"), encoding="utf-8")
     for path in linked_sources:
         copy = Path(config.site_dir, "source", f"{path}.html")
         copy.parent.mkdir(parents=True, exist_ok=True)
