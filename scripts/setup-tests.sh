@@ -127,6 +127,7 @@ if [ -d target/tools/aws-models/botocore/data ] || fetch_aws_models; then
 else
     say "SKIPPED: mocks against the API models of AWS, which need botocore; with ASL_CASES set, the cases of TestState fail"
 fi
+[ -n "${ASL_CASES:-}" ] || say "SKIPPED: the recorded executions of AWS Step Functions, since ASL_CASES names no folder; the rest runs"
 say "SKIPPED: containers on a real Docker Engine, which make test-integrations runs; the rest runs"
 if ensure_network_tools; then
     say "iptables and ip are there"

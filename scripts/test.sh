@@ -68,7 +68,7 @@ slow)
     scripts/setup-tests.sh
     build_examples "${whole[@]}"
     status=0
-    cargo nextest run --locked --tests "${whole[@]}" --profile slow --ignore-default-filter -E 'not default()' "$@" || status=$?
+    cargo nextest run --locked --tests "${whole[@]}" --profile tiers --ignore-default-filter -E 'not default()' "$@" || status=$?
     # Options select or configure tests of nextest, which has no documentation tests.
     if [ $# = 0 ]; then
         cargo test --locked --doc --no-fail-fast "${whole[@]}" \

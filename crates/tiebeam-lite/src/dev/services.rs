@@ -9,14 +9,15 @@ use tiebeam_node::{ModelsSection, Section as _, ServicesSection};
 
 /// The examples of the guide, as a user copies them and as the repository has them.
 const EXAMPLE_PROGRAMS: [&str; 2] = ["python3 greeter.py", "python3 configs/services/*"];
-const EXAMPLE_IMAGES: [&str; 1] = ["python:3.13-alpine"];
+/// A node without the feature `docker` refuses a configuration that allows an image.
+const EXAMPLE_IMAGES: &[&str] = if cfg!(feature = "docker") { &["python:3.13-alpine"] } else { &[] };
 
 /// Returns the section `[services]`, which allows the examples, `programs` and `images`. Without `edges` it is for cores.
 pub(super) fn section(programs: &[String], images: &[String], edges: usize) -> Result<String> {
     let mut section = ServicesSection::default();
     section.on_core = edges == 0;
     section.allow_programs = EXAMPLE_PROGRAMS.map(str::to_owned).iter().chain(programs).cloned().collect();
-    section.allow_images = EXAMPLE_IMAGES.map(str::to_owned).iter().chain(images).cloned().collect();
+    section.allow_images = EXAMPLE_IMAGES.iter().map(ToString::to_string).chain(images.iter().cloned()).collect();
     section.check().map_err(|error| {
         let option = if error.key.ends_with("images") { "--allow-image" } else { "--allow-program" };
         anyhow!("{option} {:?} can't be used: {}", error.value, error.reason)
@@ -50,6 +51,14 @@ mod tests {
 
     use super::*;
 
+    /// Fails if `tiebeam-lite dev` couldn't start.
+    #[test]
+    fn section_without_options_is_valid_with_any_features() {
+        let text = section(&[], &[], 2).unwrap();
+        toml::from_str::<Config>(&text).unwrap().services.check().unwrap();
+    }
+
+    #[cfg(feature = "docker")]
     #[test]
     fn section_allows_the_examples_and_the_options_and_a_bad_option_is_named() {
         let text = section(&["node \"a\\b\".js".to_owned()], &["nginx:*".to_owned()], 0).unwrap();

@@ -39,6 +39,26 @@ impl Handler<u32> for Idle {
     async fn handle(&mut self, _: u32, _: &mut Ctx<Self>) {}
 }
 
+/// Repeats each operation without a pause, and panics with all of them that never yield.
+macro_rules! assert_each_yields {
+    ($($operation:expr;)*) => {
+        let mut spinning = Vec::new();
+        $(
+            // Fills the budget again.
+            tokio::task::yield_now().await;
+            let repeated = Box::pin(async {
+                for _ in 0..REPETITIONS {
+                    let _ = $operation.await;
+                }
+            });
+            if repeated.now_or_never().is_some() {
+                spinning.push(stringify!($operation));
+            }
+        )*
+        assert_eq!(spinning, [""; 0]);
+    };
+}
+
 /// Fails if a loop over an operation would occupy its thread, so that neither a timeout nor an abort could end it.
 #[tokio::test]
 async fn task_that_repeats_an_operation_on_a_stopped_node_yields() {
@@ -55,22 +75,7 @@ async fn task_that_repeats_an_operation_on_a_stopped_node_yields() {
     let long_name = "n".repeat(100_000);
     node.stop().await;
 
-    let mut spinning = Vec::new();
-    macro_rules! repeat {
-        ($($operation:expr;)*) => {$(
-            // Fills the budget again.
-            tokio::task::yield_now().await;
-            let repeated = Box::pin(async {
-                for _ in 0..REPETITIONS {
-                    let _ = $operation.await;
-                }
-            });
-            if repeated.now_or_never().is_some() {
-                spinning.push(stringify!($operation));
-            }
-        )*};
-    }
-    repeat! {
+    assert_each_yields! {
         handle.system().spawn::<Agent<u32>>(0);
         handle.supervise(ChildSpec::new("child", |starter| starter.spawn::<Idle>(())));
         handle.tasks().spawn("task", async {});
@@ -119,5 +124,4 @@ async fn task_that_repeats_an_operation_on_a_stopped_node_yields() {
         model.embed(&[""; 0]);
         model.submit("request");
     }
-    assert_eq!(spinning, [""; 0]);
 }
