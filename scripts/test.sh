@@ -2,7 +2,7 @@
 # Runs one tier of the tests with cargo-nextest, or only compiles the tests. .config/nextest.toml says which tests are in which tier.
 #
 #   scripts/test.sh quick|slow [OPTIONS OF cargo nextest run]
-#   scripts/test.sh build [OPTIONS OF cargo test]
+#   scripts/test.sh build [OPTIONS OF cargo build]
 #
 # The Makefile sets FEATURES. With TEST_BUILD=whole the quick tier uses the build of the slow one, so that both tiers need one build.
 set -euo pipefail
@@ -31,16 +31,15 @@ export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$((3 * $(nproc)))}
 # A nextest that is installed already comes first.
 export PATH=$PATH:$PWD/target/tools/nextest/bin
 
-# `--tests` leaves out the examples, each of which would link a whole node. The tests of the crate `tiebeam` contain them as modules,
-# apart from two that they start as programs.
-build_examples() {
-    cargo build --locked --example durable_cart --example getting_started "$@"
+# Builds the tests, and the two examples that they start as programs. The tests of the crate `tiebeam` contain the other examples as
+# modules; as programs, each would link a whole node.
+build() {
+    cargo build --locked --tests --example durable_cart --example getting_started "$@"
 }
 
 case $command in
 build)
-    cargo test --locked --no-run --tests "${whole[@]}" "$@"
-    build_examples "${whole[@]}"
+    build "${whole[@]}" "$@"
     ;;
 quick)
     case ${TEST_BUILD:-light} in
@@ -49,9 +48,9 @@ quick)
     *) fail "TEST_BUILD is $TEST_BUILD, and must be light or whole" ;;
     esac
     scripts/setup-tests.sh quick
-    build_examples "${packages[@]}"
+    build "${packages[@]}"
     status=0
-    cargo nextest run --locked --tests "${packages[@]}" --profile quick "$@" || status=$?
+    cargo nextest run --locked --tests "${packages[@]}" --profile tiers "$@" || status=$?
     cat <<TEXT
 
 Left to \`make test-slow\`:
@@ -66,7 +65,7 @@ slow)
     # Nextest would add that filter's tests to the whole tier.
     [[ " $* " != *" -E"* && " $* " != *" --filterset"* ]] || fail "the slow tier takes no filterset; hint: give a part of a test's name"
     scripts/setup-tests.sh
-    build_examples "${whole[@]}"
+    build "${whole[@]}"
     status=0
     cargo nextest run --locked --tests "${whole[@]}" --profile tiers --ignore-default-filter -E 'not default()' "$@" || status=$?
     # Options select or configure tests of nextest, which has no documentation tests.
