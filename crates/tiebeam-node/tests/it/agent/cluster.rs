@@ -3,6 +3,7 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
+#[cfg(feature = "docker")]
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
