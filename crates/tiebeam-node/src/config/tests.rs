@@ -1,8 +1,11 @@
+#[cfg(feature = "wasm")]
 use std::collections::BTreeSet;
 use std::path::Path;
 
+#[cfg(feature = "wasm")]
 use toml::{Table, Value};
 
+#[cfg(feature = "wasm")]
 use super::known_keys::known_keys;
 use super::*;
 
@@ -28,6 +31,8 @@ fn parse(text: &str, overrides: &[(&str, &str)]) -> Result<Config, String> {
 }
 
 /// Returns the files in `configs/`: the name, the text, and the text with all commented keys enabled.
+/// They allow modules, as the whole command does by default.
+#[cfg(feature = "wasm")]
 fn examples() -> Vec<(String, String, String)> {
     let uncommented = |line: &str| {
         let key = line.strip_prefix("# ").filter(|key| {
@@ -46,6 +51,7 @@ fn examples() -> Vec<(String, String, String)> {
 }
 
 /// Fails if a key is added, renamed or gets another default without a change in `configs/`.
+#[cfg(feature = "wasm")]
 #[test]
 fn examples_are_valid_and_have_every_key_with_its_default() {
     let mut named = BTreeSet::new();
@@ -61,6 +67,7 @@ fn examples_are_valid_and_have_every_key_with_its_default() {
 }
 
 /// In a container, the environment may be the only source of configuration.
+#[cfg(feature = "wasm")]
 #[test]
 fn environment_alone_can_set_all_keys() {
     fn text(value: &Value) -> String {
