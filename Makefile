@@ -27,7 +27,7 @@ FEATURES := tiebeam/node,tiebeam/docker,tiebeam/protobuf,tiebeam/graph,tiebeam/o
 DOC_FEATURES := $(FEATURES),tracing-subscriber/default
 # The packages that clippy checks: all but the exempt ones of the testbed. The fuzz targets are no member of the workspace.
 LINTED := --workspace $(shell sed -nE '/fuzz/d; s|^testbed/(.*)/Cargo.toml$$|--exclude \1|p' crates/xtask/unlinted.txt)
-# Builds a program of the testbed. Naming the command too gives all crates the features that they have in it, so both share one build.
+# Builds a program of the testbed. Naming the command too enables its features, so that the program can reuse its build.
 build-testbed = cargo build --release --locked -p tiebeam-cli -p $(1) --bin $(1)
 
 ##@ Every day
@@ -144,6 +144,8 @@ schemas-integration: ## write and read records with the protobuf and JSON serial
 mirror-integration: ## mirror topics from and to Tansu and between two clusters under kills; compiles librdkafka; ARGS="--rounds 5"
 	cargo clippy --locked -p tiebeam-kafka-mirror --features librdkafka --all-targets -- -D warnings
 	cargo test --locked -p tiebeam-kafka-mirror --features librdkafka
+	@# The released programs name types that only this feature has.
+	cargo check --locked -p tiebeam --test it --features kafka-bridge
 	cargo build --locked -p tiebeam-cli --features kafka-bridge
 	if scripts/setup-tansu.sh; then target/tools/tansu/bin/python scripts/kafka-mirror.py $(TARGET)/debug/tiebeam $(ARGS); \
 		else echo "skipped: mirrors of running nodes, because there is no Tansu or no client"; fi

@@ -72,6 +72,30 @@ impl Exports {
         exports
     }
 
+    /// Returns each path of a crate's modules, types and traits that rustdoc leaves out.
+    pub(crate) fn hidden_paths(&self, name: &str) -> Vec<Export> {
+        let mut paths = Vec::new();
+        let Some(root) = self.0.root(name) else { return paths };
+        let mut pending = vec![(root, Vec::new(), name.to_owned(), Conditions::default())];
+        while let Some((module, mut ancestors, path, conditions)) = pending.pop() {
+            ancestors.push(module);
+            for (name, mut child) in self.children(module) {
+                let path = format!("{path}::{name}");
+                child.conditions.add(&conditions);
+                if child.conditions.is_hidden {
+                    paths.push(Export { path: path.clone(), features: child.conditions.features.clone() });
+                }
+                if let Item::Module(inner) = child.item
+                    && !ancestors.contains(&inner)
+                {
+                    pending.push((inner, ancestors.clone(), path, child.conditions));
+                }
+            }
+        }
+        paths.sort_by(|left, right| left.path.cmp(&right.path));
+        paths
+    }
+
     /// Returns the item at a path such as `tiebeam::kv::Kv`. A type alias stands for its type.
     pub(crate) fn find(&self, path: &str) -> Option<Item> {
         let segments: Vec<String> = path.split("::").map(str::to_owned).collect();

@@ -11,7 +11,7 @@ fn any<T>() -> T {
 
 const _: () = {
     use tiebeam_guest::CallError;
-    fn literals(value: CallError) { [value, CallError::Timeout, CallError::NoProc, CallError::NoConnection, CallError::Exit(any()), CallError::Overloaded, CallError::Incompatible, CallError::Unanswered, CallError::TooLarge]; }
+    fn literals(value: CallError) { [value, CallError::Timeout, CallError::NoProc, CallError::NoConnection, CallError::Exit(any::<tiebeam_guest::ExitReason>()), CallError::Overloaded, CallError::Incompatible, CallError::Unanswered, CallError::TooLarge]; }
 };
 
 const _: () = {
@@ -21,7 +21,7 @@ const _: () = {
 
 const _: () = {
     use tiebeam_guest::ExitReason;
-    fn literals(value: ExitReason) { [value, ExitReason::Normal, ExitReason::Shutdown, ExitReason::Kill, ExitReason::Killed, ExitReason::NoProc, ExitReason::NoConnection, ExitReason::Panic(any()), ExitReason::Other(any()), ExitReason::Ignore]; }
+    fn literals(value: ExitReason) { [value, ExitReason::Normal, ExitReason::Shutdown, ExitReason::Kill, ExitReason::Killed, ExitReason::NoProc, ExitReason::NoConnection, ExitReason::Panic(any::<String>()), ExitReason::Other(any::<String>()), ExitReason::Ignore]; }
 };
 
 const _: () = {
@@ -31,17 +31,17 @@ const _: () = {
 
 const _: () = {
     use tiebeam_guest::Info;
-    fn literals(value: Info) { [value, Info::Down { monitor: any(), pid: any(), reason: any() }, Info::Exit { from: any(), reason: any() }, Info::Timer(any()), Info::Timeout]; }
+    fn literals(value: Info) { [value, Info::Down { monitor: any::<tiebeam_guest::Ref>(), pid: any::<tiebeam_guest::Pid>(), reason: any::<tiebeam_guest::ExitReason>() }, Info::Exit { from: any::<tiebeam_guest::Pid>(), reason: any::<tiebeam_guest::ExitReason>() }, Info::Timer(any::<u64>()), Info::Timeout]; }
 };
 
 const _: () = {
     use tiebeam_guest::Position;
-    fn literal(value: Position) { [value, Position { partition: any(), offset: any() }]; }
+    fn literal(value: Position) { [value, Position { partition: any::<u32>(), offset: any::<u64>() }]; }
 };
 
 const _: () = {
     use tiebeam_guest::durable::DurableError;
-    fn literals<E>(value: DurableError<E>) { [value, DurableError::Refused(any()), DurableError::Failed(any()), DurableError::Invalid(any()), DurableError::NotFound(any()), DurableError::Unreadable(any()), DurableError::KeyReused(any()), DurableError::NeedsUpgrade(any()), DurableError::Unavailable(any()), DurableError::NoAnswer(any()), DurableError::BadReply(any())]; }
+    fn literals<E>(value: DurableError<E>) { [value, DurableError::Refused(any::<_>()), DurableError::Failed(any::<String>()), DurableError::Invalid(any::<String>()), DurableError::NotFound(any::<String>()), DurableError::Unreadable(any::<String>()), DurableError::KeyReused(any::<String>()), DurableError::NeedsUpgrade(any::<String>()), DurableError::Unavailable(any::<String>()), DurableError::NoAnswer(any::<String>()), DurableError::BadReply(any::<String>())]; }
 };
 
 const _: () = {

@@ -12,7 +12,7 @@ fn any<T>() -> T {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::AdminConnectorError;
-    fn literals(value: AdminConnectorError) { [value, AdminConnectorError::Role(any()), AdminConnectorError::Bind(any())]; }
+    fn literals(value: AdminConnectorError) { [value, AdminConnectorError::Role(any::<tiebeam::config::Identity>()), AdminConnectorError::Bind(any::<_>())]; }
 };
 
 const _: () = {
@@ -23,27 +23,27 @@ const _: () = {
 
 const _: () = {
     use tiebeam::CallError;
-    fn literals(value: CallError) { [value, CallError::Timeout, CallError::NoProc, CallError::NoConnection, CallError::Exit(any()), CallError::Overloaded, CallError::Incompatible, CallError::Unanswered, CallError::TooLarge]; }
+    fn literals(value: CallError) { [value, CallError::Timeout, CallError::NoProc, CallError::NoConnection, CallError::Exit(any::<tiebeam::ExitReason>()), CallError::Overloaded, CallError::Incompatible, CallError::Unanswered, CallError::TooLarge]; }
 };
 
 const _: () = {
     use tiebeam::ChildCounts;
-    fn literal(value: ChildCounts) { [value, ChildCounts { specs: any(), active: any(), supervisors: any(), workers: any() }]; }
+    fn literal(value: ChildCounts) { [value, ChildCounts { specs: any::<u64>(), active: any::<u64>(), supervisors: any::<u64>(), workers: any::<u64>() }]; }
 };
 
 const _: () = {
     use tiebeam::ChildError;
-    fn literals(value: ChildError) { [value, ChildError::Exists { id: any() }, ChildError::Missing { id: any() }, ChildError::Running { id: any() }, ChildError::TooMany { limit: any() }, ChildError::Significant { id: any() }, ChildError::Start { reason: any() }, ChildError::Call(any())]; }
+    fn literals(value: ChildError) { [value, ChildError::Exists { id: any::<String>() }, ChildError::Missing { id: any::<String>() }, ChildError::Running { id: any::<String>() }, ChildError::TooMany { limit: any::<u64>() }, ChildError::Significant { id: any::<String>() }, ChildError::Start { reason: any::<tiebeam::ExitReason>() }, ChildError::Call(any::<tiebeam::CallError>())]; }
 };
 
 const _: () = {
     use tiebeam::ChildInfo;
-    fn literal(value: ChildInfo) { [value, ChildInfo { id: any(), state: any(), restart: any(), is_supervisor: any() }]; }
+    fn literal(value: ChildInfo) { [value, ChildInfo { id: any::<String>(), state: any::<tiebeam::ChildState>(), restart: any::<tiebeam::Restart>(), is_supervisor: any::<bool>() }]; }
 };
 
 const _: () = {
     use tiebeam::ChildState;
-    fn literals(value: ChildState) { [value, ChildState::Running(any()), ChildState::Restarting, ChildState::Stopped]; }
+    fn literals(value: ChildState) { [value, ChildState::Running(any::<tiebeam::Pid>()), ChildState::Restarting, ChildState::Stopped]; }
     fn arms(value: ChildState) { match value { ChildState::Running { .. } => {} ChildState::Restarting { .. } => {} ChildState::Stopped { .. } => {} } }
 };
 
@@ -54,24 +54,24 @@ const _: () = {
 
 const _: () = {
     use tiebeam::Dest;
-    fn literals(value: Dest) { [value, Dest::Pid(any()), Dest::Name(any())]; }
+    fn literals(value: Dest) { [value, Dest::Pid(any::<tiebeam::Pid>()), Dest::Name(any::<String>())]; }
     fn arms(value: Dest) { match value { Dest::Pid { .. } => {} Dest::Name { .. } => {} } }
 };
 
 const _: () = {
     use tiebeam::DynamicSpec;
-    fn literal(value: DynamicSpec) { [value, DynamicSpec { children_max: any(), restart: any(), shutdown: any(), intensity: any() }]; }
+    fn literal(value: DynamicSpec) { [value, DynamicSpec { children_max: any::<u32>(), restart: any::<tiebeam::Restart>(), shutdown: any::<tiebeam::Shutdown>(), intensity: any::<tiebeam::Intensity>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::EmbeddedError;
-    fn literals(value: EmbeddedError) { [value, EmbeddedError::Local(any()), EmbeddedError::Config(any()), EmbeddedError::Start(any()), EmbeddedError::NoNode { dir: any() }, EmbeddedError::Unreachable { dir: any() }, EmbeddedError::TooMany { dir: any() }]; }
+    fn literals(value: EmbeddedError) { [value, EmbeddedError::Local(any::<tiebeam::config::local::LocalError>()), EmbeddedError::Config(any::<tiebeam::config::ConfigError>()), EmbeddedError::Start(any::<tiebeam::StartError>()), EmbeddedError::NoNode { dir: any::<std::path::PathBuf>() }, EmbeddedError::Unreachable { dir: any::<std::path::PathBuf>() }, EmbeddedError::TooMany { dir: any::<std::path::PathBuf>() }]; }
 };
 
 const _: () = {
     use tiebeam::Encoded;
-    fn literal(value: Encoded) { [value, Encoded { tag: any(), body: any() }]; }
+    fn literal(value: Encoded) { [value, Encoded { tag: any::<u32>(), body: any::<Vec<u8>>() }]; }
 };
 
 const _: () = {
@@ -87,17 +87,17 @@ const _: () = {
 
 const _: () = {
     use tiebeam::ExitReason;
-    fn literals(value: ExitReason) { [value, ExitReason::Normal, ExitReason::Shutdown, ExitReason::Kill, ExitReason::Killed, ExitReason::NoProc, ExitReason::NoConnection, ExitReason::Panic(any()), ExitReason::Other(any()), ExitReason::Ignore]; }
+    fn literals(value: ExitReason) { [value, ExitReason::Normal, ExitReason::Shutdown, ExitReason::Kill, ExitReason::Killed, ExitReason::NoProc, ExitReason::NoConnection, ExitReason::Panic(any::<String>()), ExitReason::Other(any::<String>()), ExitReason::Ignore]; }
 };
 
 const _: () = {
     use tiebeam::ExportedState;
-    fn literal(value: ExportedState) { [value, ExportedState { version: any(), state: any() }]; }
+    fn literal(value: ExportedState) { [value, ExportedState { version: any::<u32>(), state: any::<Vec<u8>>() }]; }
 };
 
 const _: () = {
     use tiebeam::Handover;
-    fn literal(value: Handover) { [value, Handover { import: any(), export: any() }]; }
+    fn literal(value: Handover) { [value, Handover { import: any::<Box<_>>(), export: any::<_>() }]; }
 };
 
 const _: () = {
@@ -107,33 +107,33 @@ const _: () = {
 
 const _: () = {
     use tiebeam::Incarnation;
-    fn literal(value: Incarnation) { [value, Incarnation(any())]; }
+    fn literal(value: Incarnation) { [value, Incarnation(any::<u64>())]; }
 };
 
 const _: () = {
     use tiebeam::Incident;
-    fn literals<'a>(value: Incident<'a>) { [value, Incident::Crash(any()), Incident::Restart { supervisor: any(), child: any() }, Incident::GiveUp { supervisor: any(), child: any() }]; }
+    fn literals<'a>(value: Incident<'a>) { [value, Incident::Crash(any::<_>()), Incident::Restart { supervisor: any::<tiebeam::Pid>(), child: any::<_>() }, Incident::GiveUp { supervisor: any::<tiebeam::Pid>(), child: any::<_>() }]; }
     fn arms<'a>(value: Incident<'a>) { match value { Incident::Crash { .. } => {} Incident::Restart { .. } => {} Incident::GiveUp { .. } => {} } }
 };
 
 const _: () = {
     use tiebeam::Info;
-    fn literals(value: Info) { [value, Info::Down { monitor: any(), pid: any(), reason: any() }, Info::Exit { from: any(), reason: any() }, Info::Timer(any()), Info::Timeout]; }
+    fn literals(value: Info) { [value, Info::Down { monitor: any::<tiebeam::Ref>(), pid: any::<tiebeam::Pid>(), reason: any::<tiebeam::ExitReason>() }, Info::Exit { from: any::<tiebeam::Pid>(), reason: any::<tiebeam::ExitReason>() }, Info::Timer(any::<u64>()), Info::Timeout]; }
 };
 
 const _: () = {
     use tiebeam::Instant;
-    fn literal(value: Instant) { [value, Instant { nanos: any() }]; }
+    fn literal(value: Instant) { [value, Instant { nanos: any::<u64>() }]; }
 };
 
 const _: () = {
     use tiebeam::Intensity;
-    fn literal(value: Intensity) { [value, Intensity { restarts: any(), period: any() }]; }
+    fn literal(value: Intensity) { [value, Intensity { restarts: any::<u32>(), period: any::<std::time::Duration>() }]; }
 };
 
 const _: () = {
     use tiebeam::MultiCall;
-    fn literal<K, R>(value: MultiCall<K, R>) { [value, MultiCall { replies: any(), failures: any() }]; }
+    fn literal<K, R>(value: MultiCall<K, R>) { [value, MultiCall { replies: any::<Vec<_>>(), failures: any::<Vec<_>>() }]; }
 };
 
 const _: () = {
@@ -143,7 +143,7 @@ const _: () = {
 
 const _: () = {
     use tiebeam::NodeId;
-    fn literal(value: NodeId) { [value, NodeId(any())]; }
+    fn literal(value: NodeId) { [value, NodeId(any::<u64>())]; }
 };
 
 const _: () = {
@@ -154,7 +154,7 @@ const _: () = {
 
 const _: () = {
     use tiebeam::Pid;
-    fn literal(value: Pid) { [value, Pid { node: any(), incarnation: any(), serial: any() }]; }
+    fn literal(value: Pid) { [value, Pid { node: any::<tiebeam::NodeId>(), incarnation: any::<tiebeam::Incarnation>(), serial: any::<u64>() }]; }
 };
 
 const _: () = {
@@ -171,19 +171,19 @@ const _: () = {
 
 const _: () = {
     use tiebeam::ProcessTree;
-    fn literal(value: ProcessTree) { [value, ProcessTree { process: any(), children: any() }]; }
+    fn literal(value: ProcessTree) { [value, ProcessTree { process: any::<tiebeam::ProcessInfo>(), children: any::<Vec<_>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::ProgramError;
-    fn literals(value: ProgramError) { [value, ProgramError::Arguments(any()), ProgramError::Local(any()), ProgramError::Config(any()), ProgramError::Start(any()), ProgramError::Runtime(any()), ProgramError::Replay(any()), ProgramError::WouldGetStuck(any())]; }
+    fn literals(value: ProgramError) { [value, ProgramError::Arguments(any::<String>()), ProgramError::Local(any::<tiebeam::config::local::LocalError>()), ProgramError::Config(any::<tiebeam::config::ConfigError>()), ProgramError::Start(any::<tiebeam::StartError>()), ProgramError::Runtime(any::<_>()), ProgramError::Replay(any::<_>()), ProgramError::WouldGetStuck(any::<Vec<String>>())]; }
 };
 
 #[cfg(feature = "protobuf")]
 const _: () = {
     use tiebeam::Protobuf;
-    fn literal<T>(value: Protobuf<T>) { [value, Protobuf(any())]; }
+    fn literal<T>(value: Protobuf<T>) { [value, Protobuf(any::<_>())]; }
 };
 
 const _: () = {
@@ -194,23 +194,23 @@ const _: () = {
 
 const _: () = {
     use tiebeam::Ref;
-    fn literal(value: Ref) { [value, Ref { node: any(), incarnation: any(), serial: any() }]; }
+    fn literal(value: Ref) { [value, Ref { node: any::<tiebeam::NodeId>(), incarnation: any::<tiebeam::Incarnation>(), serial: any::<u64>() }]; }
 };
 
 const _: () = {
     use tiebeam::RegisterError;
-    fn literals(value: RegisterError) { [value, RegisterError::Taken { name: any(), holder: any() }, RegisterError::NoProc { pid: any() }]; }
+    fn literals(value: RegisterError) { [value, RegisterError::Taken { name: any::<String>(), holder: any::<tiebeam::Pid>() }, RegisterError::NoProc { pid: any::<tiebeam::Pid>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::ReloadError;
-    fn literals(value: ReloadError) { [value, ReloadError::Certificate(any()), ReloadError::Rotate(any()), ReloadError::Cookie(any()), ReloadError::Serial(any()), ReloadError::Denied(any()), ReloadError::Issued(any()), ReloadError::Interrupted]; }
+    fn literals(value: ReloadError) { [value, ReloadError::Certificate(any::<tiebeam::StartError>()), ReloadError::Rotate(any::<_>()), ReloadError::Cookie(any::<tiebeam::config::CookieTooShort>()), ReloadError::Serial(any::<_>()), ReloadError::Denied(any::<_>()), ReloadError::Issued(any::<String>()), ReloadError::Interrupted]; }
 };
 
 const _: () = {
     use tiebeam::RemoteSignal;
-    fn literals(value: RemoteSignal) { [value, RemoteSignal::Message { from: any(), to: any(), tag: any(), body: any(), reply: any(), deadline_ms: any() }, RemoteSignal::Reply { from: any(), to: any(), call: any(), result: any() }, RemoteSignal::Link { from: any(), to: any() }, RemoteSignal::Unlink { from: any(), to: any(), id: any() }, RemoteSignal::UnlinkAck { from: any(), to: any(), id: any() }, RemoteSignal::Exit { from: any(), to: any(), reason: any(), kind: any() }, RemoteSignal::Monitor { from: any(), to: any(), monitor: any() }, RemoteSignal::Demonitor { from: any(), to: any(), monitor: any() }, RemoteSignal::Down { from: any(), to: any(), monitor: any(), reason: any() }, RemoteSignal::Full { from: any(), to: any() }, RemoteSignal::Room { from: any(), to: any() }, RemoteSignal::TracedMessage(any())]; }
+    fn literals(value: RemoteSignal) { [value, RemoteSignal::Message { from: any::<tiebeam::Pid>(), to: any::<tiebeam::Dest>(), tag: any::<u32>(), body: any::<bytes::Bytes>(), reply: any::<Option<tiebeam::Ref>>(), deadline_ms: any::<u32>() }, RemoteSignal::Reply { from: any::<tiebeam::Pid>(), to: any::<tiebeam::Pid>(), call: any::<tiebeam::Ref>(), result: any::<_>() }, RemoteSignal::Link { from: any::<tiebeam::Pid>(), to: any::<tiebeam::Pid>() }, RemoteSignal::Unlink { from: any::<tiebeam::Pid>(), to: any::<tiebeam::Pid>(), id: any::<u64>() }, RemoteSignal::UnlinkAck { from: any::<tiebeam::Pid>(), to: any::<tiebeam::Pid>(), id: any::<u64>() }, RemoteSignal::Exit { from: any::<tiebeam::Pid>(), to: any::<tiebeam::Pid>(), reason: any::<tiebeam::ExitReason>(), kind: any::<tiebeam::ExitKind>() }, RemoteSignal::Monitor { from: any::<tiebeam::Pid>(), to: any::<tiebeam::Pid>(), monitor: any::<tiebeam::Ref>() }, RemoteSignal::Demonitor { from: any::<tiebeam::Pid>(), to: any::<tiebeam::Pid>(), monitor: any::<tiebeam::Ref>() }, RemoteSignal::Down { from: any::<tiebeam::Pid>(), to: any::<tiebeam::Pid>(), monitor: any::<tiebeam::Ref>(), reason: any::<tiebeam::ExitReason>() }, RemoteSignal::Full { from: any::<tiebeam::Pid>(), to: any::<tiebeam::Pid>() }, RemoteSignal::Room { from: any::<tiebeam::Pid>(), to: any::<tiebeam::Pid>() }, RemoteSignal::TracedMessage(any::<Box<tiebeam::TracedMessage>>())]; }
 };
 
 const _: () = {
@@ -221,19 +221,19 @@ const _: () = {
 
 const _: () = {
     use tiebeam::Shutdown;
-    fn literals(value: Shutdown) { [value, Shutdown::BrutalKill, Shutdown::Timeout(any()), Shutdown::Infinity]; }
+    fn literals(value: Shutdown) { [value, Shutdown::BrutalKill, Shutdown::Timeout(any::<std::time::Duration>()), Shutdown::Infinity]; }
     fn arms(value: Shutdown) { match value { Shutdown::BrutalKill { .. } => {} Shutdown::Timeout { .. } => {} Shutdown::Infinity { .. } => {} } }
 };
 
 const _: () = {
     use tiebeam::SpawnError;
-    fn literals(value: SpawnError) { [value, SpawnError::NotOffered { node: any(), offer: any() }, SpawnError::Incompatible { node: any(), offer: any() }, SpawnError::TooLarge { offer: any(), size: any(), limit: any() }, SpawnError::NoConnection(any()), SpawnError::Overloaded(any()), SpawnError::Unsupported(any()), SpawnError::Start { node: any(), reason: any() }]; }
+    fn literals(value: SpawnError) { [value, SpawnError::NotOffered { node: any::<tiebeam::NodeId>(), offer: any::<_>() }, SpawnError::Incompatible { node: any::<tiebeam::NodeId>(), offer: any::<_>() }, SpawnError::TooLarge { offer: any::<_>(), size: any::<usize>(), limit: any::<usize>() }, SpawnError::NoConnection(any::<tiebeam::NodeId>()), SpawnError::Overloaded(any::<tiebeam::NodeId>()), SpawnError::Unsupported(any::<tiebeam::NodeId>()), SpawnError::Start { node: any::<tiebeam::NodeId>(), reason: any::<tiebeam::ExitReason>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::StartError;
-    fn literals(value: StartError) { [value, StartError::DuplicateKind(any()), StartError::Identity { named: any(), configured: any() }, StartError::UnknownApplication(any()), StartError::NoSeed(any()), StartError::FounderWithoutCores, StartError::Credentials(any()), StartError::Cookie(any()), StartError::Revoked(any()), StartError::Authority { path: any(), source: any() }, StartError::Desk(any()), StartError::DataDir(any()), StartError::Wal(any()), StartError::Snapshots(any()), StartError::Cluster(any()), StartError::Group(any()), StartError::Child(any()), StartError::Root(any()), StartError::Http(any()), StartError::Https(any()), StartError::Kafka(any()), StartError::KafkaCertificate(any()), StartError::TopicDirectory(any()), StartError::TaskHosts(any())]; }
+    fn literals(value: StartError) { [value, StartError::DuplicateKind(any::<_>()), StartError::Identity { named: any::<Box<tiebeam::config::Identity>>(), configured: any::<Box<tiebeam::config::Identity>>() }, StartError::UnknownApplication(any::<String>()), StartError::NoSeed(any::<String>()), StartError::FounderWithoutCores, StartError::Credentials(any::<tiebeam::config::CredentialsError>()), StartError::Cookie(any::<tiebeam::config::CookieTooShort>()), StartError::Revoked(any::<Box<tiebeam::ReloadError>>()), StartError::Authority { path: any::<std::path::PathBuf>(), source: any::<tiebeam::node::ca::AuthorityError>() }, StartError::Desk(any::<_>()), StartError::DataDir(any::<tiebeam::node::DataDirError>()), StartError::Wal(any::<tiebeam::node::storage::OpenError>()), StartError::Snapshots(any::<tiebeam::node::storage::SnapshotError>()), StartError::Cluster(any::<tiebeam::node::cluster::StartError>()), StartError::Group(any::<tiebeam::node::log::OpenError>()), StartError::Child(any::<tiebeam::ChildError>()), StartError::Root(any::<tiebeam::ExitReason>()), StartError::Http(any::<_>()), StartError::Https(any::<tiebeam::node::HttpsError>()), StartError::Kafka(any::<_>()), StartError::KafkaCertificate(any::<_>()), StartError::TopicDirectory(any::<tiebeam::config::DirectoryError>()), StartError::TaskHosts(any::<_>())]; }
 };
 
 const _: () = {
@@ -244,33 +244,33 @@ const _: () = {
 
 const _: () = {
     use tiebeam::SystemConfig;
-    fn literal(value: SystemConfig) { [value, SystemConfig { processes_max: any(), mailbox_messages_max: any(), remote_calls_max: any(), blocking_max: any(), handler_stuck: any() }]; }
+    fn literal(value: SystemConfig) { [value, SystemConfig { processes_max: any::<u32>(), mailbox_messages_max: any::<u32>(), remote_calls_max: any::<u32>(), blocking_max: any::<u32>(), handler_stuck: any::<std::time::Duration>() }]; }
 };
 
 const _: () = {
     use tiebeam::TraceEvent;
-    fn literal(value: TraceEvent) { [value, TraceEvent { at: any(), pid: any(), kind: any() }]; }
+    fn literal(value: TraceEvent) { [value, TraceEvent { at: any::<tiebeam::Instant>(), pid: any::<tiebeam::Pid>(), kind: any::<tiebeam::TraceKind>() }]; }
 };
 
 const _: () = {
     use tiebeam::TraceKind;
-    fn literals(value: TraceKind) { [value, TraceKind::Handles(any()), TraceKind::Signal(any()), TraceKind::Ended(any())]; }
+    fn literals(value: TraceKind) { [value, TraceKind::Handles(any::<_>()), TraceKind::Signal(any::<String>()), TraceKind::Ended(any::<tiebeam::ExitReason>())]; }
 };
 
 const _: () = {
     use tiebeam::TraceLimits;
-    fn literal(value: TraceLimits) { [value, TraceLimits { events_max: any(), events_per_second_max: any() }]; }
+    fn literal(value: TraceLimits) { [value, TraceLimits { events_max: any::<u64>(), events_per_second_max: any::<u32>() }]; }
 };
 
 const _: () = {
     use tiebeam::TracedMessage;
-    fn literal(value: TracedMessage) { [value, TracedMessage { trace: any(), from: any(), to: any(), tag: any(), body: any(), reply: any(), deadline_ms: any() }]; }
+    fn literal(value: TracedMessage) { [value, TracedMessage { trace: any::<tiebeam::spans::TraceContext>(), from: any::<tiebeam::Pid>(), to: any::<tiebeam::Dest>(), tag: any::<u32>(), body: any::<bytes::Bytes>(), reply: any::<Option<tiebeam::Ref>>(), deadline_ms: any::<u32>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::BuildError;
-    fn literals(value: BuildError) { [value, BuildError::Token, BuildError::TokenWithoutTls { node: any() }, BuildError::OptionsWithoutTls { node: any() }, BuildError::CaFile { path: any(), source: any() }, BuildError::ServerName { name: any() }, BuildError::Proxy]; }
+    fn literals(value: BuildError) { [value, BuildError::Token, BuildError::TokenWithoutTls { node: any::<String>() }, BuildError::OptionsWithoutTls { node: any::<String>() }, BuildError::CaFile { path: any::<std::path::PathBuf>(), source: any::<Box<_>>() }, BuildError::ServerName { name: any::<String>() }, BuildError::Proxy]; }
 };
 
 #[cfg(feature = "admin")]
@@ -296,7 +296,7 @@ const _: () = {
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::ActorEvent;
-    fn literal(value: ActorEvent) { [value, ActorEvent { after_us: any(), event: any(), what: any() }]; }
+    fn literal(value: ActorEvent) { [value, ActorEvent { after_us: any::<u64>(), event: any::<String>(), what: any::<String>() }]; }
 };
 
 #[cfg(feature = "admin")]
@@ -309,37 +309,37 @@ const _: () = {
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::ActorState;
-    fn literal(value: ActorState) { [value, ActorState { state: any() }]; }
+    fn literal(value: ActorState) { [value, ActorState { state: any::<Option<String>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::ActorTies;
-    fn literal(value: ActorTies) { [value, ActorTies { traps_exit: any(), links: any(), monitors: any(), monitored_by: any(), children: any() }]; }
+    fn literal(value: ActorTies) { [value, ActorTies { traps_exit: any::<bool>(), links: any::<Vec<String>>(), monitors: any::<Vec<String>>(), monitored_by: any::<Vec<String>>(), children: any::<Vec<tiebeam::admin::api::ChildView>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::ActorView;
-    fn literal(value: ActorView) { [value, ActorView { pid: any(), parent: any(), names: any(), kind: any(), status: any(), queue_len: any(), handled: any(), refused: any(), dropped: any(), handling: any(), ties: any() }]; }
+    fn literal(value: ActorView) { [value, ActorView { pid: any::<String>(), parent: any::<Option<String>>(), names: any::<Vec<String>>(), kind: any::<String>(), status: any::<String>(), queue_len: any::<u64>(), handled: any::<u64>(), refused: any::<u64>(), dropped: any::<u64>(), handling: any::<Option<String>>(), ties: any::<Option<tiebeam::admin::api::ActorTies>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::AnswerView;
-    fn literal(value: AnswerView) { [value, AnswerView { value: any(), hex: any() }]; }
+    fn literal(value: AnswerView) { [value, AnswerView { value: any::<Option<String>>(), hex: any::<Option<String>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::AttributeFilter;
-    fn literal(value: AttributeFilter) { [value, AttributeFilter(any())]; }
+    fn literal(value: AttributeFilter) { [value, AttributeFilter(any::<std::collections::BTreeMap<String, String>>())]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::AuditEntry;
-    fn literal(value: AuditEntry) { [value, AuditEntry { at_ms: any(), by: any(), method: any(), path: any(), status: any() }]; }
+    fn literal(value: AuditEntry) { [value, AuditEntry { at_ms: any::<i64>(), by: any::<String>(), method: any::<String>(), path: any::<String>(), status: any::<u16>() }]; }
 };
 
 #[cfg(feature = "admin")]
@@ -364,13 +364,13 @@ const _: () = {
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::BulkView;
-    fn literal(value: BulkView) { [value, BulkView { done: any(), refused: any(), next: any() }]; }
+    fn literal(value: BulkView) { [value, BulkView { done: any::<u64>(), refused: any::<Vec<tiebeam::admin::api::RefusedInstanceView>>(), next: any::<Option<tiebeam::admin::api::PlaceView>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::ChaosCounts;
-    fn literal(value: ChaosCounts) { [value, ChaosCounts { actors: any(), engines: any(), connections: any() }]; }
+    fn literal(value: ChaosCounts) { [value, ChaosCounts { actors: any::<u64>(), engines: any::<u64>(), connections: any::<u64>() }]; }
 };
 
 #[cfg(feature = "admin")]
@@ -383,86 +383,86 @@ const _: () = {
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::ChaosNodeView;
-    fn literal(value: ChaosNodeView) { [value, ChaosNodeView { node: any(), has_answered: any(), faults: any() }]; }
+    fn literal(value: ChaosNodeView) { [value, ChaosNodeView { node: any::<String>(), has_answered: any::<bool>(), faults: any::<Option<tiebeam::admin::api::ChaosCounts>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::ChaosRun;
-    fn literal(value: ChaosRun) { [value, ChaosRun { level: any(), started_ms: any(), until_ms: any(), completed_before: any(), ended_before: any() }]; }
+    fn literal(value: ChaosRun) { [value, ChaosRun { level: any::<tiebeam::admin::api::ChaosLevel>(), started_ms: any::<i64>(), until_ms: any::<i64>(), completed_before: any::<u64>(), ended_before: any::<u64>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::ChaosView;
-    fn literal(value: ChaosView) { [value, ChaosView { is_active: any(), run: any(), nodes: any(), ended: any(), completed: any(), success_rate: any(), running: any() }]; }
+    fn literal(value: ChaosView) { [value, ChaosView { is_active: any::<bool>(), run: any::<Option<tiebeam::admin::api::ChaosRun>>(), nodes: any::<Vec<tiebeam::admin::api::ChaosNodeView>>(), ended: any::<u64>(), completed: any::<u64>(), success_rate: any::<Option<f64>>(), running: any::<u64>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::ChildView;
-    fn literal(value: ChildView) { [value, ChildView { id: any(), pid: any(), restart: any() }]; }
+    fn literal(value: ChildView) { [value, ChildView { id: any::<String>(), pid: any::<Option<String>>(), restart: any::<String>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::ClusterView;
-    fn literal(value: ClusterView) { [value, ClusterView { cluster: any(), seen_by: any(), members: any() }]; }
+    fn literal(value: ClusterView) { [value, ClusterView { cluster: any::<String>(), seen_by: any::<u64>(), members: any::<Vec<tiebeam::admin::api::MemberView>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::ConsumerStatus;
-    fn literal(value: ConsumerStatus) { [value, ConsumerStatus { name: any(), offset: any() }]; }
+    fn literal(value: ConsumerStatus) { [value, ConsumerStatus { name: any::<String>(), offset: any::<u64>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::CrashView;
-    fn literal(value: CrashView) { [value, CrashView { at_ms: any(), pid: any(), names: any(), kind: any(), reason: any(), handling: any(), queue_len: any(), state: any() }]; }
+    fn literal(value: CrashView) { [value, CrashView { at_ms: any::<i64>(), pid: any::<String>(), names: any::<Vec<String>>(), kind: any::<String>(), reason: any::<String>(), handling: any::<Option<String>>(), queue_len: any::<u64>(), state: any::<Option<String>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::Data;
-    fn literals(value: Data) { [value, Data::Text(any()), Data::Binary { hex: any() }]; }
+    fn literals(value: Data) { [value, Data::Text(any::<String>()), Data::Binary { hex: any::<String>() }]; }
     fn arms(value: Data) { match value { Data::Text { .. } => {} Data::Binary { .. } => {} } }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::DefinitionView;
-    fn literal(value: DefinitionView) { [value, DefinitionView { name: any(), version: any(), deployed_ms: any(), source: any() }]; }
+    fn literal(value: DefinitionView) { [value, DefinitionView { name: any::<String>(), version: any::<u32>(), deployed_ms: any::<i64>(), source: any::<String>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::DelayedRecords;
-    fn literal(value: DelayedRecords) { [value, DelayedRecords { delay_ms: any(), records: any() }]; }
+    fn literal(value: DelayedRecords) { [value, DelayedRecords { delay_ms: any::<u64>(), records: any::<Vec<tiebeam::admin::api::NewRecord>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::Deleted;
-    fn literal(value: Deleted) { [value, Deleted { deleted: any() }]; }
+    fn literal(value: Deleted) { [value, Deleted { deleted: any::<String>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::DeployedView;
-    fn literal(value: DeployedView) { [value, DeployedView { name: any(), version: any(), is_new: any() }]; }
+    fn literal(value: DeployedView) { [value, DeployedView { name: any::<String>(), version: any::<u32>(), is_new: any::<bool>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::DryRunView;
-    fn literal(value: DryRunView) { [value, DryRunView { status: any(), recorded: any(), unknown: any(), assumed: any(), history: any() }]; }
+    fn literal(value: DryRunView) { [value, DryRunView { status: any::<String>(), recorded: any::<u64>(), unknown: any::<Vec<String>>(), assumed: any::<Vec<String>>(), history: any::<Vec<tiebeam::admin::api::WorkflowEvent>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::DurationPercentiles;
-    fn literal(value: DurationPercentiles) { [value, DurationPercentiles { p50: any(), p90: any(), p95: any(), p99: any(), instances: any() }]; }
+    fn literal(value: DurationPercentiles) { [value, DurationPercentiles { p50: any::<Option<i64>>(), p90: any::<Option<i64>>(), p95: any::<Option<i64>>(), p99: any::<Option<i64>>(), instances: any::<usize>() }]; }
 };
 
 #[cfg(feature = "admin")]
@@ -475,67 +475,67 @@ const _: () = {
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::ExportedWorkflow;
-    fn literal(value: ExportedWorkflow) { [value, ExportedWorkflow { id: any(), definition: any(), version: any(), status: any(), started: any(), finished: any(), duration_ms: any(), attempts: any(), error: any(), resolution: any() }]; }
+    fn literal(value: ExportedWorkflow) { [value, ExportedWorkflow { id: any::<String>(), definition: any::<String>(), version: any::<u32>(), status: any::<String>(), started: any::<Option<String>>(), finished: any::<Option<String>>(), duration_ms: any::<Option<i64>>(), attempts: any::<u32>(), error: any::<String>(), resolution: any::<Option<String>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::GroupPartitionView;
-    fn literal(value: GroupPartitionView) { [value, GroupPartitionView { partition: any(), offset: any(), end_offset: any(), lag: any() }]; }
+    fn literal(value: GroupPartitionView) { [value, GroupPartitionView { partition: any::<u32>(), offset: any::<u64>(), end_offset: any::<u64>(), lag: any::<u64>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::GroupReset;
-    fn literal(value: GroupReset) { [value, GroupReset { to: any(), partition: any() }]; }
+    fn literal(value: GroupReset) { [value, GroupReset { to: any::<String>(), partition: any::<Option<u32>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::GroupStatus;
-    fn literal(value: GroupStatus) { [value, GroupStatus { group: any(), name: any(), members: any(), holders: any(), term: any(), leader: any(), applied: any(), stopped: any(), rests: any() }]; }
+    fn literal(value: GroupStatus) { [value, GroupStatus { group: any::<u64>(), name: any::<String>(), members: any::<Vec<u64>>(), holders: any::<Vec<u64>>(), term: any::<u64>(), leader: any::<Option<u64>>(), applied: any::<u64>(), stopped: any::<Option<String>>(), rests: any::<bool>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::GroupView;
-    fn literal(value: GroupView) { [value, GroupView { topic: any(), group: any(), members: any(), lag: any(), partitions: any() }]; }
+    fn literal(value: GroupView) { [value, GroupView { topic: any::<String>(), group: any::<String>(), members: any::<Vec<String>>(), lag: any::<u64>(), partitions: any::<Vec<tiebeam::admin::api::GroupPartitionView>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::HeaderView;
-    fn literal(value: HeaderView) { [value, HeaderView { name: any(), value: any() }]; }
+    fn literal(value: HeaderView) { [value, HeaderView { name: any::<String>(), value: any::<Option<tiebeam::admin::api::Data>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::Health;
-    fn literal(value: Health) { [value, Health { ready: any(), live: any(), node: any(), reasons: any(), standing: any() }]; }
+    fn literal(value: Health) { [value, Health { ready: any::<bool>(), live: any::<bool>(), node: any::<u64>(), reasons: any::<Vec<String>>(), standing: any::<String>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::InstanceView;
-    fn literal(value: InstanceView) { [value, InstanceView { id: any(), node: any(), actor: any(), address: any(), version: any(), zone: any(), weight: any(), metadata: any(), condition: any(), reason: any(), since_ms: any() }]; }
+    fn literal(value: InstanceView) { [value, InstanceView { id: any::<String>(), node: any::<u64>(), actor: any::<Option<String>>(), address: any::<Option<String>>(), version: any::<String>(), zone: any::<String>(), weight: any::<u32>(), metadata: any::<std::collections::BTreeMap<String, String>>(), condition: any::<String>(), reason: any::<String>(), since_ms: any::<i64>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::KeyPage;
-    fn literal(value: KeyPage) { [value, KeyPage { revision: any(), pairs: any(), more: any() }]; }
+    fn literal(value: KeyPage) { [value, KeyPage { revision: any::<u64>(), pairs: any::<Vec<tiebeam::admin::api::KeyView>>(), more: any::<bool>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::KeyView;
-    fn literal(value: KeyView) { [value, KeyView { key: any(), value: any(), hex: any(), revision: any(), created: any(), lease: any() }]; }
+    fn literal(value: KeyView) { [value, KeyView { key: any::<String>(), value: any::<Option<String>>(), hex: any::<Option<String>>(), revision: any::<u64>(), created: any::<Option<u64>>(), lease: any::<Option<u64>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::LeaseView;
-    fn literal(value: LeaseView) { [value, LeaseView { lease: any() }]; }
+    fn literal(value: LeaseView) { [value, LeaseView { lease: any::<u64>() }]; }
 };
 
 #[cfg(feature = "admin")]
@@ -548,67 +548,67 @@ const _: () = {
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::MemberView;
-    fn literal(value: MemberView) { [value, MemberView { id: any(), name: any(), role: any(), address: any(), incarnation: any(), up: any(), status: any(), version: any(), zone: any(), ready: any(), unready_why: any(), load_percent: any(), duty: any() }]; }
+    fn literal(value: MemberView) { [value, MemberView { id: any::<u64>(), name: any::<String>(), role: any::<String>(), address: any::<String>(), incarnation: any::<u64>(), up: any::<bool>(), status: any::<Option<tiebeam::admin::api::NodeStatus>>(), version: any::<String>(), zone: any::<String>(), ready: any::<Option<bool>>(), unready_why: any::<String>(), load_percent: any::<u32>(), duty: any::<String>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::NewInstance;
-    fn literal(value: NewInstance) { [value, NewInstance { address: any(), version: any(), zone: any(), weight: any(), metadata: any(), check: any() }]; }
+    fn literal(value: NewInstance) { [value, NewInstance { address: any::<std::net::SocketAddr>(), version: any::<String>(), zone: any::<Option<String>>(), weight: any::<Option<u32>>(), metadata: any::<std::collections::BTreeMap<String, String>>(), check: any::<Option<String>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::NewRecord;
-    fn literal(value: NewRecord) { [value, NewRecord { partition: any(), timestamp_ms: any(), key: any(), value: any(), headers: any() }]; }
+    fn literal(value: NewRecord) { [value, NewRecord { partition: any::<Option<u32>>(), timestamp_ms: any::<Option<i64>>(), key: any::<Option<tiebeam::admin::api::Data>>(), value: any::<Option<tiebeam::admin::api::Data>>(), headers: any::<Vec<tiebeam::admin::api::HeaderView>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::NewRecords;
-    fn literal(value: NewRecords) { [value, NewRecords { records: any() }]; }
+    fn literal(value: NewRecords) { [value, NewRecords { records: any::<Vec<tiebeam::admin::api::NewRecord>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::NewTopic;
-    fn literal(value: NewTopic) { [value, NewTopic { partitions: any(), replicas: any(), retention: any() }]; }
+    fn literal(value: NewTopic) { [value, NewTopic { partitions: any::<u32>(), replicas: any::<Option<usize>>(), retention: any::<tiebeam::admin::api::RetentionView>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::NodeStatus;
-    fn literal(value: NodeStatus) { [value, NodeStatus { id: any(), name: any(), role: any(), incarnation: any(), uptime_ms: any(), processes: any(), groups: any(), partitions: any(), workflows: any(), chaos: any(), memory_bytes: any(), disk_bytes: any(), disk_free_bytes: any(), refuses_records: any(), damaged_replicas: any(), upgrade_lacks_bytes: any(), catching_up: any(), backup_failures: any(), is_backup_overdue: any(), degraded_deployments: any(), alarms: any() }]; }
+    fn literal(value: NodeStatus) { [value, NodeStatus { id: any::<u64>(), name: any::<String>(), role: any::<String>(), incarnation: any::<u64>(), uptime_ms: any::<u64>(), processes: any::<u64>(), groups: any::<Vec<tiebeam::admin::api::GroupStatus>>(), partitions: any::<Vec<tiebeam::admin::api::PartitionStatus>>(), workflows: any::<Vec<tiebeam::admin::api::WorkflowPartition>>(), chaos: any::<Option<tiebeam::admin::api::ChaosCounts>>(), memory_bytes: any::<u64>(), disk_bytes: any::<u64>(), disk_free_bytes: any::<u64>(), refuses_records: any::<bool>(), damaged_replicas: any::<u64>(), upgrade_lacks_bytes: any::<u64>(), catching_up: any::<Vec<u64>>(), backup_failures: any::<Vec<String>>(), is_backup_overdue: any::<bool>(), degraded_deployments: any::<Vec<String>>(), alarms: any::<Option<Vec<tiebeam::admin::api::ResourceAlarm>>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::NodeVersionView;
-    fn literal(value: NodeVersionView) { [value, NodeVersionView { id: any(), name: any(), role: any(), version: any(), supported: any(), clock_skew_ms: any(), waits_for_time: any() }]; }
+    fn literal(value: NodeVersionView) { [value, NodeVersionView { id: any::<u64>(), name: any::<String>(), role: any::<String>(), version: any::<Option<u32>>(), supported: any::<Option<u32>>(), clock_skew_ms: any::<Option<i64>>(), waits_for_time: any::<bool>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::PartitionStatus;
-    fn literal(value: PartitionStatus) { [value, PartitionStatus { topic: any(), partition: any(), end_offset: any(), duplicates: any(), consumers: any(), start_offset: any(), bytes: any() }]; }
+    fn literal(value: PartitionStatus) { [value, PartitionStatus { topic: any::<String>(), partition: any::<u32>(), end_offset: any::<u64>(), duplicates: any::<u64>(), consumers: any::<Vec<tiebeam::admin::api::ConsumerStatus>>(), start_offset: any::<u64>(), bytes: any::<u64>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::PipelineView;
-    fn literal(value: PipelineView) { [value, PipelineView { name: any(), stages: any() }]; }
+    fn literal(value: PipelineView) { [value, PipelineView { name: any::<String>(), stages: any::<Vec<tiebeam::admin::api::StageView>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::PlaceView;
-    fn literal(value: PlaceView) { [value, PlaceView { before_ms: any(), before: any() }]; }
+    fn literal(value: PlaceView) { [value, PlaceView { before_ms: any::<i64>(), before: any::<String>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::ProblemDetails;
-    fn literal(value: ProblemDetails) { [value, ProblemDetails { kind: any(), title: any(), status: any(), detail: any(), error: any() }]; }
+    fn literal(value: ProblemDetails) { [value, ProblemDetails { kind: any::<String>(), title: any::<String>(), status: any::<u16>(), detail: any::<String>(), error: any::<String>() }]; }
 };
 
 #[cfg(feature = "admin")]
@@ -620,37 +620,37 @@ const _: () = {
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::Receipts;
-    fn literal(value: Receipts) { [value, Receipts { receipts: any() }]; }
+    fn literal(value: Receipts) { [value, Receipts { receipts: any::<Vec<String>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::RecordCount;
-    fn literal(value: RecordCount) { [value, RecordCount { records: any() }]; }
+    fn literal(value: RecordCount) { [value, RecordCount { records: any::<u64>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::RecordPosition;
-    fn literal(value: RecordPosition) { [value, RecordPosition { partition: any(), offset: any() }]; }
+    fn literal(value: RecordPosition) { [value, RecordPosition { partition: any::<u32>(), offset: any::<u64>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::RecordView;
-    fn literal(value: RecordView) { [value, RecordView { partition: any(), offset: any(), timestamp_ms: any(), key: any(), value: any(), headers: any() }]; }
+    fn literal(value: RecordView) { [value, RecordView { partition: any::<u32>(), offset: any::<u64>(), timestamp_ms: any::<i64>(), key: any::<Option<tiebeam::admin::api::Data>>(), value: any::<Option<tiebeam::admin::api::Data>>(), headers: any::<Vec<tiebeam::admin::api::HeaderView>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::RecordsPage;
-    fn literal(value: RecordsPage) { [value, RecordsPage { records: any(), next: any() }]; }
+    fn literal(value: RecordsPage) { [value, RecordsPage { records: any::<Vec<tiebeam::admin::api::RecordView>>(), next: any::<String>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::RefusedInstanceView;
-    fn literal(value: RefusedInstanceView) { [value, RefusedInstanceView { id: any(), error: any() }]; }
+    fn literal(value: RefusedInstanceView) { [value, RefusedInstanceView { id: any::<String>(), error: any::<String>() }]; }
 };
 
 #[cfg(feature = "admin")]
@@ -662,85 +662,85 @@ const _: () = {
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::ResourceAlarm;
-    fn literal(value: ResourceAlarm) { [value, ResourceAlarm { resource: any(), what: any(), refuses_work: any() }]; }
+    fn literal(value: ResourceAlarm) { [value, ResourceAlarm { resource: any::<String>(), what: any::<String>(), refuses_work: any::<bool>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::RetentionView;
-    fn literal(value: RetentionView) { [value, RetentionView { max_bytes: any(), max_age_ms: any(), compact: any() }]; }
+    fn literal(value: RetentionView) { [value, RetentionView { max_bytes: any::<Option<u64>>(), max_age_ms: any::<Option<u64>>(), compact: any::<bool>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::RevisionView;
-    fn literal(value: RevisionView) { [value, RevisionView { revision: any() }]; }
+    fn literal(value: RevisionView) { [value, RevisionView { revision: any::<u64>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::ServiceView;
-    fn literal(value: ServiceView) { [value, ServiceView { service: any(), instances: any(), passing: any() }]; }
+    fn literal(value: ServiceView) { [value, ServiceView { service: any::<String>(), instances: any::<usize>(), passing: any::<usize>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::SettingVersion;
-    fn literal(value: SettingVersion) { [value, SettingVersion { version: any() }]; }
+    fn literal(value: SettingVersion) { [value, SettingVersion { version: any::<u64>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::SettingView;
-    fn literal(value: SettingView) { [value, SettingView { path: any(), node: any(), version: any(), value: any(), by: any(), at_ms: any() }]; }
+    fn literal(value: SettingView) { [value, SettingView { path: any::<String>(), node: any::<Option<String>>(), version: any::<u64>(), value: any::<Option<_>>(), by: any::<String>(), at_ms: any::<i64>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::StageView;
-    fn literal(value: StageView) { [value, StageView { name: any(), kind: any(), upstream: any(), workers: any(), finished: any(), handled: any(), emitted: any(), failed: any(), restarts: any(), busy_ms: any(), waiting: any(), buffered: any(), demand: any(), late: any(), latency_p50_us: any(), latency_p99_us: any() }]; }
+    fn literal(value: StageView) { [value, StageView { name: any::<String>(), kind: any::<String>(), upstream: any::<Vec<String>>(), workers: any::<usize>(), finished: any::<u64>(), handled: any::<u64>(), emitted: any::<u64>(), failed: any::<u64>(), restarts: any::<u64>(), busy_ms: any::<u64>(), waiting: any::<usize>(), buffered: any::<usize>(), demand: any::<usize>(), late: any::<u64>(), latency_p50_us: any::<Option<u64>>(), latency_p99_us: any::<Option<u64>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::StartedView;
-    fn literal(value: StartedView) { [value, StartedView { id: any(), version: any(), is_new: any(), status: any() }]; }
+    fn literal(value: StartedView) { [value, StartedView { id: any::<String>(), version: any::<u32>(), is_new: any::<bool>(), status: any::<String>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::StateChecksum;
-    fn literal(value: StateChecksum) { [value, StateChecksum { group: any(), applied: any(), checksum: any() }]; }
+    fn literal(value: StateChecksum) { [value, StateChecksum { group: any::<u64>(), applied: any::<u64>(), checksum: any::<u32>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::StoredSetting;
-    fn literal(value: StoredSetting) { [value, StoredSetting { version: any(), value: any() }]; }
+    fn literal(value: StoredSetting) { [value, StoredSetting { version: any::<u64>(), value: any::<Option<_>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::SupervisedView;
-    fn literal(value: SupervisedView) { [value, SupervisedView { supervisor: any(), id: any(), pid: any(), state: any(), restarts: any(), last_failure_at_ms: any(), last_failure: any(), actors: any(), queue_len: any(), busy_percent: any() }]; }
+    fn literal(value: SupervisedView) { [value, SupervisedView { supervisor: any::<String>(), id: any::<String>(), pid: any::<Option<String>>(), state: any::<String>(), restarts: any::<u64>(), last_failure_at_ms: any::<Option<i64>>(), last_failure: any::<Option<String>>(), actors: any::<u64>(), queue_len: any::<u64>(), busy_percent: any::<u64>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::TopicChange;
-    fn literal(value: TopicChange) { [value, TopicChange { partitions: any(), max_bytes: any(), max_age_ms: any(), compact: any() }]; }
+    fn literal(value: TopicChange) { [value, TopicChange { partitions: any::<Option<u32>>(), max_bytes: any::<Option<u64>>(), max_age_ms: any::<Option<u64>>(), compact: any::<bool>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::TopicDetails;
-    fn literal(value: TopicDetails) { [value, TopicDetails { topic: any(), partitions: any() }]; }
+    fn literal(value: TopicDetails) { [value, TopicDetails { topic: any::<String>(), partitions: any::<Vec<tiebeam::admin::api::TopicPartitionView>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::TopicPartitionView;
-    fn literal(value: TopicPartitionView) { [value, TopicPartitionView { partition: any(), leader: any(), replicas: any(), start_offset: any(), end_offset: any(), bytes: any(), error: any() }]; }
+    fn literal(value: TopicPartitionView) { [value, TopicPartitionView { partition: any::<u32>(), leader: any::<Option<u64>>(), replicas: any::<Vec<u64>>(), start_offset: any::<Option<u64>>(), end_offset: any::<Option<u64>>(), bytes: any::<Option<u64>>(), error: any::<String>() }]; }
 };
 
 #[cfg(feature = "admin")]
@@ -753,7 +753,7 @@ const _: () = {
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::TopicSettingView;
-    fn literal(value: TopicSettingView) { [value, TopicSettingView { name: any(), value: any(), is_set: any(), takes: any(), description: any() }]; }
+    fn literal(value: TopicSettingView) { [value, TopicSettingView { name: any::<String>(), value: any::<String>(), is_set: any::<bool>(), takes: any::<String>(), description: any::<String>() }]; }
 };
 
 #[cfg(feature = "admin")]
@@ -765,79 +765,79 @@ const _: () = {
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::TopicView;
-    fn literal(value: TopicView) { [value, TopicView { topic: any(), partitions: any(), replicas: any(), retention: any() }]; }
+    fn literal(value: TopicView) { [value, TopicView { topic: any::<String>(), partitions: any::<usize>(), replicas: any::<usize>(), retention: any::<tiebeam::admin::api::RetentionView>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::Transaction;
-    fn literal(value: Transaction) { [value, Transaction { compare: any(), then: any(), or_else: any() }]; }
+    fn literal(value: Transaction) { [value, Transaction { compare: any::<Vec<tiebeam::admin::api::TransactionCondition>>(), then: any::<Vec<tiebeam::admin::api::TransactionOperation>>(), or_else: any::<Vec<tiebeam::admin::api::TransactionOperation>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::TransactionCondition;
-    fn literal(value: TransactionCondition) { [value, TransactionCondition { key: any(), revision: any(), created: any(), value: any(), hex: any() }]; }
+    fn literal(value: TransactionCondition) { [value, TransactionCondition { key: any::<String>(), revision: any::<Option<u64>>(), created: any::<Option<u64>>(), value: any::<Option<String>>(), hex: any::<Option<String>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::TransactionOperation;
-    fn literal(value: TransactionOperation) { [value, TransactionOperation { put: any(), value: any(), hex: any(), lease: any(), delete: any(), delete_prefix: any() }]; }
+    fn literal(value: TransactionOperation) { [value, TransactionOperation { put: any::<Option<String>>(), value: any::<Option<String>>(), hex: any::<Option<String>>(), lease: any::<Option<u64>>(), delete: any::<Option<String>>(), delete_prefix: any::<Option<String>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::TransactionResult;
-    fn literal(value: TransactionResult) { [value, TransactionResult { held: any(), revision: any(), pairs: any() }]; }
+    fn literal(value: TransactionResult) { [value, TransactionResult { held: any::<bool>(), revision: any::<Option<u64>>(), pairs: any::<Option<Vec<tiebeam::admin::api::KeyView>>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::TrendBucket;
-    fn literal(value: TrendBucket) { [value, TrendBucket { start: any(), started: any(), completed: any(), failed: any(), cancelled: any() }]; }
+    fn literal(value: TrendBucket) { [value, TrendBucket { start: any::<String>(), started: any::<u64>(), completed: any::<u64>(), failed: any::<u64>(), cancelled: any::<u64>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::UpgradeView;
-    fn literal(value: UpgradeView) { [value, UpgradeView { version: any(), newest: any(), nodes: any(), obstacles: any() }]; }
+    fn literal(value: UpgradeView) { [value, UpgradeView { version: any::<u32>(), newest: any::<u32>(), nodes: any::<Vec<tiebeam::admin::api::NodeVersionView>>(), obstacles: any::<Vec<String>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::WorkflowCounts;
-    fn literal(value: WorkflowCounts) { [value, WorkflowCounts { started: any(), running: any(), completed: any(), compensated: any(), failed: any(), cancelled: any(), large_journals: any(), stuck: any(), retries: any(), duplicates: any() }]; }
+    fn literal(value: WorkflowCounts) { [value, WorkflowCounts { started: any::<u64>(), running: any::<u64>(), completed: any::<u64>(), compensated: any::<u64>(), failed: any::<u64>(), cancelled: any::<u64>(), large_journals: any::<u64>(), stuck: any::<u64>(), retries: any::<u64>(), duplicates: any::<u64>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::WorkflowEvent;
-    fn literal(value: WorkflowEvent) { [value, WorkflowEvent { number: any(), at_ms: any(), node: any(), term: any(), event: any(), name: any(), details: any() }]; }
+    fn literal(value: WorkflowEvent) { [value, WorkflowEvent { number: any::<u64>(), at_ms: any::<i64>(), node: any::<u64>(), term: any::<u64>(), event: any::<String>(), name: any::<String>(), details: any::<_>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::WorkflowPartition;
-    fn literal(value: WorkflowPartition) { [value, WorkflowPartition { partition: any(), counts: any() }]; }
+    fn literal(value: WorkflowPartition) { [value, WorkflowPartition { partition: any::<u32>(), counts: any::<tiebeam::admin::api::WorkflowCounts>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::WorkflowSummary;
-    fn literal(value: WorkflowSummary) { [value, WorkflowSummary { total: any(), running: any(), stuck: any(), completed: any(), compensated: any(), failed: any(), cancelled: any(), retries: any(), success_rate: any(), duration_ms: any() }]; }
+    fn literal(value: WorkflowSummary) { [value, WorkflowSummary { total: any::<u64>(), running: any::<u64>(), stuck: any::<u64>(), completed: any::<u64>(), compensated: any::<u64>(), failed: any::<u64>(), cancelled: any::<u64>(), retries: any::<u64>(), success_rate: any::<Option<f64>>(), duration_ms: any::<tiebeam::admin::api::DurationPercentiles>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::WorkflowTrends;
-    fn literal(value: WorkflowTrends) { [value, WorkflowTrends { hourly_distribution: any(), daily_trend: any(), complete_since_ms: any() }]; }
+    fn literal(value: WorkflowTrends) { [value, WorkflowTrends { hourly_distribution: any::<Vec<tiebeam::admin::api::TrendBucket>>(), daily_trend: any::<Vec<tiebeam::admin::api::TrendBucket>>(), complete_since_ms: any::<Option<i64>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::WorkflowView;
-    fn literal(value: WorkflowView) { [value, WorkflowView { id: any(), definition: any(), status: any(), attempts: any(), result: any(), error: any(), version: any(), input: any(), started_ms: any(), finished_ms: any(), sleeps_until_ms: any(), resolution: any(), attributes: any(), waits_for: any(), is_cancel_pending: any() }]; }
+    fn literal(value: WorkflowView) { [value, WorkflowView { id: any::<String>(), definition: any::<String>(), status: any::<String>(), attempts: any::<u32>(), result: any::<String>(), error: any::<String>(), version: any::<u32>(), input: any::<String>(), started_ms: any::<i64>(), finished_ms: any::<i64>(), sleeps_until_ms: any::<Option<i64>>(), resolution: any::<String>(), attributes: any::<std::collections::BTreeMap<String, String>>(), waits_for: any::<Option<String>>(), is_cancel_pending: any::<bool>() }]; }
 };
 
 #[cfg(feature = "admin")]
@@ -849,32 +849,32 @@ const _: () = {
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::deployment::ActorSpec;
-    fn literal(value: ActorSpec) { [value, ActorSpec { offer: any(), args: any() }]; }
+    fn literal(value: ActorSpec) { [value, ActorSpec { offer: any::<String>(), args: any::<_>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::deployment::ContainerSpec;
-    fn literal(value: ContainerSpec) { [value, ContainerSpec { image: any(), command: any(), port: any(), networks: any(), volumes: any(), user: any(), read_only: any() }]; }
+    fn literal(value: ContainerSpec) { [value, ContainerSpec { image: any::<String>(), command: any::<Vec<String>>(), port: any::<Option<u16>>(), networks: any::<Vec<String>>(), volumes: any::<std::collections::BTreeMap<String, String>>(), user: any::<Option<String>>(), read_only: any::<bool>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::deployment::Count;
-    fn literals(value: Count) { [value, Count::Fixed(any()), Count::EachNode]; }
+    fn literals(value: Count) { [value, Count::Fixed(any::<u32>()), Count::EachNode]; }
     fn arms(value: Count) { match value { Count::Fixed { .. } => {} Count::EachNode { .. } => {} } }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::deployment::Cpu;
-    fn literal(value: Cpu) { [value, Cpu { millicores: any() }]; }
+    fn literal(value: Cpu) { [value, Cpu { millicores: any::<u32>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::deployment::DeploymentSpec;
-    fn literal(value: DeploymentSpec) { [value, DeploymentSpec { name: any(), count: any(), exclusive: any(), program: any(), container: any(), actor: any(), module: any(), env: any(), secrets: any(), placement: any(), resources: any(), health: any(), update: any(), scale: any() }]; }
+    fn literal(value: DeploymentSpec) { [value, DeploymentSpec { name: any::<String>(), count: any::<Option<tiebeam::admin::api::deployment::Count>>(), exclusive: any::<bool>(), program: any::<Option<tiebeam::admin::api::deployment::ProgramSpec>>(), container: any::<Option<tiebeam::admin::api::deployment::ContainerSpec>>(), actor: any::<Option<tiebeam::admin::api::deployment::ActorSpec>>(), module: any::<Option<tiebeam::admin::api::deployment::ModuleSpec>>(), env: any::<std::collections::BTreeMap<String, String>>(), secrets: any::<std::collections::BTreeMap<String, String>>(), placement: any::<tiebeam::admin::api::deployment::PlacementSpec>(), resources: any::<tiebeam::admin::api::deployment::ResourcesSpec>(), health: any::<tiebeam::admin::api::deployment::HealthSpec>(), update: any::<tiebeam::admin::api::deployment::UpdateSpec>(), scale: any::<Option<tiebeam::admin::api::deployment::ScaleSpec>>() }]; }
 };
 
 #[cfg(feature = "admin")]
@@ -886,37 +886,37 @@ const _: () = {
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::deployment::Grants;
-    fn literal(value: Grants) { [value, Grants { keys: any(), read_keys: any(), topics: any(), services: any(), durable: any(), workflows: any(), any_actor: any() }]; }
+    fn literal(value: Grants) { [value, Grants { keys: any::<Vec<String>>(), read_keys: any::<Vec<String>>(), topics: any::<Vec<String>>(), services: any::<Vec<String>>(), durable: any::<Vec<String>>(), workflows: any::<Vec<String>>(), any_actor: any::<bool>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::deployment::HealthSpec;
-    fn literal(value: HealthSpec) { [value, HealthSpec { http: any(), call: any(), interval: any() }]; }
+    fn literal(value: HealthSpec) { [value, HealthSpec { http: any::<Option<String>>(), call: any::<Option<_>>(), interval: any::<tiebeam::admin::api::deployment::TimeSpan>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::deployment::Memory;
-    fn literal(value: Memory) { [value, Memory { bytes: any() }]; }
+    fn literal(value: Memory) { [value, Memory { bytes: any::<u64>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::deployment::ModuleSpec;
-    fn literal(value: ModuleSpec) { [value, ModuleSpec { sha256: any(), args: any(), memory: any(), total_memory: any(), timeout: any(), canary: any(), allow: any() }]; }
+    fn literal(value: ModuleSpec) { [value, ModuleSpec { sha256: any::<String>(), args: any::<_>(), memory: any::<tiebeam::admin::api::deployment::Memory>(), total_memory: any::<tiebeam::admin::api::deployment::Memory>(), timeout: any::<tiebeam::admin::api::deployment::TimeSpan>(), canary: any::<u32>(), allow: any::<tiebeam::admin::api::deployment::Grants>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::deployment::PlacementSpec;
-    fn literal(value: PlacementSpec) { [value, PlacementSpec { labels: any(), zones: any() }]; }
+    fn literal(value: PlacementSpec) { [value, PlacementSpec { labels: any::<std::collections::BTreeMap<String, String>>(), zones: any::<Vec<String>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::deployment::ProgramSpec;
-    fn literal(value: ProgramSpec) { [value, ProgramSpec { command: any(), protocol: any() }]; }
+    fn literal(value: ProgramSpec) { [value, ProgramSpec { command: any::<Vec<String>>(), protocol: any::<tiebeam::admin::api::deployment::Protocol>() }]; }
 };
 
 #[cfg(feature = "admin")]
@@ -929,7 +929,7 @@ const _: () = {
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::deployment::ResourcesSpec;
-    fn literal(value: ResourcesSpec) { [value, ResourcesSpec { cpu: any(), memory: any() }]; }
+    fn literal(value: ResourcesSpec) { [value, ResourcesSpec { cpu: any::<Option<tiebeam::admin::api::deployment::Cpu>>(), memory: any::<Option<tiebeam::admin::api::deployment::Memory>>() }]; }
 };
 
 #[cfg(feature = "admin")]
@@ -942,25 +942,25 @@ const _: () = {
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::deployment::ScaleSpec;
-    fn literal(value: ScaleSpec) { [value, ScaleSpec { min: any(), max: any(), by: any(), target: any(), topic: any(), group: any() }]; }
+    fn literal(value: ScaleSpec) { [value, ScaleSpec { min: any::<u32>(), max: any::<u32>(), by: any::<tiebeam::admin::api::deployment::ScaleBy>(), target: any::<u64>(), topic: any::<Option<String>>(), group: any::<Option<String>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::deployment::TimeSpan;
-    fn literal(value: TimeSpan) { [value, TimeSpan { ms: any() }]; }
+    fn literal(value: TimeSpan) { [value, TimeSpan { ms: any::<u64>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::deployment::UpdateSpec;
-    fn literal(value: UpdateSpec) { [value, UpdateSpec { healthy_after: any(), timeout: any(), stop_timeout: any() }]; }
+    fn literal(value: UpdateSpec) { [value, UpdateSpec { healthy_after: any::<tiebeam::admin::api::deployment::TimeSpan>(), timeout: any::<tiebeam::admin::api::deployment::TimeSpan>(), stop_timeout: any::<tiebeam::admin::api::deployment::TimeSpan>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::deployment::Workload;
-    fn literals<'a>(value: Workload<'a>) { [value, Workload::Program(any()), Workload::Container(any()), Workload::Actor(any()), Workload::Module(any())]; }
+    fn literals<'a>(value: Workload<'a>) { [value, Workload::Program(any::<_>()), Workload::Container(any::<_>()), Workload::Actor(any::<_>()), Workload::Module(any::<_>())]; }
     fn arms<'a>(value: Workload<'a>) { match value { Workload::Program { .. } => {} Workload::Container { .. } => {} Workload::Actor { .. } => {} Workload::Module { .. } => {} } }
 };
 
@@ -985,7 +985,7 @@ const _: () = {
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::rights::Acl;
-    fn literal(value: Acl) { [value, Acl { user: any(), effect: any(), action: any(), resource: any(), pattern: any(), name: any(), host: any() }]; }
+    fn literal(value: Acl) { [value, Acl { user: any::<String>(), effect: any::<tiebeam::admin::api::rights::Effect>(), action: any::<tiebeam::admin::api::rights::Action>(), resource: any::<tiebeam::admin::api::rights::ResourceType>(), pattern: any::<tiebeam::admin::api::rights::Pattern>(), name: any::<String>(), host: any::<Option<std::net::IpAddr>>() }]; }
 };
 
 #[cfg(feature = "admin")]
@@ -1005,13 +1005,13 @@ const _: () = {
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::rights::IssuedToken;
-    fn literal(value: IssuedToken) { [value, IssuedToken { token: any() }]; }
+    fn literal(value: IssuedToken) { [value, IssuedToken { token: any::<String>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::rights::NewPassword;
-    fn literal(value: NewPassword) { [value, NewPassword { password: any() }]; }
+    fn literal(value: NewPassword) { [value, NewPassword { password: any::<Option<String>>() }]; }
 };
 
 #[cfg(feature = "admin")]
@@ -1024,13 +1024,13 @@ const _: () = {
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::rights::Quota;
-    fn literal(value: Quota) { [value, Quota { subject: any(), produce_bytes_per_second: any(), fetch_bytes_per_second: any() }]; }
+    fn literal(value: Quota) { [value, Quota { subject: any::<tiebeam::admin::api::rights::QuotaSubject>(), produce_bytes_per_second: any::<Option<u64>>(), fetch_bytes_per_second: any::<Option<u64>>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::rights::QuotaSubject;
-    fn literal(value: QuotaSubject) { [value, QuotaSubject { user: any(), client: any() }]; }
+    fn literal(value: QuotaSubject) { [value, QuotaSubject { user: any::<Option<String>>(), client: any::<Option<String>>() }]; }
 };
 
 #[cfg(feature = "admin")]
@@ -1050,7 +1050,7 @@ const _: () = {
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::rights::UserView;
-    fn literal(value: UserView) { [value, UserView { name: any(), role: any(), mechanisms: any(), tokens: any() }]; }
+    fn literal(value: UserView) { [value, UserView { name: any::<String>(), role: any::<tiebeam::admin::api::rights::UserRole>(), mechanisms: any::<Vec<String>>(), tokens: any::<usize>() }]; }
 };
 
 #[cfg(feature = "admin")]
@@ -1062,7 +1062,7 @@ const _: () = {
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::route::RouteSource;
-    fn literals(value: RouteSource) { [value, RouteSource::Topic(any()), RouteSource::Events(any())]; }
+    fn literals(value: RouteSource) { [value, RouteSource::Topic(any::<String>()), RouteSource::Events(any::<Vec<String>>())]; }
 };
 
 #[cfg(feature = "admin")]
@@ -1080,19 +1080,19 @@ const _: () = {
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::api::route::RouteTarget;
-    fn literals(value: RouteTarget) { [value, RouteTarget::Topic(any()), RouteTarget::Workflow(any()), RouteTarget::WorkflowCode(any()), RouteTarget::Service(any()), RouteTarget::Webhook(any()), RouteTarget::Actor(any()), RouteTarget::Model { name: any(), topic: any() }]; }
+    fn literals(value: RouteTarget) { [value, RouteTarget::Topic(any::<String>()), RouteTarget::Workflow(any::<String>()), RouteTarget::WorkflowCode(any::<String>()), RouteTarget::Service(any::<String>()), RouteTarget::Webhook(any::<String>()), RouteTarget::Actor(any::<String>()), RouteTarget::Model { name: any::<String>(), topic: any::<String>() }]; }
 };
 
 #[cfg(feature = "admin")]
 const _: () = {
     use tiebeam::admin::operations::CallerView;
-    fn literal(value: CallerView) { [value, CallerView { name: any(), role: any() }]; }
+    fn literal(value: CallerView) { [value, CallerView { name: any::<String>(), role: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::alerts::AlertRuleError;
-    fn literals(value: AlertRuleError) { [value, AlertRuleError::Invalid { name: any(), reason: any() }, AlertRuleError::NotFound(any()), AlertRuleError::BuiltIn(any()), AlertRuleError::TooMany, AlertRuleError::ClusterVersion, AlertRuleError::Settings(any())]; }
+    fn literals(value: AlertRuleError) { [value, AlertRuleError::Invalid { name: any::<String>(), reason: any::<String>() }, AlertRuleError::NotFound(any::<String>()), AlertRuleError::BuiltIn(any::<String>()), AlertRuleError::TooMany, AlertRuleError::ClusterVersion, AlertRuleError::Settings(any::<tiebeam::kv::settings::SettingsError>())]; }
 };
 
 #[cfg(feature = "node")]
@@ -1104,37 +1104,37 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::background::CancelTaskError;
-    fn literals(value: CancelTaskError) { [value, CancelTaskError::NotFound(any()), CancelTaskError::StillRunning(any())]; }
+    fn literals(value: CancelTaskError) { [value, CancelTaskError::NotFound(any::<tiebeam::Pid>()), CancelTaskError::StillRunning(any::<tiebeam::Pid>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::background::SpawnTaskError;
-    fn literals(value: SpawnTaskError) { [value, SpawnTaskError::Name { name: any(), limit: any() }, SpawnTaskError::Full { limit: any() }, SpawnTaskError::Stopping, SpawnTaskError::Start(any())]; }
+    fn literals(value: SpawnTaskError) { [value, SpawnTaskError::Name { name: any::<String>(), limit: any::<usize>() }, SpawnTaskError::Full { limit: any::<u32>() }, SpawnTaskError::Stopping, SpawnTaskError::Start(any::<tiebeam::task::TaskError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::bridge::BridgeContext;
-    fn literal(value: BridgeContext) { [value, BridgeContext { name: any(), id: any(), cluster: any(), topics: any(), kv: any(), secrets: any(), progress: any(), stop: any() }]; }
+    fn literal(value: BridgeContext) { [value, BridgeContext { name: any::<String>(), id: any::<u64>(), cluster: any::<String>(), topics: any::<tiebeam::topics::Topics>(), kv: any::<tiebeam::kv::Kv>(), secrets: any::<tiebeam::bridge::Secrets>(), progress: any::<tiebeam::bridge::Progress>(), stop: any::<_>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::bridge::BridgeError;
-    fn literal(value: BridgeError) { [value, BridgeError(any())]; }
+    fn literal(value: BridgeError) { [value, BridgeError(any::<String>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::bridge::Counts;
-    fn literal(value: Counts) { [value, Counts { is_connected: any(), copied: any(), skipped: any(), dead_letters: any(), lags: any() }]; }
+    fn literal(value: Counts) { [value, Counts { is_connected: any::<bool>(), copied: any::<u64>(), skipped: any::<u64>(), dead_letters: any::<u64>(), lags: any::<std::collections::BTreeMap<String, u64>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::bridge::Declaration;
-    fn literal(value: Declaration) { [value, Declaration { name: any(), kind: any(), direction: any(), local: any(), settings: any() }]; }
+    fn literal(value: Declaration) { [value, Declaration { name: any::<String>(), kind: any::<String>(), direction: any::<tiebeam::bridge::Direction>(), local: any::<tiebeam::bridge::Local>(), settings: any::<_>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -1147,32 +1147,32 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::bridge::InvalidBridge;
-    fn literal(value: InvalidBridge) { [value, InvalidBridge(any())]; }
+    fn literal(value: InvalidBridge) { [value, InvalidBridge(any::<String>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::bridge::Local;
-    fn literals(value: Local) { [value, Local::Topic(any()), Local::Topics(any())]; }
+    fn literals(value: Local) { [value, Local::Topic(any::<String>()), Local::Topics(any::<String>())]; }
     fn arms(value: Local) { match value { Local::Topic { .. } => {} Local::Topics { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::bridge::Origin;
-    fn literal(value: Origin) { [value, Origin { topic: any(), incarnation: any(), partition: any() }]; }
+    fn literal(value: Origin) { [value, Origin { topic: any::<std::sync::Arc<_>>(), incarnation: any::<u64>(), partition: any::<u32>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::bridge::Outbound;
-    fn literal(value: Outbound) { [value, Outbound { origin: any(), record: any() }]; }
+    fn literal(value: Outbound) { [value, Outbound { origin: any::<Option<tiebeam::bridge::Origin>>(), record: any::<tiebeam::topics::Record>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::bridge::Rejection;
-    fn literal(value: Rejection) { [value, Rejection { index: any(), reason: any() }]; }
+    fn literal(value: Rejection) { [value, Rejection { index: any::<usize>(), reason: any::<String>() }]; }
 };
 
 #[cfg(feature = "kafka-bridge")]
@@ -1186,87 +1186,87 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::bridge::kafka::Tls;
-    fn literal(value: Tls) { [value, Tls { ca: any(), identity: any() }]; }
+    fn literal(value: Tls) { [value, Tls { ca: any::<Option<String>>(), identity: any::<Option<_>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cache::InvalidateError;
-    fn literals(value: InvalidateError) { [value, InvalidateError::Name(any()), InvalidateError::Key(any()), InvalidateError::Version(any()), InvalidateError::Store(any())]; }
+    fn literals(value: InvalidateError) { [value, InvalidateError::Name(any::<tiebeam::cache::InvalidCacheName>()), InvalidateError::Key(any::<tiebeam::cache::InvalidCacheKey>()), InvalidateError::Version(any::<tiebeam::cluster::UpgradeNeeded>()), InvalidateError::Store(any::<tiebeam::kv::KvError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cache::LoadError;
-    fn literals(value: LoadError) { [value, LoadError::Key(any()), LoadError::Failed(any())]; }
+    fn literals(value: LoadError) { [value, LoadError::Key(any::<tiebeam::cache::InvalidCacheKey>()), LoadError::Failed(any::<std::sync::Arc<_>>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cache::OpenCacheError;
-    fn literals(value: OpenCacheError) { [value, OpenCacheError::Name(any()), OpenCacheError::Options { name: any(), reason: any() }, OpenCacheError::Conflict(any()), OpenCacheError::TooMany(any())]; }
+    fn literals(value: OpenCacheError) { [value, OpenCacheError::Name(any::<tiebeam::cache::InvalidCacheName>()), OpenCacheError::Options { name: any::<String>(), reason: any::<String>() }, OpenCacheError::Conflict(any::<String>()), OpenCacheError::TooMany(any::<String>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::ClientError;
-    fn literal(value: ClientError) { [value, ClientError { group: any(), waited: any(), last: any() }]; }
+    fn literal(value: ClientError) { [value, ClientError { group: any::<tiebeam::cluster::GroupId>(), waited: any::<std::time::Duration>(), last: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::ClusterRegistryError;
-    fn literals(value: ClusterRegistryError) { [value, ClusterRegistryError::NoProc { pid: any() }, ClusterRegistryError::TooLarge { what: any(), size: any(), limit: any() }, ClusterRegistryError::Full { limit: any() }, ClusterRegistryError::Draining, ClusterRegistryError::Stopped]; }
+    fn literals(value: ClusterRegistryError) { [value, ClusterRegistryError::NoProc { pid: any::<tiebeam::Pid>() }, ClusterRegistryError::TooLarge { what: any::<_>(), size: any::<usize>(), limit: any::<usize>() }, ClusterRegistryError::Full { limit: any::<usize>() }, ClusterRegistryError::Draining, ClusterRegistryError::Stopped]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::ClusterVersion;
-    fn literal(value: ClusterVersion) { [value, ClusterVersion(any())]; }
+    fn literal(value: ClusterVersion) { [value, ClusterVersion(any::<u32>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::DecodeError;
-    fn literals(value: DecodeError) { [value, DecodeError::Empty, DecodeError::Version { found: any(), expected: any() }, DecodeError::TooLarge { size: any() }, DecodeError::Trailing { left: any() }, DecodeError::Body(any()), DecodeError::OtherType, DecodeError::Described(any())]; }
+    fn literals(value: DecodeError) { [value, DecodeError::Empty, DecodeError::Version { found: any::<u8>(), expected: any::<u8>() }, DecodeError::TooLarge { size: any::<usize>() }, DecodeError::Trailing { left: any::<usize>() }, DecodeError::Body(any::<_>()), DecodeError::OtherType, DecodeError::Described(any::<Box<tiebeam::node::wire::value::DecodeError>>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::GroupId;
-    fn literal(value: GroupId) { [value, GroupId(any())]; }
+    fn literal(value: GroupId) { [value, GroupId(any::<u64>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::Member;
-    fn literal(value: Member) { [value, Member { node: any(), name: any(), role: any(), address: any(), incarnation: any(), live: any(), info: any(), said: any(), reach: any() }]; }
+    fn literal(value: Member) { [value, Member { node: any::<tiebeam::NodeId>(), name: any::<String>(), role: any::<tiebeam::cluster::Role>(), address: any::<std::net::SocketAddr>(), incarnation: any::<tiebeam::Incarnation>(), live: any::<bool>(), info: any::<tiebeam::cluster::NodeInfo>(), said: any::<tiebeam::cluster::NodeInfo>(), reach: any::<tiebeam::cluster::Reach>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::MemberEvent;
-    fn literals(value: MemberEvent) { [value, MemberEvent::Up(any()), MemberEvent::Down(any(), any())]; }
+    fn literals(value: MemberEvent) { [value, MemberEvent::Up(any::<tiebeam::cluster::Member>()), MemberEvent::Down(any::<tiebeam::NodeId>(), any::<tiebeam::Incarnation>())]; }
     fn arms(value: MemberEvent) { match value { MemberEvent::Up { .. } => {} MemberEvent::Down { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::NodeEvent;
-    fn literals(value: NodeEvent) { [value, NodeEvent::Up(any()), NodeEvent::Suspect(any(), any()), NodeEvent::Back(any(), any()), NodeEvent::Down(any(), any())]; }
+    fn literals(value: NodeEvent) { [value, NodeEvent::Up(any::<tiebeam::cluster::Member>()), NodeEvent::Suspect(any::<tiebeam::NodeId>(), any::<tiebeam::Incarnation>()), NodeEvent::Back(any::<tiebeam::NodeId>(), any::<tiebeam::Incarnation>()), NodeEvent::Down(any::<tiebeam::NodeId>(), any::<tiebeam::Incarnation>())]; }
     fn arms(value: NodeEvent) { match value { NodeEvent::Up { .. } => {} NodeEvent::Suspect { .. } => {} NodeEvent::Back { .. } => {} NodeEvent::Down { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::NodeInfo;
-    fn literal(value: NodeInfo) { [value, NodeInfo { version: any(), zone: any(), readiness: any(), load_percent: any() }]; }
+    fn literal(value: NodeInfo) { [value, NodeInfo { version: any::<String>(), zone: any::<String>(), readiness: any::<tiebeam::cluster::Readiness>(), load_percent: any::<u32>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::PeerIdentity;
-    fn literal(value: PeerIdentity) { [value, PeerIdentity { node: any(), incarnation: any(), role: any(), name: any() }]; }
+    fn literal(value: PeerIdentity) { [value, PeerIdentity { node: any::<tiebeam::NodeId>(), incarnation: any::<tiebeam::Incarnation>(), role: any::<tiebeam::cluster::Role>(), name: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -1279,14 +1279,14 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::Readiness;
-    fn literals(value: Readiness) { [value, Readiness::Unknown, Readiness::Ready, Readiness::NotReady(any())]; }
+    fn literals(value: Readiness) { [value, Readiness::Unknown, Readiness::Ready, Readiness::NotReady(any::<String>())]; }
     fn arms(value: Readiness) { match value { Readiness::Unknown { .. } => {} Readiness::Ready { .. } => {} Readiness::NotReady { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::RequestError;
-    fn literals(value: RequestError) { [value, RequestError::Unreachable(any()), RequestError::Timeout(any()), RequestError::Forbidden { node: any(), service: any() }, RequestError::NoService { node: any(), service: any() }, RequestError::Failed(any()), RequestError::TooLarge { size: any(), limit: any() }, RequestError::Overloaded(any())]; }
+    fn literals(value: RequestError) { [value, RequestError::Unreachable(any::<tiebeam::NodeId>()), RequestError::Timeout(any::<tiebeam::NodeId>()), RequestError::Forbidden { node: any::<tiebeam::NodeId>(), service: any::<tiebeam::cluster::Service>() }, RequestError::NoService { node: any::<tiebeam::NodeId>(), service: any::<tiebeam::cluster::Service>() }, RequestError::Failed(any::<String>()), RequestError::TooLarge { size: any::<usize>(), limit: any::<usize>() }, RequestError::Overloaded(any::<tiebeam::NodeId>())]; }
 };
 
 #[cfg(feature = "node")]
@@ -1299,118 +1299,118 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::Service;
-    fn literal(value: Service) { [value, Service(any())]; }
+    fn literal(value: Service) { [value, Service(any::<u16>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::UpgradeNeeded;
-    fn literal(value: UpgradeNeeded) { [value, UpgradeNeeded { feature: any(), needed: any(), current: any() }]; }
+    fn literal(value: UpgradeNeeded) { [value, UpgradeNeeded { feature: any::<_>(), needed: any::<tiebeam::cluster::ClusterVersion>(), current: any::<tiebeam::cluster::ClusterVersion>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::WatchError;
-    fn literals(value: WatchError) { [value, WatchError::TooMany { limit: any() }]; }
+    fn literals(value: WatchError) { [value, WatchError::TooMany { limit: any::<usize>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::groups::Broadcast;
-    fn literal(value: Broadcast) { [value, Broadcast { here: any(), missed_here: any(), nodes: any(), missed_nodes: any() }]; }
+    fn literal(value: Broadcast) { [value, Broadcast { here: any::<usize>(), missed_here: any::<usize>(), nodes: any::<usize>(), missed_nodes: any::<usize>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::groups::GroupEvent;
-    fn literals(value: GroupEvent) { [value, GroupEvent::Joined { scope: any(), group: any(), member: any(), times: any() }, GroupEvent::Left { scope: any(), group: any(), member: any(), times: any() }]; }
+    fn literals(value: GroupEvent) { [value, GroupEvent::Joined { scope: any::<String>(), group: any::<String>(), member: any::<tiebeam::Pid>(), times: any::<u32>() }, GroupEvent::Left { scope: any::<String>(), group: any::<String>(), member: any::<tiebeam::Pid>(), times: any::<u32>() }]; }
     fn arms(value: GroupEvent) { match value { GroupEvent::Joined { .. } => {} GroupEvent::Left { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::groups::LeaveError;
-    fn literals(value: LeaveError) { [value, LeaveError::NotMember { pid: any(), group: any() }, LeaveError::Share(any())]; }
+    fn literals(value: LeaveError) { [value, LeaveError::NotMember { pid: any::<tiebeam::Pid>(), group: any::<String>() }, LeaveError::Share(any::<tiebeam::cluster::ClusterRegistryError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::inspect::InspectError;
-    fn literals(value: InspectError) { [value, InspectError::NoProc(any()), InspectError::TooManyTraces(any()), InspectError::Request(any())]; }
+    fn literals(value: InspectError) { [value, InspectError::NoProc(any::<tiebeam::Pid>()), InspectError::TooManyTraces(any::<tiebeam::NodeId>()), InspectError::Request(any::<tiebeam::cluster::RequestError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::leases::Fence;
-    fn literal(value: Fence) { [value, Fence(any())]; }
+    fn literal(value: Fence) { [value, Fence(any::<u64>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::leases::LeaseError;
-    fn literals(value: LeaseError) { [value, LeaseError::NoVoters, LeaseError::Taken(any()), LeaseError::Timeout { resource: any(), holder: any() }, LeaseError::TooMany { limit: any() }, LeaseError::TooLong { size: any(), limit: any() }, LeaseError::Left]; }
+    fn literals(value: LeaseError) { [value, LeaseError::NoVoters, LeaseError::Taken(any::<String>()), LeaseError::Timeout { resource: any::<String>(), holder: any::<Option<tiebeam::NodeId>>() }, LeaseError::TooMany { limit: any::<usize>() }, LeaseError::TooLong { size: any::<usize>(), limit: any::<usize>() }, LeaseError::Left]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::names::NameConflict;
-    fn literal(value: NameConflict) { [value, NameConflict { name: any(), loser: any(), winner: any() }]; }
+    fn literal(value: NameConflict) { [value, NameConflict { name: any::<String>(), loser: any::<tiebeam::Pid>(), winner: any::<tiebeam::Pid>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::names::NameEvent;
-    fn literal(value: NameEvent) { [value, NameEvent { name: any(), before: any(), after: any() }]; }
+    fn literal(value: NameEvent) { [value, NameEvent { name: any::<String>(), before: any::<Option<tiebeam::Pid>>(), after: any::<Option<tiebeam::Pid>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::names::OnConflict;
-    fn literals(value: OnConflict) { [value, OnConflict::Exit, OnConflict::Notify(any())]; }
+    fn literals(value: OnConflict) { [value, OnConflict::Exit, OnConflict::Notify(any::<tiebeam::cluster::names::ConflictNotifier>())]; }
     fn arms(value: OnConflict) { match value { OnConflict::Exit { .. } => {} OnConflict::Notify { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::names::RegisterNameError;
-    fn literals(value: RegisterNameError) { [value, RegisterNameError::Taken { name: any(), holder: any() }, RegisterNameError::Share(any())]; }
+    fn literals(value: RegisterNameError) { [value, RegisterNameError::Taken { name: any::<String>(), holder: any::<tiebeam::Pid>() }, RegisterNameError::Share(any::<tiebeam::cluster::ClusterRegistryError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::presence::PresenceEvent;
-    fn literals(value: PresenceEvent) { [value, PresenceEvent::Joined(any()), PresenceEvent::Updated { before: any(), after: any() }, PresenceEvent::Left(any())]; }
+    fn literals(value: PresenceEvent) { [value, PresenceEvent::Joined(any::<tiebeam::cluster::presence::PresenceEntry>()), PresenceEvent::Updated { before: any::<tiebeam::cluster::presence::PresenceEntry>(), after: any::<tiebeam::cluster::presence::PresenceEntry>() }, PresenceEvent::Left(any::<tiebeam::cluster::presence::PresenceEntry>())]; }
     fn arms(value: PresenceEvent) { match value { PresenceEvent::Joined { .. } => {} PresenceEvent::Updated { .. } => {} PresenceEvent::Left { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::presence::TrackError;
-    fn literals(value: TrackError) { [value, TrackError::AlreadyTracked { pid: any(), key: any() }, TrackError::NotTracked { pid: any(), key: any() }, TrackError::Encode { key: any(), reason: any() }, TrackError::Share(any())]; }
+    fn literals(value: TrackError) { [value, TrackError::AlreadyTracked { pid: any::<tiebeam::Pid>(), key: any::<String>() }, TrackError::NotTracked { pid: any::<tiebeam::Pid>(), key: any::<String>() }, TrackError::Encode { key: any::<String>(), reason: any::<String>() }, TrackError::Share(any::<tiebeam::cluster::ClusterRegistryError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::pubsub::Published;
-    fn literal(value: Published) { [value, Published { here: any(), missed_here: any(), nodes: any(), missed_nodes: any() }]; }
+    fn literal(value: Published) { [value, Published { here: any::<usize>(), missed_here: any::<usize>(), nodes: any::<usize>(), missed_nodes: any::<usize>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::pubsub::SubscribeError;
-    fn literals(value: SubscribeError) { [value, SubscribeError::TooMany { limit: any() }, SubscribeError::Share(any())]; }
+    fn literals(value: SubscribeError) { [value, SubscribeError::TooMany { limit: any::<usize>() }, SubscribeError::Share(any::<tiebeam::cluster::ClusterRegistryError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::quorum::QuorumConfig;
-    fn literal(value: QuorumConfig) { [value, QuorumConfig { strategy: any(), cut_off_after: any(), back_after: any() }]; }
+    fn literal(value: QuorumConfig) { [value, QuorumConfig { strategy: any::<tiebeam::cluster::quorum::SplitStrategy>(), cut_off_after: any::<std::time::Duration>(), back_after: any::<std::time::Duration>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::quorum::QuorumStatus;
-    fn literals(value: QuorumStatus) { [value, QuorumStatus::Unknown, QuorumStatus::Majority, QuorumStatus::CutOff { since: any() }]; }
+    fn literals(value: QuorumStatus) { [value, QuorumStatus::Unknown, QuorumStatus::Majority, QuorumStatus::CutOff { since: any::<tiebeam::Instant>() }]; }
     fn arms(value: QuorumStatus) { match value { QuorumStatus::Unknown { .. } => {} QuorumStatus::Majority { .. } => {} QuorumStatus::CutOff { .. } => {} } }
 };
 
@@ -1424,13 +1424,13 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::quorum::VotersReached;
-    fn literal(value: VotersReached) { [value, VotersReached { reached: any(), is_majority: any() }]; }
+    fn literal(value: VotersReached) { [value, VotersReached { reached: any::<std::collections::BTreeSet<tiebeam::NodeId>>(), is_majority: any::<bool>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::rpc::RpcError;
-    fn literals(value: RpcError) { [value, RpcError::NoConnection(any()), RpcError::Timeout(any()), RpcError::NoFunction { node: any(), function: any() }, RpcError::Panicked(any()), RpcError::Incompatible(any()), RpcError::Overloaded(any()), RpcError::Forbidden(any()), RpcError::TooLarge { size: any(), limit: any() }]; }
+    fn literals(value: RpcError) { [value, RpcError::NoConnection(any::<tiebeam::NodeId>()), RpcError::Timeout(any::<tiebeam::NodeId>()), RpcError::NoFunction { node: any::<tiebeam::NodeId>(), function: any::<String>() }, RpcError::Panicked(any::<String>()), RpcError::Incompatible(any::<String>()), RpcError::Overloaded(any::<tiebeam::NodeId>()), RpcError::Forbidden(any::<tiebeam::NodeId>()), RpcError::TooLarge { size: any::<usize>(), limit: any::<usize>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -1443,13 +1443,13 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::services::BreakerSnapshot;
-    fn literal(value: BreakerSnapshot) { [value, BreakerSnapshot { allowed: any(), refused: any(), successes: any(), failures: any(), ignored: any(), opened: any(), closed: any() }]; }
+    fn literal(value: BreakerSnapshot) { [value, BreakerSnapshot { allowed: any::<u64>(), refused: any::<u64>(), successes: any::<u64>(), failures: any::<u64>(), ignored: any::<u64>(), opened: any::<u64>(), closed: any::<u64>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::services::CheckResult;
-    fn literals(value: CheckResult) { [value, CheckResult::Passing, CheckResult::Warning(any()), CheckResult::Critical(any())]; }
+    fn literals(value: CheckResult) { [value, CheckResult::Passing, CheckResult::Warning(any::<String>()), CheckResult::Critical(any::<String>())]; }
     fn arms(value: CheckResult) { match value { CheckResult::Passing { .. } => {} CheckResult::Warning { .. } => {} CheckResult::Critical { .. } => {} } }
 };
 
@@ -1463,25 +1463,25 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::services::Health;
-    fn literal(value: Health) { [value, Health { condition: any(), reason: any(), since_ms: any() }]; }
+    fn literal(value: Health) { [value, Health { condition: any::<tiebeam::cluster::services::Condition>(), reason: any::<String>(), since_ms: any::<i64>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::services::Instance;
-    fn literal(value: Instance) { [value, Instance { service: any(), id: any(), node: any(), incarnation: any(), actor: any(), details: any() }]; }
+    fn literal(value: Instance) { [value, Instance { service: any::<std::sync::Arc<_>>(), id: any::<String>(), node: any::<tiebeam::NodeId>(), incarnation: any::<tiebeam::Incarnation>(), actor: any::<Option<tiebeam::Pid>>(), details: any::<std::sync::Arc<tiebeam::cluster::services::Details>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::services::InstanceSnapshot;
-    fn literal(value: InstanceSnapshot) { [value, InstanceSnapshot { id: any(), node: any(), in_flight: any(), breaker: any(), calls: any() }]; }
+    fn literal(value: InstanceSnapshot) { [value, InstanceSnapshot { id: any::<String>(), node: any::<tiebeam::NodeId>(), in_flight: any::<u32>(), breaker: any::<tiebeam::guard::BreakerState>(), calls: any::<tiebeam::cluster::services::BreakerSnapshot>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::services::NoTtlRegistration;
-    fn literal(value: NoTtlRegistration) { [value, NoTtlRegistration { service: any(), id: any() }]; }
+    fn literal(value: NoTtlRegistration) { [value, NoTtlRegistration { service: any::<String>(), id: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -1493,19 +1493,19 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::services::Policy;
-    fn literal(value: Policy) { [value, Policy { balance: any(), near_percent_min: any(), again: any(), attempts_max: any(), attempt_timeout: any(), breaker: any(), budget: any() }]; }
+    fn literal(value: Policy) { [value, Policy { balance: any::<tiebeam::cluster::services::Balance>(), near_percent_min: any::<Option<u32>>(), again: any::<tiebeam::cluster::services::RetryOn>(), attempts_max: any::<u32>(), attempt_timeout: any::<Option<std::time::Duration>>(), breaker: any::<tiebeam::guard::BreakerConfig>(), budget: any::<tiebeam::guard::RetryBudgetConfig>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::services::RegisterError;
-    fn literals(value: RegisterError) { [value, RegisterError::Taken { service: any(), id: any() }, RegisterError::Unusable { service: any(), id: any(), why: any() }, RegisterError::TooMany { limit: any() }, RegisterError::Share(any())]; }
+    fn literals(value: RegisterError) { [value, RegisterError::Taken { service: any::<String>(), id: any::<String>() }, RegisterError::Unusable { service: any::<String>(), id: any::<String>(), why: any::<_>() }, RegisterError::TooMany { limit: any::<usize>() }, RegisterError::Share(any::<tiebeam::cluster::ClusterRegistryError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::services::RetryBudgetSnapshot;
-    fn literal(value: RetryBudgetSnapshot) { [value, RetryBudgetSnapshot { requests: any(), retries: any(), refused: any() }]; }
+    fn literal(value: RetryBudgetSnapshot) { [value, RetryBudgetSnapshot { requests: any::<u64>(), retries: any::<u64>(), refused: any::<u64>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -1518,19 +1518,19 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::services::ServiceClientSnapshot;
-    fn literal(value: ServiceClientSnapshot) { [value, ServiceClientSnapshot { budget: any(), instances: any() }]; }
+    fn literal(value: ServiceClientSnapshot) { [value, ServiceClientSnapshot { budget: any::<tiebeam::cluster::services::RetryBudgetSnapshot>(), instances: any::<Vec<tiebeam::cluster::services::InstanceSnapshot>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::services::ServiceError;
-    fn literals(value: ServiceError) { [value, ServiceError::NoInstance { service: any(), known: any() }, ServiceError::Broken { service: any(), retry_in: any() }, ServiceError::Call { service: any(), id: any(), node: any(), error: any(), may_have_run: any() }]; }
+    fn literals(value: ServiceError) { [value, ServiceError::NoInstance { service: any::<String>(), known: any::<usize>() }, ServiceError::Broken { service: any::<String>(), retry_in: any::<std::time::Duration>() }, ServiceError::Call { service: any::<String>(), id: any::<String>(), node: any::<tiebeam::NodeId>(), error: any::<tiebeam::CallError>(), may_have_run: any::<bool>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::services::ServiceEvent;
-    fn literals(value: ServiceEvent) { [value, ServiceEvent::Added(any()), ServiceEvent::Changed { before: any(), after: any() }, ServiceEvent::Removed(any())]; }
+    fn literals(value: ServiceEvent) { [value, ServiceEvent::Added(any::<tiebeam::cluster::services::Instance>()), ServiceEvent::Changed { before: any::<tiebeam::cluster::services::Instance>(), after: any::<tiebeam::cluster::services::Instance>() }, ServiceEvent::Removed(any::<tiebeam::cluster::services::Instance>())]; }
     fn arms(value: ServiceEvent) { match value { ServiceEvent::Added { .. } => {} ServiceEvent::Changed { .. } => {} ServiceEvent::Removed { .. } => {} } }
 };
 
@@ -1544,128 +1544,128 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::shared_data::SharedDataError;
-    fn literals(value: SharedDataError) { [value, SharedDataError::Full { collection: any(), limit: any() }, SharedDataError::TooLarge { collection: any(), size: any(), limit: any() }, SharedDataError::Stopped]; }
+    fn literals(value: SharedDataError) { [value, SharedDataError::Full { collection: any::<String>(), limit: any::<usize>() }, SharedDataError::TooLarge { collection: any::<String>(), size: any::<usize>(), limit: any::<usize>() }, SharedDataError::Stopped]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::tasks::OfferError;
-    fn literals(value: OfferError) { [value, OfferError::Start(any()), OfferError::Share(any())]; }
+    fn literals(value: OfferError) { [value, OfferError::Start(any::<tiebeam::ExitReason>()), OfferError::Share(any::<tiebeam::cluster::ClusterRegistryError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::tasks::Placement;
-    fn literals(value: Placement) { [value, Placement::Node(any()), Placement::Any(any()), Placement::LeastLoaded(any())]; }
+    fn literals(value: Placement) { [value, Placement::Node(any::<tiebeam::NodeId>()), Placement::Any(any::<Option<tiebeam::cluster::Role>>()), Placement::LeastLoaded(any::<Option<tiebeam::cluster::Role>>())]; }
     fn arms(value: Placement) { match value { Placement::Node { .. } => {} Placement::Any { .. } => {} Placement::LeastLoaded { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::tasks::RemoteTaskError;
-    fn literals(value: RemoteTaskError) { [value, RemoteTaskError::NoNode(any()), RemoteTaskError::NoConnection(any()), RemoteTaskError::Timeout(any()), RemoteTaskError::Exit(any()), RemoteTaskError::Overloaded(any()), RemoteTaskError::Incompatible(any()), RemoteTaskError::TooLarge(any())]; }
+    fn literals(value: RemoteTaskError) { [value, RemoteTaskError::NoNode(any::<String>()), RemoteTaskError::NoConnection(any::<tiebeam::NodeId>()), RemoteTaskError::Timeout(any::<tiebeam::NodeId>()), RemoteTaskError::Exit(any::<tiebeam::ExitReason>()), RemoteTaskError::Overloaded(any::<tiebeam::NodeId>()), RemoteTaskError::Incompatible(any::<String>()), RemoteTaskError::TooLarge(any::<String>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::tasks::StreamConfig;
-    fn literal(value: StreamConfig) { [value, StreamConfig { concurrency_max: any(), is_ordered: any(), timeout: any() }]; }
+    fn literal(value: StreamConfig) { [value, StreamConfig { concurrency_max: any::<usize>(), is_ordered: any::<bool>(), timeout: any::<std::time::Duration>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::virtual_actors::Activation;
-    fn literal(value: Activation) { [value, Activation { key: any(), fence: any() }]; }
+    fn literal(value: Activation) { [value, Activation { key: any::<String>(), fence: any::<tiebeam::cluster::leases::Fence>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::virtual_actors::HostError;
-    fn literals(value: HostError) { [value, HostError::Hosted(any()), HostError::Start(any()), HostError::Share(any()), HostError::Watch(any())]; }
+    fn literals(value: HostError) { [value, HostError::Hosted(any::<_>()), HostError::Start(any::<tiebeam::ExitReason>()), HostError::Share(any::<tiebeam::cluster::ClusterRegistryError>()), HostError::Watch(any::<tiebeam::cluster::WatchError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::virtual_actors::HostingConfig;
-    fn literal(value: HostingConfig) { [value, HostingConfig { role: any(), idle: any(), activations_max: any(), waiting_max: any() }]; }
+    fn literal(value: HostingConfig) { [value, HostingConfig { role: any::<Option<tiebeam::cluster::Role>>(), idle: any::<std::time::Duration>(), activations_max: any::<usize>(), waiting_max: any::<usize>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::cluster::virtual_actors::VirtualError;
-    fn literals(value: VirtualError) { [value, VirtualError::NoHost(any()), VirtualError::NoVoters, VirtualError::NotTaken, VirtualError::Timeout, VirtualError::NoConnection(any()), VirtualError::Exit(any()), VirtualError::Unanswered, VirtualError::Start(any()), VirtualError::Overloaded, VirtualError::Incompatible, VirtualError::TooLarge, VirtualError::KeyTooLong { size: any(), limit: any() }]; }
+    fn literals(value: VirtualError) { [value, VirtualError::NoHost(any::<_>()), VirtualError::NoVoters, VirtualError::NotTaken, VirtualError::Timeout, VirtualError::NoConnection(any::<tiebeam::NodeId>()), VirtualError::Exit(any::<tiebeam::ExitReason>()), VirtualError::Unanswered, VirtualError::Start(any::<tiebeam::ExitReason>()), VirtualError::Overloaded, VirtualError::Incompatible, VirtualError::TooLarge, VirtualError::KeyTooLong { size: any::<usize>(), limit: any::<usize>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::config::AccessSection;
-    fn literal(value: AccessSection) { [value, AccessSection { tokens: any(), networks: any(), requests_per_minute: any() }]; }
+    fn literal(value: AccessSection) { [value, AccessSection { tokens: any::<std::collections::BTreeMap<String, String>>(), networks: any::<Vec<String>>(), requests_per_minute: any::<u32>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::config::ChaosSection;
-    fn literal(value: ChaosSection) { [value, ChaosSection { allowed: any() }]; }
+    fn literal(value: ChaosSection) { [value, ChaosSection { allowed: any::<bool>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::config::ClusterSection;
-    fn literal(value: ClusterSection) { [value, ClusterSection { name: any(), cookie: any(), cookie_previous: any(), revoked_nodes: any(), revoked_serials: any(), cores: any(), seeds: any(), split: any(), cut_off: any(), edges: any(), relay: any(), lease_ms: any(), idle_timeout_ms: any(), replace_after_ms: any() }]; }
+    fn literal(value: ClusterSection) { [value, ClusterSection { name: any::<String>(), cookie: any::<String>(), cookie_previous: any::<String>(), revoked_nodes: any::<Vec<u64>>(), revoked_serials: any::<Vec<String>>(), cores: any::<std::collections::BTreeMap<String, String>>(), seeds: any::<Vec<String>>(), split: any::<String>(), cut_off: any::<String>(), edges: any::<String>(), relay: any::<bool>(), lease_ms: any::<u64>(), idle_timeout_ms: any::<u64>(), replace_after_ms: any::<u64>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::config::Config;
-    fn literal(value: Config) { [value, Config { node: any(), listen: any(), tls: any(), https: any(), cluster: any(), join: any(), topics: any(), kafka: any(), backup: any(), access: any(), tasks: any(), services: any(), models: any(), resources: any(), chaos: any(), metrics: any(), traces: any(), otlp_headers: any(), log: any(), background: any(), apps: any() }]; }
+    fn literal(value: Config) { [value, Config { node: any::<tiebeam::config::NodeSection>(), listen: any::<tiebeam::config::ListenSection>(), tls: any::<tiebeam::config::TlsSection>(), https: any::<tiebeam::config::HttpsSection>(), cluster: any::<tiebeam::config::ClusterSection>(), join: any::<tiebeam::config::JoinSection>(), topics: any::<tiebeam::config::TopicsSection>(), kafka: any::<tiebeam::config::KafkaSection>(), backup: any::<tiebeam::config::BackupSection>(), access: any::<tiebeam::config::AccessSection>(), tasks: any::<tiebeam::config::TasksSection>(), services: any::<tiebeam::config::ServicesSection>(), models: any::<tiebeam::config::ModelsSection>(), resources: any::<tiebeam::resources::Thresholds>(), chaos: any::<tiebeam::config::ChaosSection>(), metrics: any::<tiebeam::config::MetricsSection>(), traces: any::<tiebeam::config::TracesSection>(), otlp_headers: any::<tiebeam::config::OtlpHeadersSection>(), log: any::<tiebeam::config::LogSection>(), background: any::<tiebeam::config::BackgroundSection>(), apps: any::<std::collections::BTreeMap<String, _>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::config::ConfigError;
-    fn literals(value: ConfigError) { [value, ConfigError::Read { path: any(), source: any() }, ConfigError::Text(any()), ConfigError::Parse { path: any(), reason: any() }, ConfigError::UnknownKey { path: any(), key: any(), nearest: any() }, ConfigError::Missing(any()), ConfigError::Value { key: any(), value: any(), reason: any() }]; }
+    fn literals(value: ConfigError) { [value, ConfigError::Read { path: any::<std::path::PathBuf>(), source: any::<_>() }, ConfigError::Text(any::<tiebeam::node::input::ReadError>()), ConfigError::Parse { path: any::<std::path::PathBuf>(), reason: any::<String>() }, ConfigError::UnknownKey { path: any::<std::path::PathBuf>(), key: any::<String>(), nearest: any::<String>() }, ConfigError::Missing(any::<_>()), ConfigError::Value { key: any::<_>(), value: any::<String>(), reason: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::config::CookieTooShort;
-    fn literal(value: CookieTooShort) { [value, CookieTooShort { size: any() }]; }
+    fn literal(value: CookieTooShort) { [value, CookieTooShort { size: any::<usize>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::config::CredentialsError;
-    fn literals(value: CredentialsError) { [value, CredentialsError::Read { path: any(), source: any() }, CredentialsError::Text { what: any(), cause: any() }, CredentialsError::File { path: any(), what: any(), cause: any() }, CredentialsError::Pem(any()), CredentialsError::Authorities(any()), CredentialsError::Intermediates(any()), CredentialsError::Key, CredentialsError::Identity(any()), CredentialsError::Unusable(any())]; }
+    fn literals(value: CredentialsError) { [value, CredentialsError::Read { path: any::<std::path::PathBuf>(), source: any::<_>() }, CredentialsError::Text { what: any::<_>(), cause: any::<tiebeam::config::PemError>() }, CredentialsError::File { path: any::<std::path::PathBuf>(), what: any::<_>(), cause: any::<tiebeam::config::PemError>() }, CredentialsError::Pem(any::<_>()), CredentialsError::Authorities(any::<usize>()), CredentialsError::Intermediates(any::<usize>()), CredentialsError::Key, CredentialsError::Identity(any::<tiebeam::config::IdentityError>()), CredentialsError::Unusable(any::<_>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::config::Identity;
-    fn literal(value: Identity) { [value, Identity { node: any(), name: any(), role: any(), cluster: any() }]; }
+    fn literal(value: Identity) { [value, Identity { node: any::<tiebeam::NodeId>(), name: any::<String>(), role: any::<tiebeam::cluster::Role>(), cluster: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::config::IdentityError;
-    fn literals(value: IdentityError) { [value, IdentityError::Name { what: any(), name: any() }, IdentityError::Zero, IdentityError::Form(any()), IdentityError::Names(any()), IdentityError::Certificate]; }
+    fn literals(value: IdentityError) { [value, IdentityError::Name { what: any::<_>(), name: any::<String>() }, IdentityError::Zero, IdentityError::Form(any::<String>()), IdentityError::Names(any::<usize>()), IdentityError::Certificate]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::config::JoinSection;
-    fn literal(value: JoinSection) { [value, JoinSection { authority: any(), listen: any(), certificate_hours: any() }]; }
+    fn literal(value: JoinSection) { [value, JoinSection { authority: any::<std::path::PathBuf>(), listen: any::<std::net::SocketAddr>(), certificate_hours: any::<u32>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::config::KafkaSection;
-    fn literal(value: KafkaSection) { [value, KafkaSection { listen: any(), advertise: any(), create_topics: any(), partitions: any(), offsets_retention_ms: any(), consumer_session_timeout_ms: any(), consumer_heartbeat_interval_ms: any(), required: any(), require_sign_in: any(), users: any(), cert: any(), key: any(), client_ca: any() }]; }
+    fn literal(value: KafkaSection) { [value, KafkaSection { listen: any::<String>(), advertise: any::<String>(), create_topics: any::<bool>(), partitions: any::<u32>(), offsets_retention_ms: any::<u64>(), consumer_session_timeout_ms: any::<u64>(), consumer_heartbeat_interval_ms: any::<u64>(), required: any::<bool>(), require_sign_in: any::<bool>(), users: any::<std::collections::BTreeMap<String, String>>(), cert: any::<std::path::PathBuf>(), key: any::<std::path::PathBuf>(), client_ca: any::<std::path::PathBuf>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::config::ListenSection;
-    fn literal(value: ListenSection) { [value, ListenSection { quic: any(), advertise: any(), buffer_bytes: any(), http: any(), http_names: any() }]; }
+    fn literal(value: ListenSection) { [value, ListenSection { quic: any::<std::net::SocketAddr>(), advertise: any::<String>(), buffer_bytes: any::<usize>(), http: any::<std::net::SocketAddr>(), http_names: any::<Vec<String>>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -1677,49 +1677,49 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::config::NodeSection;
-    fn literal(value: NodeSection) { [value, NodeSection { id: any(), name: any(), role: any(), zone: any(), labels: any(), dir: any(), drain_ms: any() }]; }
+    fn literal(value: NodeSection) { [value, NodeSection { id: any::<u64>(), name: any::<String>(), role: any::<String>(), zone: any::<String>(), labels: any::<std::collections::BTreeMap<String, String>>(), dir: any::<std::path::PathBuf>(), drain_ms: any::<u64>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::config::PemError;
-    fn literals(value: PemError) { [value, PemError::Text(any()), PemError::NoBlock, PemError::OtherKind { expected: any(), found: any() }, PemError::Damaged { label: any(), line: any(), why: any() }, PemError::Encrypted]; }
+    fn literals(value: PemError) { [value, PemError::Text(any::<tiebeam::node::input::TextError>()), PemError::NoBlock, PemError::OtherKind { expected: any::<_>(), found: any::<String>() }, PemError::Damaged { label: any::<String>(), line: any::<usize>(), why: any::<_>() }, PemError::Encrypted]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::config::TasksSection;
-    fn literal(value: TasksSection) { [value, TasksSection { hosts: any(), aws_models: any() }]; }
+    fn literal(value: TasksSection) { [value, TasksSection { hosts: any::<Vec<String>>(), aws_models: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::config::TlsSection;
-    fn literal(value: TlsSection) { [value, TlsSection { ca: any(), cert: any(), key: any() }]; }
+    fn literal(value: TlsSection) { [value, TlsSection { ca: any::<std::path::PathBuf>(), cert: any::<std::path::PathBuf>(), key: any::<std::path::PathBuf>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::config::TracesSection;
-    fn literal(value: TracesSection) { [value, TracesSection { otlp: any(), one_in: any() }]; }
+    fn literal(value: TracesSection) { [value, TracesSection { otlp: any::<String>(), one_in: any::<u32>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::config::local::EndedNode;
-    fn literal(value: EndedNode) { [value, EndedNode { index: any(), status: any() }]; }
+    fn literal(value: EndedNode) { [value, EndedNode { index: any::<usize>(), status: any::<_>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::config::local::LocalError;
-    fn literals(value: LocalError) { [value, LocalError::Shape { cores: any(), edges: any() }, LocalError::File { path: any(), source: any() }, LocalError::Authority(any()), LocalError::Id { dir: any(), name: any(), found: any(), id: any() }, LocalError::Process { name: any(), source: any() }, LocalError::InUse { address: any(), what: any(), source: any() }]; }
+    fn literals(value: LocalError) { [value, LocalError::Shape { cores: any::<usize>(), edges: any::<usize>() }, LocalError::File { path: any::<std::path::PathBuf>(), source: any::<_>() }, LocalError::Authority(any::<tiebeam::node::ca::AuthorityError>()), LocalError::Id { dir: any::<std::path::PathBuf>(), name: any::<String>(), found: any::<u64>(), id: any::<u64>() }, LocalError::Process { name: any::<String>(), source: any::<_>() }, LocalError::InUse { address: any::<std::net::SocketAddr>(), what: any::<_>(), source: any::<_>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::config::local::LocalNode;
-    fn literal(value: LocalNode) { [value, LocalNode { id: any(), name: any(), role: any(), http: any(), quic: any(), config: any() }]; }
+    fn literal(value: LocalNode) { [value, LocalNode { id: any::<tiebeam::NodeId>(), name: any::<String>(), role: any::<tiebeam::cluster::Role>(), http: any::<std::net::SocketAddr>(), quic: any::<std::net::SocketAddr>(), config: any::<std::path::PathBuf>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -1732,19 +1732,19 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::deployments::DeploymentCallError;
-    fn literals(value: DeploymentCallError) { [value, DeploymentCallError::Unknown { service: any() }, DeploymentCallError::NoInstance { service: any(), reason: any() }, DeploymentCallError::Timeout { service: any(), instance: any(), node: any(), timeout: any() }, DeploymentCallError::Lost { service: any(), instance: any(), node: any(), reason: any() }, DeploymentCallError::Worker { service: any(), instance: any(), node: any(), reason: any() }, DeploymentCallError::Invalid { service: any(), reason: any() }, DeploymentCallError::TooLarge { service: any(), part: any(), limit: any() }]; }
+    fn literals(value: DeploymentCallError) { [value, DeploymentCallError::Unknown { service: any::<String>() }, DeploymentCallError::NoInstance { service: any::<String>(), reason: any::<String>() }, DeploymentCallError::Timeout { service: any::<String>(), instance: any::<String>(), node: any::<tiebeam::NodeId>(), timeout: any::<std::time::Duration>() }, DeploymentCallError::Lost { service: any::<String>(), instance: any::<String>(), node: any::<tiebeam::NodeId>(), reason: any::<String>() }, DeploymentCallError::Worker { service: any::<String>(), instance: any::<String>(), node: any::<tiebeam::NodeId>(), reason: any::<String>() }, DeploymentCallError::Invalid { service: any::<String>(), reason: any::<String>() }, DeploymentCallError::TooLarge { service: any::<String>(), part: any::<_>(), limit: any::<usize>() }]; }
 };
 
 #[cfg(feature = "docker")]
 const _: () = {
     use tiebeam::docker::ContainerExit;
-    fn literals(value: ContainerExit) { [value, ContainerExit::Code(any()), ContainerExit::OutOfMemory, ContainerExit::Unhealthy(any()), ContainerExit::Removed]; }
+    fn literals(value: ContainerExit) { [value, ContainerExit::Code(any::<i64>()), ContainerExit::OutOfMemory, ContainerExit::Unhealthy(any::<String>()), ContainerExit::Removed]; }
 };
 
 #[cfg(feature = "docker")]
 const _: () = {
     use tiebeam::docker::DockerError;
-    fn literals(value: DockerError) { [value, DockerError::Unreachable { socket: any(), reason: any() }, DockerError::Refused { action: any(), reason: any() }, DockerError::Invalid { kind: any(), name: any(), reason: any() }, DockerError::Missing { kind: any(), name: any() }, DockerError::NameTaken { kind: any(), name: any(), owner: any() }, DockerError::AlreadySupervised { kind: any(), name: any() }, DockerError::NotRunning { name: any() }]; }
+    fn literals(value: DockerError) { [value, DockerError::Unreachable { socket: any::<std::path::PathBuf>(), reason: any::<String>() }, DockerError::Refused { action: any::<String>(), reason: any::<String>() }, DockerError::Invalid { kind: any::<tiebeam::docker::ObjectKind>(), name: any::<String>(), reason: any::<String>() }, DockerError::Missing { kind: any::<tiebeam::docker::ObjectKind>(), name: any::<String>() }, DockerError::NameTaken { kind: any::<tiebeam::docker::ObjectKind>(), name: any::<String>(), owner: any::<String>() }, DockerError::AlreadySupervised { kind: any::<tiebeam::docker::ObjectKind>(), name: any::<String>() }, DockerError::NotRunning { name: any::<String>() }]; }
 };
 
 #[cfg(feature = "docker")]
@@ -1763,43 +1763,43 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::durable::ActorSummary;
-    fn literal(value: ActorSummary) { [value, ActorSummary { key: any(), version: any(), bytes: any(), event_count: any(), changed_ms: any() }]; }
+    fn literal(value: ActorSummary) { [value, ActorSummary { key: any::<String>(), version: any::<u32>(), bytes: any::<u64>(), event_count: any::<u64>(), changed_ms: any::<i64>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::durable::ActorView;
-    fn literal(value: ActorView) { [value, ActorView { kind: any(), key: any(), state: any(), version: any(), changed_ms: any(), message_count: any(), messages: any(), timers: any(), rows: any(), has_more_rows: any(), event_count: any(), events: any() }]; }
+    fn literal(value: ActorView) { [value, ActorView { kind: any::<String>(), key: any::<String>(), state: any::<_>(), version: any::<Option<u32>>(), changed_ms: any::<Option<i64>>(), message_count: any::<u64>(), messages: any::<Vec<tiebeam::durable::MessageView>>(), timers: any::<Vec<tiebeam::durable::TimerView>>(), rows: any::<Vec<tiebeam::durable::RowView>>(), has_more_rows: any::<bool>(), event_count: any::<u64>(), events: any::<Vec<tiebeam::durable::EventView>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::durable::DeadLetter;
-    fn literal(value: DeadLetter) { [value, DeadLetter { id: any(), key: any(), what: any(), data: any(), error: any(), at_ms: any() }]; }
+    fn literal(value: DeadLetter) { [value, DeadLetter { id: any::<u64>(), key: any::<String>(), what: any::<String>(), data: any::<_>(), error: any::<String>(), at_ms: any::<i64>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::durable::DurableError;
-    fn literals<E>(value: DurableError<E>) { [value, DurableError::Refused(any()), DurableError::Failed(any()), DurableError::Invalid(any()), DurableError::NotFound(any()), DurableError::Unreadable(any()), DurableError::KeyReused(any()), DurableError::NeedsUpgrade(any()), DurableError::Unavailable(any()), DurableError::NoAnswer(any()), DurableError::BadReply(any())]; }
+    fn literals<E>(value: DurableError<E>) { [value, DurableError::Refused(any::<_>()), DurableError::Failed(any::<String>()), DurableError::Invalid(any::<String>()), DurableError::NotFound(any::<String>()), DurableError::Unreadable(any::<String>()), DurableError::KeyReused(any::<String>()), DurableError::NeedsUpgrade(any::<String>()), DurableError::Unavailable(any::<String>()), DurableError::NoAnswer(any::<String>()), DurableError::BadReply(any::<String>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::durable::EventView;
-    fn literal(value: EventView) { [value, EventView { number: any(), at_ms: any(), event: any() }]; }
+    fn literal(value: EventView) { [value, EventView { number: any::<u64>(), at_ms: any::<i64>(), event: any::<_>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::durable::KindView;
-    fn literal(value: KindView) { [value, KindView { kind: any(), actors: any(), messages: any(), timers: any(), dead_letters: any(), nodes: any() }]; }
+    fn literal(value: KindView) { [value, KindView { kind: any::<String>(), actors: any::<u64>(), messages: any::<u64>(), timers: any::<u64>(), dead_letters: any::<u64>(), nodes: any::<Vec<u64>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::durable::MessageView;
-    fn literal(value: MessageView) { [value, MessageView { method: any(), arguments: any(), attempts: any(), error: any() }]; }
+    fn literal(value: MessageView) { [value, MessageView { method: any::<String>(), arguments: any::<_>(), attempts: any::<u32>(), error: any::<Option<String>>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -1811,35 +1811,35 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::durable::OutboxView;
-    fn literal(value: OutboxView) { [value, OutboxView { to: any(), waiting: any(), problem: any() }]; }
+    fn literal(value: OutboxView) { [value, OutboxView { to: any::<String>(), waiting: any::<u64>(), problem: any::<Option<String>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::durable::Overview;
-    fn literal(value: Overview) { [value, Overview { kinds: any(), outboxes: any() }]; }
+    fn literal(value: Overview) { [value, Overview { kinds: any::<Vec<tiebeam::durable::KindView>>(), outboxes: any::<Vec<tiebeam::durable::OutboxView>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::durable::RowView;
-    fn literal(value: RowView) { [value, RowView { key: any(), value: any() }]; }
+    fn literal(value: RowView) { [value, RowView { key: any::<String>(), value: any::<_>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::durable::TimerView;
-    fn literal(value: TimerView) { [value, TimerView { name: any(), due_ms: any(), period_ms: any(), message: any() }]; }
+    fn literal(value: TimerView) { [value, TimerView { name: any::<String>(), due_ms: any::<i64>(), period_ms: any::<Option<i64>>(), message: any::<tiebeam::durable::MessageView>() }]; }
 };
 
 const _: () = {
     use tiebeam::event_manager::HandlerError;
-    fn literals(value: HandlerError) { [value, HandlerError::Exists { id: any() }, HandlerError::Missing { id: any() }, HandlerError::Incompatible { id: any() }, HandlerError::TooMany { limit: any() }, HandlerError::Crashed { id: any(), reason: any() }, HandlerError::Call(any())]; }
+    fn literals(value: HandlerError) { [value, HandlerError::Exists { id: any::<String>() }, HandlerError::Missing { id: any::<String>() }, HandlerError::Incompatible { id: any::<String>() }, HandlerError::TooMany { limit: any::<u64>() }, HandlerError::Crashed { id: any::<String>(), reason: any::<tiebeam::ExitReason>() }, HandlerError::Call(any::<tiebeam::CallError>())]; }
 };
 
 const _: () = {
     use tiebeam::event_manager::HandlerExit;
-    fn literal(value: HandlerExit) { [value, HandlerExit { manager: any(), id: any(), reason: any() }]; }
+    fn literal(value: HandlerExit) { [value, HandlerExit { manager: any::<tiebeam::Pid>(), id: any::<String>(), reason: any::<tiebeam::event_manager::Removal>() }]; }
 };
 
 const _: () = {
@@ -1850,7 +1850,7 @@ const _: () = {
 
 const _: () = {
     use tiebeam::event_manager::Removal;
-    fn literals(value: Removal) { [value, Removal::Normal, Removal::Swapped { by: any() }, Removal::Crashed(any()), Removal::Shutdown]; }
+    fn literals(value: Removal) { [value, Removal::Normal, Removal::Swapped { by: any::<String>() }, Removal::Crashed(any::<tiebeam::ExitReason>()), Removal::Shutdown]; }
 };
 
 #[cfg(feature = "node")]
@@ -1863,58 +1863,58 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::events::InvalidEvent;
-    fn literals(value: InvalidEvent) { [value, InvalidEvent::Kind(any()), InvalidEvent::Reserved(any()), InvalidEvent::Correlation(any()), InvalidEvent::Data(any()), InvalidEvent::Time(any()), InvalidEvent::TooLarge(any())]; }
+    fn literals(value: InvalidEvent) { [value, InvalidEvent::Kind(any::<String>()), InvalidEvent::Reserved(any::<String>()), InvalidEvent::Correlation(any::<usize>()), InvalidEvent::Data(any::<String>()), InvalidEvent::Time(any::<i64>()), InvalidEvent::TooLarge(any::<usize>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::events::QueryError;
-    fn literals(value: QueryError) { [value, QueryError::Invalid(any()), QueryError::Version, QueryError::Expired { cursor: any() }, QueryError::Unavailable { topic: any(), reason: any() }]; }
+    fn literals(value: QueryError) { [value, QueryError::Invalid(any::<String>()), QueryError::Version, QueryError::Expired { cursor: any::<String>() }, QueryError::Unavailable { topic: any::<_>(), reason: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::events::StoreError;
-    fn literals(value: StoreError) { [value, StoreError::Invalid(any()), StoreError::Version, StoreError::Dropped, StoreError::Timeout]; }
+    fn literals(value: StoreError) { [value, StoreError::Invalid(any::<tiebeam::events::InvalidEvent>()), StoreError::Version, StoreError::Dropped, StoreError::Timeout]; }
 };
 
 #[cfg(feature = "graph")]
 const _: () = {
     use tiebeam::graph::GraphError;
-    fn literals(value: GraphError) { [value, GraphError::Invalid(any()), GraphError::Refused { code: any(), message: any() }, GraphError::Transient { code: any(), message: any() }, GraphError::Login(any()), GraphError::Unavailable(any()), GraphError::Timeout(any()), GraphError::UnknownCommit(any()), GraphError::ResultTooLarge { limit: any(), unit: any() }, GraphError::Aborted(any())]; }
+    fn literals(value: GraphError) { [value, GraphError::Invalid(any::<String>()), GraphError::Refused { code: any::<String>(), message: any::<String>() }, GraphError::Transient { code: any::<String>(), message: any::<String>() }, GraphError::Login(any::<String>()), GraphError::Unavailable(any::<String>()), GraphError::Timeout(any::<std::time::Duration>()), GraphError::UnknownCommit(any::<String>()), GraphError::ResultTooLarge { limit: any::<usize>(), unit: any::<_>() }, GraphError::Aborted(any::<String>())]; }
 };
 
 #[cfg(feature = "graph")]
 const _: () = {
     use tiebeam::graph::Node;
-    fn literal<P>(value: Node<P>) { [value, Node { id: any(), labels: any(), properties: any() }]; }
+    fn literal<P>(value: Node<P>) { [value, Node { id: any::<i64>(), labels: any::<Vec<String>>(), properties: any::<_>() }]; }
 };
 
 #[cfg(feature = "graph")]
 const _: () = {
     use tiebeam::graph::Path;
-    fn literal<N, R>(value: Path<N, R>) { [value, Path { nodes: any(), relations: any() }]; }
+    fn literal<N, R>(value: Path<N, R>) { [value, Path { nodes: any::<Vec<tiebeam::graph::Node<_>>>(), relations: any::<Vec<tiebeam::graph::Relation<_>>>() }]; }
 };
 
 #[cfg(feature = "graph")]
 const _: () = {
     use tiebeam::graph::Relation;
-    fn literal<P>(value: Relation<P>) { [value, Relation { id: any(), r#type: any(), start: any(), end: any(), properties: any() }]; }
+    fn literal<P>(value: Relation<P>) { [value, Relation { id: any::<i64>(), r#type: any::<String>(), start: any::<i64>(), end: any::<i64>(), properties: any::<_>() }]; }
 };
 
 const _: () = {
     use tiebeam::guard::Backoff;
-    fn literal(value: Backoff) { [value, Backoff { first: any(), max: any() }]; }
+    fn literal(value: Backoff) { [value, Backoff { first: any::<std::time::Duration>(), max: any::<std::time::Duration>() }]; }
 };
 
 const _: () = {
     use tiebeam::guard::BreakerConfig;
-    fn literal(value: BreakerConfig) { [value, BreakerConfig { failures_in_row: any(), failure_percent: any(), calls_min: any(), window: any(), slots: any(), open: any(), probes_max: any(), successes_to_close: any() }]; }
+    fn literal(value: BreakerConfig) { [value, BreakerConfig { failures_in_row: any::<u32>(), failure_percent: any::<u32>(), calls_min: any::<u64>(), window: any::<std::time::Duration>(), slots: any::<u32>(), open: any::<std::time::Duration>(), probes_max: any::<u32>(), successes_to_close: any::<u32>() }]; }
 };
 
 const _: () = {
     use tiebeam::guard::BreakerOpen;
-    fn literal(value: BreakerOpen) { [value, BreakerOpen { retry_in: any() }]; }
+    fn literal(value: BreakerOpen) { [value, BreakerOpen { retry_in: any::<std::time::Duration>() }]; }
 };
 
 const _: () = {
@@ -1925,22 +1925,22 @@ const _: () = {
 
 const _: () = {
     use tiebeam::guard::BulkheadConfig;
-    fn literal(value: BulkheadConfig) { [value, BulkheadConfig { running_max: any(), waiting_max: any(), wait_max: any() }]; }
+    fn literal(value: BulkheadConfig) { [value, BulkheadConfig { running_max: any::<u32>(), waiting_max: any::<u32>(), wait_max: any::<std::time::Duration>() }]; }
 };
 
 const _: () = {
     use tiebeam::guard::BulkheadFull;
-    fn literal(value: BulkheadFull) { [value, BulkheadFull { waited_max: any() }]; }
+    fn literal(value: BulkheadFull) { [value, BulkheadFull { waited_max: any::<std::time::Duration>() }]; }
 };
 
 const _: () = {
     use tiebeam::guard::GuardError;
-    fn literals<E>(value: GuardError<E>) { [value, GuardError::Open(any()), GuardError::Crowded(any()), GuardError::Timeout(any()), GuardError::Call(any())]; }
+    fn literals<E>(value: GuardError<E>) { [value, GuardError::Open(any::<tiebeam::guard::BreakerOpen>()), GuardError::Crowded(any::<tiebeam::guard::BulkheadFull>()), GuardError::Timeout(any::<std::time::Duration>()), GuardError::Call(any::<_>())]; }
 };
 
 const _: () = {
     use tiebeam::guard::InsufficientTokens;
-    fn literal(value: InsufficientTokens) { [value, InsufficientTokens { ready_in: any() }]; }
+    fn literal(value: InsufficientTokens) { [value, InsufficientTokens { ready_in: any::<Option<std::time::Duration>>() }]; }
 };
 
 const _: () = {
@@ -1951,129 +1951,129 @@ const _: () = {
 
 const _: () = {
     use tiebeam::guard::Retry;
-    fn literal(value: Retry) { [value, Retry { attempts_max: any(), backoff: any(), budget: any() }]; }
+    fn literal(value: Retry) { [value, Retry { attempts_max: any::<u32>(), backoff: any::<tiebeam::guard::Backoff>(), budget: any::<tiebeam::guard::RetryBudgetConfig>() }]; }
 };
 
 const _: () = {
     use tiebeam::guard::RetryBudgetConfig;
-    fn literal(value: RetryBudgetConfig) { [value, RetryBudgetConfig { percent: any(), reserve: any(), window: any() }]; }
+    fn literal(value: RetryBudgetConfig) { [value, RetryBudgetConfig { percent: any::<u32>(), reserve: any::<u64>(), window: any::<std::time::Duration>() }]; }
 };
 
 const _: () = {
     use tiebeam::guard::TokenBucketConfig;
-    fn literal(value: TokenBucketConfig) { [value, TokenBucketConfig { capacity: any(), tokens: any(), period: any() }]; }
+    fn literal(value: TokenBucketConfig) { [value, TokenBucketConfig { capacity: any::<u64>(), tokens: any::<u64>(), period: any::<std::time::Duration>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::kv::Change;
-    fn literal(value: Change) { [value, Change { key: any(), value: any(), lease: any() }]; }
+    fn literal(value: Change) { [value, Change { key: any::<String>(), value: any::<Option<bytes::Bytes>>(), lease: any::<Option<tiebeam::kv::LeaseId>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::kv::Changes;
-    fn literal(value: Changes) { [value, Changes { revision: any(), changes: any() }]; }
+    fn literal(value: Changes) { [value, Changes { revision: any::<tiebeam::kv::Revision>(), changes: any::<Vec<tiebeam::kv::Change>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::kv::Compare;
-    fn literal(value: Compare) { [value, Compare { key: any(), test: any() }]; }
+    fn literal(value: Compare) { [value, Compare { key: any::<String>(), test: any::<tiebeam::kv::Test>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::kv::InvalidTxn;
-    fn literals(value: InvalidTxn) { [value, InvalidTxn::Ops(any()), InvalidTxn::Bytes(any()), InvalidTxn::Key(any()), InvalidTxn::Value { key: any(), size: any() }]; }
+    fn literals(value: InvalidTxn) { [value, InvalidTxn::Ops(any::<usize>()), InvalidTxn::Bytes(any::<usize>()), InvalidTxn::Key(any::<usize>()), InvalidTxn::Value { key: any::<String>(), size: any::<usize>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::kv::Keys;
-    fn literals(value: Keys) { [value, Keys::One(any()), Keys::Prefix(any()), Keys::Range(any(), any())]; }
+    fn literals(value: Keys) { [value, Keys::One(any::<String>()), Keys::Prefix(any::<String>()), Keys::Range(any::<String>(), any::<String>())]; }
     fn arms(value: Keys) { match value { Keys::One { .. } => {} Keys::Prefix { .. } => {} Keys::Range { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::kv::KvError;
-    fn literals(value: KvError) { [value, KvError::Unreachable(any()), KvError::TooLarge(any()), KvError::Invalid(any()), KvError::Refused(any()), KvError::Forgotten, KvError::Answer(any()), KvError::Compacted { first: any() }, KvError::LeaseEnded]; }
+    fn literals(value: KvError) { [value, KvError::Unreachable(any::<tiebeam::cluster::ClientError>()), KvError::TooLarge(any::<tiebeam::cluster::ClientError>()), KvError::Invalid(any::<tiebeam::kv::InvalidTxn>()), KvError::Refused(any::<String>()), KvError::Forgotten, KvError::Answer(any::<tiebeam::cluster::DecodeError>()), KvError::Compacted { first: any::<tiebeam::kv::Revision>() }, KvError::LeaseEnded]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::kv::LeaseId;
-    fn literal(value: LeaseId) { [value, LeaseId(any())]; }
+    fn literal(value: LeaseId) { [value, LeaseId(any::<u64>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::kv::Op;
-    fn literals(value: Op) { [value, Op::Put { key: any(), value: any(), lease: any() }, Op::Delete(any())]; }
+    fn literals(value: Op) { [value, Op::Put { key: any::<String>(), value: any::<bytes::Bytes>(), lease: any::<Option<tiebeam::kv::LeaseId>>() }, Op::Delete(any::<tiebeam::kv::Keys>())]; }
     fn arms(value: Op) { match value { Op::Put { .. } => {} Op::Delete { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::kv::Page;
-    fn literal(value: Page) { [value, Page { revision: any(), pairs: any() }]; }
+    fn literal(value: Page) { [value, Page { revision: any::<tiebeam::kv::Revision>(), pairs: any::<Vec<tiebeam::kv::Pair>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::kv::Pair;
-    fn literal(value: Pair) { [value, Pair { key: any(), value: any(), revision: any(), created: any(), lease: any() }]; }
+    fn literal(value: Pair) { [value, Pair { key: any::<String>(), value: any::<bytes::Bytes>(), revision: any::<tiebeam::kv::Revision>(), created: any::<tiebeam::kv::Revision>(), lease: any::<Option<tiebeam::kv::LeaseId>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::kv::Revision;
-    fn literal(value: Revision) { [value, Revision(any())]; }
+    fn literal(value: Revision) { [value, Revision(any::<u64>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::kv::Test;
-    fn literals(value: Test) { [value, Test::Changed(any()), Test::Created(any()), Test::Holds(any())]; }
+    fn literals(value: Test) { [value, Test::Changed(any::<tiebeam::kv::Revision>()), Test::Created(any::<tiebeam::kv::Revision>()), Test::Holds(any::<bytes::Bytes>())]; }
     fn arms(value: Test) { match value { Test::Changed { .. } => {} Test::Created { .. } => {} Test::Holds { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::kv::Txn;
-    fn literal(value: Txn) { [value, Txn { compare: any(), then: any(), or_else: any() }]; }
+    fn literal(value: Txn) { [value, Txn { compare: any::<Vec<tiebeam::kv::Compare>>(), then: any::<Vec<tiebeam::kv::Op>>(), or_else: any::<Vec<tiebeam::kv::Op>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::kv::TxnReply;
-    fn literals(value: TxnReply) { [value, TxnReply::Done(any()), TxnReply::Conflict(any()), TxnReply::Invalid(any())]; }
+    fn literals(value: TxnReply) { [value, TxnReply::Done(any::<tiebeam::kv::Revision>()), TxnReply::Conflict(any::<Vec<tiebeam::kv::Pair>>()), TxnReply::Invalid(any::<String>())]; }
     fn arms(value: TxnReply) { match value { TxnReply::Done { .. } => {} TxnReply::Conflict { .. } => {} TxnReply::Invalid { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::kv::settings::Setting;
-    fn literal(value: Setting) { [value, Setting { path: any(), node: any(), version: any(), value: any(), by: any(), at_ms: any() }]; }
+    fn literal(value: Setting) { [value, Setting { path: any::<String>(), node: any::<Option<String>>(), version: any::<u64>(), value: any::<Option<_>>(), by: any::<String>(), at_ms: any::<i64>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::kv::settings::SettingsError;
-    fn literals(value: SettingsError) { [value, SettingsError::Path(any()), SettingsError::Refused { path: any(), value: any(), reason: any(), schema: any() }, SettingsError::Check { path: any(), value: any(), reason: any(), check: any() }, SettingsError::Schema { path: any(), reason: any() }, SettingsError::Type { path: any(), source: any() }, SettingsError::Version { path: any(), version: any() }, SettingsError::Subscriber(any()), SettingsError::Table(any())]; }
+    fn literals(value: SettingsError) { [value, SettingsError::Path(any::<String>()), SettingsError::Refused { path: any::<String>(), value: any::<_>(), reason: any::<String>(), schema: any::<String>() }, SettingsError::Check { path: any::<String>(), value: any::<_>(), reason: any::<String>(), check: any::<String>() }, SettingsError::Schema { path: any::<String>(), reason: any::<String>() }, SettingsError::Type { path: any::<String>(), source: any::<_>() }, SettingsError::Version { path: any::<String>(), version: any::<u64>() }, SettingsError::Subscriber(any::<tiebeam::Pid>()), SettingsError::Table(any::<tiebeam::kv::table::TableError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::kv::table::RowChange;
-    fn literal<R>(value: RowChange<R>) { [value, RowChange { key: any(), row: any() }]; }
+    fn literal<R>(value: RowChange<R>) { [value, RowChange { key: any::<String>(), row: any::<Option<_>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::kv::table::TableError;
-    fn literals(value: TableError) { [value, TableError::Kv(any()), TableError::Row { key: any(), source: any() }, TableError::Overtaken(any())]; }
+    fn literals(value: TableError) { [value, TableError::Kv(any::<tiebeam::kv::KvError>()), TableError::Row { key: any::<String>(), source: any::<_>() }, TableError::Overtaken(any::<u32>())]; }
 };
 
 #[cfg(feature = "node")]
@@ -2098,43 +2098,43 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::CreateTopicError;
-    fn literals(value: CreateTopicError) { [value, CreateTopicError::Name(any()), CreateTopicError::Partitions { topic: any(), partitions: any() }, CreateTopicError::Fewer { topic: any(), partitions: any(), asked: any() }, CreateTopicError::Replication { topic: any(), replication: any(), cores: any() }, CreateTopicError::Full { topic: any(), node: any(), groups: any() }, CreateTopicError::CoresDown { topic: any(), replicas: any(), up: any() }, CreateTopicError::Young, CreateTopicError::Layout(any()), CreateTopicError::NotFound(any()), CreateTopicError::Exists { topic: any(), partitions: any(), replication: any() }, CreateTopicError::Internal(any()), CreateTopicError::Events(any()), CreateTopicError::Reserved(any()), CreateTopicError::NotStopped { topic: any(), node: any() }, CreateTopicError::Kv(any()), CreateTopicError::Entry { topic: any(), source: any() }, CreateTopicError::Setting(any()), CreateTopicError::OtherSettings { topic: any(), setting: any() }, CreateTopicError::Version(any()), CreateTopicError::Upgrade(any()), CreateTopicError::Restoring(any()), CreateTopicError::Assignment(any())]; }
+    fn literals(value: CreateTopicError) { [value, CreateTopicError::Name(any::<String>()), CreateTopicError::Partitions { topic: any::<String>(), partitions: any::<u32>() }, CreateTopicError::Fewer { topic: any::<String>(), partitions: any::<u32>(), asked: any::<u32>() }, CreateTopicError::Replication { topic: any::<String>(), replication: any::<usize>(), cores: any::<usize>() }, CreateTopicError::Full { topic: any::<String>(), node: any::<tiebeam::NodeId>(), groups: any::<usize>() }, CreateTopicError::CoresDown { topic: any::<String>(), replicas: any::<usize>(), up: any::<usize>() }, CreateTopicError::Young, CreateTopicError::Layout(any::<_>()), CreateTopicError::NotFound(any::<String>()), CreateTopicError::Exists { topic: any::<String>(), partitions: any::<usize>(), replication: any::<usize>() }, CreateTopicError::Internal(any::<String>()), CreateTopicError::Events(any::<String>()), CreateTopicError::Reserved(any::<String>()), CreateTopicError::NotStopped { topic: any::<String>(), node: any::<tiebeam::NodeId>() }, CreateTopicError::Kv(any::<tiebeam::kv::KvError>()), CreateTopicError::Entry { topic: any::<String>(), source: any::<tiebeam::cluster::DecodeError>() }, CreateTopicError::Setting(any::<tiebeam::topics::SettingError>()), CreateTopicError::OtherSettings { topic: any::<String>(), setting: any::<_>() }, CreateTopicError::Version(any::<tiebeam::node::log::TransportError>()), CreateTopicError::Upgrade(any::<tiebeam::cluster::UpgradeNeeded>()), CreateTopicError::Restoring(any::<String>()), CreateTopicError::Assignment(any::<String>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::DataDirError;
-    fn literals(value: DataDirError) { [value, DataDirError::Unwritable { dir: any(), source: any() }, DataDirError::InUse { dir: any() }, DataDirError::Foreign { dir: any(), found_id: any(), found_cluster: any(), id: any(), cluster: any() }, DataDirError::Unclaimed { dir: any() }, DataDirError::TooNew { dir: any(), version: any() }, DataDirError::Damaged { path: any(), reason: any() }]; }
+    fn literals(value: DataDirError) { [value, DataDirError::Unwritable { dir: any::<std::path::PathBuf>(), source: any::<_>() }, DataDirError::InUse { dir: any::<std::path::PathBuf>() }, DataDirError::Foreign { dir: any::<std::path::PathBuf>(), found_id: any::<u64>(), found_cluster: any::<String>(), id: any::<u64>(), cluster: any::<String>() }, DataDirError::Unclaimed { dir: any::<std::path::PathBuf>() }, DataDirError::TooNew { dir: any::<std::path::PathBuf>(), version: any::<tiebeam::cluster::ClusterVersion>() }, DataDirError::Damaged { path: any::<std::path::PathBuf>(), reason: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::ProxyError;
-    fn literals(value: ProxyError) { [value, ProxyError::Refused(any()), ProxyError::Request(any()), ProxyError::Answer(any()), ProxyError::Json(any()), ProxyError::Failed { status: any(), reason: any() }]; }
+    fn literals(value: ProxyError) { [value, ProxyError::Refused(any::<_>()), ProxyError::Request(any::<_>()), ProxyError::Answer(any::<tiebeam::cluster::DecodeError>()), ProxyError::Json(any::<_>()), ProxyError::Failed { status: any::<_>(), reason: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::Simulated;
-    fn literal(value: Simulated) { [value, Simulated { system: any(), cluster: any(), disk: any(), wal: any(), snapshots: any(), starts: any() }]; }
+    fn literal(value: Simulated) { [value, Simulated { system: any::<tiebeam::System>(), cluster: any::<tiebeam::cluster::Cluster>(), disk: any::<std::sync::Arc<_>>(), wal: any::<tiebeam::node::storage::Wal>(), snapshots: any::<tiebeam::node::storage::SnapshotStore>(), starts: any::<tiebeam::node::log::Starts>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::ca::AuthorityError;
-    fn literals(value: AuthorityError) { [value, AuthorityError::Exists(any()), AuthorityError::Taken(any()), AuthorityError::File { path: any(), source: any() }, AuthorityError::Identity(any()), AuthorityError::Cluster { authority: any(), asked: any() }, AuthorityError::Certificate(any()), AuthorityError::Pem(any()), AuthorityError::Entropy]; }
+    fn literals(value: AuthorityError) { [value, AuthorityError::Exists(any::<std::path::PathBuf>()), AuthorityError::Taken(any::<std::path::PathBuf>()), AuthorityError::File { path: any::<std::path::PathBuf>(), source: any::<_>() }, AuthorityError::Identity(any::<tiebeam::config::IdentityError>()), AuthorityError::Cluster { authority: any::<String>(), asked: any::<String>() }, AuthorityError::Certificate(any::<_>()), AuthorityError::Pem(any::<tiebeam::config::PemError>()), AuthorityError::Entropy]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::ca::Issued;
-    fn literal(value: Issued) { [value, Issued { identity: any(), certificate: any(), key: any() }]; }
+    fn literal(value: Issued) { [value, Issued { identity: any::<tiebeam::config::Identity>(), certificate: any::<String>(), key: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::cluster::Config;
-    fn literal(value: Config) { [value, Config { net: any(), advertise: any(), seeds: any(), seeds_interval: any(), peers: any(), voters: any(), quorum: any(), when_cut_off: any(), program_version: any(), zone: any(), lease_time: any(), edges: any(), relay: any(), gossip_interval: any(), dial_backoff: any(), members_max: any() }]; }
+    fn literal(value: Config) { [value, Config { net: any::<_>(), advertise: any::<Option<tiebeam::node::cluster::Seed>>(), seeds: any::<Vec<tiebeam::node::cluster::Seed>>(), seeds_interval: any::<std::time::Duration>(), peers: any::<Vec<_>>(), voters: any::<tiebeam::node::cluster::Voters>(), quorum: any::<tiebeam::cluster::quorum::QuorumConfig>(), when_cut_off: any::<tiebeam::cluster::services::WhenCutOff>(), program_version: any::<String>(), zone: any::<String>(), lease_time: any::<std::time::Duration>(), edges: any::<tiebeam::node::cluster::EdgeTopology>(), relay: any::<bool>(), gossip_interval: any::<std::time::Duration>(), dial_backoff: any::<tiebeam::guard::Backoff>(), members_max: any::<usize>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -2147,93 +2147,93 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::cluster::ParseSeedError;
-    fn literal(value: ParseSeedError) { [value, ParseSeedError { seed: any(), why: any() }]; }
+    fn literal(value: ParseSeedError) { [value, ParseSeedError { seed: any::<String>(), why: any::<_>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::cluster::Seed;
-    fn literals(value: Seed) { [value, Seed::Address(any()), Seed::Name { host: any(), port: any() }, Seed::File(any())]; }
+    fn literals(value: Seed) { [value, Seed::Address(any::<std::net::SocketAddr>()), Seed::Name { host: any::<String>(), port: any::<u16>() }, Seed::File(any::<std::path::PathBuf>())]; }
     fn arms(value: Seed) { match value { Seed::Address { .. } => {} Seed::Name { .. } => {} Seed::File { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::cluster::StartError;
-    fn literals(value: StartError) { [value, StartError::Listen(any()), StartError::Advertise(any()), StartError::Role(any()), StartError::System { net: any(), system: any() }, StartError::Gossip(any())]; }
+    fn literals(value: StartError) { [value, StartError::Listen(any::<_>()), StartError::Advertise(any::<String>()), StartError::Role(any::<tiebeam::cluster::Role>()), StartError::System { net: any::<_>(), system: any::<_>() }, StartError::Gossip(any::<String>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::cluster::Voters;
-    fn literal(value: Voters) { [value, Voters { version: any(), nodes: any() }]; }
+    fn literal(value: Voters) { [value, Voters { version: any::<u64>(), nodes: any::<std::collections::BTreeSet<tiebeam::NodeId>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::cluster::probe::Probe;
-    fn literal(value: Probe) { [value, Probe { version: any() }]; }
+    fn literal(value: Probe) { [value, Probe { version: any::<tiebeam::cluster::ClusterVersion>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::cluster::probe::ProbeAnswer;
-    fn literal(value: ProbeAnswer) { [value, ProbeAnswer { wall_clock_ms: any(), version: any(), supported: any(), is_founding: any(), agreed_ms: any() }]; }
+    fn literal(value: ProbeAnswer) { [value, ProbeAnswer { wall_clock_ms: any::<i64>(), version: any::<tiebeam::cluster::ClusterVersion>(), supported: any::<tiebeam::cluster::ClusterVersion>(), is_founding: any::<bool>(), agreed_ms: any::<Option<i64>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::gateway::EndpointLoad;
-    fn literal(value: EndpointLoad) { [value, EndpointLoad { in_flight: any(), calls: any(), busy: any() }]; }
+    fn literal(value: EndpointLoad) { [value, EndpointLoad { in_flight: any::<u64>(), calls: any::<u64>(), busy: any::<std::time::Duration>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::gateway::Failure;
-    fn literals(value: Failure) { [value, Failure::Busy(any()), Failure::Unreachable(any()), Failure::Lost(any()), Failure::Timeout, Failure::Invalid(any()), Failure::Worker(any())]; }
+    fn literals(value: Failure) { [value, Failure::Busy(any::<String>()), Failure::Unreachable(any::<String>()), Failure::Lost(any::<String>()), Failure::Timeout, Failure::Invalid(any::<String>()), Failure::Worker(any::<String>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::gateway::WakeError;
-    fn literals(value: WakeError) { [value, WakeError::Unknown, WakeError::Stopped, WakeError::Unavailable(any())]; }
+    fn literals(value: WakeError) { [value, WakeError::Unknown, WakeError::Stopped, WakeError::Unavailable(any::<String>())]; }
     fn arms(value: WakeError) { match value { WakeError::Unknown { .. } => {} WakeError::Stopped { .. } => {} WakeError::Unavailable { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::input::HostPortError;
-    fn literal(value: HostPortError) { [value, HostPortError { text: any(), why: any() }]; }
+    fn literal(value: HostPortError) { [value, HostPortError { text: any::<String>(), why: any::<_>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::input::ReadError;
-    fn literals(value: ReadError) { [value, ReadError::File { path: any(), source: any() }, ReadError::TooLarge { path: any() }, ReadError::Text { path: any(), cause: any() }]; }
+    fn literals(value: ReadError) { [value, ReadError::File { path: any::<std::path::PathBuf>(), source: any::<_>() }, ReadError::TooLarge { path: any::<std::path::PathBuf>() }, ReadError::Text { path: any::<std::path::PathBuf>(), cause: any::<tiebeam::node::input::TextError>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::input::TextError;
-    fn literals(value: TextError) { [value, TextError::NotUtf8 { line: any(), column: any() }, TextError::NotUtf16 { line: any() }, TextError::Zero { line: any() }]; }
+    fn literals(value: TextError) { [value, TextError::NotUtf8 { line: any::<usize>(), column: any::<usize>() }, TextError::NotUtf16 { line: any::<usize>() }, TextError::Zero { line: any::<usize>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::join::JoinError;
-    fn literals(value: JoinError) { [value, JoinError::Unreachable { address: any(), source: any() }, JoinError::Impostor { address: any() }, JoinError::Refused { address: any(), source: any() }, JoinError::Socket(any()), JoinError::Answer(any()), JoinError::Key(any())]; }
+    fn literals(value: JoinError) { [value, JoinError::Unreachable { address: any::<std::net::SocketAddr>(), source: any::<_>() }, JoinError::Impostor { address: any::<std::net::SocketAddr>() }, JoinError::Refused { address: any::<std::net::SocketAddr>(), source: any::<_>() }, JoinError::Socket(any::<_>()), JoinError::Answer(any::<String>()), JoinError::Key(any::<tiebeam::node::ca::AuthorityError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::join::JoinServerConfig;
-    fn literal(value: JoinServerConfig) { [value, JoinServerConfig { authority: any(), tokens: any(), lifetime: any(), settings: any() }]; }
+    fn literal(value: JoinServerConfig) { [value, JoinServerConfig { authority: any::<tiebeam::node::ca::Authority>(), tokens: any::<tiebeam::node::join::Tokens>(), lifetime: any::<std::time::Duration>(), settings: any::<Box<_>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::join::Joined;
-    fn literal(value: Joined) { [value, Joined { identity: any(), certificate: any(), key: any(), authority: any(), settings: any() }]; }
+    fn literal(value: Joined) { [value, Joined { identity: any::<tiebeam::config::Identity>(), certificate: any::<String>(), key: any::<String>(), authority: any::<String>(), settings: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -2245,66 +2245,66 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::join::TokenError;
-    fn literals(value: TokenError) { [value, TokenError::Ttl(any()), TokenError::Authority(any()), TokenError::Identity(any()), TokenError::TooMany, TokenError::Entropy]; }
+    fn literals(value: TokenError) { [value, TokenError::Ttl(any::<std::time::Duration>()), TokenError::Authority(any::<tiebeam::node::ca::AuthorityError>()), TokenError::Identity(any::<tiebeam::config::IdentityError>()), TokenError::TooMany, TokenError::Entropy]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::kv::message::Command;
-    fn literals<'a>(value: Command<'a>) { [value, Command::OpenSession, Command::Txn { id: any(), txn: any() }, Command::GrantLease(any()), Command::RevokeLeases(any()), Command::Compact(any()), Command::SkipRevisions]; }
+    fn literals<'a>(value: Command<'a>) { [value, Command::OpenSession, Command::Txn { id: any::<tiebeam::node::kv::message::RequestId>(), txn: any::<_>() }, Command::GrantLease(any::<std::time::Duration>()), Command::RevokeLeases(any::<Vec<tiebeam::kv::LeaseId>>()), Command::Compact(any::<tiebeam::kv::Revision>()), Command::SkipRevisions]; }
     fn arms<'a>(value: Command<'a>) { match value { Command::OpenSession { .. } => {} Command::Txn { .. } => {} Command::GrantLease { .. } => {} Command::RevokeLeases { .. } => {} Command::Compact { .. } => {} Command::SkipRevisions { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::kv::message::CommandReply;
-    fn literals(value: CommandReply) { [value, CommandReply::SessionOpened(any()), CommandReply::Txn(any()), CommandReply::SessionExpired, CommandReply::LeaseGranted(any()), CommandReply::Done, CommandReply::Refused(any())]; }
+    fn literals(value: CommandReply) { [value, CommandReply::SessionOpened(any::<u64>()), CommandReply::Txn(any::<tiebeam::kv::TxnReply>()), CommandReply::SessionExpired, CommandReply::LeaseGranted(any::<tiebeam::kv::LeaseId>()), CommandReply::Done, CommandReply::Refused(any::<String>())]; }
     fn arms(value: CommandReply) { match value { CommandReply::SessionOpened { .. } => {} CommandReply::Txn { .. } => {} CommandReply::SessionExpired { .. } => {} CommandReply::LeaseGranted { .. } => {} CommandReply::Done { .. } => {} CommandReply::Refused { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::kv::message::Query;
-    fn literals(value: Query) { [value, Query::Get(any()), Query::List { keys: any(), after: any(), limit: any() }, Query::Changes { keys: any(), after: any(), waits: any() }, Query::KeepLeaseAlive(any()), Query::GetIfNewer(any(), any())]; }
+    fn literals(value: Query) { [value, Query::Get(any::<String>()), Query::List { keys: any::<tiebeam::kv::Keys>(), after: any::<String>(), limit: any::<u32>() }, Query::Changes { keys: any::<Option<tiebeam::kv::Keys>>(), after: any::<tiebeam::kv::Revision>(), waits: any::<bool>() }, Query::KeepLeaseAlive(any::<tiebeam::kv::LeaseId>()), Query::GetIfNewer(any::<String>(), any::<tiebeam::kv::Revision>())]; }
     fn arms(value: Query) { match value { Query::Get { .. } => {} Query::List { .. } => {} Query::Changes { .. } => {} Query::KeepLeaseAlive { .. } => {} Query::GetIfNewer { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::kv::message::QueryReply;
-    fn literals(value: QueryReply) { [value, QueryReply::Pairs { revision: any(), pairs: any() }, QueryReply::Changes { upto: any(), changes: any() }, QueryReply::Compacted { first: any() }, QueryReply::LeaseKept(any())]; }
+    fn literals(value: QueryReply) { [value, QueryReply::Pairs { revision: any::<tiebeam::kv::Revision>(), pairs: any::<Vec<tiebeam::kv::Pair>>() }, QueryReply::Changes { upto: any::<tiebeam::kv::Revision>(), changes: any::<Vec<tiebeam::kv::Changes>>() }, QueryReply::Compacted { first: any::<tiebeam::kv::Revision>() }, QueryReply::LeaseKept(any::<bool>())]; }
     fn arms(value: QueryReply) { match value { QueryReply::Pairs { .. } => {} QueryReply::Changes { .. } => {} QueryReply::Compacted { .. } => {} QueryReply::LeaseKept { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::kv::message::RequestId;
-    fn literal(value: RequestId) { [value, RequestId { session: any(), sequence: any(), lowest_pending: any() }]; }
+    fn literal(value: RequestId) { [value, RequestId { session: any::<u64>(), sequence: any::<u64>(), lowest_pending: any::<u64>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::layout::Change;
-    fn literals(value: Change) { [value, Change::Came(any()), Change::Went { node: any(), heir: any(), others: any() }]; }
+    fn literals(value: Change) { [value, Change::Came(any::<tiebeam::NodeId>()), Change::Went { node: any::<tiebeam::NodeId>(), heir: any::<Option<tiebeam::NodeId>>(), others: any::<std::collections::BTreeSet<tiebeam::NodeId>>() }]; }
     fn arms(value: Change) { match value { Change::Came { .. } => {} Change::Went { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::layout::ChangeError;
-    fn literals(value: ChangeError) { [value, ChangeError::Refused(any()), ChangeError::Kv(any()), ChangeError::Layout(any()), ChangeError::Young, ChangeError::Overtaken, ChangeError::Upgrade(any()), ChangeError::Controller(any())]; }
+    fn literals(value: ChangeError) { [value, ChangeError::Refused(any::<tiebeam::node::layout::InvalidChange>()), ChangeError::Kv(any::<tiebeam::kv::KvError>()), ChangeError::Layout(any::<_>()), ChangeError::Young, ChangeError::Overtaken, ChangeError::Upgrade(any::<tiebeam::cluster::UpgradeNeeded>()), ChangeError::Controller(any::<String>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::layout::InvalidChange;
-    fn literals(value: InvalidChange) { [value, InvalidChange::Away(any()), InvalidChange::Gone(any()), InvalidChange::Unknown(any()), InvalidChange::TooMany, InvalidChange::Last(any()), InvalidChange::Lost { group: any(), voters: any(), up: any() }, InvalidChange::NoCore(any()), InvalidChange::Immovable(any())]; }
+    fn literals(value: InvalidChange) { [value, InvalidChange::Away(any::<tiebeam::NodeId>()), InvalidChange::Gone(any::<tiebeam::NodeId>()), InvalidChange::Unknown(any::<tiebeam::NodeId>()), InvalidChange::TooMany, InvalidChange::Last(any::<tiebeam::NodeId>()), InvalidChange::Lost { group: any::<_>(), voters: any::<Vec<u64>>(), up: any::<Vec<u64>>() }, InvalidChange::NoCore(any::<tiebeam::NodeId>()), InvalidChange::Immovable(any::<String>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::layout::Layout;
-    fn literal(value: Layout) { [value, Layout { cores: any(), voters: any(), version: any(), founders: any(), changes: any(), leaving: any(), removed: any(), placement: any() }]; }
+    fn literal(value: Layout) { [value, Layout { cores: any::<std::collections::BTreeSet<tiebeam::NodeId>>(), voters: any::<std::collections::BTreeSet<tiebeam::NodeId>>(), version: any::<u64>(), founders: any::<std::collections::BTreeSet<tiebeam::NodeId>>(), changes: any::<Vec<tiebeam::node::layout::Change>>(), leaving: any::<std::collections::BTreeSet<tiebeam::NodeId>>(), removed: any::<std::collections::BTreeSet<tiebeam::NodeId>>(), placement: any::<tiebeam::node::layout::Placement>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -2317,7 +2317,7 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::layout::planner::Core;
-    fn literal(value: Core) { [value, Core { id: any(), zone: any(), state: any(), free_bytes: any() }]; }
+    fn literal(value: Core) { [value, Core { id: any::<tiebeam::NodeId>(), zone: any::<String>(), state: any::<tiebeam::node::layout::planner::CoreState>(), free_bytes: any::<u64>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -2330,7 +2330,7 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::layout::planner::Group;
-    fn literal(value: Group) { [value, Group { id: any(), replicas: any(), wanted: any(), leader: any(), bytes: any(), family: any(), allowed: any(), moving: any() }]; }
+    fn literal(value: Group) { [value, Group { id: any::<tiebeam::cluster::GroupId>(), replicas: any::<Vec<tiebeam::NodeId>>(), wanted: any::<usize>(), leader: any::<Option<tiebeam::NodeId>>(), bytes: any::<u64>(), family: any::<u64>(), allowed: any::<Option<Vec<tiebeam::NodeId>>>(), moving: any::<bool>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -2343,13 +2343,13 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::log::Answer;
-    fn literal(value: Answer) { [value, Answer { reply: any(), was_tried_before: any() }]; }
+    fn literal(value: Answer) { [value, Answer { reply: any::<bytes::Bytes>(), was_tried_before: any::<bool>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::log::Asker;
-    fn literal(value: Asker) { [value, Asker { node: any(), role: any() }]; }
+    fn literal(value: Asker) { [value, Asker { node: any::<tiebeam::NodeId>(), role: any::<tiebeam::cluster::Role>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -2362,25 +2362,25 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::log::Commands;
-    fn literal(value: Commands) { [value, Commands { items: any(), next: any() }]; }
+    fn literal(value: Commands) { [value, Commands { items: any::<Vec<_>>(), next: any::<u64>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::log::CommandsError;
-    fn literals(value: CommandsError) { [value, CommandsError::Purged { group: any(), first: any(), asked: any() }, CommandsError::Io { group: any(), source: any() }]; }
+    fn literals(value: CommandsError) { [value, CommandsError::Purged { group: any::<tiebeam::cluster::GroupId>(), first: any::<u64>(), asked: any::<u64>() }, CommandsError::Io { group: any::<tiebeam::cluster::GroupId>(), source: any::<_>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::log::ForceError;
-    fn literals(value: ForceError) { [value, ForceError::LacksCommitted(any()), ForceError::NotYet { group: any(), reason: any() }]; }
+    fn literals(value: ForceError) { [value, ForceError::LacksCommitted(any::<tiebeam::cluster::GroupId>()), ForceError::NotYet { group: any::<tiebeam::cluster::GroupId>(), reason: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::log::ForceVoter;
-    fn literal(value: ForceVoter) { [value, ForceVoter { group: any(), learners: any(), committed: any(), command: any() }]; }
+    fn literal(value: ForceVoter) { [value, ForceVoter { group: any::<tiebeam::cluster::GroupId>(), learners: any::<std::collections::BTreeSet<tiebeam::NodeId>>(), committed: any::<Option<tiebeam::node::log::LogPosition>>(), command: any::<Option<bytes::Bytes>>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -2393,44 +2393,44 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::log::GroupConfig;
-    fn literal(value: GroupConfig) { [value, GroupConfig { heartbeat_interval: any(), election_timeout: any(), snapshots: any(), entries_kept: any(), snapshot_log_bytes: any(), log_bytes_kept: any(), append_bytes_max: any(), founding: any(), rest_after: any() }]; }
+    fn literal(value: GroupConfig) { [value, GroupConfig { heartbeat_interval: any::<std::time::Duration>(), election_timeout: any::<_>(), snapshots: any::<tiebeam::node::log::Snapshots>(), entries_kept: any::<u64>(), snapshot_log_bytes: any::<u64>(), log_bytes_kept: any::<u64>(), append_bytes_max: any::<usize>(), founding: any::<tiebeam::node::log::Founding>(), rest_after: any::<Option<std::time::Duration>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::log::GroupStatus;
-    fn literal(value: GroupStatus) { [value, GroupStatus { group: any(), members: any(), holders: any(), term: any(), leader: any(), applied: any(), stopped: any(), rests: any() }]; }
+    fn literal(value: GroupStatus) { [value, GroupStatus { group: any::<tiebeam::cluster::GroupId>(), members: any::<Vec<tiebeam::NodeId>>(), holders: any::<Vec<tiebeam::NodeId>>(), term: any::<u64>(), leader: any::<Option<tiebeam::NodeId>>(), applied: any::<u64>(), stopped: any::<Option<String>>(), rests: any::<bool>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::log::Holders;
-    fn literal(value: Holders) { [value, Holders { voters: any(), before: any() }]; }
+    fn literal(value: Holders) { [value, Holders { voters: any::<std::collections::BTreeSet<tiebeam::NodeId>>(), before: any::<std::collections::BTreeSet<tiebeam::NodeId>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::log::LogPosition;
-    fn literal(value: LogPosition) { [value, LogPosition { term: any(), leader: any(), index: any() }]; }
+    fn literal(value: LogPosition) { [value, LogPosition { term: any::<u64>(), leader: any::<tiebeam::NodeId>(), index: any::<u64>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::log::NeededLog;
-    fn literals(value: NeededLog) { [value, NeededLog::Nothing, NeededLog::Everything, NeededLog::From(any())]; }
+    fn literals(value: NeededLog) { [value, NeededLog::Nothing, NeededLog::Everything, NeededLog::From(any::<u64>())]; }
     fn arms(value: NeededLog) { match value { NeededLog::Nothing { .. } => {} NeededLog::Everything { .. } => {} NeededLog::From { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::log::OpenError;
-    fn literals(value: OpenError) { [value, OpenError::TooMany(any()), OpenError::Open(any()), OpenError::Config { group: any(), reason: any() }, OpenError::Snapshot { group: any(), source: any() }, OpenError::Raft { group: any(), reason: any() }]; }
+    fn literals(value: OpenError) { [value, OpenError::TooMany(any::<tiebeam::cluster::GroupId>()), OpenError::Open(any::<tiebeam::cluster::GroupId>()), OpenError::Config { group: any::<tiebeam::cluster::GroupId>(), reason: any::<String>() }, OpenError::Snapshot { group: any::<tiebeam::cluster::GroupId>(), source: any::<_>() }, OpenError::Raft { group: any::<tiebeam::cluster::GroupId>(), reason: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::log::ProposeError;
-    fn literals(value: ProposeError) { [value, ProposeError::NotLeader { group: any(), leader: any() }, ProposeError::TooLarge { group: any(), size: any() }, ProposeError::Stopped { group: any(), reason: any() }]; }
+    fn literals(value: ProposeError) { [value, ProposeError::NotLeader { group: any::<tiebeam::cluster::GroupId>(), leader: any::<Option<tiebeam::NodeId>>() }, ProposeError::TooLarge { group: any::<tiebeam::cluster::GroupId>(), size: any::<usize>() }, ProposeError::Stopped { group: any::<tiebeam::cluster::GroupId>(), reason: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -2442,7 +2442,7 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::log::ReplicaLog;
-    fn literal(value: ReplicaLog) { [value, ReplicaLog { group: any(), last: any(), committed: any(), voters: any(), state: any() }]; }
+    fn literal(value: ReplicaLog) { [value, ReplicaLog { group: any::<tiebeam::cluster::GroupId>(), last: any::<Option<tiebeam::node::log::LogPosition>>(), committed: any::<Option<tiebeam::node::log::LogPosition>>(), voters: any::<Vec<std::collections::BTreeSet<tiebeam::NodeId>>>(), state: any::<tiebeam::node::log::ReplicaLogState>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -2454,99 +2454,99 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::log::RestoreError;
-    fn literal(value: RestoreError) { [value, RestoreError(any())]; }
+    fn literal(value: RestoreError) { [value, RestoreError(any::<tiebeam::cluster::DecodeError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::log::Route;
-    fn literal(value: Route) { [value, Route { group: any(), replicas: any() }]; }
+    fn literal(value: Route) { [value, Route { group: any::<tiebeam::cluster::GroupId>(), replicas: any::<Vec<tiebeam::NodeId>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::log::Snapshots;
-    fn literals(value: Snapshots) { [value, Snapshots::Never, Snapshots::Every(any())]; }
+    fn literals(value: Snapshots) { [value, Snapshots::Never, Snapshots::Every(any::<u64>())]; }
     fn arms(value: Snapshots) { match value { Snapshots::Never { .. } => {} Snapshots::Every { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::log::Term;
-    fn literal(value: Term) { [value, Term(any())]; }
+    fn literal(value: Term) { [value, Term(any::<u64>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::log::TransportError;
-    fn literals(value: TransportError) { [value, TransportError::Unreachable(any()), TransportError::Timeout(any()), TransportError::Refused { node: any(), reason: any() }]; }
+    fn literals(value: TransportError) { [value, TransportError::Unreachable(any::<tiebeam::NodeId>()), TransportError::Timeout(any::<tiebeam::NodeId>()), TransportError::Refused { node: any::<tiebeam::NodeId>(), reason: any::<String>() }]; }
     fn arms(value: TransportError) { match value { TransportError::Unreachable { .. } => {} TransportError::Timeout { .. } => {} TransportError::Refused { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::log::UnknownCommand;
-    fn literal(value: UnknownCommand) { [value, UnknownCommand(any())]; }
+    fn literal(value: UnknownCommand) { [value, UnknownCommand(any::<tiebeam::cluster::DecodeError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::storage::Blob;
-    fn literal(value: Blob) { [value, Blob { bytes: any(), begins_file: any() }]; }
+    fn literal(value: Blob) { [value, Blob { bytes: any::<usize>(), begins_file: any::<bool>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::storage::Blocked;
-    fn literal(value: Blocked) { [value, Blocked { operation: any(), path: any(), source: any() }]; }
+    fn literal(value: Blocked) { [value, Blocked { operation: any::<_>(), path: any::<std::path::PathBuf>(), source: any::<std::sync::Arc<_>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::storage::Config;
-    fn literal(value: Config) { [value, Config { dir: any(), segment_bytes_max: any(), batch_bytes_max: any(), queue_writes_max: any(), cache_bytes_max: any() }]; }
+    fn literal(value: Config) { [value, Config { dir: any::<std::path::PathBuf>(), segment_bytes_max: any::<u64>(), batch_bytes_max: any::<usize>(), queue_writes_max: any::<usize>(), cache_bytes_max: any::<usize>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::storage::Corruption;
-    fn literals(value: Corruption) { [value, Corruption::Header, Corruption::Record, Corruption::Unfinished, Corruption::Batch { expected: any(), found: any() }, Corruption::Sequence { expected: any(), found: any() }, Corruption::Length { expected: any(), found: any() }, Corruption::Index { group: any(), expected: any(), found: any() }, Corruption::Checkpoint, Corruption::Shape, Corruption::Entry { group: any(), index: any() }]; }
+    fn literals(value: Corruption) { [value, Corruption::Header, Corruption::Record, Corruption::Unfinished, Corruption::Batch { expected: any::<u64>(), found: any::<u64>() }, Corruption::Sequence { expected: any::<u64>(), found: any::<u64>() }, Corruption::Length { expected: any::<u64>(), found: any::<u64>() }, Corruption::Index { group: any::<tiebeam::cluster::GroupId>(), expected: any::<u64>(), found: any::<u64>() }, Corruption::Checkpoint, Corruption::Shape, Corruption::Entry { group: any::<tiebeam::cluster::GroupId>(), index: any::<u64>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::storage::Entry;
-    fn literal(value: Entry) { [value, Entry { index: any(), payload: any() }]; }
+    fn literal(value: Entry) { [value, Entry { index: any::<u64>(), payload: any::<bytes::Bytes>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::storage::OpenError;
-    fn literals(value: OpenError) { [value, OpenError::Locked { dir: any() }, OpenError::Config { field: any() }, OpenError::Io { operation: any(), path: any(), source: any() }, OpenError::Corrupt { path: any(), offset: any(), reason: any() }, OpenError::MissingSegment { path: any() }, OpenError::Version { path: any(), found: any(), supported: any() }]; }
+    fn literals(value: OpenError) { [value, OpenError::Locked { dir: any::<std::path::PathBuf>() }, OpenError::Config { field: any::<_>() }, OpenError::Io { operation: any::<_>(), path: any::<std::path::PathBuf>(), source: any::<_>() }, OpenError::Corrupt { path: any::<std::path::PathBuf>(), offset: any::<u64>(), reason: any::<tiebeam::node::storage::Corruption>() }, OpenError::MissingSegment { path: any::<std::path::PathBuf>() }, OpenError::Version { path: any::<std::path::PathBuf>(), found: any::<u32>(), supported: any::<u32>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::storage::ReadError;
-    fn literals(value: ReadError) { [value, ReadError::Purged { group: any(), index: any(), first: any() }, ReadError::Corrupt { group: any(), index: any(), path: any(), offset: any() }, ReadError::Io { path: any(), source: any() }, ReadError::Stopped(any())]; }
+    fn literals(value: ReadError) { [value, ReadError::Purged { group: any::<tiebeam::cluster::GroupId>(), index: any::<u64>(), first: any::<u64>() }, ReadError::Corrupt { group: any::<tiebeam::cluster::GroupId>(), index: any::<u64>(), path: any::<std::path::PathBuf>(), offset: any::<u64>() }, ReadError::Io { path: any::<std::path::PathBuf>(), source: any::<_>() }, ReadError::Stopped(any::<tiebeam::node::storage::WriteError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::storage::Recovered;
-    fn literal(value: Recovered) { [value, Recovered { segments: any(), records: any(), torn: any() }]; }
+    fn literal(value: Recovered) { [value, Recovered { segments: any::<u64>(), records: any::<u64>(), torn: any::<Option<tiebeam::node::storage::TornTail>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::storage::Snapshot;
-    fn literal(value: Snapshot) { [value, Snapshot { meta: any(), data: any() }]; }
+    fn literal(value: Snapshot) { [value, Snapshot { meta: any::<bytes::Bytes>(), data: any::<bytes::Bytes>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::storage::SnapshotError;
-    fn literals(value: SnapshotError) { [value, SnapshotError::Io { operation: any(), path: any(), source: any() }, SnapshotError::Corrupt { group: any(), path: any() }, SnapshotError::Version { path: any(), found: any(), supported: any() }]; }
+    fn literals(value: SnapshotError) { [value, SnapshotError::Io { operation: any::<_>(), path: any::<std::path::PathBuf>(), source: any::<_>() }, SnapshotError::Corrupt { group: any::<tiebeam::cluster::GroupId>(), path: any::<std::path::PathBuf>() }, SnapshotError::Version { path: any::<std::path::PathBuf>(), found: any::<u32>(), supported: any::<u32>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -2559,19 +2559,19 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::storage::TornTail;
-    fn literal(value: TornTail) { [value, TornTail { path: any(), offset: any(), bytes: any() }]; }
+    fn literal(value: TornTail) { [value, TornTail { path: any::<std::path::PathBuf>(), offset: any::<u64>(), bytes: any::<u64>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::storage::WriteError;
-    fn literals(value: WriteError) { [value, WriteError::Failed { operation: any(), path: any(), source: any() }, WriteError::DiskFull { operation: any(), path: any(), source: any() }, WriteError::Shortage { operation: any(), path: any(), source: any() }, WriteError::Panicked, WriteError::Closed, WriteError::NotConsecutive { group: any(), expected: any(), found: any() }, WriteError::TooLarge { group: any(), bytes: any(), limit: any() }]; }
+    fn literals(value: WriteError) { [value, WriteError::Failed { operation: any::<_>(), path: any::<std::path::PathBuf>(), source: any::<std::sync::Arc<_>>() }, WriteError::DiskFull { operation: any::<_>(), path: any::<std::path::PathBuf>(), source: any::<std::sync::Arc<_>>() }, WriteError::Shortage { operation: any::<_>(), path: any::<std::path::PathBuf>(), source: any::<std::sync::Arc<_>>() }, WriteError::Panicked, WriteError::Closed, WriteError::NotConsecutive { group: any::<tiebeam::cluster::GroupId>(), expected: any::<u64>(), found: any::<u64>() }, WriteError::TooLarge { group: any::<tiebeam::cluster::GroupId>(), bytes: any::<u64>(), limit: any::<u64>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::storage::disk::DryRunDisk;
-    fn literal(value: DryRunDisk) { [value, DryRunDisk(any())]; }
+    fn literal(value: DryRunDisk) { [value, DryRunDisk(any::<std::sync::Arc<_>>())]; }
 };
 
 #[cfg(feature = "node")]
@@ -2583,13 +2583,13 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::storage::disk::ReservingDisk;
-    fn literal(value: ReservingDisk) { [value, ReservingDisk(any())]; }
+    fn literal(value: ReservingDisk) { [value, ReservingDisk(any::<std::sync::Arc<_>>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::storage::disk::Space;
-    fn literal(value: Space) { [value, Space { total_bytes: any(), free_bytes: any() }]; }
+    fn literal(value: Space) { [value, Space { total_bytes: any::<u64>(), free_bytes: any::<u64>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -2609,31 +2609,31 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::CommitError;
-    fn literals(value: CommitError) { [value, CommitError::Refused(any()), CommitError::Unavailable(any())]; }
+    fn literals(value: CommitError) { [value, CommitError::Refused(any::<String>()), CommitError::Unavailable(any::<String>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::InvalidStart;
-    fn literal(value: InvalidStart) { [value, InvalidStart(any())]; }
+    fn literal(value: InvalidStart) { [value, InvalidStart(any::<String>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::ReplicaSet;
-    fn literal(value: ReplicaSet) { [value, ReplicaSet { is_offline: any(), leader: any(), term: any(), replicas: any(), in_sync: any(), applied: any() }]; }
+    fn literal(value: ReplicaSet) { [value, ReplicaSet { is_offline: any::<bool>(), leader: any::<Option<tiebeam::NodeId>>(), term: any::<Option<u64>>(), replicas: any::<Vec<tiebeam::NodeId>>(), in_sync: any::<Vec<tiebeam::NodeId>>(), applied: any::<Vec<_>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::batch::BatchError;
-    fn literals(value: BatchError) { [value, BatchError::Short { size: any() }, BatchError::TooLarge { size: any() }, BatchError::Length { claimed: any(), size: any() }, BatchError::Magic(any()), BatchError::Checksum { found: any(), computed: any() }, BatchError::Attributes(any()), BatchError::BaseOffset(any()), BatchError::Count { count: any(), last_delta: any() }, BatchError::Producer { id: any(), epoch: any(), sequence: any() }, BatchError::MaxTimestamp { said: any(), found: any() }, BatchError::Record { number: any(), source: any() }, BatchError::Trailing(any()), BatchError::Decompress(any())]; }
+    fn literals(value: BatchError) { [value, BatchError::Short { size: any::<usize>() }, BatchError::TooLarge { size: any::<usize>() }, BatchError::Length { claimed: any::<i64>(), size: any::<usize>() }, BatchError::Magic(any::<u8>()), BatchError::Checksum { found: any::<u32>(), computed: any::<u32>() }, BatchError::Attributes(any::<u16>()), BatchError::BaseOffset(any::<i64>()), BatchError::Count { count: any::<i32>(), last_delta: any::<i32>() }, BatchError::Producer { id: any::<i64>(), epoch: any::<i16>(), sequence: any::<i32>() }, BatchError::MaxTimestamp { said: any::<i64>(), found: any::<i64>() }, BatchError::Record { number: any::<u32>(), source: any::<tiebeam::node::topics::batch::RecordError>() }, BatchError::Trailing(any::<usize>()), BatchError::Decompress(any::<tiebeam::node::topics::batch::DecompressError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::batch::DecompressError;
-    fn literals(value: DecompressError) { [value, DecompressError::TooLarge { limit: any() }, DecompressError::Corrupt { compression: any(), reason: any() }]; }
+    fn literals(value: DecompressError) { [value, DecompressError::TooLarge { limit: any::<usize>() }, DecompressError::Corrupt { compression: any::<tiebeam::topics::Compression>(), reason: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -2646,13 +2646,13 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::batch::ProducerStamp;
-    fn literal(value: ProducerStamp) { [value, ProducerStamp { id: any(), epoch: any(), base_sequence: any() }]; }
+    fn literal(value: ProducerStamp) { [value, ProducerStamp { id: any::<i64>(), epoch: any::<i16>(), base_sequence: any::<i32>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::batch::RecordError;
-    fn literals(value: RecordError) { [value, RecordError::Short, RecordError::Varint, RecordError::Length { said: any(), found: any() }, RecordError::OffsetDelta(any()), RecordError::Timestamp, RecordError::FieldLength(any()), RecordError::Headers(any()), RecordError::HeaderKey]; }
+    fn literals(value: RecordError) { [value, RecordError::Short, RecordError::Varint, RecordError::Length { said: any::<i32>(), found: any::<usize>() }, RecordError::OffsetDelta(any::<i32>()), RecordError::Timestamp, RecordError::FieldLength(any::<i32>()), RecordError::Headers(any::<i32>()), RecordError::HeaderKey]; }
 };
 
 #[cfg(feature = "node")]
@@ -2665,120 +2665,120 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::compaction::Bounds;
-    fn literal(value: Bounds) { [value, Bounds { end: any(), replicated: any() }]; }
+    fn literal(value: Bounds) { [value, Bounds { end: any::<tiebeam::topics::Offset>(), replicated: any::<tiebeam::topics::Offset>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::compaction::Compacted;
-    fn literal(value: Compacted) { [value, Compacted { records: any(), removed: any() }]; }
+    fn literal(value: Compacted) { [value, Compacted { records: any::<u64>(), removed: any::<u64>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::consumer::AddPartition;
-    fn literal(value: AddPartition) { [value, AddPartition { partition: any(), group: any() }]; }
+    fn literal(value: AddPartition) { [value, AddPartition { partition: any::<tiebeam::topics::TopicPartition>(), group: any::<tiebeam::node::log::Group<tiebeam::node::topics::partition::Partition>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::consumer::ConsumerConfig;
-    fn literal(value: ConsumerConfig) { [value, ConsumerConfig { fetch_bytes_max: any(), records_max: any() }]; }
+    fn literal(value: ConsumerConfig) { [value, ConsumerConfig { fetch_bytes_max: any::<usize>(), records_max: any::<usize>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::consumer::ConsumerHostArgs;
-    fn literal<P>(value: ConsumerHostArgs<P>) { [value, ConsumerHostArgs { consumer: any(), partitions: any(), processor: any(), config: any() }]; }
+    fn literal<P>(value: ConsumerHostArgs<P>) { [value, ConsumerHostArgs { consumer: any::<String>(), partitions: any::<Vec<_>>(), processor: any::<std::sync::Arc<_>>(), config: any::<tiebeam::node::topics::consumer::ConsumerConfig>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::consumer::ConsumerSessionError;
-    fn literals(value: ConsumerSessionError) { [value, ConsumerSessionError::Conflict { consumer: any(), partition: any(), committed: any(), here: any() }, ConsumerSessionError::Propose { consumer: any(), partition: any(), source: any() }, ConsumerSessionError::Fetch { partition: any(), source: any() }, ConsumerSessionError::Process { consumer: any(), partition: any(), offset: any(), source: any() }, ConsumerSessionError::Refused { consumer: any(), partition: any(), reason: any() }, ConsumerSessionError::Answer { partition: any(), source: any() }]; }
+    fn literals(value: ConsumerSessionError) { [value, ConsumerSessionError::Conflict { consumer: any::<String>(), partition: any::<tiebeam::topics::TopicPartition>(), committed: any::<tiebeam::topics::Offset>(), here: any::<tiebeam::topics::Offset>() }, ConsumerSessionError::Propose { consumer: any::<String>(), partition: any::<tiebeam::topics::TopicPartition>(), source: any::<tiebeam::node::log::ProposeError>() }, ConsumerSessionError::Fetch { partition: any::<tiebeam::topics::TopicPartition>(), source: any::<tiebeam::node::topics::fetch::FetchError>() }, ConsumerSessionError::Process { consumer: any::<String>(), partition: any::<tiebeam::topics::TopicPartition>(), offset: any::<tiebeam::topics::Offset>(), source: any::<_>() }, ConsumerSessionError::Refused { consumer: any::<String>(), partition: any::<tiebeam::topics::TopicPartition>(), reason: any::<String>() }, ConsumerSessionError::Answer { partition: any::<tiebeam::topics::TopicPartition>(), source: any::<tiebeam::cluster::DecodeError>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::fetch::FetchError;
-    fn literals(value: FetchError) { [value, FetchError::Log { offset: any(), source: any() }, FetchError::Astray { group: any(), index: any(), offset: any() }, FetchError::Damaged { group: any(), offset: any(), source: any() }, FetchError::Segment(any()), FetchError::Aborted(any())]; }
+    fn literals(value: FetchError) { [value, FetchError::Log { offset: any::<tiebeam::topics::Offset>(), source: any::<tiebeam::node::log::CommandsError>() }, FetchError::Astray { group: any::<tiebeam::cluster::GroupId>(), index: any::<u64>(), offset: any::<tiebeam::topics::Offset>() }, FetchError::Damaged { group: any::<tiebeam::cluster::GroupId>(), offset: any::<tiebeam::topics::Offset>(), source: any::<tiebeam::node::topics::batch::BatchError>() }, FetchError::Segment(any::<tiebeam::node::topics::segments::SegmentError>()), FetchError::Aborted(any::<tiebeam::node::world::TaskError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::fetch::FetchFailed;
-    fn literal(value: FetchFailed) { [value, FetchFailed { group: any(), offset: any(), last: any() }]; }
+    fn literal(value: FetchFailed) { [value, FetchFailed { group: any::<tiebeam::cluster::GroupId>(), offset: any::<tiebeam::topics::Offset>(), last: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::fetch::FetchReply;
-    fn literals(value: FetchReply) { [value, FetchReply::Batches { end: any(), leader: any(), bytes: any() }, FetchReply::NotHere, FetchReply::Failed(any()), FetchReply::Trimmed { start: any(), leader: any(), bytes: any() }]; }
+    fn literals(value: FetchReply) { [value, FetchReply::Batches { end: any::<tiebeam::topics::Offset>(), leader: any::<Option<tiebeam::NodeId>>(), bytes: any::<bytes::Bytes>() }, FetchReply::NotHere, FetchReply::Failed(any::<String>()), FetchReply::Trimmed { start: any::<tiebeam::topics::Offset>(), leader: any::<Option<tiebeam::NodeId>>(), bytes: any::<bytes::Bytes>() }]; }
     fn arms(value: FetchReply) { match value { FetchReply::Batches { .. } => {} FetchReply::NotHere { .. } => {} FetchReply::Failed { .. } => {} FetchReply::Trimmed { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::fetch::FetchRequest;
-    fn literal(value: FetchRequest) { [value, FetchRequest { group: any(), offset: any(), bytes_max: any(), wait_ms: any() }]; }
+    fn literal(value: FetchRequest) { [value, FetchRequest { group: any::<tiebeam::cluster::GroupId>(), offset: any::<tiebeam::topics::Offset>(), bytes_max: any::<u32>(), wait_ms: any::<u32>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::group::AnnouncedMember;
-    fn literal(value: AnnouncedMember) { [value, AnnouncedMember { topic: any(), group: any(), member: any() }]; }
+    fn literal(value: AnnouncedMember) { [value, AnnouncedMember { topic: any::<String>(), group: any::<String>(), member: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::group::Assignment;
-    fn literals(value: Assignment) { [value, Assignment::Assigned(any()), Assignment::Revoked(any()), Assignment::Lost]; }
+    fn literals(value: Assignment) { [value, Assignment::Assigned(any::<u32>()), Assignment::Revoked(any::<u32>()), Assignment::Lost]; }
     fn arms(value: Assignment) { match value { Assignment::Assigned { .. } => {} Assignment::Revoked { .. } => {} Assignment::Lost { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::group::Member;
-    fn literal(value: Member) { [value, Member { assignments: any(), released: any() }]; }
+    fn literal(value: Member) { [value, Member { assignments: any::<_>(), released: any::<_>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::partition::AppendReply;
-    fn literals(value: AppendReply) { [value, AppendReply::Appended { base_offset: any() }, AppendReply::Duplicate { base_offset: any() }, AppendReply::OutOfOrder { expected: any() }, AppendReply::Fenced { epoch: any() }, AppendReply::Invalid { reason: any() }]; }
+    fn literals(value: AppendReply) { [value, AppendReply::Appended { base_offset: any::<tiebeam::topics::Offset>() }, AppendReply::Duplicate { base_offset: any::<Option<tiebeam::topics::Offset>>() }, AppendReply::OutOfOrder { expected: any::<i32>() }, AppendReply::Fenced { epoch: any::<i16>() }, AppendReply::Invalid { reason: any::<String>() }]; }
     fn arms(value: AppendReply) { match value { AppendReply::Appended { .. } => {} AppendReply::Duplicate { .. } => {} AppendReply::OutOfOrder { .. } => {} AppendReply::Fenced { .. } => {} AppendReply::Invalid { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::partition::Arrival;
-    fn literal(value: Arrival) { [value, Arrival { before: any(), at_ms: any() }]; }
+    fn literal(value: Arrival) { [value, Arrival { before: any::<tiebeam::topics::Offset>(), at_ms: any::<i64>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::partition::BatchLocation;
-    fn literal(value: BatchLocation) { [value, BatchLocation { index: any(), base_offset: any(), records: any() }]; }
+    fn literal(value: BatchLocation) { [value, BatchLocation { index: any::<u64>(), base_offset: any::<tiebeam::topics::Offset>(), records: any::<u32>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::partition::Command;
-    fn literals(value: Command) { [value, Command::OpenProducer { producer: any(), nonce: any() }, Command::CommitConsumer { consumer: any(), expected: any(), next: any(), state: any() }, Command::Trim { before: any() }, Command::MoveConsumer { consumer: any(), expected: any(), to: any() }, Command::RemoveConsumer { consumer: any() }, Command::DeleteRecords { before: any() }]; }
+    fn literals(value: Command) { [value, Command::OpenProducer { producer: any::<String>(), nonce: any::<u64>() }, Command::CommitConsumer { consumer: any::<String>(), expected: any::<tiebeam::topics::Offset>(), next: any::<tiebeam::topics::Offset>(), state: any::<bytes::Bytes>() }, Command::Trim { before: any::<tiebeam::topics::Offset>() }, Command::MoveConsumer { consumer: any::<String>(), expected: any::<Option<tiebeam::topics::Offset>>(), to: any::<tiebeam::topics::Offset>() }, Command::RemoveConsumer { consumer: any::<String>() }, Command::DeleteRecords { before: any::<tiebeam::topics::Offset>() }]; }
     fn arms(value: Command) { match value { Command::OpenProducer { .. } => {} Command::CommitConsumer { .. } => {} Command::Trim { .. } => {} Command::MoveConsumer { .. } => {} Command::RemoveConsumer { .. } => {} Command::DeleteRecords { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::partition::CommitReply;
-    fn literals(value: CommitReply) { [value, CommitReply::Committed, CommitReply::Conflict { offset: any() }, CommitReply::Invalid { reason: any() }]; }
+    fn literals(value: CommitReply) { [value, CommitReply::Committed, CommitReply::Conflict { offset: any::<tiebeam::topics::Offset>() }, CommitReply::Invalid { reason: any::<String>() }]; }
     fn arms(value: CommitReply) { match value { CommitReply::Committed { .. } => {} CommitReply::Conflict { .. } => {} CommitReply::Invalid { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::partition::Counters;
-    fn literal(value: Counters) { [value, Counters { records: any(), batches: any(), bytes: any(), duplicates: any(), refused: any() }]; }
+    fn literal(value: Counters) { [value, Counters { records: any::<u64>(), batches: any::<u64>(), bytes: any::<u64>(), duplicates: any::<u64>(), refused: any::<u64>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -2804,116 +2804,116 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::partition::OpenReply;
-    fn literals(value: OpenReply) { [value, OpenReply::Opened(any()), OpenReply::Refused { reason: any() }]; }
+    fn literals(value: OpenReply) { [value, OpenReply::Opened(any::<tiebeam::node::topics::partition::Opened>()), OpenReply::Refused { reason: any::<String>() }]; }
     fn arms(value: OpenReply) { match value { OpenReply::Opened { .. } => {} OpenReply::Refused { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::partition::Opened;
-    fn literal(value: Opened) { [value, Opened { producer_id: any(), epoch: any(), appended: any() }]; }
+    fn literal(value: Opened) { [value, Opened { producer_id: any::<i64>(), epoch: any::<i16>(), appended: any::<u64>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::partition::Produce;
-    fn literal(value: Produce) { [value, Produce { transaction: any(), first_sequence: any() }]; }
+    fn literal(value: Produce) { [value, Produce { transaction: any::<u64>(), first_sequence: any::<tiebeam::node::topics::partition::FirstSequence>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::partition::ProduceReply;
-    fn literals(value: ProduceReply) { [value, ProduceReply::Append { reply: any(), start: any() }, ProduceReply::WrongTransaction]; }
+    fn literals(value: ProduceReply) { [value, ProduceReply::Append { reply: any::<tiebeam::node::topics::partition::AppendReply>(), start: any::<tiebeam::topics::Offset>() }, ProduceReply::WrongTransaction]; }
     fn arms(value: ProduceReply) { match value { ProduceReply::Append { .. } => {} ProduceReply::WrongTransaction { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::partition::Query;
-    fn literals(value: Query) { [value, Query::Status, Query::Producer { producer: any() }, Query::Consumer { consumer: any() }, Query::Extent, Query::Since { timestamp_ms: any() }]; }
+    fn literals(value: Query) { [value, Query::Status, Query::Producer { producer: any::<String>() }, Query::Consumer { consumer: any::<String>() }, Query::Extent, Query::Since { timestamp_ms: any::<i64>() }]; }
     fn arms(value: Query) { match value { Query::Status { .. } => {} Query::Producer { .. } => {} Query::Consumer { .. } => {} Query::Extent { .. } => {} Query::Since { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::partition::QueryReply;
-    fn literals(value: QueryReply) { [value, QueryReply::Status(any()), QueryReply::Producer { appended: any() }, QueryReply::Consumer(any()), QueryReply::Extent(any()), QueryReply::Since(any())]; }
+    fn literals(value: QueryReply) { [value, QueryReply::Status(any::<tiebeam::node::topics::partition::Status>()), QueryReply::Producer { appended: any::<u64>() }, QueryReply::Consumer(any::<Option<tiebeam::node::topics::partition::ConsumerState>>()), QueryReply::Extent(any::<tiebeam::topics::Extent>()), QueryReply::Since(any::<Option<tiebeam::topics::Offset>>())]; }
     fn arms(value: QueryReply) { match value { QueryReply::Status { .. } => {} QueryReply::Producer { .. } => {} QueryReply::Consumer { .. } => {} QueryReply::Extent { .. } => {} QueryReply::Since { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::partition::Status;
-    fn literal(value: Status) { [value, Status { end: any(), counters: any(), producers: any(), consumers: any() }]; }
+    fn literal(value: Status) { [value, Status { end: any::<tiebeam::topics::Offset>(), counters: any::<tiebeam::node::topics::partition::Counters>(), producers: any::<u32>(), consumers: any::<Vec<_>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::partition::TrimReply;
-    fn literal(value: TrimReply) { [value, TrimReply { start: any() }]; }
+    fn literal(value: TrimReply) { [value, TrimReply { start: any::<tiebeam::topics::Offset>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::partition::Watermarks;
-    fn literal(value: Watermarks) { [value, Watermarks { start: any(), stable: any(), end: any() }]; }
+    fn literal(value: Watermarks) { [value, Watermarks { start: any::<tiebeam::topics::Offset>(), stable: any::<tiebeam::topics::Offset>(), end: any::<tiebeam::topics::Offset>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::segments::Missing;
-    fn literals(value: Missing) { [value, Missing::Gap(any()), Missing::Damaged(any())]; }
+    fn literals(value: Missing) { [value, Missing::Gap(any::<_>()), Missing::Damaged(any::<_>())]; }
     fn arms(value: Missing) { match value { Missing::Gap { .. } => {} Missing::Damaged { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::segments::SegmentError;
-    fn literals(value: SegmentError) { [value, SegmentError::Missing { dir: any(), offset: any() }, SegmentError::Unreadable { path: any(), source: any() }]; }
+    fn literals(value: SegmentError) { [value, SegmentError::Missing { dir: any::<std::path::PathBuf>(), offset: any::<tiebeam::topics::Offset>() }, SegmentError::Unreadable { path: any::<std::path::PathBuf>(), source: any::<_>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::transaction::Member;
-    fn literal(value: Member) { [value, Member { topic: any(), partition: any(), meta: any(), has_records: any() }]; }
+    fn literal(value: Member) { [value, Member { topic: any::<String>(), partition: any::<u32>(), meta: any::<tiebeam::topics::PartitionMeta>(), has_records: any::<bool>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::transaction::PendingOffset;
-    fn literal(value: PendingOffset) { [value, PendingOffset { member: any(), offset: any(), leader_epoch: any(), metadata: any() }]; }
+    fn literal(value: PendingOffset) { [value, PendingOffset { member: any::<tiebeam::node::topics::transaction::Member>(), offset: any::<tiebeam::topics::Offset>(), leader_epoch: any::<Option<u32>>(), metadata: any::<Option<_>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::transaction::ProducerEpoch;
-    fn literal(value: ProducerEpoch) { [value, ProducerEpoch { id: any(), epoch: any() }]; }
+    fn literal(value: ProducerEpoch) { [value, ProducerEpoch { id: any::<i64>(), epoch: any::<i16>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::transaction::State;
-    fn literals(value: State) { [value, State::Empty, State::Open(any()), State::Ending(any(), any()), State::Ended(any())]; }
+    fn literals(value: State) { [value, State::Empty, State::Open(any::<tiebeam::node::topics::transaction::Scope>()), State::Ending(any::<tiebeam::node::topics::batch::Outcome>(), any::<tiebeam::node::topics::transaction::Scope>()), State::Ended(any::<Option<tiebeam::node::topics::batch::Outcome>>())]; }
     fn arms(value: State) { match value { State::Empty { .. } => {} State::Open { .. } => {} State::Ending { .. } => {} State::Ended { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::transaction::store::Change;
-    fn literals(value: Change) { [value, Change::Put(any()), Change::Delete, Change::PutOthers(any())]; }
+    fn literals(value: Change) { [value, Change::Put(any::<bytes::Bytes>()), Change::Delete, Change::PutOthers(any::<Vec<_>>())]; }
     fn arms(value: Change) { match value { Change::Put { .. } => {} Change::Delete { .. } => {} Change::PutOthers { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::topics::transaction::store::Stored;
-    fn literal(value: Stored) { [value, Stored { revision: any(), bytes: any() }]; }
+    fn literal(value: Stored) { [value, Stored { revision: any::<u64>(), bytes: any::<bytes::Bytes>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::wire::ParseRoleError;
-    fn literal(value: ParseRoleError) { [value, ParseRoleError(any())]; }
+    fn literal(value: ParseRoleError) { [value, ParseRoleError(any::<String>())]; }
 };
 
 #[cfg(feature = "node")]
@@ -2926,169 +2926,169 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::wire::value::DecodeError;
-    fn literals(value: DecodeError) { [value, DecodeError::Unmarked, DecodeError::Malformed, DecodeError::TooDeep, DecodeError::Trailing { left: any() }, DecodeError::Mismatch { reason: any() }]; }
+    fn literals(value: DecodeError) { [value, DecodeError::Unmarked, DecodeError::Malformed, DecodeError::TooDeep, DecodeError::Trailing { left: any::<usize>() }, DecodeError::Mismatch { reason: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::wire::value::EncodeError;
-    fn literals(value: EncodeError) { [value, EncodeError::TooDeep, EncodeError::Serialize { reason: any() }, EncodeError::Unreadable(any())]; }
+    fn literals(value: EncodeError) { [value, EncodeError::TooDeep, EncodeError::Serialize { reason: any::<String>() }, EncodeError::Unreadable(any::<tiebeam::node::wire::value::DecodeError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::ActorBatch;
-    fn literal(value: ActorBatch) { [value, ActorBatch { term: any(), after: any(), id: any(), garbage_bytes: any(), rows: any() }]; }
+    fn literal(value: ActorBatch) { [value, ActorBatch { term: any::<u64>(), after: any::<u64>(), id: any::<u64>(), garbage_bytes: any::<u64>(), rows: any::<Vec<_>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::Answer;
-    fn literals(value: Answer) { [value, Answer::Counts(any()), Answer::Instance(any()), Answer::Unfinished(any()), Answer::Journal(any()), Answer::Refused(any()), Answer::Details(any()), Answer::List(any()), Answer::History(any()), Answer::Definition(any()), Answer::Definitions(any()), Answer::StepResult(any()), Answer::OpenTasks(any())]; }
+    fn literals(value: Answer) { [value, Answer::Counts(any::<tiebeam::workflow::Counts>()), Answer::Instance(any::<Option<tiebeam::workflow::InstanceView>>()), Answer::Unfinished(any::<Vec<tiebeam::workflow::InstanceView>>()), Answer::Journal(any::<Vec<tiebeam::node::workflow::Event>>()), Answer::Refused(any::<String>()), Answer::Details(any::<Option<Box<tiebeam::workflow::InstanceDetails>>>()), Answer::List(any::<Vec<tiebeam::workflow::InstanceDetails>>()), Answer::History(any::<Vec<tiebeam::node::workflow::RecordedEvent>>()), Answer::Definition(any::<Option<tiebeam::workflow::Definition>>()), Answer::Definitions(any::<Vec<tiebeam::workflow::DefinitionSummary>>()), Answer::StepResult(any::<Option<bytes::Bytes>>()), Answer::OpenTasks(any::<Vec<tiebeam::node::workflow::OpenTask>>())]; }
     fn arms(value: Answer) { match value { Answer::Counts { .. } => {} Answer::Instance { .. } => {} Answer::Unfinished { .. } => {} Answer::Journal { .. } => {} Answer::Refused { .. } => {} Answer::Details { .. } => {} Answer::List { .. } => {} Answer::History { .. } => {} Answer::Definition { .. } => {} Answer::Definitions { .. } => {} Answer::StepResult { .. } => {} Answer::OpenTasks { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::Append;
-    fn literal(value: Append) { [value, Append { id: any(), position: any(), term: any(), node: any(), at_ms: any(), events: any(), received: any(), sleep: any() }]; }
+    fn literal(value: Append) { [value, Append { id: any::<String>(), position: any::<u32>(), term: any::<u64>(), node: any::<u64>(), at_ms: any::<i64>(), events: any::<Vec<tiebeam::node::workflow::Event>>(), received: any::<Vec<u64>>(), sleep: any::<Option<tiebeam::node::workflow::Sleep>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::Command;
-    fn literals(value: Command) { [value, Command::Start { id: any(), definition: any(), input: any() }, Command::Record { id: any(), position: any(), term: any(), events: any() }, Command::Resume { id: any() }, Command::Batch(any()), Command::StartInstance(any()), Command::Append(any()), Command::Wake { until_ms: any() }, Command::Deploy { name: any(), source: any(), at_ms: any() }, Command::CopyDefinition(any()), Command::Send { id: any(), message_id: any(), message: any() }, Command::Retry { id: any(), at_ms: any() }, Command::Resolve { id: any(), note: any() }, Command::Fork(any()), Command::Forget { ids: any() }, Command::RemoveDefinition { name: any(), at_ms: any() }]; }
+    fn literals(value: Command) { [value, Command::Start { id: any::<String>(), definition: any::<String>(), input: any::<bytes::Bytes>() }, Command::Record { id: any::<String>(), position: any::<u32>(), term: any::<u64>(), events: any::<Vec<tiebeam::node::workflow::Event>>() }, Command::Resume { id: any::<String>() }, Command::Batch(any::<Vec<_>>()), Command::StartInstance(any::<tiebeam::node::workflow::StartInstance>()), Command::Append(any::<tiebeam::node::workflow::Append>()), Command::Wake { until_ms: any::<i64>() }, Command::Deploy { name: any::<String>(), source: any::<String>(), at_ms: any::<i64>() }, Command::CopyDefinition(any::<tiebeam::workflow::Definition>()), Command::Send { id: any::<String>(), message_id: any::<u64>(), message: any::<tiebeam::node::workflow::Message>() }, Command::Retry { id: any::<String>(), at_ms: any::<i64>() }, Command::Resolve { id: any::<String>(), note: any::<String>() }, Command::Fork(any::<tiebeam::node::workflow::Fork>()), Command::Forget { ids: any::<Vec<String>>() }, Command::RemoveDefinition { name: any::<String>(), at_ms: any::<i64>() }]; }
     fn arms(value: Command) { match value { Command::Start { .. } => {} Command::Record { .. } => {} Command::Resume { .. } => {} Command::Batch { .. } => {} Command::StartInstance { .. } => {} Command::Append { .. } => {} Command::Wake { .. } => {} Command::Deploy { .. } => {} Command::CopyDefinition { .. } => {} Command::Send { .. } => {} Command::Retry { .. } => {} Command::Resolve { .. } => {} Command::Fork { .. } => {} Command::Forget { .. } => {} Command::RemoveDefinition { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::Config;
-    fn literal(value: Config) { [value, Config { running_max: any(), reload: any() }]; }
+    fn literal(value: Config) { [value, Config { running_max: any::<usize>(), reload: any::<tiebeam::guard::Backoff>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::EndpointLoad;
-    fn literal(value: EndpointLoad) { [value, EndpointLoad { running: any(), waiting: any() }]; }
+    fn literal(value: EndpointLoad) { [value, EndpointLoad { running: any::<usize>(), waiting: any::<usize>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::EngineArgs;
-    fn literal(value: EngineArgs) { [value, EngineArgs { group: any(), registry: any(), config: any() }]; }
+    fn literal(value: EngineArgs) { [value, EngineArgs { group: any::<tiebeam::node::log::Group<tiebeam::node::workflow::Partition>>(), registry: any::<std::sync::Arc<tiebeam::workflow::Registry>>(), config: any::<tiebeam::node::workflow::Config>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::Event;
-    fn literals(value: Event) { [value, Event::StepStarted { step: any(), term: any(), compensable: any(), args: any() }, Event::StepFailed { step: any(), attempt: any(), error: any(), transient: any(), last: any() }, Event::StepCompleted { step: any(), attempt: any(), result: any() }, Event::CompensationStarted { step: any(), term: any() }, Event::CompensationCompleted { step: any() }, Event::Completed { result: any() }, Event::Compensated { error: any() }, Event::Failed { error: any() }, Event::Stuck { reason: any() }, Event::Resumed, Event::ExecutionStarted { seed: any() }, Event::TaskSucceeded { task: any(), output: any() }, Event::TaskFailed { task: any(), error: any(), cause: any() }, Event::TimerFired { timer: any() }, Event::TasksRestarted { count: any() }, Event::CancelRequested { reason: any() }, Event::Cancelled { reason: any() }, Event::Retried { from: any() }, Event::TaskAwaited { task: any(), token: any(), activity: any(), input: any() }, Event::TaskDropped { task: any() }, Event::TaskStarted { task: any(), worker: any() }, Event::TaskSubmitted { task: any(), output: any() }, Event::TaskHeartbeat { task: any(), at_ms: any() }]; }
+    fn literals(value: Event) { [value, Event::StepStarted { step: any::<tiebeam::node::workflow::StepId>(), term: any::<u64>(), compensable: any::<bool>(), args: any::<bytes::Bytes>() }, Event::StepFailed { step: any::<tiebeam::node::workflow::StepId>(), attempt: any::<u32>(), error: any::<String>(), transient: any::<bool>(), last: any::<bool>() }, Event::StepCompleted { step: any::<tiebeam::node::workflow::StepId>(), attempt: any::<u32>(), result: any::<bytes::Bytes>() }, Event::CompensationStarted { step: any::<tiebeam::node::workflow::StepId>(), term: any::<u64>() }, Event::CompensationCompleted { step: any::<tiebeam::node::workflow::StepId>() }, Event::Completed { result: any::<bytes::Bytes>() }, Event::Compensated { error: any::<String>() }, Event::Failed { error: any::<String>() }, Event::Stuck { reason: any::<String>() }, Event::Resumed, Event::ExecutionStarted { seed: any::<_>() }, Event::TaskSucceeded { task: any::<u64>(), output: any::<bytes::Bytes>() }, Event::TaskFailed { task: any::<u64>(), error: any::<String>(), cause: any::<String>() }, Event::TimerFired { timer: any::<u64>() }, Event::TasksRestarted { count: any::<u32>() }, Event::CancelRequested { reason: any::<String>() }, Event::Cancelled { reason: any::<String>() }, Event::Retried { from: any::<u32>() }, Event::TaskAwaited { task: any::<u64>(), token: any::<String>(), activity: any::<String>(), input: any::<bytes::Bytes>() }, Event::TaskDropped { task: any::<u64>() }, Event::TaskStarted { task: any::<u64>(), worker: any::<String>() }, Event::TaskSubmitted { task: any::<u64>(), output: any::<bytes::Bytes>() }, Event::TaskHeartbeat { task: any::<u64>(), at_ms: any::<i64>() }]; }
     fn arms(value: Event) { match value { Event::StepStarted { .. } => {} Event::StepFailed { .. } => {} Event::StepCompleted { .. } => {} Event::CompensationStarted { .. } => {} Event::CompensationCompleted { .. } => {} Event::Completed { .. } => {} Event::Compensated { .. } => {} Event::Failed { .. } => {} Event::Stuck { .. } => {} Event::Resumed { .. } => {} Event::ExecutionStarted { .. } => {} Event::TaskSucceeded { .. } => {} Event::TaskFailed { .. } => {} Event::TimerFired { .. } => {} Event::TasksRestarted { .. } => {} Event::CancelRequested { .. } => {} Event::Cancelled { .. } => {} Event::Retried { .. } => {} Event::TaskAwaited { .. } => {} Event::TaskDropped { .. } => {} Event::TaskStarted { .. } => {} Event::TaskSubmitted { .. } => {} Event::TaskHeartbeat { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::Fork;
-    fn literal(value: Fork) { [value, Fork { start: any(), events: any() }]; }
+    fn literal(value: Fork) { [value, Fork { start: any::<tiebeam::node::workflow::StartInstance>(), events: any::<Vec<tiebeam::node::workflow::RecordedEvent>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::LimitRules;
-    fn literal(value: LimitRules) { [value, LimitRules { named: any(), others: any() }]; }
+    fn literal(value: LimitRules) { [value, LimitRules { named: any::<std::collections::BTreeMap<String, tiebeam::node::workflow::Limit>>(), others: any::<tiebeam::node::workflow::Limit>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::Limits;
-    fn literal(value: Limits) { [value, Limits { definitions: any(), endpoints: any() }]; }
+    fn literal(value: Limits) { [value, Limits { definitions: any::<tiebeam::node::workflow::LimitRules>(), endpoints: any::<tiebeam::node::workflow::LimitRules>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::Message;
-    fn literals(value: Message) { [value, Message::Cancel { reason: any() }, Message::Signal { name: any(), payload: any() }, Message::TakeTask { task: any(), worker: any() }, Message::ReportTask { token: any(), at_ms: any(), report: any() }]; }
+    fn literals(value: Message) { [value, Message::Cancel { reason: any::<String>() }, Message::Signal { name: any::<String>(), payload: any::<bytes::Bytes>() }, Message::TakeTask { task: any::<u64>(), worker: any::<String>() }, Message::ReportTask { token: any::<String>(), at_ms: any::<i64>(), report: any::<tiebeam::workflow::TaskReport>() }]; }
     fn arms(value: Message) { match value { Message::Cancel { .. } => {} Message::Signal { .. } => {} Message::TakeTask { .. } => {} Message::ReportTask { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::OpenTask;
-    fn literal(value: OpenTask) { [value, OpenTask { id: any(), task: any(), token: any(), input: any() }]; }
+    fn literal(value: OpenTask) { [value, OpenTask { id: any::<String>(), task: any::<u64>(), token: any::<String>(), input: any::<bytes::Bytes>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::Query;
-    fn literals(value: Query) { [value, Query::Counts, Query::Instance { id: any() }, Query::Unfinished { after: any(), limit: any() }, Query::Journal { id: any(), from: any(), limit: any() }, Query::Details { id: any() }, Query::List { filter: any(), limit: any() }, Query::History { id: any(), from: any(), limit: any() }, Query::Definition { name: any(), version: any() }, Query::Definitions { after: any(), limit: any() }, Query::Outcome { id: any() }, Query::StepResult { id: any(), step: any() }, Query::OpenTasks { activity: any() }]; }
+    fn literals(value: Query) { [value, Query::Counts, Query::Instance { id: any::<String>() }, Query::Unfinished { after: any::<Option<String>>(), limit: any::<u32>() }, Query::Journal { id: any::<String>(), from: any::<u32>(), limit: any::<u32>() }, Query::Details { id: any::<String>() }, Query::List { filter: any::<tiebeam::workflow::InstanceFilter>(), limit: any::<u32>() }, Query::History { id: any::<String>(), from: any::<u32>(), limit: any::<u32>() }, Query::Definition { name: any::<String>(), version: any::<Option<u32>>() }, Query::Definitions { after: any::<Option<String>>(), limit: any::<u32>() }, Query::Outcome { id: any::<String>() }, Query::StepResult { id: any::<String>(), step: any::<String>() }, Query::OpenTasks { activity: any::<String>() }]; }
     fn arms(value: Query) { match value { Query::Counts { .. } => {} Query::Instance { .. } => {} Query::Unfinished { .. } => {} Query::Journal { .. } => {} Query::Details { .. } => {} Query::List { .. } => {} Query::History { .. } => {} Query::Definition { .. } => {} Query::Definitions { .. } => {} Query::Outcome { .. } => {} Query::StepResult { .. } => {} Query::OpenTasks { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::RecordedEvent;
-    fn literal(value: RecordedEvent) { [value, RecordedEvent { at_ms: any(), node: any(), term: any(), event: any() }]; }
+    fn literal(value: RecordedEvent) { [value, RecordedEvent { at_ms: any::<i64>(), node: any::<u64>(), term: any::<u64>(), event: any::<tiebeam::node::workflow::Event>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::Reply;
-    fn literals(value: Reply) { [value, Reply::Started, Reply::AlreadyStarted { status: any() }, Reply::Recorded { position: any() }, Reply::Conflict { position: any() }, Reply::Fenced { term: any() }, Reply::Ended { status: any() }, Reply::Resumed, Reply::NotStuck { status: any() }, Reply::Unknown, Reply::Refused(any()), Reply::Batch(any()), Reply::NotDeployed, Reply::Deployed { version: any(), is_new: any() }, Reply::Copied, Reply::Woken { count: any() }, Reply::Sent, Reply::Resolved, Reply::NoTask, Reply::Forgotten { count: any() }, Reply::DefinitionRemoved]; }
+    fn literals(value: Reply) { [value, Reply::Started, Reply::AlreadyStarted { status: any::<tiebeam::workflow::Status>() }, Reply::Recorded { position: any::<u32>() }, Reply::Conflict { position: any::<u32>() }, Reply::Fenced { term: any::<u64>() }, Reply::Ended { status: any::<tiebeam::workflow::Status>() }, Reply::Resumed, Reply::NotStuck { status: any::<tiebeam::workflow::Status>() }, Reply::Unknown, Reply::Refused(any::<tiebeam::workflow::Refusal>()), Reply::Batch(any::<Vec<_>>()), Reply::NotDeployed, Reply::Deployed { version: any::<u32>(), is_new: any::<bool>() }, Reply::Copied, Reply::Woken { count: any::<u32>() }, Reply::Sent, Reply::Resolved, Reply::NoTask, Reply::Forgotten { count: any::<u32>() }, Reply::DefinitionRemoved]; }
     fn arms(value: Reply) { match value { Reply::Started { .. } => {} Reply::AlreadyStarted { .. } => {} Reply::Recorded { .. } => {} Reply::Conflict { .. } => {} Reply::Fenced { .. } => {} Reply::Ended { .. } => {} Reply::Resumed { .. } => {} Reply::NotStuck { .. } => {} Reply::Unknown { .. } => {} Reply::Refused { .. } => {} Reply::Batch { .. } => {} Reply::NotDeployed { .. } => {} Reply::Deployed { .. } => {} Reply::Copied { .. } => {} Reply::Woken { .. } => {} Reply::Sent { .. } => {} Reply::Resolved { .. } => {} Reply::NoTask { .. } => {} Reply::Forgotten { .. } => {} Reply::DefinitionRemoved { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::Retention;
-    fn literal(value: Retention) { [value, Retention { max_age: any(), max_count: any() }]; }
+    fn literal(value: Retention) { [value, Retention { max_age: any::<Option<std::time::Duration>>(), max_count: any::<Option<u64>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::RetentionRules;
-    fn literal(value: RetentionRules) { [value, RetentionRules { definitions: any(), others: any() }]; }
+    fn literal(value: RetentionRules) { [value, RetentionRules { definitions: any::<std::collections::BTreeMap<String, tiebeam::node::workflow::Retention>>(), others: any::<tiebeam::node::workflow::Retention>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::Selection;
-    fn literal(value: Selection) { [value, Selection { version: any(), attributes: any() }]; }
+    fn literal(value: Selection) { [value, Selection { version: any::<Option<u32>>(), attributes: any::<_>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::Sleep;
-    fn literal(value: Sleep) { [value, Sleep { until_ms: any(), seen: any() }]; }
+    fn literal(value: Sleep) { [value, Sleep { until_ms: any::<i64>(), seen: any::<u64>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::StartInstance;
-    fn literal(value: StartInstance) { [value, StartInstance { id: any(), definition: any(), version: any(), input: any(), at_ms: any() }]; }
+    fn literal(value: StartInstance) { [value, StartInstance { id: any::<String>(), definition: any::<String>(), version: any::<u32>(), input: any::<bytes::Bytes>(), at_ms: any::<i64>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::StepId;
-    fn literal(value: StepId) { [value, StepId { name: any(), occurrence: any() }]; }
+    fn literal(value: StepId) { [value, StepId { name: any::<String>(), occurrence: any::<u32>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::TaskCall;
-    fn literal(value: TaskCall) { [value, TaskCall { key: any(), state: any(), attempt: any(), resource: any(), input: any(), timeout_seconds: any() }]; }
+    fn literal(value: TaskCall) { [value, TaskCall { key: any::<String>(), state: any::<std::sync::Arc<_>>(), attempt: any::<u64>(), resource: any::<_>(), input: any::<tiebeam::workflow::json::Value>(), timeout_seconds: any::<Option<u64>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::TransferError;
-    fn literals(value: TransferError) { [value, TransferError::Workflows(any()), TransferError::Lost(any()), TransferError::TooLarge(any()), TransferError::NotEmpty(any())]; }
+    fn literals(value: TransferError) { [value, TransferError::Workflows(any::<tiebeam::workflow::WorkflowsError>()), TransferError::Lost(any::<u32>()), TransferError::TooLarge(any::<u32>()), TransferError::NotEmpty(any::<u32>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::WaitCause;
-    fn literals(value: WaitCause) { [value, WaitCause::Backlog(any()), WaitCause::Endpoint(any())]; }
+    fn literals(value: WaitCause) { [value, WaitCause::Backlog(any::<tiebeam::node::workflow::WaitReason>()), WaitCause::Endpoint(any::<String>())]; }
     fn arms(value: WaitCause) { match value { WaitCause::Backlog { .. } => {} WaitCause::Endpoint { .. } => {} } }
 };
 
@@ -3102,41 +3102,41 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::binding::Dispatched;
-    fn literals(value: Dispatched) { [value, Dispatched::Done(any()), Dispatched::Offered { activity: any(), input: any() }]; }
+    fn literals(value: Dispatched) { [value, Dispatched::Done(any::<tiebeam::workflow::json::Value>()), Dispatched::Offered { activity: any::<String>(), input: any::<tiebeam::workflow::json::Value>() }]; }
     fn arms(value: Dispatched) { match value { Dispatched::Done { .. } => {} Dispatched::Offered { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::binding::TaskName;
-    fn literal(value: TaskName) { [value, TaskName { service: any(), action: any(), name: any() }]; }
+    fn literal(value: TaskName) { [value, TaskName { service: any::<String>(), action: any::<String>(), name: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::binding::expression::Action;
-    fn literals(value: Action) { [value, Action::Set(any()), Action::Remove, Action::Add(any()), Action::Delete(any())]; }
+    fn literals(value: Action) { [value, Action::Set(any::<tiebeam::node::workflow::binding::expression::Operand>()), Action::Remove, Action::Add(any::<tiebeam::node::workflow::binding::expression::Operand>()), Action::Delete(any::<tiebeam::node::workflow::binding::expression::Operand>())]; }
     fn arms(value: Action) { match value { Action::Set { .. } => {} Action::Remove { .. } => {} Action::Add { .. } => {} Action::Delete { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::binding::expression::Condition;
-    fn literals(value: Condition) { [value, Condition::Any(any()), Condition::All(any()), Condition::Between(any(), any()), Condition::Not(any()), Condition::Compare(any(), any(), any()), Condition::Exists(any()), Condition::HasType(any(), any()), Condition::BeginsWith(any(), any()), Condition::Contains(any(), any())]; }
+    fn literals(value: Condition) { [value, Condition::Any(any::<Vec<_>>()), Condition::All(any::<Vec<_>>()), Condition::Between(any::<std::sync::Arc<tiebeam::node::workflow::binding::expression::Operand>>(), any::<_>()), Condition::Not(any::<Box<_>>()), Condition::Compare(any::<std::sync::Arc<tiebeam::node::workflow::binding::expression::Operand>>(), any::<_>(), any::<tiebeam::node::workflow::binding::expression::Operand>()), Condition::Exists(any::<_>()), Condition::HasType(any::<_>(), any::<tiebeam::node::workflow::binding::expression::Operand>()), Condition::BeginsWith(any::<_>(), any::<tiebeam::node::workflow::binding::expression::Operand>()), Condition::Contains(any::<_>(), any::<tiebeam::node::workflow::binding::expression::Operand>())]; }
     fn arms(value: Condition) { match value { Condition::Any { .. } => {} Condition::All { .. } => {} Condition::Between { .. } => {} Condition::Not { .. } => {} Condition::Compare { .. } => {} Condition::Exists { .. } => {} Condition::HasType { .. } => {} Condition::BeginsWith { .. } => {} Condition::Contains { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::binding::expression::Operand;
-    fn literals(value: Operand) { [value, Operand::Value(any()), Operand::Path(any()), Operand::Size(any()), Operand::IfNotExists(any(), any()), Operand::ListAppend(any()), Operand::Sum(any(), any())]; }
+    fn literals(value: Operand) { [value, Operand::Value(any::<tiebeam::workflow::json::Value>()), Operand::Path(any::<_>()), Operand::Size(any::<_>()), Operand::IfNotExists(any::<_>(), any::<Box<_>>()), Operand::ListAppend(any::<Box<_>>()), Operand::Sum(any::<Box<_>>(), any::<_>())]; }
     fn arms(value: Operand) { match value { Operand::Value { .. } => {} Operand::Path { .. } => {} Operand::Size { .. } => {} Operand::IfNotExists { .. } => {} Operand::ListAppend { .. } => {} Operand::Sum { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::workflow::binding::expression::Step;
-    fn literals(value: Step) { [value, Step::Field(any()), Step::Index(any())]; }
+    fn literals(value: Step) { [value, Step::Field(any::<std::sync::Arc<_>>()), Step::Index(any::<usize>())]; }
     fn arms(value: Step) { match value { Step::Field { .. } => {} Step::Index { .. } => {} } }
 };
 
@@ -3155,7 +3155,7 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::node::world::TaskError;
-    fn literals(value: TaskError) { [value, TaskError::Aborted, TaskError::Panicked(any())]; }
+    fn literals(value: TaskError) { [value, TaskError::Aborted, TaskError::Panicked(any::<String>())]; }
     fn arms(value: TaskError) { match value { TaskError::Aborted { .. } => {} TaskError::Panicked { .. } => {} } }
 };
 
@@ -3167,7 +3167,7 @@ const _: () = {
 
 const _: () = {
     use tiebeam::pipeline::InputClosed;
-    fn literal<T>(value: InputClosed<T>) { [value, InputClosed(any())]; }
+    fn literal<T>(value: InputClosed<T>) { [value, InputClosed(any::<_>())]; }
 };
 
 const _: () = {
@@ -3178,7 +3178,7 @@ const _: () = {
 
 const _: () = {
     use tiebeam::pipeline::PipelineError;
-    fn literals(value: PipelineError) { [value, PipelineError::DuplicateStage { pipeline: any(), stage: any() }, PipelineError::Workers { stage: any(), workers: any(), limit: any() }, PipelineError::NoSubscription { stage: any() }, PipelineError::Partitioned { stage: any(), upstream: any() }, PipelineError::Selector { stage: any(), upstream: any() }, PipelineError::Start { pipeline: any(), reason: any() }]; }
+    fn literals(value: PipelineError) { [value, PipelineError::DuplicateStage { pipeline: any::<String>(), stage: any::<String>() }, PipelineError::Workers { stage: any::<String>(), workers: any::<usize>(), limit: any::<usize>() }, PipelineError::NoSubscription { stage: any::<String>() }, PipelineError::Partitioned { stage: any::<String>(), upstream: any::<String>() }, PipelineError::Selector { stage: any::<String>(), upstream: any::<String>() }, PipelineError::Start { pipeline: any::<String>(), reason: any::<String>() }]; }
 };
 
 const _: () = {
@@ -3194,23 +3194,23 @@ const _: () = {
 
 const _: () = {
     use tiebeam::pipeline::flow::Side;
-    fn literals<L, R>(value: Side<L, R>) { [value, Side::Left(any()), Side::Right(any())]; }
+    fn literals<L, R>(value: Side<L, R>) { [value, Side::Left(any::<_>()), Side::Right(any::<_>())]; }
     fn arms<L, R>(value: Side<L, R>) { match value { Side::Left { .. } => {} Side::Right { .. } => {} } }
 };
 
 const _: () = {
     use tiebeam::pool::CodelConfig;
-    fn literal(value: CodelConfig) { [value, CodelConfig { target: any(), interval: any(), items_max: any() }]; }
+    fn literal(value: CodelConfig) { [value, CodelConfig { target: any::<std::time::Duration>(), interval: any::<std::time::Duration>(), items_max: any::<usize>() }]; }
 };
 
 const _: () = {
     use tiebeam::pool::PoolConfig;
-    fn literal(value: PoolConfig) { [value, PoolConfig { min: any(), max: any(), idle_max: any(), waiting: any() }]; }
+    fn literal(value: PoolConfig) { [value, PoolConfig { min: any::<u32>(), max: any::<u32>(), idle_max: any::<std::time::Duration>(), waiting: any::<tiebeam::pool::CodelConfig>() }]; }
 };
 
 const _: () = {
     use tiebeam::pool::PoolError;
-    fn literals(value: PoolError) { [value, PoolError::Overloaded, PoolError::Timeout(any()), PoolError::Call(any())]; }
+    fn literals(value: PoolError) { [value, PoolError::Overloaded, PoolError::Timeout(any::<std::time::Duration>()), PoolError::Call(any::<tiebeam::CallError>())]; }
 };
 
 const _: () = {
@@ -3220,7 +3220,7 @@ const _: () = {
 
 const _: () = {
     use tiebeam::port::Message;
-    fn literal(value: Message) { [value, Message(any())]; }
+    fn literal(value: Message) { [value, Message(any::<bytes::Bytes>())]; }
 };
 
 const _: () = {
@@ -3231,7 +3231,7 @@ const _: () = {
 
 const _: () = {
     use tiebeam::port::PortError;
-    fn literals(value: PortError) { [value, PortError::Program(any()), PortError::InvalidRequest(any()), PortError::TooLarge { bytes: any(), bytes_max: any() }, PortError::InvalidReply(any()), PortError::Call(any())]; }
+    fn literals(value: PortError) { [value, PortError::Program(any::<String>()), PortError::InvalidRequest(any::<String>()), PortError::TooLarge { bytes: any::<usize>(), bytes_max: any::<usize>() }, PortError::InvalidReply(any::<String>()), PortError::Call(any::<tiebeam::CallError>())]; }
 };
 
 const _: () = {
@@ -3241,7 +3241,7 @@ const _: () = {
 
 const _: () = {
     use tiebeam::port::Request;
-    fn literal(value: Request) { [value, Request(any())]; }
+    fn literal(value: Request) { [value, Request(any::<bytes::Bytes>())]; }
 };
 
 const _: () = {
@@ -3252,18 +3252,18 @@ const _: () = {
 
 const _: () = {
     use tiebeam::registry::RegistryConfig;
-    fn literal(value: RegistryConfig) { [value, RegistryConfig { keys: any(), entries_max: any() }]; }
+    fn literal(value: RegistryConfig) { [value, RegistryConfig { keys: any::<tiebeam::registry::Keys>(), entries_max: any::<u64>() }]; }
 };
 
 const _: () = {
     use tiebeam::registry::RegistryError;
-    fn literals(value: RegistryError) { [value, RegistryError::Taken { holder: any() }, RegistryError::NoProc { pid: any() }, RegistryError::Missing { pid: any() }, RegistryError::TooMany { limit: any() }, RegistryError::Call(any())]; }
+    fn literals(value: RegistryError) { [value, RegistryError::Taken { holder: any::<tiebeam::Pid>() }, RegistryError::NoProc { pid: any::<tiebeam::Pid>() }, RegistryError::Missing { pid: any::<tiebeam::Pid>() }, RegistryError::TooMany { limit: any::<u64>() }, RegistryError::Call(any::<tiebeam::CallError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::resources::Capacity;
-    fn literal(value: Capacity) { [value, Capacity { cpu_millis: any(), memory_bytes: any(), disk_bytes: any(), files: any() }]; }
+    fn literal(value: Capacity) { [value, Capacity { cpu_millis: any::<u64>(), memory_bytes: any::<u64>(), disk_bytes: any::<u64>(), files: any::<u64>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -3283,7 +3283,7 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::resources::Usage;
-    fn literal(value: Usage) { [value, Usage { cpu_millis: any(), own_cpu_millis: any(), memory_bytes: any(), disk_bytes: any(), files: any() }]; }
+    fn literal(value: Usage) { [value, Usage { cpu_millis: any::<u64>(), own_cpu_millis: any::<u64>(), memory_bytes: any::<u64>(), disk_bytes: any::<u64>(), files: any::<u64>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -3307,7 +3307,7 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::schedule::ScheduleError;
-    fn literals(value: ScheduleError) { [value, ScheduleError::Invalid { key: any(), reason: any() }, ScheduleError::NotFound(any()), ScheduleError::NotDeployed { definition: any(), version: any() }, ScheduleError::Overlap { name: any(), reason: any() }, ScheduleError::TooMany(any()), ScheduleError::Upgrade(any()), ScheduleError::NoVersion, ScheduleError::NoTime, ScheduleError::Contended(any()), ScheduleError::Damaged(any()), ScheduleError::Keys(any()), ScheduleError::Workflows(any())]; }
+    fn literals(value: ScheduleError) { [value, ScheduleError::Invalid { key: any::<String>(), reason: any::<String>() }, ScheduleError::NotFound(any::<String>()), ScheduleError::NotDeployed { definition: any::<String>(), version: any::<Option<u32>>() }, ScheduleError::Overlap { name: any::<String>(), reason: any::<String>() }, ScheduleError::TooMany(any::<usize>()), ScheduleError::Upgrade(any::<tiebeam::cluster::UpgradeNeeded>()), ScheduleError::NoVersion, ScheduleError::NoTime, ScheduleError::Contended(any::<String>()), ScheduleError::Damaged(any::<String>()), ScheduleError::Keys(any::<tiebeam::kv::KvError>()), ScheduleError::Workflows(any::<tiebeam::workflow::WorkflowsError>())]; }
 };
 
 #[cfg(feature = "node")]
@@ -3318,28 +3318,28 @@ const _: () = {
 
 const _: () = {
     use tiebeam::spans::FinishedSpan;
-    fn literal(value: FinishedSpan) { [value, FinishedSpan { context: any(), parent: any(), name: any(), began_ns: any(), ended_ns: any(), attributes: any(), error: any() }]; }
+    fn literal(value: FinishedSpan) { [value, FinishedSpan { context: any::<tiebeam::spans::TraceContext>(), parent: any::<Option<u64>>(), name: any::<String>(), began_ns: any::<u64>(), ended_ns: any::<u64>(), attributes: any::<Vec<_>>(), error: any::<Option<String>>() }]; }
 };
 
 const _: () = {
     use tiebeam::spans::TraceContext;
-    fn literal(value: TraceContext) { [value, TraceContext { trace: any(), span: any() }]; }
+    fn literal(value: TraceContext) { [value, TraceContext { trace: any::<u128>(), span: any::<u64>() }]; }
 };
 
 const _: () = {
     use tiebeam::state_machine::Event;
-    fn literals<M: tiebeam::StateMachine>(value: Event<M>) { [value, Event::Message(any(), any()), Event::Internal(any()), Event::Timeout(any()), Event::Info(any())]; }
+    fn literals<M: tiebeam::StateMachine>(value: Event<M>) { [value, Event::Message(any::<_>(), any::<tiebeam::ReplyTo<_>>()), Event::Internal(any::<_>()), Event::Timeout(any::<tiebeam::state_machine::Timeout<_>>()), Event::Info(any::<tiebeam::Info>())]; }
     fn arms<M: tiebeam::StateMachine>(value: Event<M>) { match value { Event::Message { .. } => {} Event::Internal { .. } => {} Event::Timeout { .. } => {} Event::Info { .. } => {} } }
 };
 
 const _: () = {
     use tiebeam::state_machine::MachineStatus;
-    fn literal<S, T>(value: MachineStatus<S, T>) { [value, MachineStatus { state: any(), postponed: any(), timeouts: any() }]; }
+    fn literal<S, T>(value: MachineStatus<S, T>) { [value, MachineStatus { state: any::<_>(), postponed: any::<u64>(), timeouts: any::<Vec<tiebeam::state_machine::Timeout<_>>>() }]; }
 };
 
 const _: () = {
     use tiebeam::state_machine::Timeout;
-    fn literals<T>(value: Timeout<T>) { [value, Timeout::State, Timeout::Event, Timeout::Named(any())]; }
+    fn literals<T>(value: Timeout<T>) { [value, Timeout::State, Timeout::Event, Timeout::Named(any::<_>())]; }
     fn arms<T>(value: Timeout<T>) { match value { Timeout::State { .. } => {} Timeout::Event { .. } => {} Timeout::Named { .. } => {} } }
 };
 
@@ -3351,12 +3351,12 @@ const _: () = {
 
 const _: () = {
     use tiebeam::task::StreamConfig;
-    fn literal(value: StreamConfig) { [value, StreamConfig { concurrency_max: any(), is_ordered: any(), timeout: any(), on_timeout: any() }]; }
+    fn literal(value: StreamConfig) { [value, StreamConfig { concurrency_max: any::<u32>(), is_ordered: any::<bool>(), timeout: any::<std::time::Duration>(), on_timeout: any::<tiebeam::task::OnTimeout>() }]; }
 };
 
 const _: () = {
     use tiebeam::task::TaskError;
-    fn literals(value: TaskError) { [value, TaskError::Timeout, TaskError::Exit(any()), TaskError::Start(any())]; }
+    fn literals(value: TaskError) { [value, TaskError::Timeout, TaskError::Exit(any::<tiebeam::ExitReason>()), TaskError::Start(any::<tiebeam::ChildError>())]; }
 };
 
 #[cfg(feature = "node")]
@@ -3369,7 +3369,7 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::telemetry::LabelMatcher;
-    fn literal(value: LabelMatcher) { [value, LabelMatcher { label: any(), operator: any(), value: any() }]; }
+    fn literal(value: LabelMatcher) { [value, LabelMatcher { label: any::<String>(), operator: any::<tiebeam::telemetry::MatchOperator>(), value: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -3382,7 +3382,7 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::telemetry::MetricFunction;
-    fn literals(value: MetricFunction) { [value, MetricFunction::Value, MetricFunction::Rate, MetricFunction::Increase, MetricFunction::Percentile(any())]; }
+    fn literals(value: MetricFunction) { [value, MetricFunction::Value, MetricFunction::Rate, MetricFunction::Increase, MetricFunction::Percentile(any::<f64>())]; }
 };
 
 #[cfg(feature = "node")]
@@ -3395,25 +3395,25 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::telemetry::MetricSeries;
-    fn literal(value: MetricSeries) { [value, MetricSeries { labels: any(), values: any() }]; }
+    fn literal(value: MetricSeries) { [value, MetricSeries { labels: any::<std::collections::BTreeMap<String, String>>(), values: any::<Vec<Option<f64>>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::telemetry::QueryError;
-    fn literals(value: QueryError) { [value, QueryError::Invalid(any()), QueryError::UnknownMetric { name: any(), similar: any(), unanswered: any() }, QueryError::UnknownNode(any()), QueryError::NoAnswer(any())]; }
+    fn literals(value: QueryError) { [value, QueryError::Invalid(any::<String>()), QueryError::UnknownMetric { name: any::<String>(), similar: any::<Option<String>>(), unanswered: any::<Vec<tiebeam::telemetry::UnansweredNode>>() }, QueryError::UnknownNode(any::<String>()), QueryError::NoAnswer(any::<tiebeam::telemetry::UnansweredNode>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::telemetry::UnansweredNode;
-    fn literal(value: UnansweredNode) { [value, UnansweredNode { node: any(), reason: any() }]; }
+    fn literal(value: UnansweredNode) { [value, UnansweredNode { node: any::<String>(), reason: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::CatalogError;
-    fn literal(value: CatalogError) { [value, CatalogError(any())]; }
+    fn literal(value: CatalogError) { [value, CatalogError(any::<Box<_>>())]; }
 };
 
 #[cfg(feature = "node")]
@@ -3425,49 +3425,49 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::ConsumeError;
-    fn literals(value: ConsumeError) { [value, ConsumeError::Topic(any()), ConsumeError::Name(any()), ConsumeError::DeadLetterName(any()), ConsumeError::Breaker(any()), ConsumeError::Join { group: any(), source: any() }]; }
+    fn literals(value: ConsumeError) { [value, ConsumeError::Topic(any::<tiebeam::topics::TopicError>()), ConsumeError::Name(any::<String>()), ConsumeError::DeadLetterName(any::<String>()), ConsumeError::Breaker(any::<_>()), ConsumeError::Join { group: any::<String>(), source: any::<tiebeam::topics::JoinError>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::ConsumeOptions;
-    fn literal(value: ConsumeOptions) { [value, ConsumeOptions { start: any(), concurrency: any(), retries: any(), handler_timeout: any(), drain_timeout: any(), dead_letter_topic: any() }]; }
+    fn literal(value: ConsumeOptions) { [value, ConsumeOptions { start: any::<tiebeam::topics::GroupStart>(), concurrency: any::<usize>(), retries: any::<Vec<std::time::Duration>>(), handler_timeout: any::<std::time::Duration>(), drain_timeout: any::<std::time::Duration>(), dead_letter_topic: any::<Option<String>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::ConsumerSpec;
-    fn literal(value: ConsumerSpec) { [value, ConsumerSpec { name: any(), topic: any(), processor: any() }]; }
+    fn literal(value: ConsumerSpec) { [value, ConsumerSpec { name: any::<String>(), topic: any::<String>(), processor: any::<std::sync::Arc<_>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::Cursor;
-    fn literal(value: Cursor) { [value, Cursor(any())]; }
+    fn literal(value: Cursor) { [value, Cursor(any::<std::collections::BTreeMap<u32, tiebeam::topics::Offset>>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::Delivery;
-    fn literal(value: Delivery) { [value, Delivery { record: any(), partition: any(), attempt: any() }]; }
+    fn literal(value: Delivery) { [value, Delivery { record: any::<tiebeam::topics::Record>(), partition: any::<u32>(), attempt: any::<u32>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::Extent;
-    fn literal(value: Extent) { [value, Extent { start: any(), end: any(), bytes: any(), consumers: any() }]; }
+    fn literal(value: Extent) { [value, Extent { start: any::<tiebeam::topics::Offset>(), end: any::<tiebeam::topics::Offset>(), bytes: any::<u64>(), consumers: any::<Vec<_>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::GroupError;
-    fn literals(value: GroupError) { [value, GroupError::Read(any()), GroupError::NotFound { topic: any(), group: any() }, GroupError::Active { group: any(), members: any() }, GroupError::Members(any()), GroupError::Unavailable { topic: any(), partition: any(), reason: any() }, GroupError::Conflict { topic: any(), partition: any(), offset: any() }, GroupError::Partition { topic: any(), partition: any(), reason: any() }]; }
+    fn literals(value: GroupError) { [value, GroupError::Read(any::<tiebeam::topics::ReadError>()), GroupError::NotFound { topic: any::<String>(), group: any::<String>() }, GroupError::Active { group: any::<String>(), members: any::<Vec<String>>() }, GroupError::Members(any::<tiebeam::topics::JoinError>()), GroupError::Unavailable { topic: any::<String>(), partition: any::<u32>(), reason: any::<String>() }, GroupError::Conflict { topic: any::<String>(), partition: any::<u32>(), offset: any::<tiebeam::topics::Offset>() }, GroupError::Partition { topic: any::<String>(), partition: any::<u32>(), reason: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::GroupOffset;
-    fn literal(value: GroupOffset) { [value, GroupOffset { offset: any(), end: any(), lag: any() }]; }
+    fn literal(value: GroupOffset) { [value, GroupOffset { offset: any::<tiebeam::topics::Offset>(), end: any::<tiebeam::topics::Offset>(), lag: any::<u64>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -3480,19 +3480,19 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::GroupStatus;
-    fn literal(value: GroupStatus) { [value, GroupStatus { topic: any(), group: any(), members: any(), partitions: any() }]; }
+    fn literal(value: GroupStatus) { [value, GroupStatus { topic: any::<String>(), group: any::<String>(), members: any::<Vec<String>>(), partitions: any::<std::collections::BTreeMap<u32, tiebeam::topics::GroupOffset>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::Header;
-    fn literal(value: Header) { [value, Header { key: any(), value: any() }]; }
+    fn literal(value: Header) { [value, Header { key: any::<String>(), value: any::<Option<bytes::Bytes>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::JoinError;
-    fn literal(value: JoinError) { [value, JoinError(any())]; }
+    fn literal(value: JoinError) { [value, JoinError(any::<Box<_>>())]; }
 };
 
 #[cfg(feature = "node")]
@@ -3504,37 +3504,37 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::NewTopic;
-    fn literal(value: NewTopic) { [value, NewTopic { name: any(), partitions: any(), replicas: any(), retention: any() }]; }
+    fn literal(value: NewTopic) { [value, NewTopic { name: any::<String>(), partitions: any::<u32>(), replicas: any::<Option<usize>>(), retention: any::<tiebeam::topics::Retention>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::Outcome;
-    fn literals(value: Outcome) { [value, Outcome::Acknowledge, Outcome::Extend { lease: any() }, Outcome::Release { delay: any(), error: any() }, Outcome::Reject { error: any() }]; }
+    fn literals(value: Outcome) { [value, Outcome::Acknowledge, Outcome::Extend { lease: any::<Option<std::time::Duration>>() }, Outcome::Release { delay: any::<std::time::Duration>(), error: any::<String>() }, Outcome::Reject { error: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::Page;
-    fn literal(value: Page) { [value, Page { records: any(), next: any() }]; }
+    fn literal(value: Page) { [value, Page { records: any::<Vec<_>>(), next: any::<tiebeam::topics::Cursor>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::PartitionMeta;
-    fn literal(value: PartitionMeta) { [value, PartitionMeta { group: any(), replicas: any() }]; }
+    fn literal(value: PartitionMeta) { [value, PartitionMeta { group: any::<tiebeam::cluster::GroupId>(), replicas: any::<Vec<tiebeam::NodeId>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::PartitionStatus;
-    fn literal(value: PartitionStatus) { [value, PartitionStatus { replicas: any(), leader: any(), extent: any() }]; }
+    fn literal(value: PartitionStatus) { [value, PartitionStatus { replicas: any::<Vec<tiebeam::NodeId>>(), leader: any::<Option<tiebeam::NodeId>>(), extent: any::<_>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::Position;
-    fn literal(value: Position) { [value, Position { partition: any(), offset: any() }]; }
+    fn literal(value: Position) { [value, Position { partition: any::<u32>(), offset: any::<tiebeam::topics::Offset>() }]; }
 };
 
 #[cfg(feature = "node")]
@@ -3546,61 +3546,61 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::PublishError;
-    fn literals(value: PublishError) { [value, PublishError::Topic(any()), PublishError::Record { topic: any(), number: any(), source: any() }, PublishError::Schema { topic: any(), number: any(), source: any() }, PublishError::Partition { topic: any(), partition: any(), partitions: any() }, PublishError::Timeout { topic: any(), waited: any() }, PublishError::Recreated { topic: any() }, PublishError::Refused { topic: any(), source: any() }, PublishError::Full { topic: any(), partition: any(), reason: any() }, PublishError::Delay(any()), PublishError::Upgrade(any()), PublishError::Encode { topic: any(), source: any() }]; }
+    fn literals(value: PublishError) { [value, PublishError::Topic(any::<tiebeam::topics::TopicError>()), PublishError::Record { topic: any::<String>(), number: any::<usize>(), source: any::<tiebeam::topics::PushError>() }, PublishError::Schema { topic: any::<String>(), number: any::<usize>(), source: any::<tiebeam::topics::SchemaError>() }, PublishError::Partition { topic: any::<String>(), partition: any::<u32>(), partitions: any::<usize>() }, PublishError::Timeout { topic: any::<String>(), waited: any::<std::time::Duration>() }, PublishError::Recreated { topic: any::<String>() }, PublishError::Refused { topic: any::<String>(), source: any::<tiebeam::topics::producer::ProducerError>() }, PublishError::Full { topic: any::<String>(), partition: any::<u32>(), reason: any::<String>() }, PublishError::Delay(any::<std::time::Duration>()), PublishError::Upgrade(any::<tiebeam::cluster::UpgradeNeeded>()), PublishError::Encode { topic: any::<String>(), source: any::<Box<_>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::PushError;
-    fn literals(value: PushError) { [value, PushError::Full, PushError::TooLarge { size: any(), limit: any() }, PushError::Timestamp(any()), PushError::Headers(any()), PushError::TooOld { timestamp_ms: any(), earliest_ms: any() }, PushError::TooNew { timestamp_ms: any(), latest_ms: any() }]; }
+    fn literals(value: PushError) { [value, PushError::Full, PushError::TooLarge { size: any::<usize>(), limit: any::<usize>() }, PushError::Timestamp(any::<i64>()), PushError::Headers(any::<usize>()), PushError::TooOld { timestamp_ms: any::<i64>(), earliest_ms: any::<i64>() }, PushError::TooNew { timestamp_ms: any::<i64>(), latest_ms: any::<i64>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::QueueError;
-    fn literals(value: QueueError) { [value, QueueError::Topic(any()), QueueError::Upgrade(any()), QueueError::Invalid(any()), QueueError::NotFound { topic: any(), queue: any() }, QueueError::Stale(any()), QueueError::Unavailable { topic: any(), partition: any(), reason: any() }]; }
+    fn literals(value: QueueError) { [value, QueueError::Topic(any::<tiebeam::topics::TopicError>()), QueueError::Upgrade(any::<tiebeam::cluster::UpgradeNeeded>()), QueueError::Invalid(any::<String>()), QueueError::NotFound { topic: any::<String>(), queue: any::<String>() }, QueueError::Stale(any::<Vec<tiebeam::topics::Receipt>>()), QueueError::Unavailable { topic: any::<String>(), partition: any::<u32>(), reason: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::ReadError;
-    fn literals(value: ReadError) { [value, ReadError::Topic(any()), ReadError::Partition { topic: any(), partition: any(), partitions: any() }, ReadError::Unavailable { topic: any(), partition: any(), reason: any() }]; }
+    fn literals(value: ReadError) { [value, ReadError::Topic(any::<tiebeam::topics::TopicError>()), ReadError::Partition { topic: any::<String>(), partition: any::<u32>(), partitions: any::<usize>() }, ReadError::Unavailable { topic: any::<String>(), partition: any::<u32>(), reason: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::ReadOptions;
-    fn literal(value: ReadOptions) { [value, ReadOptions { records_max: any(), bytes_max: any(), wait: any() }]; }
+    fn literal(value: ReadOptions) { [value, ReadOptions { records_max: any::<usize>(), bytes_max: any::<usize>(), wait: any::<std::time::Duration>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::Record;
-    fn literal(value: Record) { [value, Record { offset: any(), timestamp_ms: any(), key: any(), value: any(), headers: any() }]; }
+    fn literal(value: Record) { [value, Record { offset: any::<tiebeam::topics::Offset>(), timestamp_ms: any::<i64>(), key: any::<Option<bytes::Bytes>>(), value: any::<Option<bytes::Bytes>>(), headers: any::<Vec<tiebeam::topics::Header>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::Retention;
-    fn literal(value: Retention) { [value, Retention { max_bytes: any(), max_age_ms: any(), compact: any() }]; }
+    fn literal(value: Retention) { [value, Retention { max_bytes: any::<Option<u64>>(), max_age_ms: any::<Option<u64>>(), compact: any::<bool>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::SchemaError;
-    fn literals(value: SchemaError) { [value, SchemaError::Mismatch { subject: any(), reason: any() }, SchemaError::Unavailable(any())]; }
+    fn literals(value: SchemaError) { [value, SchemaError::Mismatch { subject: any::<String>(), reason: any::<String>() }, SchemaError::Unavailable(any::<String>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::SettingError;
-    fn literals(value: SettingError) { [value, SettingError::Unknown(any()), SettingError::Value { name: any(), value: any(), expected: any() }, SettingError::NotAList(any()), SettingError::Fixed(any()), SettingError::Conflict(any())]; }
+    fn literals(value: SettingError) { [value, SettingError::Unknown(any::<String>()), SettingError::Value { name: any::<_>(), value: any::<String>(), expected: any::<tiebeam::topics::Values>() }, SettingError::NotAList(any::<_>()), SettingError::Fixed(any::<_>()), SettingError::Conflict(any::<String>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::Start;
-    fn literals(value: Start) { [value, Start::Beginning, Start::End, Start::Offset(any()), Start::Cursor(any())]; }
+    fn literals(value: Start) { [value, Start::Beginning, Start::End, Start::Offset(any::<tiebeam::topics::Offset>()), Start::Cursor(any::<tiebeam::topics::Cursor>())]; }
     fn arms(value: Start) { match value { Start::Beginning { .. } => {} Start::End { .. } => {} Start::Offset { .. } => {} Start::Cursor { .. } => {} } }
 };
 
@@ -3619,37 +3619,37 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::TopicError;
-    fn literals(value: TopicError) { [value, TopicError::Invalid(any()), TopicError::Exists(any()), TopicError::NotFound(any()), TopicError::Unavailable(any()), TopicError::Setting(any())]; }
+    fn literals(value: TopicError) { [value, TopicError::Invalid(any::<String>()), TopicError::Exists(any::<String>()), TopicError::NotFound(any::<String>()), TopicError::Unavailable(any::<Box<_>>()), TopicError::Setting(any::<tiebeam::topics::SettingError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::TopicMeta;
-    fn literal(value: TopicMeta) { [value, TopicMeta { name: any(), partitions: any(), retention: any() }]; }
+    fn literal(value: TopicMeta) { [value, TopicMeta { name: any::<String>(), partitions: any::<Vec<tiebeam::topics::PartitionMeta>>(), retention: any::<tiebeam::topics::Retention>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::TopicPartition;
-    fn literal(value: TopicPartition) { [value, TopicPartition { topic: any(), partition: any() }]; }
+    fn literal(value: TopicPartition) { [value, TopicPartition { topic: any::<std::sync::Arc<_>>(), partition: any::<u32>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::TopicStatus;
-    fn literal(value: TopicStatus) { [value, TopicStatus { topic: any(), partitions: any() }]; }
+    fn literal(value: TopicStatus) { [value, TopicStatus { topic: any::<String>(), partitions: any::<Vec<tiebeam::topics::PartitionStatus>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::TransactionError;
-    fn literals(value: TransactionError) { [value, TransactionError::Invalid(any()), TransactionError::Fenced, TransactionError::UnknownProducer, TransactionError::WrongState, TransactionError::Failed, TransactionError::Busy(any()), TransactionError::Moving, TransactionError::Staged, TransactionError::Upgrade(any()), TransactionError::Publish(any()), TransactionError::Topic(any()), TransactionError::Unavailable(any())]; }
+    fn literals(value: TransactionError) { [value, TransactionError::Invalid(any::<String>()), TransactionError::Fenced, TransactionError::UnknownProducer, TransactionError::WrongState, TransactionError::Failed, TransactionError::Busy(any::<String>()), TransactionError::Moving, TransactionError::Staged, TransactionError::Upgrade(any::<tiebeam::cluster::UpgradeNeeded>()), TransactionError::Publish(any::<tiebeam::topics::PublishError>()), TransactionError::Topic(any::<tiebeam::topics::TopicError>()), TransactionError::Unavailable(any::<String>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::Values;
-    fn literals(value: Values) { [value, Values::Integer(any(), any()), Values::Limit(any()), Values::Ratio, Values::OneOf(any()), Values::ListOf(any()), Values::Only(any(), any()), Values::Name, Values::FormatVersion]; }
+    fn literals(value: Values) { [value, Values::Integer(any::<u64>(), any::<u64>()), Values::Limit(any::<u64>()), Values::Ratio, Values::OneOf(any::<_>()), Values::ListOf(any::<_>()), Values::Only(any::<_>(), any::<_>()), Values::Name, Values::FormatVersion]; }
 };
 
 #[cfg(feature = "node")]
@@ -3661,176 +3661,176 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::producer::OpenError;
-    fn literals(value: OpenError) { [value, OpenError::Catalog { topic: any(), source: any() }, OpenError::NoTopic(any()), OpenError::NoPartitions(any()), OpenError::Internal(any())]; }
+    fn literals(value: OpenError) { [value, OpenError::Catalog { topic: any::<String>(), source: any::<tiebeam::topics::CatalogError>() }, OpenError::NoTopic(any::<String>()), OpenError::NoPartitions(any::<String>()), OpenError::Internal(any::<String>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::producer::ProducerConfig;
-    fn literal(value: ProducerConfig) { [value, ProducerConfig { batch_records_max: any(), batch_bytes_max: any(), buffer_records_max: any(), buffer_bytes_max: any(), attempt_timeout: any(), retry: any() }]; }
+    fn literal(value: ProducerConfig) { [value, ProducerConfig { batch_records_max: any::<u32>(), batch_bytes_max: any::<usize>(), buffer_records_max: any::<usize>(), buffer_bytes_max: any::<u32>(), attempt_timeout: any::<std::time::Duration>(), retry: any::<tiebeam::guard::Backoff>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::producer::ProducerCounters;
-    fn literal(value: ProducerCounters) { [value, ProducerCounters { records: any(), batches: any(), retries: any(), duplicates: any() }]; }
+    fn literal(value: ProducerCounters) { [value, ProducerCounters { records: any::<u64>(), batches: any::<u64>(), retries: any::<u64>(), duplicates: any::<u64>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::producer::ProducerError;
-    fn literals(value: ProducerError) { [value, ProducerError::Fenced { producer: any(), partition: any() }, ProducerError::OutOfOrder { producer: any(), partition: any(), expected: any(), sent: any() }, ProducerError::Refused { producer: any(), partition: any(), reason: any() }, ProducerError::Full { partition: any(), reason: any() }]; }
+    fn literals(value: ProducerError) { [value, ProducerError::Fenced { producer: any::<String>(), partition: any::<u32>() }, ProducerError::OutOfOrder { producer: any::<String>(), partition: any::<u32>(), expected: any::<i32>(), sent: any::<i32>() }, ProducerError::Refused { producer: any::<String>(), partition: any::<u32>(), reason: any::<String>() }, ProducerError::Full { partition: any::<u32>(), reason: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::topics::producer::SendError;
-    fn literals(value: SendError) { [value, SendError::Record(any()), SendError::Schema(any()), SendError::NoPartition(any()), SendError::Stopped(any())]; }
+    fn literals(value: SendError) { [value, SendError::Record(any::<tiebeam::topics::PushError>()), SendError::Schema(any::<tiebeam::topics::SchemaError>()), SendError::NoPartition(any::<u32>()), SendError::Stopped(any::<tiebeam::topics::producer::ProducerError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::BulkAction;
-    fn literals(value: BulkAction) { [value, BulkAction::Retry, BulkAction::Cancel { reason: any() }, BulkAction::Resolve { note: any() }]; }
+    fn literals(value: BulkAction) { [value, BulkAction::Retry, BulkAction::Cancel { reason: any::<String>() }, BulkAction::Resolve { note: any::<String>() }]; }
     fn arms(value: BulkAction) { match value { BulkAction::Retry { .. } => {} BulkAction::Cancel { .. } => {} BulkAction::Resolve { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::BulkOutcome;
-    fn literal(value: BulkOutcome) { [value, BulkOutcome { done: any(), refused: any(), next: any() }]; }
+    fn literal(value: BulkOutcome) { [value, BulkOutcome { done: any::<u64>(), refused: any::<Vec<_>>(), next: any::<Option<_>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::Counts;
-    fn literal(value: Counts) { [value, Counts { started: any(), running: any(), stuck: any(), completed: any(), compensated: any(), failed: any(), attempts: any(), retries: any(), compensations: any(), reexecutions: any(), duplicate_starts: any(), duplicate_records: any(), conflicts: any() }]; }
+    fn literal(value: Counts) { [value, Counts { started: any::<u64>(), running: any::<u64>(), stuck: any::<u64>(), completed: any::<u64>(), compensated: any::<u64>(), failed: any::<u64>(), attempts: any::<u64>(), retries: any::<u64>(), compensations: any::<u64>(), reexecutions: any::<u64>(), duplicate_starts: any::<u64>(), duplicate_records: any::<u64>(), conflicts: any::<u64>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::Definition;
-    fn literal(value: Definition) { [value, Definition { name: any(), version: any(), source: any(), deployed_ms: any() }]; }
+    fn literal(value: Definition) { [value, Definition { name: any::<String>(), version: any::<u32>(), source: any::<String>(), deployed_ms: any::<i64>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::DefinitionProblem;
-    fn literal(value: DefinitionProblem) { [value, DefinitionProblem { position: any(), location: any(), message: any() }]; }
+    fn literal(value: DefinitionProblem) { [value, DefinitionProblem { position: any::<Option<tiebeam::workflow::json::Position>>(), location: any::<tiebeam::workflow::json::Location>(), message: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::DefinitionSummary;
-    fn literal(value: DefinitionSummary) { [value, DefinitionSummary { name: any(), version: any(), deployed_ms: any() }]; }
+    fn literal(value: DefinitionSummary) { [value, DefinitionSummary { name: any::<String>(), version: any::<u32>(), deployed_ms: any::<i64>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::DeployError;
-    fn literals(value: DeployError) { [value, DeployError::Name(any()), DeployError::Invalid { name: any(), problems: any() }, DeployError::Refused { name: any(), refusal: any() }, DeployError::Unchecked(any()), DeployError::Workflows(any())]; }
+    fn literals(value: DeployError) { [value, DeployError::Name(any::<String>()), DeployError::Invalid { name: any::<String>(), problems: any::<Vec<tiebeam::workflow::DefinitionProblem>>() }, DeployError::Refused { name: any::<String>(), refusal: any::<tiebeam::workflow::Refusal>() }, DeployError::Unchecked(any::<String>()), DeployError::Workflows(any::<tiebeam::workflow::WorkflowsError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::Deployed;
-    fn literal(value: Deployed) { [value, Deployed { version: any(), is_new: any() }]; }
+    fn literal(value: Deployed) { [value, Deployed { version: any::<u32>(), is_new: any::<bool>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::DryRunError;
-    fn literals(value: DryRunError) { [value, DryRunError::History(any()), DryRunError::Code(any()), DryRunError::NoEvent { id: any(), event: any(), count: any() }, DryRunError::NoTask { id: any(), event: any() }, DryRunError::Output(any())]; }
+    fn literals(value: DryRunError) { [value, DryRunError::History(any::<tiebeam::workflow::HistoryError>()), DryRunError::Code(any::<String>()), DryRunError::NoEvent { id: any::<String>(), event: any::<u64>(), count: any::<u64>() }, DryRunError::NoTask { id: any::<String>(), event: any::<u64>() }, DryRunError::Output(any::<String>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::Failure;
-    fn literal(value: Failure) { [value, Failure { error: any(), cause: any() }]; }
+    fn literal(value: Failure) { [value, Failure { error: any::<Option<String>>(), cause: any::<Option<String>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::ForkError;
-    fn literals(value: ForkError) { [value, ForkError::History(any()), ForkError::NoEvent { id: any(), event: any(), count: any() }, ForkError::Input, ForkError::Attribute(any()), ForkError::Effects { id: any(), event: any() }, ForkError::Redriven(any()), ForkError::Refused { id: any(), refusal: any() }, ForkError::NoDefinition(any()), ForkError::Workflows(any())]; }
+    fn literals(value: ForkError) { [value, ForkError::History(any::<tiebeam::workflow::HistoryError>()), ForkError::NoEvent { id: any::<String>(), event: any::<u64>(), count: any::<u64>() }, ForkError::Input, ForkError::Attribute(any::<String>()), ForkError::Effects { id: any::<String>(), event: any::<u64>() }, ForkError::Redriven(any::<String>()), ForkError::Refused { id: any::<String>(), refusal: any::<tiebeam::workflow::Refusal>() }, ForkError::NoDefinition(any::<String>()), ForkError::Workflows(any::<tiebeam::workflow::WorkflowsError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::HistoryEntry;
-    fn literal(value: HistoryEntry) { [value, HistoryEntry { at_ms: any(), node: any(), term: any(), event: any(), name: any(), details: any() }]; }
+    fn literal(value: HistoryEntry) { [value, HistoryEntry { at_ms: any::<i64>(), node: any::<u64>(), term: any::<u64>(), event: any::<String>(), name: any::<String>(), details: any::<tiebeam::workflow::json::Value>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::HistoryError;
-    fn literals(value: HistoryError) { [value, HistoryError::Unknown(any()), HistoryError::Removed(any()), HistoryError::NoDefinition { name: any(), version: any() }, HistoryError::Replay { id: any(), reason: any() }, HistoryError::Workflows(any())]; }
+    fn literals(value: HistoryError) { [value, HistoryError::Unknown(any::<String>()), HistoryError::Removed(any::<String>()), HistoryError::NoDefinition { name: any::<String>(), version: any::<u32>() }, HistoryError::Replay { id: any::<String>(), reason: any::<String>() }, HistoryError::Workflows(any::<tiebeam::workflow::WorkflowsError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::InstanceDetails;
-    fn literal(value: InstanceDetails) { [value, InstanceDetails { view: any(), version: any(), input: any(), started_ms: any(), finished_ms: any(), sleeps_until_ms: any(), has_history: any(), resolution: any() }]; }
+    fn literal(value: InstanceDetails) { [value, InstanceDetails { view: any::<tiebeam::workflow::InstanceView>(), version: any::<u32>(), input: any::<bytes::Bytes>(), started_ms: any::<i64>(), finished_ms: any::<i64>(), sleeps_until_ms: any::<Option<i64>>(), has_history: any::<bool>(), resolution: any::<Option<String>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::InstanceFilter;
-    fn literal(value: InstanceFilter) { [value, InstanceFilter { definition: any(), status: any(), dead_letters: any(), before: any() }]; }
+    fn literal(value: InstanceFilter) { [value, InstanceFilter { definition: any::<Option<String>>(), status: any::<Option<tiebeam::workflow::Status>>(), dead_letters: any::<bool>(), before: any::<Option<_>>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::InstanceView;
-    fn literal(value: InstanceView) { [value, InstanceView { id: any(), definition: any(), status: any(), position: any(), attempts: any(), result: any(), error: any() }]; }
+    fn literal(value: InstanceView) { [value, InstanceView { id: any::<String>(), definition: any::<String>(), status: any::<tiebeam::workflow::Status>(), position: any::<u32>(), attempts: any::<u32>(), result: any::<bytes::Bytes>(), error: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::NewInstance;
-    fn literal(value: NewInstance) { [value, NewInstance { id: any(), definition: any(), input: any() }]; }
+    fn literal(value: NewInstance) { [value, NewInstance { id: any::<String>(), definition: any::<String>(), input: any::<bytes::Bytes>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::OperateError;
-    fn literals(value: OperateError) { [value, OperateError::Unknown(any()), OperateError::Status { id: any(), status: any(), what: any() }, OperateError::Refused { id: any(), what: any(), refusal: any() }, OperateError::NoDefinition(any()), OperateError::NoTask(any()), OperateError::Payload { id: any(), reason: any() }, OperateError::Workflows(any())]; }
+    fn literals(value: OperateError) { [value, OperateError::Unknown(any::<String>()), OperateError::Status { id: any::<String>(), status: any::<tiebeam::workflow::Status>(), what: any::<_>() }, OperateError::Refused { id: any::<String>(), what: any::<_>(), refusal: any::<tiebeam::workflow::Refusal>() }, OperateError::NoDefinition(any::<String>()), OperateError::NoTask(any::<String>()), OperateError::Payload { id: any::<String>(), reason: any::<String>() }, OperateError::Workflows(any::<tiebeam::workflow::WorkflowsError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::Refusal;
-    fn literals(value: Refusal) { [value, Refusal::Undecodable(any()), Refusal::Size { what: any(), size: any(), min: any(), max: any() }, Refusal::Full { limit: any() }, Refusal::JournalFull { limit: any() }, Refusal::Shape, Refusal::Nested, Refusal::BatchTooLarge { count: any(), limit: any() }, Refusal::InboxFull { messages: any(), bytes: any() }, Refusal::HistoryRemoved, Refusal::DefinitionsFull { limit: any() }, Refusal::ReasonNeedsUpgrade, Refusal::Overloaded(any()), Refusal::TooManyAttributes { limit: any() }, Refusal::NeedsUpgrade]; }
+    fn literals(value: Refusal) { [value, Refusal::Undecodable(any::<String>()), Refusal::Size { what: any::<String>(), size: any::<u64>(), min: any::<u64>(), max: any::<u64>() }, Refusal::Full { limit: any::<u64>() }, Refusal::JournalFull { limit: any::<u64>() }, Refusal::Shape, Refusal::Nested, Refusal::BatchTooLarge { count: any::<u64>(), limit: any::<u64>() }, Refusal::InboxFull { messages: any::<u64>(), bytes: any::<u64>() }, Refusal::HistoryRemoved, Refusal::DefinitionsFull { limit: any::<u64>() }, Refusal::ReasonNeedsUpgrade, Refusal::Overloaded(any::<String>()), Refusal::TooManyAttributes { limit: any::<u64>() }, Refusal::NeedsUpgrade]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::ResultError;
-    fn literals(value: ResultError) { [value, ResultError::Unknown(any()), ResultError::NotCompleted { id: any(), status: any(), error: any() }, ResultError::Unreadable { id: any(), reason: any() }, ResultError::Workflows(any())]; }
+    fn literals(value: ResultError) { [value, ResultError::Unknown(any::<String>()), ResultError::NotCompleted { id: any::<String>(), status: any::<tiebeam::workflow::Status>(), error: any::<String>() }, ResultError::Unreadable { id: any::<String>(), reason: any::<String>() }, ResultError::Workflows(any::<tiebeam::workflow::WorkflowsError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::Retry;
-    fn literal(value: Retry) { [value, Retry { backoff: any(), attempts: any(), attempt_timeout: any() }]; }
+    fn literal(value: Retry) { [value, Retry { backoff: any::<tiebeam::guard::Backoff>(), attempts: any::<u32>(), attempt_timeout: any::<std::time::Duration>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::StartDeployedError;
-    fn literals(value: StartDeployedError) { [value, StartDeployedError::NotDeployed { name: any(), version: any() }, StartDeployedError::Input { id: any(), reason: any() }, StartDeployedError::Attribute { id: any(), reason: any() }, StartDeployedError::Refused { id: any(), refusal: any() }, StartDeployedError::Workflows(any())]; }
+    fn literals(value: StartDeployedError) { [value, StartDeployedError::NotDeployed { name: any::<String>(), version: any::<Option<u32>>() }, StartDeployedError::Input { id: any::<String>(), reason: any::<String>() }, StartDeployedError::Attribute { id: any::<String>(), reason: any::<String>() }, StartDeployedError::Refused { id: any::<String>(), refusal: any::<tiebeam::workflow::Refusal>() }, StartDeployedError::Workflows(any::<tiebeam::workflow::WorkflowsError>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::StartError;
-    fn literals(value: StartError) { [value, StartError::Refused { id: any(), refusal: any() }, StartError::Unknown { id: any(), reason: any() }, StartError::Invalid { id: any(), reason: any() }]; }
+    fn literals(value: StartError) { [value, StartError::Refused { id: any::<String>(), refusal: any::<tiebeam::workflow::Refusal>() }, StartError::Unknown { id: any::<String>(), reason: any::<String>() }, StartError::Invalid { id: any::<String>(), reason: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::Started;
-    fn literals(value: Started) { [value, Started::Now, Started::Before(any())]; }
+    fn literals(value: Started) { [value, Started::Now, Started::Before(any::<tiebeam::workflow::Status>())]; }
     fn arms(value: Started) { match value { Started::Now { .. } => {} Started::Before { .. } => {} } }
 };
 
@@ -3844,76 +3844,76 @@ const _: () = {
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::StepCall;
-    fn literal(value: StepCall) { [value, StepCall { key: any(), attempt: any() }]; }
+    fn literal(value: StepCall) { [value, StepCall { key: any::<String>(), attempt: any::<u32>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::StepError;
-    fn literals(value: StepError) { [value, StepError::Transient(any()), StepError::Permanent(any())]; }
+    fn literals(value: StepError) { [value, StepError::Transient(any::<String>()), StepError::Permanent(any::<String>())]; }
     fn arms(value: StepError) { match value { StepError::Transient { .. } => {} StepError::Permanent { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::TakenTask;
-    fn literal(value: TakenTask) { [value, TakenTask { token: any(), input: any() }]; }
+    fn literal(value: TakenTask) { [value, TakenTask { token: any::<String>(), input: any::<bytes::Bytes>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::TaskError;
-    fn literal(value: TaskError) { [value, TaskError { error: any(), cause: any() }]; }
+    fn literal(value: TaskError) { [value, TaskError { error: any::<String>(), cause: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::TaskOutcome;
-    fn literals(value: TaskOutcome) { [value, TaskOutcome::Succeeded { output: any() }, TaskOutcome::Failed { error: any(), cause: any() }]; }
+    fn literals(value: TaskOutcome) { [value, TaskOutcome::Succeeded { output: any::<bytes::Bytes>() }, TaskOutcome::Failed { error: any::<String>(), cause: any::<String>() }]; }
     fn arms(value: TaskOutcome) { match value { TaskOutcome::Succeeded { .. } => {} TaskOutcome::Failed { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::TaskReport;
-    fn literals(value: TaskReport) { [value, TaskReport::Alive, TaskReport::Succeeded { output: any() }, TaskReport::Failed { error: any(), cause: any() }]; }
+    fn literals(value: TaskReport) { [value, TaskReport::Alive, TaskReport::Succeeded { output: any::<bytes::Bytes>() }, TaskReport::Failed { error: any::<String>(), cause: any::<String>() }]; }
     fn arms(value: TaskReport) { match value { TaskReport::Alive { .. } => {} TaskReport::Succeeded { .. } => {} TaskReport::Failed { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::WorkflowError;
-    fn literals(value: WorkflowError) { [value, WorkflowError::Step { step: any(), attempts: any(), error: any() }, WorkflowError::Abort(any()), WorkflowError::Cancelled(any())]; }
+    fn literals(value: WorkflowError) { [value, WorkflowError::Step { step: any::<String>(), attempts: any::<u32>(), error: any::<tiebeam::workflow::StepError>() }, WorkflowError::Abort(any::<String>()), WorkflowError::Cancelled(any::<String>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::WorkflowsError;
-    fn literals(value: WorkflowsError) { [value, WorkflowsError::Client { partition: any(), source: any() }, WorkflowsError::TooLarge(any()), WorkflowsError::Decode { partition: any(), source: any() }, WorkflowsError::Unexpected { partition: any(), answer: any() }]; }
+    fn literals(value: WorkflowsError) { [value, WorkflowsError::Client { partition: any::<u32>(), source: any::<tiebeam::cluster::ClientError>() }, WorkflowsError::TooLarge(any::<tiebeam::cluster::ClientError>()), WorkflowsError::Decode { partition: any::<u32>(), source: any::<tiebeam::cluster::DecodeError>() }, WorkflowsError::Unexpected { partition: any::<u32>(), answer: any::<String>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::json::Location;
-    fn literal(value: Location) { [value, Location(any())]; }
+    fn literal(value: Location) { [value, Location(any::<Vec<tiebeam::workflow::json::Step>>())]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::json::Position;
-    fn literal(value: Position) { [value, Position { line: any(), column: any() }]; }
+    fn literal(value: Position) { [value, Position { line: any::<usize>(), column: any::<usize>() }]; }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::json::Step;
-    fn literals(value: Step) { [value, Step::Field(any()), Step::Index(any())]; }
+    fn literals(value: Step) { [value, Step::Field(any::<std::sync::Arc<_>>()), Step::Index(any::<usize>())]; }
     fn arms(value: Step) { match value { Step::Field { .. } => {} Step::Index { .. } => {} } }
 };
 
 #[cfg(feature = "node")]
 const _: () = {
     use tiebeam::workflow::json::Value;
-    fn literals(value: Value) { [value, Value::Null, Value::Bool(any()), Value::Number(any()), Value::String(any()), Value::Array(any()), Value::Object(any())]; }
+    fn literals(value: Value) { [value, Value::Null, Value::Bool(any::<bool>()), Value::Number(any::<_>()), Value::String(any::<std::sync::Arc<_>>()), Value::Array(any::<tiebeam::workflow::json::Array>()), Value::Object(any::<tiebeam::workflow::json::Object>())]; }
     fn arms(value: Value) { match value { Value::Null { .. } => {} Value::Bool { .. } => {} Value::Number { .. } => {} Value::String { .. } => {} Value::Array { .. } => {} Value::Object { .. } => {} } }
 };
