@@ -118,6 +118,10 @@ impl<T: Send + Sync + 'static> Input<T> {
     /// # Errors
     /// [`InputClosed`] if the pipeline takes no more events.
     pub async fn send(&self, event: T) -> Result<(), InputClosed<T>> {
+        // Such a buffer never makes its senders wait. The yield comes before the push, to stay cancel safe.
+        if self.shared.is_dropping() {
+            tiebeam_world::consume_budget().await;
+        }
         let mut event = event;
         loop {
             let room = std::pin::pin!(self.shared.has_room.notified());
@@ -193,6 +197,11 @@ impl<T> Shared<T> {
         drop(buffer);
         self.has_room.notify_waiters();
         events
+    }
+
+    /// Returns whether the next event makes the buffer drop one.
+    fn is_dropping(&self) -> bool {
+        !matches!(self.overflow, Overflow::Block) && lock(&self.buffer).events.len() >= self.limit
     }
 
     fn try_push(&self, event: T) -> Result<(), Refused<T>> {

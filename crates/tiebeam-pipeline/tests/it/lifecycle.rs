@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use futures::FutureExt;
 use tiebeam_pipeline::{Dispatcher, InputClosed, Overflow, Pipeline, Stage, Subscription, input, running, source};
 
 use crate::support::{Apply, Seen, completed, system};
@@ -113,6 +114,20 @@ async fn full_input_drops_events_by_its_overflow_policy() {
         drop(sender);
         completed(&pipeline.start(&system()).await.unwrap()).await;
         assert_eq!(seen.take(), kept);
+    }
+}
+
+/// Fails if such a loop would occupy its thread, so that the pipeline never runs.
+#[tokio::test]
+async fn sender_to_an_input_that_drops_events_yields() {
+    for overflow in [Overflow::DropOldest, Overflow::DropNewest] {
+        let (sender, _stage) = input("samples", 3, overflow);
+        let send_all = async {
+            for sample in 0..2_000 {
+                sender.send(sample).await.unwrap();
+            }
+        };
+        assert_eq!(send_all.now_or_never(), None, "{overflow:?}");
     }
 }
 
