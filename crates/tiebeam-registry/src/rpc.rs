@@ -270,10 +270,8 @@ impl Rpc {
         request: Result<Bytes, RpcError>,
         timeout: Duration,
     ) -> Result<Bytes, RpcError> {
-        if request.is_err() {
-            tiebeam_world::consume_budget().await;
-        }
-        let answer = Arc::clone(&self.node).request(node, Service::RPC, request?, timeout).await;
+        let request = tiebeam_world::consume_budget_on_error(request).await?;
+        let answer = Arc::clone(&self.node).request(node, Service::RPC, request, timeout).await;
         let answer = answer.map_err(|error| RpcError::from_request(error, node, function.name))?;
         let answer = codec::decode::<Result<Bytes, Refusal>>(VERSION, &answer);
         let answer = answer.map_err(|_| RpcError::Incompatible(function.name.to_owned()))?;

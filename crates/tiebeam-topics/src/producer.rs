@@ -359,10 +359,12 @@ impl Producer {
     /// # Errors
     /// [`SendError`]; the record was not accepted then.
     pub async fn send_to(&self, partition: u32, record: Record) -> Result<(), SendError> {
-        tiebeam_world::consume_budget().await;
-        let size = self.inner.context.rules.check(&record)?;
-        self.check_schema(&record).await?;
-        self.enqueue(partition, record, size, None).await
+        let sent = async {
+            let size = self.inner.context.rules.check(&record)?;
+            self.check_schema(&record).await?;
+            self.enqueue(partition, record, size, None).await
+        };
+        tiebeam_world::consume_budget_on_error(sent.await).await
     }
 
     /// As [`Producer::send`], and returns a receipt by which to wait for the record's offset. `partition` overrides the
@@ -371,10 +373,12 @@ impl Producer {
     /// # Errors
     /// [`SendError`]; the record was not accepted then.
     pub async fn send_with_receipt(&self, partition: Option<u32>, record: Record) -> Result<Receipt, SendError> {
-        tiebeam_world::consume_budget().await;
-        self.inner.context.rules.check(&record)?;
-        self.check_schema(&record).await?;
-        self.send_checked(partition, record).await
+        let sent = async {
+            self.inner.context.rules.check(&record)?;
+            self.check_schema(&record).await?;
+            self.send_checked(partition, record).await
+        };
+        tiebeam_world::consume_budget_on_error(sent.await).await
     }
 
     /// As [`Producer::send_with_receipt`], for a record that was within the topic's limits a moment ago.
@@ -413,10 +417,7 @@ impl Producer {
         // A partition's sender that stops releases its permits, so this wait always ends.
         let room = self.inner.room.acquire_many(size as u32).await;
         let room = room.expect("the semaphore is never closed");
-        if let Err(error) = sender.send(record, room, receipt).await {
-            tiebeam_world::consume_budget().await;
-            return Err(error.into());
-        }
+        sender.send(record, room, receipt).await?;
         // Other callers may be waiting for permits, which this record holds until it is sent.
         if self.inner.room.available_permits() == 0 {
             self.send_now();

@@ -159,8 +159,8 @@ impl Publication<'_> {
     /// # Errors
     /// [`PublishError`] says whether the value may be kept nevertheless.
     pub async fn delay(self, delay: Duration) -> Result<(), PublishError> {
-        tiebeam_world::consume_budget().await;
-        self.topics.publish_delayed(self.topic, self.record?, delay).await
+        let record = tiebeam_world::consume_budget_on_error(self.record).await?;
+        self.topics.publish_delayed(self.topic, record, delay).await
     }
 }
 
@@ -170,8 +170,8 @@ impl<'a> IntoFuture for Publication<'a> {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            tiebeam_world::consume_budget().await;
-            self.topics.publish(self.topic, self.record?).await
+            let record = tiebeam_world::consume_budget_on_error(self.record).await?;
+            self.topics.publish(self.topic, record).await
         })
     }
 }

@@ -58,6 +58,20 @@ pub fn consume_budget() -> impl Future<Output = ()> + Send {
     std::future::poll_fn(poll_budget)
 }
 
+/// Returns `result`, and counts it against the budget if it is an error.
+///
+/// An operation that keeps the order of its requests ends with this, instead of beginning with [`consume_budget`]: of
+/// futures that are polled together, the later ones would overtake one that has yielded.
+///
+/// # Errors
+/// The error in `result`.
+pub async fn consume_budget_on_error<T, E>(result: Result<T, E>) -> Result<T, E> {
+    if result.is_err() {
+        consume_budget().await;
+    }
+    result
+}
+
 /// As [`consume_budget`], for futures that are written by hand.
 pub fn poll_budget(cx: &mut Context<'_>) -> Poll<()> {
     let may_proceed = match SPENT.get() {

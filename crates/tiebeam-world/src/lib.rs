@@ -32,7 +32,7 @@ use tiebeam_wire::Instant;
 use tokio::runtime::RuntimeMetrics;
 use tokio::task::{AbortHandle, JoinHandle};
 
-pub use self::budget::{TurnBudget, consume_budget, poll_budget};
+pub use self::budget::{TurnBudget, consume_budget, consume_budget_on_error, poll_budget};
 pub use self::cluster_clock::{CLOCK_SKEW_MAX, ClusterClock};
 #[allow(deprecated, reason = "programs may still use these names")]
 pub use self::deprecated::{block_here, clock, give_way, give_way_if_busy, give_way_if_due, moved};

@@ -50,11 +50,8 @@ async fn spawn_on<A: Actor, Q: Serialize>(
     attach_to: Option<(Arc<dyn Process>, Attachment)>,
 ) -> Result<(Addr<A>, Ref), SpawnError> {
     let started = request_start(system, node, offer, args, attach_to).await;
-    if started.is_err() {
-        // Only a failure can come without waiting.
-        tiebeam_world::consume_budget().await;
-    }
-    started
+    // Only a failure can come without waiting.
+    tiebeam_world::consume_budget_on_error(started).await
 }
 
 /// Sends the request of [`spawn_on`], and waits for the reply.

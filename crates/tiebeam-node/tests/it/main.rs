@@ -18,6 +18,7 @@ mod kafka_clients;
 mod local;
 mod metrics;
 mod models;
+mod order;
 mod pipelines;
 mod program;
 mod queue_workers;

@@ -111,9 +111,15 @@ where
 }
 
 impl<A: Actor> VirtualRef<A> {
-    /// Sends a message to the actor's host, and repeats that while no host accepts it.
-    async fn send(&self, mode: Mode, mut encode: Encode, timeout: Duration) -> Result<Bytes, VirtualError> {
+    async fn send(&self, mode: Mode, encode: Encode, timeout: Duration) -> Result<Bytes, VirtualError> {
+        let sent = self.send_to_host(mode, encode, timeout).await;
+        // Not at the start, where a yield would let later messages overtake this one.
         tiebeam_world::consume_budget().await;
+        sent
+    }
+
+    /// Sends a message to the actor's host, and repeats that while no host accepts it.
+    async fn send_to_host(&self, mode: Mode, mut encode: Encode, timeout: Duration) -> Result<Bytes, VirtualError> {
         let (tag, checked) = encode(Format::Checked).ok_or(VirtualError::Incompatible)?;
         let size = self.key.len();
         if size > NAME_BYTES_MAX {

@@ -164,44 +164,55 @@ impl Topics {
     pub fn publish_all<'a>(
         &'a self,
         topic: &'a str,
-        mut records: Vec<(Option<u32>, Record)>,
+        records: Vec<(Option<u32>, Record)>,
     ) -> BoxFuture<'a, Result<Vec<Position>, PublishError>> {
         Box::pin(async move {
-            let entry = self.entry(topic).await?;
-            let TopicEntry { meta, settings, .. } = &*entry;
-            let now = self.timestamp_ms().await?;
-            let timestamps = TimestampLimits::of(settings, || now);
-            for (number, (partition, record)) in records.iter_mut().enumerate() {
-                if record.timestamp_ms <= 0 {
-                    record.timestamp_ms = now;
-                }
-                check_publishable(&entry, number, *partition, record, timestamps)?;
-            }
-            self.check_schemas(&entry, &records).await?;
-            let producer = self.producer(meta)?;
-            producer.set_settings(Arc::clone(settings));
-            let sent = self.send_all(&producer, records);
-            let sent = async {
-                tokio::select! {
-                    biased;
-                    sent = sent => sent.map_err(|error| to_publish_error(topic, error)),
-                    error = self.wait_until_deleted(topic, producer.topic().partitions[0].group) => Err(error),
-                }
-            };
-            let timeout = if self.inner.is_patient { PATIENT_TIMEOUT } else { PUBLISH_TIMEOUT };
-            match tiebeam_world::timeout(timeout, sent).await {
-                Ok(Ok(positions)) => {
-                    self.inner.counters.add_published(topic, positions.len());
-                    Ok(positions)
-                }
-                Ok(Err(error @ PublishError::Full { .. })) => Err(error),
-                Ok(Err(error)) => {
-                    self.drop_producer(topic, &producer);
-                    Err(error)
-                }
-                Err(_) => Err(PublishError::Timeout { topic: topic.to_owned(), waited: timeout }),
-            }
+            let published = self.check_and_publish(topic, records).await;
+            // Not at the start, where a yield would let later records overtake these.
+            tiebeam_world::consume_budget().await;
+            published
         })
+    }
+
+    async fn check_and_publish(
+        &self,
+        topic: &str,
+        mut records: Vec<(Option<u32>, Record)>,
+    ) -> Result<Vec<Position>, PublishError> {
+        let entry = self.entry_without_budget(topic).await?;
+        let TopicEntry { meta, settings, .. } = &*entry;
+        let now = self.timestamp_ms().await?;
+        let timestamps = TimestampLimits::of(settings, || now);
+        for (number, (partition, record)) in records.iter_mut().enumerate() {
+            if record.timestamp_ms <= 0 {
+                record.timestamp_ms = now;
+            }
+            check_publishable(&entry, number, *partition, record, timestamps)?;
+        }
+        self.check_schemas(&entry, &records).await?;
+        let producer = self.producer(meta)?;
+        producer.set_settings(Arc::clone(settings));
+        let sent = self.send_all(&producer, records);
+        let sent = async {
+            tokio::select! {
+                biased;
+                sent = sent => sent.map_err(|error| to_publish_error(topic, error)),
+                error = self.wait_until_deleted(topic, producer.topic().partitions[0].group) => Err(error),
+            }
+        };
+        let timeout = if self.inner.is_patient { PATIENT_TIMEOUT } else { PUBLISH_TIMEOUT };
+        match tiebeam_world::timeout(timeout, sent).await {
+            Ok(Ok(positions)) => {
+                self.inner.counters.add_published(topic, positions.len());
+                Ok(positions)
+            }
+            Ok(Err(error @ PublishError::Full { .. })) => Err(error),
+            Ok(Err(error)) => {
+                self.drop_producer(topic, &producer);
+                Err(error)
+            }
+            Err(_) => Err(PublishError::Timeout { topic: topic.to_owned(), waited: timeout }),
+        }
     }
 
     /// Sends `records`, and waits for their positions. Those for offline partitions stay out of the producer's buffer

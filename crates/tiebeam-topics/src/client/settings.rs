@@ -55,6 +55,11 @@ impl Topics {
     /// [`TopicError::NotFound`], [`TopicError::Unavailable`].
     pub async fn entry(&self, topic: &str) -> Result<Arc<TopicEntry>, TopicError> {
         tiebeam_world::consume_budget().await;
+        self.entry_without_budget(topic).await
+    }
+
+    /// As [`Topics::entry`], but never yields for a cached topic, so that no later record overtakes the caller's.
+    pub(crate) async fn entry_without_budget(&self, topic: &str) -> Result<Arc<TopicEntry>, TopicError> {
         check_name_length(topic)?;
         let found = self.inner.admin.entry(topic).await.map_err(|error| TopicError::Unavailable(error.0))?;
         found.ok_or_else(|| TopicError::NotFound(topic.to_owned()))
