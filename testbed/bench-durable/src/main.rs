@@ -3,6 +3,8 @@
 //! The cores are processes that have the code. This process is an edge, whose tasks call as fast as they are answered.
 //! `scale` shows what the cores do with very many actors and timers, and when one of them is killed.
 
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "a benchmark prints its progress and its results")]
+
 // Generated code names the public crate, which has the same items.
 extern crate tiebeam_node as tiebeam;
 

@@ -2,6 +2,7 @@
 //!
 //! The cores are processes on loopback. The load runs on an edge node in this process.
 
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "a benchmark prints its progress and its results")]
 #![expect(clippy::disallowed_methods, reason = "a benchmark runs on real time")]
 
 mod events;

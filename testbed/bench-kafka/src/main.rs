@@ -2,6 +2,8 @@
 //!
 //! Cores are processes on loopback, and `client.py` is the client. Each round starts one core, and then three.
 
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "a benchmark prints its progress and its results")]
+
 use std::io::Write;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
