@@ -1,4 +1,6 @@
-//! Tests that requests which an actor polls together keep their order, also beyond the budget of its turn.
+//! Tests that requests which are polled together keep their order, also beyond the budget of a task or a turn.
+
+use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, try_join_all};
@@ -8,7 +10,7 @@ use tiebeam_node::cluster::virtual_actors::{HostingConfig, Kind};
 use tiebeam_node::topics::batch::Record;
 use tiebeam_node::topics::producer::ProducerConfig;
 
-/// More than twice the budget of a turn.
+/// More than twice either budget.
 const REQUESTS: u64 = 300;
 
 /// Runs a future while it starts.
@@ -18,6 +20,8 @@ impl Actor for Runner {
     type Args = BoxFuture<'static, ()>;
 
     async fn init(future: Self::Args, _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+        // The starting task runs the first turn, with its own budget. A worker runs the next one.
+        tiebeam_node::world::sleep(Duration::from_millis(10)).await;
         future.await;
         Ok(Self)
     }
@@ -62,14 +66,26 @@ async fn node_with_one_record() -> Node {
     node
 }
 
-#[tokio::test]
-async fn publications_keep_their_order() {
-    let node = node_with_one_record().await;
+/// Publishes records all at once, and returns their offsets.
+fn publish_together(node: &Node) -> impl Future<Output = Vec<u64>> + use<> {
     let topic = node.handle().topics().typed::<u64>("numbers");
-    let requests = async move {
+    async move {
         let publications = (1..=REQUESTS).map(|number| topic.publish(&number).into_future());
         try_join_all(publications).await.unwrap().iter().map(|position| position.offset.get()).collect()
-    };
+    }
+}
+
+#[tokio::test]
+async fn publications_of_a_task_keep_their_order() {
+    let node = node_with_one_record().await;
+    assert_eq!(publish_together(&node).await, Vec::from_iter(1..=REQUESTS));
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn publications_of_an_actor_keep_their_order() {
+    let node = node_with_one_record().await;
+    let requests = publish_together(&node);
     assert_arrive_in_order(node, requests).await;
 }
 

@@ -241,10 +241,13 @@ impl Topics {
                 }
                 partition = (partition + 1) % partitions.len() as u32;
             };
-            match is_offline {
-                true => postponed.push((number, partition, record)),
-                false => receipts.push((number, producer.send_checked(Some(partition), record).await?)),
+            if is_offline {
+                postponed.push((number, partition, record));
+                continue;
             }
+            // Tokio wakes the futures that its budget has refused in reverse order. A full buffer still makes this wait.
+            let receipt = tokio::task::unconstrained(producer.send_checked(Some(partition), record)).await?;
+            receipts.push((number, receipt));
         }
         for (number, partition, record) in postponed {
             self.until_online(&partitions[partition as usize]).await;
