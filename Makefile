@@ -44,7 +44,7 @@ verify: ## check format, lints, project rules, docs and dependencies; writes not
 	cargo run -q --locked --bin xtask -- lint
 	RUSTDOCFLAGS="-D warnings" cargo doc --features $(DOC_FEATURES) --no-deps --locked
 	@# Rustdoc links only to crates that it has documented before, and `surface` follows those links.
-	rm -r $(TARGET)/doc/tiebeam
+	rm -r "$(TARGET)/doc/tiebeam"
 	RUSTDOCFLAGS="-D warnings" cargo doc --features $(DOC_FEATURES) --no-deps --locked
 	cargo run -q --locked --bin xtask -- surface
 	cargo run -q --locked --bin xtask -- policy

@@ -22,6 +22,7 @@ with_python() {
     return "$status"
 }
 
+echo "install-cargo-tool: installing $name $version" >&2
 with_micromamba || with_python || {
     echo "install-cargo-tool: conda-forge's $name can't be installed, so it is compiled; that takes some minutes" >&2
     cargo install --locked --force --root "$folder" "$name@$version"

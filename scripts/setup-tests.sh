@@ -94,6 +94,8 @@ else
     say "cargo-nextest can't be installed, and no test runs without it" >&2
     exit 1
 fi
+# Otherwise an old one would be refused only after the build.
+report=$(PATH=$PATH:$PWD/target/tools/nextest/bin cargo nextest show-config version 2>&1) || { say "$report" >&2; exit 1; }
 [ "${1:-}" != quick ] || exit 0
 
 if command -v erl >/dev/null || install_packages erlang-base; then

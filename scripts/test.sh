@@ -12,8 +12,8 @@ shift
 
 # These packages need a large library, or enable features that do.
 readonly INTEGRATIONS=(cli docker graph onnx operator rabbitmq schema-registry schemas wasm)
-# No time limit of nextest applies to documentation tests. This one is for all examples of one crate.
-readonly DOC_TESTS_LIMIT=10m
+# No time limit of nextest applies to documentation tests. This one is for all of them together.
+readonly DOC_TESTS_LIMIT=15m
 
 fail() {
     echo "error: $*" >&2
@@ -47,6 +47,8 @@ quick)
     whole) packages=("${whole[@]}") ;;
     *) fail "TEST_BUILD is $TEST_BUILD, and must be light or whole" ;;
     esac
+    # Cargo would add that package to those of the tier.
+    [[ " $* " != *" -p"* && " $* " != *" --package"* ]] || fail "the quick tier takes no package; hint: -E 'package(NAME)'"
     scripts/setup-tests.sh quick
     build "${packages[@]}"
     status=0
@@ -67,12 +69,17 @@ slow)
     scripts/setup-tests.sh
     build "${whole[@]}"
     status=0
-    cargo nextest run --locked --tests "${whole[@]}" --profile tiers --ignore-default-filter -E 'not default()' "$@" || status=$?
     # Options select or configure tests of nextest, which has no documentation tests.
-    if [ $# = 0 ]; then
-        cargo test --locked --doc --no-fail-fast "${whole[@]}" \
-            --config "target.'cfg(unix)'.runner = ['timeout', '--verbose', '$DOC_TESTS_LIMIT']" || status=$?
+    if [ $# != 0 ]; then
+        examples="were skipped, because options were given"
+    elif scripts/time-limit.sh "$DOC_TESTS_LIMIT" cargo test --locked --doc --no-fail-fast "${whole[@]}"; then
+        examples=passed
+    else
+        examples=FAILED
+        status=1
     fi
+    cargo nextest run --locked --tests "${whole[@]}" --profile tiers --ignore-default-filter -E 'not default()' "$@" || status=$?
+    echo "The examples in the documentation $examples."
     exit "$status"
     ;;
 *)
