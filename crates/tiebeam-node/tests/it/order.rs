@@ -63,6 +63,10 @@ async fn node_with_one_record() -> Node {
     let node = Node::in_memory().await.unwrap();
     node.handle().topics().create("numbers", 1).await.unwrap();
     node.handle().topics().publish("numbers", Record::new("0")).await.unwrap();
+    // Renews the cached topic. Publications that each look it up again have no order.
+    node.handle().topics().find_latest("numbers").await.unwrap();
+    // After 250 ms, publications queue for a lock of the cache, which spends budget too.
+    tiebeam_node::world::sleep(Duration::from_millis(300)).await;
     node
 }
 

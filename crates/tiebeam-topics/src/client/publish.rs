@@ -167,8 +167,8 @@ impl Topics {
         records: Vec<(Option<u32>, Record)>,
     ) -> BoxFuture<'a, Result<Vec<Position>, PublishError>> {
         Box::pin(async move {
-            let published = self.check_and_publish(topic, records).await;
-            // Not at the start, where a yield would let later records overtake these.
+            // The budget counts only at the end, since an earlier yield would let later records overtake these.
+            let published = tokio::task::unconstrained(self.check_and_publish(topic, records)).await;
             tiebeam_world::consume_budget().await;
             published
         })
@@ -241,13 +241,10 @@ impl Topics {
                 }
                 partition = (partition + 1) % partitions.len() as u32;
             };
-            if is_offline {
-                postponed.push((number, partition, record));
-                continue;
+            match is_offline {
+                true => postponed.push((number, partition, record)),
+                false => receipts.push((number, producer.send_checked(Some(partition), record).await?)),
             }
-            // Tokio wakes the futures that its budget has refused in reverse order. A full buffer still makes this wait.
-            let receipt = tokio::task::unconstrained(producer.send_checked(Some(partition), record)).await?;
-            receipts.push((number, receipt));
         }
         for (number, partition, record) in postponed {
             self.until_online(&partitions[partition as usize]).await;
