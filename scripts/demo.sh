@@ -29,7 +29,7 @@ if is_newer_than_its_sources "$target/release/tiebeam" && has_demo "$target/rele
 else
     binary=$target/demo/tiebeam-lite
     say "building $binary: the command without its integrations, and optimised only on its hot paths"
-    say "the first build takes DEMO_BUILD on two cores, and the run about a minute"
+    say "the first build takes about 8 minutes on two cores, and the run about a minute"
     cargo build --locked --profile demo -p tiebeam-lite
 fi
 exec "$binary" demo
