@@ -47,6 +47,7 @@ fn proxy_gives_administrators_the_same_access_as_local_clients() {
     node.until("admin connected");
 
     let proxied = crate::site::NodeFile { http: address, ..file.clone() };
+    crate::remote::until_listed_as_ready(&file);
     assert_eq!(proxied.run_ok(&["cluster", "members"]), file.run_ok(&["cluster", "members"]));
     let large = "x".repeat(100_000);
     proxied.run_ok(&["kv", "put", "a", &large]);

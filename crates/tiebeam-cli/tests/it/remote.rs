@@ -38,6 +38,11 @@ fn to_node(site: &Site, to: &str) -> Command {
     tiebeam
 }
 
+/// Waits until the list of members no longer changes. It shows readiness up to a second after `node health` does.
+pub(crate) fn until_listed_as_ready(node: &NodeFile) {
+    crate::deployments::until(|| node.run_ok(&["cluster", "members"]), |members| members.contains("| yes | yes "));
+}
+
 /// Fails if a command asked the node's HTTP address, if an answer were cut, or if a change left no trace in the node's
 /// log.
 #[test]
@@ -50,9 +55,7 @@ fn commands_reach_a_node_without_its_http_address() {
         assert_eq!(code, 0, "{command:?}: {error}");
         out
     };
-    // From then on both answers say that it is ready.
-    let is_ready = |_| file.tiebeam(&["node", "health"]).0 == 0;
-    assert!((0..2_000).any(is_ready), "the node doesn't get ready");
+    until_listed_as_ready(&file);
     assert_eq!(run_remote(&["cluster", "members"]), file.run_ok(&["cluster", "members"]));
     assert!(run_remote(&["node", "health"]).starts_with("node 1 is ready"));
     let identity = site.path("ca/ada.pem").display().to_string();
