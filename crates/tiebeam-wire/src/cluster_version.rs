@@ -18,8 +18,10 @@ impl ClusterVersion {
     pub const V2: Self = Self(2);
     /// The first version that is stored. `docs/protocols.md` lists what it adds.
     pub const V3: Self = Self(3);
+    /// The version whose clusters have an epoch. `docs/protocols.md` lists what else it adds.
+    pub const V4: Self = Self(4);
     /// The newest version that this program supports.
-    pub const NEWEST: Self = Self::V3;
+    pub const NEWEST: Self = Self::V4;
 
     /// Checks that a cluster of this version may use `feature`, which came with version `needed`.
     ///
