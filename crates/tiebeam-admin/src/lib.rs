@@ -22,6 +22,8 @@ mod connections;
 pub mod event_stream;
 mod explain;
 mod health;
+#[doc(hidden)]
+pub mod in_process;
 mod keys;
 mod metrics;
 mod node;

@@ -112,7 +112,7 @@ impl Bound {
     }
 }
 
-fn router(shared: ServerState, operations: Operations, routes: Routes) -> Router {
+pub(crate) fn router(shared: ServerState, operations: Operations, routes: Routes) -> Router {
     operations
         .into_router(&shared)
         .merge(routes.into_router(Arc::clone(&shared.gate)))

@@ -42,3 +42,5 @@ mod writer;
 
 pub use backups::Backups;
 pub use section::BackupSection;
+#[doc(hidden)]
+pub use store::MemoryStore;

@@ -7,6 +7,8 @@ use http::Uri;
 use serde::{Deserialize, Serialize};
 use tiebeam_subsystem::{InvalidValue, Section};
 
+use crate::store::MemoryStore;
+
 /// The shortest time between scheduled backups.
 const INTERVAL_MS_MIN: u64 = 1_000;
 /// The largest number of backups that can be kept by count.
@@ -38,6 +40,10 @@ pub struct BackupSection {
     /// URL of the instance metadata service that gives credentials in the place of a key. Default none: no such service
     /// is ever asked.
     pub metadata_endpoint: String,
+    /// Takes the place of the location in a simulation. No file or variable can set it.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub simulated: Option<MemoryStore>,
 }
 
 impl Default for BackupSection {
@@ -54,6 +60,7 @@ impl Default for BackupSection {
             access_key_id,
             secret_access_key,
             metadata_endpoint,
+            simulated: None,
         }
     }
 }

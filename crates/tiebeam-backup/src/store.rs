@@ -1,5 +1,6 @@
 //! The storage below a repository.
 
+mod memory;
 #[cfg(feature = "object-store")]
 mod objects;
 
@@ -10,6 +11,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use tiebeam_subsystem::backup::BackupError;
 
+pub use self::memory::MemoryStore;
 use crate::section::BackupSection;
 
 /// The largest object that is read; more than any manifest or pack has.
@@ -41,8 +43,15 @@ pub(crate) struct Object {
 }
 
 /// Opens the store that a checked section names.
-#[cfg(feature = "object-store")]
 pub(crate) async fn open(section: &BackupSection) -> Result<Arc<dyn Store>, BackupError> {
+    match &section.simulated {
+        Some(store) => Ok(Arc::new(store.clone())),
+        None => open_location(section).await,
+    }
+}
+
+#[cfg(feature = "object-store")]
+async fn open_location(section: &BackupSection) -> Result<Arc<dyn Store>, BackupError> {
     let section = section.clone();
     let opened = tiebeam_world::blocking(move || objects::Objects::open(&section)).await;
     Ok(Arc::new(opened.map_err(|error| BackupError::failed("repository can't be opened", &error))??))
@@ -50,6 +59,6 @@ pub(crate) async fn open(section: &BackupSection) -> Result<Arc<dyn Store>, Back
 
 /// Refuses, as the check of the section does.
 #[cfg(not(feature = "object-store"))]
-pub(crate) async fn open(_: &BackupSection) -> Result<Arc<dyn Store>, BackupError> {
+async fn open_location(_: &BackupSection) -> Result<Arc<dyn Store>, BackupError> {
     Err(BackupError::Refused("this program was built without the feature `backup`".to_owned()))
 }

@@ -252,6 +252,15 @@ impl Node {
         tiebeam_admin::Source::health(&*self.status)
     }
 
+    /// Returns a client of the node's admin API, for a simulation.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn admin_client(&self) -> tiebeam_admin::in_process::Client {
+        let operations = self.status.subsystems().iter().map(|subsystem| subsystem.operations());
+        let operations = operations.fold(tiebeam_admin::Operations::default(), tiebeam_admin::Operations::merge);
+        tiebeam_admin::in_process::client(self.handle.name(), self.status.clone(), operations)
+    }
+
     /// Returns the node's replicas, for a simulation; `None` on an edge.
     #[doc(hidden)]
     #[must_use]
