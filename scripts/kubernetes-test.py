@@ -106,10 +106,11 @@ class Life:
         kill_when("a core has the new image", lambda: "tiebeam:next" in images(CORES))
         await_reason(CLUSTER)
         require(images() == ["tiebeam:next"] * 4, f"pods have the images {images()}")
-        require(self.service.require("GET", "/api/upgrade")["version"] == 2, "the version was raised without a request")
-        patch(CLUSTER, {"upgrade": {"clusterVersion": 3}})
+        before = self.service.require("GET", "/api/upgrade")
+        require(before["version"] < before["newest"], "the version was raised without a request")
+        patch(CLUSTER, {"upgrade": {"clusterVersion": before["newest"]}})
         await_reason(CLUSTER)
-        require(self.service.require("GET", "/api/upgrade")["version"] == 3, "the version wasn't raised")
+        require(self.service.require("GET", "/api/upgrade")["version"] == before["newest"], "the version wasn't raised")
 
     def roll_back_an_image_that_cores_refuse(self) -> None:
         """Since the version was raised, the previous program refuses the directory of a core."""

@@ -32,6 +32,9 @@ def replicas_are_equal(nodes: CoreNodes) -> bool:
 def upgrade(nodes: CoreNodes, old: str, new: str) -> None:
     nodes.start(*CORES, program=old)
     ledger = Ledger(nodes, partitions=3)
+    status, view = nodes.ask(1, "GET", "/api/upgrade")
+    # A release that lacks this route has version 2.
+    old_version = view["version"] if status == 200 else 2
 
     replace(nodes, (1, 2), new)
     status, refusal = nodes.ask(1, "POST", "/api/upgrade/finalize")
@@ -40,7 +43,7 @@ def upgrade(nodes: CoreNodes, old: str, new: str) -> None:
     replace(nodes, (1, 2), old)
     print("both went back")
     replace(nodes, CORES, new)
-    assert nodes.ask(1, "GET", "/api/upgrade")[1]["version"] == 2
+    assert nodes.ask(1, "GET", "/api/upgrade")[1]["version"] == old_version
     subprocess.run([new, "upgrade", "finalize", "--node", f"127.0.0.1:{nodes.ports[2]}"], check=True)
     time.sleep(3)
 
