@@ -18,6 +18,7 @@ pub mod gather;
 mod orchestrator_client;
 mod replicas;
 mod section;
+mod stuck_starts;
 mod subsystem;
 mod subtree;
 mod task;

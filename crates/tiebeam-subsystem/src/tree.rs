@@ -2,11 +2,12 @@ use std::pin::pin;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use futures::future::select;
+use futures::future::{join, select};
 use tiebeam_actor::{ChildStatus, ExitReason, Pid, Strategy, System};
 use tiebeam_metrics::Scrape;
 use tiebeam_world::{TaskGuard, lock};
 
+use crate::stuck_starts;
 use crate::subtree::Subtree;
 use crate::unready::Unready;
 
@@ -72,7 +73,7 @@ pub struct Tree {
     system: System,
     root: Subtree,
     branches: [Subtree; Branch::ALL.len()],
-    /// Restarts the root supervisor.
+    /// Restarts the root supervisor, and interrupts starts that hang.
     restarter: Mutex<Option<TaskGuard>>,
 }
 
@@ -100,7 +101,11 @@ impl Tree {
         }
         let root = self.root.start(self.system.starter().named(ROOT_NAME)).await?;
         let restart = restart_root(self.root.clone(), self.system.clone(), root.pid());
-        *lock(&self.restarter) = Some(tiebeam_world::spawn("node.root", restart).into_guard());
+        let interrupt = stuck_starts::interrupt(self.root.clone(), self.system.clone());
+        let watch = async move {
+            join(restart, interrupt).await;
+        };
+        *lock(&self.restarter) = Some(tiebeam_world::spawn("node.root", watch).into_guard());
         Ok(())
     }
 

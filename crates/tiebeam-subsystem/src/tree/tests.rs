@@ -171,6 +171,27 @@ async fn start_that_hangs_is_reported_and_does_not_prevent_the_stop() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn start_that_hangs_is_interrupted_only_when_a_sibling_waits_for_its_restart() {
+    let (tree, system, events) = tree();
+    let apps = tree.branch(Branch::Apps).child(events.task("first")).child(slow(3_600, 0, &events));
+    tree.start().await.unwrap();
+    assert_eq!(events.take().await, ["+first", "+slow"]);
+    let kill = |index: usize| match apps.children(&system)[index].info.state {
+        ChildState::Running(pid) => system.exit(pid, ExitReason::Kill),
+        state => panic!("child {index} is {state:?}"),
+    };
+    kill(1);
+    tiebeam_world::sleep(Duration::from_secs(600)).await;
+    assert_eq!(apps.children(&system)[1].restarts, 1, "it delays nobody");
+
+    kill(0);
+    tiebeam_world::sleep(Duration::from_secs(70)).await;
+    assert_eq!(events.take().await, ["-first", "+first"]);
+    tiebeam_world::sleep(Duration::from_secs(3_600)).await;
+    assert_eq!(events.take().await, ["+slow"], "its start was tried again");
+}
+
+#[tokio::test(start_paused = true)]
 async fn slow_child_is_added_and_ends_before_its_successor_starts_and_before_the_stop_returns() {
     let (tree, system, events) = tree();
     let apps = tree.branch(Branch::Apps).child(ChildSpec::actor::<Agent<u8>>("stock", 0));
