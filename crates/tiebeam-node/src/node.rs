@@ -120,7 +120,7 @@ impl Node {
         }
         let credentials = certificates::credentials(&config)?;
         let https = Https::load(&config)?;
-        tiebeam_metrics::PROGRAM.install();
+        crate::program_metrics::collect_metrics();
         // These checks have no lasting effect, so they come before the first write.
         let connections_max = process::http_connections_max(process::raise_open_files_max());
         let http = Bound::bind(config.listen.http).await?.connections_max(connections_max);

@@ -418,7 +418,7 @@ pub use tiebeam_node as node;
 #[doc(inline)]
 pub use tiebeam_node::{
     AdminConnectorError, AppError, Application, Client, EmbeddedError, Handle, Node, Program, ProgramError,
-    ReloadError, StartError, TopicAccess, telemetry,
+    ReloadError, StartError, TopicAccess, collect_metrics, telemetry,
 };
 #[cfg(feature = "node")]
 #[doc(no_inline)]

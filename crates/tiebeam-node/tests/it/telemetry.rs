@@ -10,7 +10,7 @@ use tiebeam_node::telemetry::{MetricFunction, MetricQuery};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metrics_of_the_program_are_sampled() {
     // Recording before the start spares the wait for the second sample.
-    tiebeam_metrics::PROGRAM.install();
+    tiebeam_node::collect_metrics();
     counter!("sold_total", "shop" => "Graz, \"Süd\"").increment(5);
     counter!("sold_total", "shop" => "Linz").increment(2);
     histogram!("sale_seconds").record(0.7);
