@@ -44,7 +44,7 @@ const BUSY_INTERVAL: Duration = Duration::from_secs(2);
 /// The time between two reconciliations otherwise. Changes of specs and pods cause one at once.
 const IDLE_INTERVAL: Duration = Duration::from_secs(15);
 
-/// Reconciles all clusters and pools for ever.
+/// Reconciles all clusters and pools, until a controller stalls.
 pub(crate) async fn run(context: &Arc<Context>) {
     let of_pool = |pool: TiebeamPool| Some(ObjectRef::new(&pool.spec.cluster).within(&pool.namespace()?));
     let clusters = controller::of(context).watches(context.watched(), watcher::Config::default(), of_pool);
@@ -53,10 +53,10 @@ pub(crate) async fn run(context: &Arc<Context>) {
     let clusters = watch::<PersistentVolumeClaim>(clusters, context);
     let for_cluster = |cluster, context: Arc<Context>| async move { reconcile(&cluster, &context).await }.boxed();
     let for_pool = |pool, context: Arc<Context>| async move { check_pool(&pool, &context).await }.boxed();
-    tokio::join!(
-        Box::pin(controller::run(clusters, context, for_cluster)),
-        Box::pin(controller::run(controller::of(context), context, for_pool)),
-    );
+    tokio::select! {
+        () = Box::pin(controller::run(clusters, context, for_cluster)) => {}
+        () = Box::pin(controller::run(controller::of(context), context, for_pool)) => {}
+    }
 }
 
 /// Reconciles a cluster whenever one of its objects of this kind changes.

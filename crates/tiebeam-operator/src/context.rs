@@ -44,7 +44,7 @@ impl<K> Object for K where
 
 /// The operator's access to Kubernetes and to the clusters.
 pub(crate) struct Context {
-    client: kube::Client,
+    pub(crate) client: kube::Client,
     /// The only namespace that is watched; none for all.
     namespace: Option<String>,
     recorder: Recorder,

@@ -5,14 +5,19 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
+use kube::api::ListParams;
 use kube::runtime::controller::{self, Action, Controller};
 use kube::runtime::watcher;
 
 use crate::context::{Context, Object, key};
 use crate::error::{Error, Result};
+use crate::installations;
+use crate::stall::Progress;
 
 /// The time after which a reconciliation that failed is repeated.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// The time between two checks whether a namespace still has an operator of its own.
+const STANDBY_INTERVAL: Duration = Duration::from_secs(60);
 /// The longest time of a reconciliation. One that takes longer waits for a connection that is dead.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -22,7 +27,8 @@ pub(crate) fn of<K: Object + Send + Sync + 'static>(context: &Context) -> Contro
     Controller::new(context.watched(), watcher::Config::default()).with_config(config)
 }
 
-/// Runs `reconcile` for ever. It returns the time until its next run.
+/// Runs `reconcile`, which returns the time until its next run. Returns if the controller stalls; the operator must end
+/// then, so that another one takes over.
 pub(crate) async fn run<K: Object + Send + Sync + 'static>(
     controller: Controller<K>,
     context: &Arc<Context>,
@@ -35,6 +41,11 @@ pub(crate) async fn run<K: Object + Send + Sync + 'static>(
             let api = context.api::<K>(&namespace);
             let shared = Arc::clone(&context);
             let work = async move {
+                if installations::has_another(&shared.client, &namespace).await? {
+                    tracing::info!(namespace, name, "resource is left to the operator of its own namespace");
+                    shared.metrics.set_ready(key(&*cached), None);
+                    return Ok(STANDBY_INTERVAL);
+                }
                 // The cache may lack the status that the last run has written.
                 let Some(resource) = api.get_opt(&name).await? else { return Ok(RETRY_INTERVAL) };
                 reconcile(resource, shared).await
@@ -45,11 +56,16 @@ pub(crate) async fn run<K: Object + Send + Sync + 'static>(
             result.map(Action::requeue)
         }
     };
-    let mut results =
-        controller.run(reconcile, |_, _, _| Action::requeue(RETRY_INTERVAL), Arc::clone(context)).boxed_local();
+    let progress = Progress::default();
+    let has_resources = async || {
+        let first = context.watched::<K>().list_metadata(&ListParams::default().limit(1)).await;
+        first.is_ok_and(|list| !list.items.is_empty())
+    };
+    let results = controller.run(reconcile, |_, _, _| Action::requeue(RETRY_INTERVAL), Arc::clone(context));
+    let mut results = results.take_until(progress.stalled(has_resources)).boxed_local();
     while let Some(result) = results.next().await {
         match result {
-            Ok(_) => {}
+            Ok(_) => progress.record(),
             // Each reconciliation schedules another, which finds that the resource is gone.
             Err(controller::Error::ObjectNotFound(gone)) => {
                 let (kind, namespace) = (K::kind(&()).into_owned(), gone.namespace.clone().unwrap_or_default());
@@ -59,6 +75,7 @@ pub(crate) async fn run<K: Object + Send + Sync + 'static>(
                 context.metrics.set_ready([kind, namespace, gone.name.clone()], None);
             }
             Err(controller::Error::ReconcilerFailed(error, resource)) => {
+                progress.record();
                 tracing::warn!(%resource, %error, "reconciliation failed, trying again");
             }
             Err(error) => {
@@ -66,4 +83,5 @@ pub(crate) async fn run<K: Object + Send + Sync + 'static>(
             }
         }
     }
+    tracing::error!(kind = %K::kind(&()), "resources exist, but none has been reconciled for minutes");
 }

@@ -58,14 +58,14 @@ struct Target<'a> {
     name: String,
 }
 
-/// Reconciles all such resources for ever.
+/// Reconciles all such resources, until a controller stalls.
 pub(crate) async fn run(context: &Arc<Context>) {
-    tokio::join!(
-        run_kind::<TiebeamTopic>(context),
-        run_kind::<TiebeamWorkflow>(context),
-        run_kind::<TiebeamUser>(context),
-        run_kind::<TiebeamBackup>(context),
-    );
+    tokio::select! {
+        () = run_kind::<TiebeamTopic>(context) => {}
+        () = run_kind::<TiebeamWorkflow>(context) => {}
+        () = run_kind::<TiebeamUser>(context) => {}
+        () = run_kind::<TiebeamBackup>(context) => {}
+    }
 }
 
 async fn run_kind<K: Declared>(context: &Arc<Context>) {

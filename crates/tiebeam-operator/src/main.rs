@@ -14,10 +14,12 @@ mod controller;
 mod declared;
 mod election;
 mod error;
+mod installations;
 mod json;
 mod metrics;
 mod resource;
 mod secret;
+mod stall;
 
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -97,7 +99,8 @@ async fn run(Options { all_namespaces, listen, pod }: Options) -> Result<(), Str
     let context = Arc::new(Context::new(client, namespace, &pod, metrics));
     // Dropping the controllers cancels their reconciliations.
     tokio::select! {
-        _ = futures::future::join(cluster::run(&context), declared::run(&context)) => return Err("watches have ended".to_owned()),
+        () = cluster::run(&context) => return Err("clusters are no longer reconciled".to_owned()),
+        () = declared::run(&context) => return Err("declared objects are no longer reconciled".to_owned()),
         () = election.lost(confirmed) => return Err("this operator no longer leads, or can't confirm that it does".to_owned()),
         _ = terminate.recv() => {}
     }
