@@ -33,6 +33,7 @@ MUTATIONS = [
     ("grant-twice", "a singleton's lease is granted to two nodes", "tiebeam-cluster", "resource_has_one_holder_at_a_time_and_its_fences_grow"),
     ("lose-monitor", "an actor's end isn't reported to those who monitor it", "tiebeam-actor", "several_monitors_of_a_pair_fire_each_once"),
     ("start-twice", "a workflow is started again under the same id", "tiebeam-workflow", "outcome_is_exact_although_leaders_die"),
+    ("forget-signals", "a retried workflow has lost its unread signals", "tiebeam-workflow", "unread_signals_are_shown_after_the_end_and_return_with_a_retry_or_a_redrive"),
     ("sleep-on-report", "a workflow falls asleep with a worker's report unread", "tiebeam-sim", "whole_nodes_keep_their_records_and_end_their_workflows"),
     ("reply-before-commit", "a durable actor answers before its commit", "tiebeam", "call_is_not_answered_without_a_majority_to_commit_it"),
     ("forget-reply", "a repeated call of a durable actor runs again", "tiebeam", "repeated_request_gets_the_first_answer_also_after_a_restart"),

@@ -73,6 +73,9 @@ impl ChildWorkflow {
                         Err(error @ StartDeployedError::NotDeployed { .. }) => {
                             return Err(ChildError::NotDeployed(error.to_string()));
                         }
+                        Err(error @ StartDeployedError::Refused { refusal: Refusal::IdTaken { .. }, .. }) => {
+                            return Err(ChildError::IdTaken(error.to_string()));
+                        }
                         Err(error) => return Err(ChildError::Refused(error.to_string())),
                     }
                 }
@@ -93,6 +96,8 @@ impl ChildWorkflow {
 pub(crate) enum ChildError {
     #[error("{0}")]
     NotDeployed(String),
+    #[error("{0}")]
+    IdTaken(String),
     #[error("{0}")]
     Refused(String),
 }

@@ -4,11 +4,13 @@ mod bulk;
 mod check;
 mod deploy;
 mod executions;
+mod existing;
 mod failure;
 mod fork;
 mod inspect;
 mod operate;
 mod search;
+mod signals;
 mod tasks;
 mod transfer;
 
@@ -17,6 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::future::{join_all, try_join_all};
 use tiebeam_log::{COMMAND_BYTES_MAX, Client, ClientError, Route};
@@ -38,6 +41,9 @@ use crate::limits::{BATCH_BYTES_MAX, BATCH_COMMANDS_MAX, PARTITIONS};
 use crate::log_client::LogClient;
 use crate::query::{Answer, Counts, InstanceView, Query, Status};
 
+/// The maximum number of existing instances that a batch of starts reads from one partition at once.
+const CHECKS_MAX: usize = 16;
+
 /// Returns the partition of an instance: the CRC-32C of its id modulo [`PARTITIONS`]. This must never change.
 #[must_use]
 pub fn partition_of(id: &str) -> u32 {
@@ -47,7 +53,8 @@ pub fn partition_of(id: &str) -> u32 {
 /// An instance to start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewInstance {
-    /// The id of the instance, unique in the cluster. Starting an existing id changes nothing.
+    /// The id of the instance, unique in the cluster. Starting an existing id changes nothing, and is refused if
+    /// that instance runs another workflow.
     pub id: String,
     /// The name under which the workflow code is registered.
     pub definition: String,
@@ -304,6 +311,7 @@ impl Workflows {
         let mut results = Vec::with_capacity(items.len());
         for chunk in chunks(items) {
             let ids: Vec<(usize, String)> = chunk.iter().map(|(at, new)| (*at, new.id.clone())).collect();
+            let definitions: Vec<String> = chunk.iter().map(|(_, new)| new.definition.clone()).collect();
             let reply = async {
                 let at_ms = self.timestamp_ms(partition).await?.max(earliest_ms);
                 let commands = chunk.into_iter().map(|(_, NewInstance { id, definition, input })| {
@@ -313,8 +321,12 @@ impl Workflows {
             };
             match reply.await {
                 Ok(Reply::Batch(replies)) if replies.len() == ids.len() => {
-                    let each = ids.into_iter().zip(replies);
-                    results.extend(each.map(|((at, id), reply)| (at, started(id, reply))));
+                    let each = ids.into_iter().zip(definitions).zip(replies);
+                    let checks = futures::stream::iter(each).map(|(((at, id), definition), reply)| async move {
+                        let checked = self.check_existing(&id, &definition, 0, reply).await;
+                        (at, started(id, checked))
+                    });
+                    results.extend(checks.buffered(CHECKS_MAX).collect::<Vec<_>>().await);
                 }
                 Ok(Reply::Refused(refusal)) => {
                     let refused = |(at, id)| (at, Err(StartError::Refused { id, refusal: refusal.clone() }));
@@ -366,12 +378,16 @@ impl Workflows {
 
     /// Returns whether the cluster has version 3. `partition` is for the error.
     async fn is_upgraded(&self, partition: u32) -> Result<bool, WorkflowsError> {
+        Ok(self.cluster_version(partition).await? >= ClusterVersion::V3)
+    }
+
+    /// Returns the version of the cluster. `partition` is for the error.
+    async fn cluster_version(&self, partition: u32) -> Result<ClusterVersion, WorkflowsError> {
         let (group, began) = (self.routes[partition as usize].group, tiebeam_world::now());
-        let version = self.client.cluster_version(self.timeout).await.map_err(|error| {
+        self.client.cluster_version(self.timeout).await.map_err(|error| {
             let source = ClientError { group, waited: tiebeam_world::now().since(began), last: error.to_string() };
             WorkflowsError::Client { partition, source }
-        })?;
-        Ok(version >= ClusterVersion::V3)
+        })
     }
 
     /// As [`Workflows::query_partition`], but waits up to about `timeout` until there is an answer. Returns `None` if
@@ -406,8 +422,8 @@ impl Workflows {
     }
 }
 
-fn started(id: String, reply: Reply) -> Result<Started, StartError> {
-    match reply {
+fn started(id: String, reply: Result<Reply, WorkflowsError>) -> Result<Started, StartError> {
+    match reply.map_err(|error| StartError::Unknown { id: id.clone(), reason: error_chain(&error) })? {
         Reply::Started => Ok(Started::Now),
         Reply::AlreadyStarted { status } => Ok(Started::Before(status)),
         Reply::Refused(refusal) => Err(StartError::Refused { id, refusal }),

@@ -490,6 +490,23 @@ pub enum Refusal {
     /// The operation is too new for the cluster's version.
     #[error("this needs cluster version 3; hint: run tiebeam upgrade finalize")]
     NeedsUpgrade,
+    /// The operation is too new for a cluster of version 3.
+    #[error("this needs cluster version 4; hint: run tiebeam upgrade finalize")]
+    NeedsVersion4,
+    /// The idempotency key of a signal was used with another payload. From cluster version 4 on.
+    #[error("it has had a signal of this name with the same idempotency key and another payload")]
+    KeyReused,
+    /// An instance of another workflow has the id.
+    #[error(
+        "the id belongs to an instance of the {} {definition:?}; hint: all workflows share their ids, so choose another",
+        if *is_code { "workflow code" } else { "definition" }
+    )]
+    IdTaken {
+        /// The name of that workflow.
+        definition: String,
+        /// Whether it is code, which may have the same name as a deployed definition.
+        is_code: bool,
+    },
 }
 
 impl Refusal {

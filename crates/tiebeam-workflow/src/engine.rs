@@ -25,6 +25,7 @@ mod recorder;
 mod remote;
 mod stuck;
 mod supervisor;
+mod unreadable;
 
 use std::fmt;
 use std::sync::Arc;

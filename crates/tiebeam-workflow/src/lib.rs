@@ -45,6 +45,7 @@ mod replica;
 mod retention;
 mod retry;
 mod search;
+mod signal;
 mod single_task;
 mod statistics;
 mod task;
@@ -87,6 +88,9 @@ pub use replay::{ReplayMismatch, ReplayReport};
 pub use retention::{Retention, RetentionRules, RetentionSource};
 pub use retry::{AttemptError, Permanent, Retry, StepError, WorkflowError};
 pub use search::{Attributes, Found, JOURNAL_ATTRIBUTE, Search};
+#[doc(hidden)]
+pub use signal::UnreadCounts;
+pub use signal::UnreadSignal;
 pub use statistics::{DefinitionStatistics, Durations, HourStatistics, Statistics};
 pub use task::{
     AWS_ARN_PREFIX, HTTP_INVOKE, HTTP_INVOKE_WITH_TOKEN, TaskCall, TaskError, TaskRunner, durable_method,

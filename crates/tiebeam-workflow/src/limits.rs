@@ -81,11 +81,16 @@ pub const VERSIONS_MAX: usize = 100;
 /// leave the memory, the oldest ones first but never the newest of a name; if that is not enough, the definition is refused.
 pub const DEFINITIONS_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Maximum number of messages that wait for one instance. If exceeded: another one is refused.
+/// Maximum number of signals that wait for one instance, and of results of its tasks. If exceeded: another one is
+/// refused, except for the first signal of a name that the instance waits for. Before cluster version 4, all messages
+/// count together.
 pub const INBOX_MESSAGES_MAX: usize = 1_000;
 
-/// Largest size of all messages that wait for one instance, in bytes. If exceeded: another one is refused.
+/// Largest size of the messages that count towards [`INBOX_MESSAGES_MAX`], in bytes. If exceeded: as there.
 pub const INBOX_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// Longest idempotency key of a signal, in bytes. If exceeded: the signal is refused.
+pub const SIGNAL_KEY_BYTES_MAX: usize = 1024;
 
 /// Longest cause of a failed task, in bytes. If exceeded: it is truncated at a character boundary.
 pub const CAUSE_BYTES_MAX: usize = 32 * 1024;

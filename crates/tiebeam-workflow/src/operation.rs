@@ -1,4 +1,4 @@
-//! The commands of cluster version 3. The first one in a partition's log moves its instances to the state store.
+//! The commands of cluster versions 3 and 4. The first one in a partition's log moves its instances to the state store.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -9,6 +9,10 @@ use crate::search::Attributes;
 
 /// First byte of a list of operations in the log.
 pub(crate) const OPERATIONS_VERSION: u8 = 4;
+
+/// First byte of such a list that needs cluster version 4. The first one in its log gives a partition the rules of that
+/// version, for all commands.
+pub(crate) const V4_OPERATIONS_VERSION: u8 = 7;
 
 /// A command to a partition, whose answer is a [`Reply`](crate::Reply). The order of variants and fields is part of the
 /// format.
@@ -35,16 +39,38 @@ pub(crate) enum Operation {
         fork: Fork,
         attributes: Attributes,
     },
+    /// Sends a signal, unless the instance has had one with this name and idempotency key.
+    Signal {
+        id: String,
+        message_id: u64,
+        name: String,
+        payload: Bytes,
+        key: String,
+    },
 }
 
 impl Operation {
     /// Encodes operations for one log entry. Their reply is a [`Reply::Batch`](crate::Reply::Batch).
     pub(crate) fn encode_all(operations: &[Self]) -> Bytes {
+        if operations.iter().any(Self::needs_version_4) {
+            return Self::encode_for_version_4(operations);
+        }
         codec::encode(OPERATIONS_VERSION, operations).into()
     }
 
+    /// As [`Operation::encode_all`], for an entry that needs cluster version 4 whatever it contains.
+    pub(crate) fn encode_for_version_4(operations: &[Self]) -> Bytes {
+        codec::encode(V4_OPERATIONS_VERSION, operations).into()
+    }
+
     pub(crate) fn decode_all(bytes: &[u8]) -> Result<Vec<Self>, DecodeError> {
-        codec::decode(OPERATIONS_VERSION, bytes)
+        let is_v4 = bytes.first() == Some(&V4_OPERATIONS_VERSION);
+        codec::decode(if is_v4 { V4_OPERATIONS_VERSION } else { OPERATIONS_VERSION }, bytes)
+    }
+
+    /// Returns whether the replicas of cluster version 3 don't know the operation.
+    pub(crate) const fn needs_version_4(&self) -> bool {
+        matches!(self, Self::Signal { .. })
     }
 
     /// Returns the id of the instance that this starts, if it starts one.
@@ -52,7 +78,7 @@ impl Operation {
         match self {
             Self::Command(command) => command.started_id(),
             Self::Start { start, .. } | Self::Fork { fork: Fork { start, .. }, .. } => Some(&start.id),
-            Self::SetAttributes { .. } | Self::Redrive { .. } => None,
+            Self::SetAttributes { .. } | Self::Redrive { .. } | Self::Signal { .. } => None,
         }
     }
 
@@ -68,6 +94,7 @@ impl Operation {
                 start.input.len() + events.iter().map(|of| of.event.approximate_bytes()).sum::<usize>() + of(attributes)
             }
             Self::Redrive { id, token, .. } => id.len() + token.len(),
+            Self::Signal { id, name, payload, key, .. } => id.len() + name.len() + payload.len() + key.len(),
         }
     }
 }

@@ -30,6 +30,7 @@ mod restoration;
 mod retention;
 mod rows;
 mod search;
+mod signals;
 mod snapshot;
 mod state_machine;
 mod timers;
@@ -65,6 +66,7 @@ use crate::limits::{
 use crate::operation::Operation;
 use crate::query::{Counts, Status};
 use crate::search::{Attributes, JOURNAL_ATTRIBUTE, LARGE};
+use crate::signal::UnreadCounts;
 use crate::waiting::EngineSlot;
 
 /// The maximum number of instances that one command wakes from cluster version 3 on, so that it takes little time.
@@ -88,6 +90,9 @@ pub struct Partition {
     messages: u64,
     counts: Counts,
     restoration: Restoration,
+    /// Whether the log has had an entry of cluster version 4.
+    has_version_4: bool,
+    unread: UnreadCounts,
     /// The keys of the instances that the last command has ended or made stuck, for queries that wait. This and the
     /// rest aren't replicated.
     ended: Vec<u32>,
@@ -181,6 +186,9 @@ impl Partition {
             Operation::Fork { fork, attributes } => self.fork(fork, attributes),
             Operation::SetAttributes { id, attributes } => self.set_attributes(&id, attributes),
             Operation::Redrive { id, token, at_ms } => self.redrive(&id, token, at_ms),
+            Operation::Signal { id, message_id, name, payload, key } => {
+                self.signal_once(&id, message_id, name, payload, &key)
+            }
         };
         self.instances.settle();
         reply
@@ -250,6 +258,7 @@ impl Partition {
             return reply;
         }
         let Append { id, term, node, at_ms, events, received, sleep, .. } = append;
+        self.count_dropped_signals(&id, &events);
         let (has_slept, is_stored) = (self.instances.wake(&id), self.instances.is_stored());
         let Some(instance) = self.instances.get_mut(&id) else { return Reply::Unknown };
         if has_slept {
@@ -362,6 +371,7 @@ impl Partition {
         self.run_queue.remove(&instance.queue_number);
         self.open_tasks.remove_all(id, instance);
         if instance.status != Status::Stuck {
+            self.keep_signals(id);
             self.instances.finish(id);
         }
     }
@@ -375,6 +385,11 @@ impl Partition {
     /// Returns whether the instances have moved to the state store.
     pub(crate) const fn is_stored(&self) -> bool {
         self.instances.is_stored()
+    }
+
+    /// Returns whether the partition has the rules and formats of cluster version 4.
+    pub(crate) const fn has_version_4(&self) -> bool {
+        self.has_version_4
     }
 
     /// Returns the counts of the partition.

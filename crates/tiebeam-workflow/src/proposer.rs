@@ -189,6 +189,9 @@ fn batch(pending: &mut VecDeque<Queued>) -> (Vec<Operation>, Vec<oneshot::Sender
 
 /// Encodes the commands of an entry as earlier releases do, unless one is newer or the partition is to be upgraded.
 fn encode<R: Replica>(replica: &R, operations: Vec<Operation>) -> Bytes {
+    if replica.cluster_version() >= ClusterVersion::V4 && !replica.read(Partition::has_version_4) {
+        return Operation::encode_for_version_4(&operations);
+    }
     let upgrades = replica.cluster_version() >= ClusterVersion::V3 && !replica.read(Partition::is_stored);
     if upgrades || operations.iter().any(|operation| !matches!(operation, Operation::Command(_))) {
         return Operation::encode_all(&operations);

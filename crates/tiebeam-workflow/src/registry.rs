@@ -21,6 +21,8 @@ type Definition = Arc<dyn Fn(Wf, Bytes) -> RunFuture + Send + Sync>;
 #[derive(Clone, Default)]
 pub struct Registry {
     definitions: BTreeMap<String, Definition>,
+    /// The first name that was registered twice.
+    duplicate: Option<String>,
     task_runner: Option<Arc<dyn TaskRunner>>,
     bound_runner: Option<Arc<dyn BoundRunner>>,
     graph_runner: Option<Arc<dyn TaskRunner>>,
@@ -46,7 +48,8 @@ impl Registry {
         Self::default()
     }
 
-    /// Registers `code` as `name`, in place of an earlier one.
+    /// Registers `code` as `name`. A node refuses to start if a name is registered twice; a
+    /// [`TestKit`](crate::TestKit) runs the later code, which may be a mock.
     ///
     /// The code may depend only on its input and on the results of its steps: it runs again from its beginning whenever
     /// another node takes over, and must then ask for the same steps. Clocks, random numbers and all effects belong in
@@ -56,14 +59,27 @@ impl Registry {
         C: Fn(Wf, Bytes) -> F + Send + Sync + 'static,
         F: Future<Output = Result<Bytes, WorkflowError>> + Send + 'static,
     {
-        self.definitions.insert(name.into(), Arc::new(move |wf, input| Box::pin(code(wf, input))));
+        self.insert(name.into(), Arc::new(move |wf, input| Box::pin(code(wf, input))));
     }
 
-    /// Registers a function with the attribute `#[workflow]`, in place of earlier code of that name: `add(PAYMENT)`, or
+    /// Registers a function with the attribute `#[workflow]`, as [`Registry::register`] does: `add(PAYMENT)`, or
     /// `add(ORDER.with_context(shop))`.
     pub fn add(&mut self, workflow: impl Into<WorkflowCode>) {
         let workflow = workflow.into();
-        self.definitions.insert(workflow.name().to_owned(), workflow.code);
+        self.insert(workflow.name().to_owned(), workflow.code);
+    }
+
+    fn insert(&mut self, name: String, code: Definition) {
+        if self.definitions.insert(name.clone(), code).is_some() {
+            self.duplicate.get_or_insert(name);
+        }
+    }
+
+    /// Returns a name that was registered twice, if there is one.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn duplicate(&self) -> Option<&str> {
+        self.duplicate.as_deref()
     }
 
     /// As [`Registry::add`], but returns the registry.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use tiebeam_wire::codec::{self, DecodeError};
 
 use crate::query::{InstanceDetails, InstanceFilter, Status};
+use crate::signal::UnreadSignal;
 use crate::statistics::Statistics;
 use crate::waiting::Waiting;
 
@@ -61,6 +62,8 @@ pub(crate) enum IndexQuery {
     Attributes { id: String },
     Statistics,
     Waiting { id: String },
+    // Needs cluster version 4.
+    Signals { id: String },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,6 +78,7 @@ pub(crate) enum IndexAnswer {
     /// The replica can't read its rows.
     Refused(String),
     Waiting(Waiting),
+    Signals(Option<Vec<UnreadSignal>>),
 }
 
 impl Default for Search {

@@ -31,6 +31,10 @@ pub use self::step::{Step, StepCall};
 pub(crate) use self::wait::query_result_step;
 use crate::retry::{Retry, StepError, WorkflowError};
 
+/// How the error begins with which code fails an instance whose input it can't read. Leaders recognise this text in the
+/// records of all releases.
+pub(crate) const UNREADABLE_INPUT_PREFIX: &str = "input doesn't fit workflow ";
+
 /// The context of a running workflow. Code must have all its effects in steps, which survive the loss of a node.
 ///
 /// Effects happen **at least once**: if a node dies before the outcome of an attempt is recorded, the next node repeats

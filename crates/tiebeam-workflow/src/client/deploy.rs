@@ -235,7 +235,7 @@ impl Workflows {
     /// newest one. `input` is JSON text; an empty input counts as an empty object.
     ///
     /// Idempotent: an instance of that id is started at most once, however often this is called. Returns the version as
-    /// well.
+    /// well. An id that an instance of another workflow has is refused.
     ///
     /// # Errors
     /// [`StartDeployedError`]; only [`StartDeployedError::Workflows`] is worth another try.
@@ -308,7 +308,7 @@ impl Workflows {
                     other => other,
                 };
             }
-            match reply {
+            match self.check_existing(id, name, version, reply).await? {
                 Reply::Started => Ok((Started::Now, version)),
                 Reply::AlreadyStarted { status } => Ok((Started::Before(status), version)),
                 Reply::Refused(refusal) => Err(StartDeployedError::Refused { id: id.to_owned(), refusal }),

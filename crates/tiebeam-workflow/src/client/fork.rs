@@ -133,7 +133,7 @@ impl Workflows {
                 self.propose(partition, &Command::CopyDefinition(definition)).await?;
                 reply = self.operate(partition, operation).await?;
             }
-            match reply {
+            match self.check_existing(new_id, &details.view.definition, details.version, reply).await? {
                 Reply::Started => Ok(Started::Now),
                 Reply::AlreadyStarted { status } => Ok(Started::Before(status)),
                 Reply::Refused(refusal) => Err(ForkError::Refused { id: new_id.to_owned(), refusal }),

@@ -1,6 +1,7 @@
 //! Finds instances, and sets the attributes by which they are found.
 
 use futures::future::{BoxFuture, try_join_all};
+use tiebeam_wire::ClusterVersion;
 
 use super::operate::reply_error;
 use super::{OperateError, Workflows, WorkflowsError, partition_of};
@@ -136,7 +137,11 @@ impl Workflows {
             if let Some(commands) = all.iter().map(command).collect() {
                 return self.propose(partition, &Command::Batch(commands)).await;
             }
-            if !self.is_upgraded(partition).await? {
+            let version = self.cluster_version(partition).await?;
+            if version < ClusterVersion::V4 && all.iter().any(Operation::needs_version_4) {
+                return Ok(Reply::Refused(Refusal::NeedsVersion4));
+            }
+            if version < ClusterVersion::V3 {
                 return Ok(Reply::Refused(Refusal::NeedsUpgrade));
             }
             self.propose_encoded(partition, Operation::encode_all(&all)).await
@@ -165,13 +170,13 @@ impl Workflows {
         Ok(recent.map(|details| Found { details, attributes: Attributes::new() }).collect())
     }
 
-    async fn query_index(&self, partition: u32, query: IndexQuery) -> Result<IndexAnswer, WorkflowsError> {
+    pub(super) async fn query_index(&self, partition: u32, query: IndexQuery) -> Result<IndexAnswer, WorkflowsError> {
         let answer = self.client.query(&self.routes[partition as usize], &query.encode(), self.timeout).await;
         let answer = answer.map_err(|source| WorkflowsError::from_client(partition, source))?;
         IndexAnswer::decode(&answer).map_err(|source| WorkflowsError::Decode { partition, source })
     }
 }
 
-fn unexpected(partition: u32, answer: &IndexAnswer) -> WorkflowsError {
+pub(super) fn unexpected(partition: u32, answer: &IndexAnswer) -> WorkflowsError {
     WorkflowsError::Unexpected { partition, answer: format!("{answer:?}") }
 }

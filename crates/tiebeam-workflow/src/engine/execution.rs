@@ -10,7 +10,7 @@ mod deadlines;
 mod full_journal;
 mod reports;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tiebeam_states::definition::StateMachine;
@@ -83,7 +83,7 @@ struct Runner {
     /// The state whose task is being undone, according to the journal.
     compensating_step: Option<StepId>,
     /// The numbers of the handled messages, and of those whose events aren't written yet.
-    handled_messages: Vec<u64>,
+    handled_messages: BTreeSet<u64>,
     received: Vec<u64>,
     /// The running tasks.
     running: BTreeMap<TaskId, RunningTask>,
@@ -196,7 +196,7 @@ impl Runner {
             seen: 0,
             awaited: load.awaited,
             compensating_step,
-            handled_messages: Vec::new(),
+            handled_messages: BTreeSet::new(),
             received: Vec::new(),
             running: BTreeMap::new(),
             inherited_children: BTreeMap::new(),
@@ -297,6 +297,7 @@ impl Runner {
                 break;
             }
         }
+        self.discard_obsolete_heartbeats();
         while let Some((number, event)) = self.next_message() {
             self.apply_message(number, event).await?;
         }
@@ -362,7 +363,7 @@ impl Runner {
     }
 
     async fn apply_message(&mut self, number: u64, event: Event) -> Result<(), Halt> {
-        self.handled_messages.push(number);
+        self.handled_messages.insert(number);
         self.received.push(number);
         self.apply_event(0, event).await
     }

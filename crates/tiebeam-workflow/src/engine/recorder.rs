@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::BoxFuture;
+use tiebeam_actor::Pid;
 use tiebeam_world::ClusterClock;
 
+use super::unreadable::UnreadableValues;
 use crate::command::{Append, Command, Reply};
 use crate::event::Event;
 use crate::proposer::{OutcomeUnknown, Proposer};
@@ -23,12 +25,17 @@ pub(super) struct Recorder {
 }
 
 /// Keeps an instance from getting stuck on one node while another one may have the code that fits its journal, as in a
-/// rolling deployment.
-#[derive(Debug, Default)]
+/// rolling deployment. Does the same for an input or a signal that the code can't read.
 pub(super) struct Mismatch {
     /// Whether a further node offers the workflow and hasn't tried this instance.
     pub(super) has_alternative: bool,
+    /// The host of the code in this run.
+    host: Pid,
+    unreadable: UnreadableValues,
+    /// Tells whether several nodes offer the workflow now. A run may be older than the new code.
+    has_other_hosts: Box<dyn Fn() -> bool + Send + Sync>,
     is_declined: AtomicBool,
+    is_unreadable: AtomicBool,
 }
 
 impl Recorder {
@@ -39,6 +46,10 @@ impl Recorder {
         {
             return Box::pin(std::future::ready(Err(OutcomeUnknown(reason.clone()))));
         }
+        if self.mismatch.declines_unreadable(&events) {
+            let reason = "another node may be able to read the input or the signal".to_owned();
+            return Box::pin(std::future::ready(Err(OutcomeUnknown(reason))));
+        }
         let Self { term, node, .. } = *self;
         let (id, at_ms) = (self.id.clone(), self.clock.now_ms());
         self.proposer.propose(Command::Append(Append { id, position, term, node, at_ms, events, received, sleep }))
@@ -46,19 +57,42 @@ impl Recorder {
 }
 
 impl Mismatch {
-    pub(super) const fn new(has_alternative: bool) -> Self {
-        Self { has_alternative, is_declined: AtomicBool::new(false) }
+    pub(super) fn new(
+        has_alternative: bool,
+        host: Pid,
+        unreadable: UnreadableValues,
+        has_other_hosts: Box<dyn Fn() -> bool + Send + Sync>,
+    ) -> Self {
+        Self {
+            has_alternative,
+            host,
+            unreadable,
+            has_other_hosts,
+            is_declined: AtomicBool::new(false),
+            is_unreadable: AtomicBool::new(false),
+        }
     }
 
-    /// Returns whether the run has ended because its code doesn't fit the journal, without a record of that.
+    /// Returns whether the run was declined only because its code can't read the input or a signal.
+    pub(super) fn is_unreadable(&self) -> bool {
+        self.is_unreadable.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the run has ended because its code doesn't fit the instance, without a record of that.
     pub(super) fn is_declined(&self) -> bool {
-        self.is_declined.load(Ordering::Relaxed)
+        self.is_declined.load(Ordering::Relaxed) || self.is_unreadable()
     }
 
     /// Takes note of why a run has stopped. A mismatch stops it without a record if newer code has recorded a patch; then
     /// the instance waits for that code however long it takes.
     pub(super) fn run_stopped(&self, why: &str) {
         self.is_declined.fetch_or(is_mismatch(why), Ordering::Relaxed);
+    }
+
+    fn declines_unreadable(&self, events: &[Event]) -> bool {
+        let declines = self.unreadable.declines(self.host, events, &self.has_other_hosts);
+        self.is_unreadable.fetch_or(declines, Ordering::Relaxed);
+        declines
     }
 
     fn declines(&self, reason: &str) -> bool {

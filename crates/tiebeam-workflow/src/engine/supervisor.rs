@@ -19,6 +19,7 @@ use super::backlog::Backlog;
 use super::parked::{PARTITION_BYTES_MAX, ParkedRuns};
 use super::recorder::Mismatch;
 use super::stuck::resume_overdue;
+use super::unreadable::UnreadableValues;
 use crate::command::Command;
 use crate::limits::BATCH_COMMANDS_MAX;
 use crate::partition::{Inbox, Partition};
@@ -85,6 +86,7 @@ struct Slot {
     reloads: u32,
     /// The hosts whose code doesn't fit its journal.
     unfit: Vec<Pid>,
+    unreadable: UnreadableValues,
 }
 
 /// A running instance, and the channel on which it receives its inbox.
@@ -285,7 +287,11 @@ impl<R: Replica> InstanceSupervisor<R> {
     /// Frees the place of an instance whose actor has ended, or loads the instance again.
     async fn instance_stopped(&mut self, running: Running, reason: &ExitReason, ctx: &mut Ctx<Self>) {
         let Running { mut slot, id, host, mismatch, .. } = running;
-        if mismatch.is_declined() {
+        if mismatch.is_unreadable() {
+            tracing::info!(instance = id, node = %host.node, "code of a node can't read an input or a signal, trying others");
+            // Each node gets a turn, so growing pauses would add up.
+            slot.reloads = 0;
+        } else if mismatch.is_declined() {
             tracing::info!(instance = id, node = %host.node, "code of a node doesn't fit the journal, trying others");
             slot.unfit.push(host);
         } else if *reason == ExitReason::Normal {

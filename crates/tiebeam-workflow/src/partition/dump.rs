@@ -10,8 +10,12 @@ use tiebeam_wire::codec::{self, DecodeError};
 
 use super::Partition;
 use super::snapshot::{first_value_bytes, put_as, take};
+use crate::signal::UnreadCounts;
 
 pub(super) const VERSION: u8 = 4;
+
+/// The version of the head from cluster version 4 on, which ends with the counts of unread signals.
+const V4_HEAD_VERSION: u8 = 7;
 
 type Row = Option<(Bytes, Bytes)>;
 
@@ -92,11 +96,22 @@ impl Partition {
         let Self { next_queue_number, term, messages, counts, instances, run_queue, definitions, open_tasks, .. } =
             self;
         let numbers = (next_queue_number, term, messages, counts);
-        codec::encode(VERSION, &(numbers, instances, run_queue, definitions, open_tasks, &self.restoration))
+        let fields = (numbers, instances, run_queue, definitions, open_tasks, &self.restoration);
+        if self.has_version_4 {
+            codec::encode(V4_HEAD_VERSION, &(fields, self.unread))
+        } else {
+            codec::encode(VERSION, &fields)
+        }
     }
 
     pub(super) fn decode_head(head: &[u8], store: Store) -> Result<Self, DecodeError> {
-        let mut of = Self::default();
+        let has_version_4 = head.first() == Some(&V4_HEAD_VERSION);
+        let (fields, unread) = if has_version_4 {
+            codec::decode_any_size(V4_HEAD_VERSION, head)?
+        } else {
+            (codec::decode_any_size(VERSION, head)?, UnreadCounts::default())
+        };
+        let mut of = Self { has_version_4, unread, ..Self::default() };
         (
             (of.next_queue_number, of.term, of.messages, of.counts),
             of.instances,
@@ -104,7 +119,7 @@ impl Partition {
             of.definitions,
             of.open_tasks,
             of.restoration,
-        ) = codec::decode_any_size(VERSION, head)?;
+        ) = fields;
         of.instances.store = store;
         Ok(of)
     }

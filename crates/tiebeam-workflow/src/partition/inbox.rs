@@ -5,7 +5,8 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 
 use crate::command::{Message, Refusal, TaskReport};
-use crate::limits::{INBOX_BYTES_MAX, INBOX_MESSAGES_MAX};
+use crate::limits::{INBOX_BYTES_MAX, INBOX_MESSAGES_MAX, JOURNAL_FULL};
+use crate::signal::UnreadSignal;
 
 /// The number of ids that are stored after their messages were removed, to recognise repetitions.
 const IDS_MAX: usize = 64;
@@ -35,25 +36,89 @@ impl Inbox {
 
     /// Adds a message, unless one with this id has arrived before. A heartbeat replaces the previous heartbeat of the
     /// same task.
-    pub(super) fn add(&mut self, id: u64, message: Message) -> Result<(), Refusal> {
+    ///
+    /// No kind of message takes room from another, since what piles up must not keep out what would end the instance.
+    /// `expects_signal` tells whether the instance may be waiting for a signal of some name.
+    pub(super) fn add(
+        &mut self,
+        id: u64,
+        message: Message,
+        expects_signal: impl FnOnce(&str) -> bool,
+    ) -> Result<(), Refusal> {
+        if self.contains_id(id) {
+            return Ok(());
+        }
+        match &message {
+            Message::Signal { name, .. } => {
+                if let Err(full) = self.check_room(&message, |other| matches!(other, Message::Signal { .. })) {
+                    let has_name = self.has(|other| matches!(other, Message::Signal { name: of, .. } if of == name));
+                    if has_name || !expects_signal(name) {
+                        return Err(full);
+                    }
+                }
+            }
+            Message::Cancel { reason } => {
+                // Only the first request has an effect, but the engine must find its own about a full journal.
+                let covers = |first: &str| reason != JOURNAL_FULL || first == JOURNAL_FULL;
+                if self.has(|other| matches!(other, Message::Cancel { reason: first } if covers(first))) {
+                    return Ok(());
+                }
+            }
+            Message::ReportTask { .. } if is_outcome(&message) => self.check_room(&message, is_outcome)?,
+            // These are small, and each task has at most one of each.
+            Message::ReportTask { token, .. } => self.retain(|other| !is_heartbeat(other, token)),
+            Message::TakeTask { .. } => {}
+        }
+        self.push(id, message);
+        Ok(())
+    }
+
+    /// As [`Inbox::add`], but all messages share one limit.
+    pub(super) fn add_before_version_4(&mut self, id: u64, message: Message) -> Result<(), Refusal> {
         if self.contains_id(id) {
             return Ok(());
         }
         if let Message::ReportTask { token, report: TaskReport::Alive, .. } = &message {
-            self.messages.retain(|received| !is_heartbeat(&received.message, token));
+            self.retain(|other| !is_heartbeat(other, token));
         }
-        let bytes = self.messages.iter().map(|received| received.message.approximate_bytes()).sum::<usize>()
-            + message.approximate_bytes();
-        if self.messages.len() >= INBOX_MESSAGES_MAX || bytes > INBOX_BYTES_MAX {
+        self.check_room(&message, |_| true)?;
+        self.push(id, message);
+        Ok(())
+    }
+
+    /// Refuses `message` if it would exceed a limit together with the messages that `counts` selects.
+    fn check_room(&self, message: &Message, counts: fn(&Message) -> bool) -> Result<(), Refusal> {
+        let others = self.messages.iter().map(|received| &received.message).filter(|other| counts(other));
+        let bytes = others.clone().map(Message::approximate_bytes).sum::<usize>() + message.approximate_bytes();
+        if others.count() >= INBOX_MESSAGES_MAX || bytes > INBOX_BYTES_MAX {
             return Err(Refusal::InboxFull { messages: INBOX_MESSAGES_MAX as u64, bytes: INBOX_BYTES_MAX as u64 });
         }
+        Ok(())
+    }
+
+    fn push(&mut self, id: u64, message: Message) {
         if self.ids.len() == IDS_MAX {
             self.ids.pop_front();
         }
         self.ids.push_back(id);
         self.last_number += 1;
         self.messages.push(Received { number: self.last_number, message });
-        Ok(())
+    }
+
+    fn has(&self, matches: impl Fn(&Message) -> bool) -> bool {
+        self.messages.iter().any(|received| matches(&received.message))
+    }
+
+    pub(super) fn retain(&mut self, keeps: impl Fn(&Message) -> bool) {
+        self.messages.retain(|received| keeps(&received.message));
+    }
+
+    pub(super) fn signals(&self) -> Vec<UnreadSignal> {
+        let signal = |received: &Received| match &received.message {
+            Message::Signal { name, payload } => Some(UnreadSignal { name: name.clone(), payload: payload.clone() }),
+            _ => None,
+        };
+        self.messages.iter().filter_map(signal).collect()
     }
 
     pub(super) fn remove(&mut self, numbers: &[u64]) {
@@ -90,4 +155,8 @@ impl Inbox {
 
 fn is_heartbeat(message: &Message, of: &str) -> bool {
     matches!(message, Message::ReportTask { token, report: TaskReport::Alive, .. } if token == of)
+}
+
+const fn is_outcome(message: &Message) -> bool {
+    matches!(message, Message::ReportTask { report: TaskReport::Succeeded { .. } | TaskReport::Failed { .. }, .. })
 }

@@ -9,10 +9,12 @@ use super::awaited::{AwaitedTask, AwaitedTasks};
 use super::inbox::Inbox;
 use super::journal::Journal;
 use super::listing::Listing;
-use crate::command::StartInstance;
+use crate::command::{Message, Refusal, StartInstance};
 use crate::event::{Event, StepId};
+use crate::execution::UPDATE_MAP_RUN;
 use crate::query::{Counts, InstanceDetails, InstanceView, Status};
 use crate::search::Attributes;
+use crate::signal::SIGNAL_PREFIX;
 
 /// An instance that has not finished. The order of the fields is part of the format of rows and snapshots.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -216,6 +218,16 @@ impl Instance {
         }
         // The compensations of a definition are tasks, with all their events.
         self.has_compensated || events.iter().any(|event| matches!(event, Event::CompensationStarted { .. }))
+    }
+
+    /// Puts a message into the inbox. `source` is the text of the definition, unless the instance runs code.
+    pub(super) fn receive(&mut self, message_id: u64, message: Message, source: Option<&str>) -> Result<(), Refusal> {
+        let expects_signal = |name: &str| match source {
+            // Only the interpreter knows in which state a definition is.
+            Some(source) => name == UPDATE_MAP_RUN || source.contains(&format!("signal:{name}")),
+            None => self.open_steps.iter().any(|step| step.name.strip_prefix(SIGNAL_PREFIX) == Some(name)),
+        };
+        self.inbox.add(message_id, message, expects_signal)
     }
 
     /// Tasks of activities that no worker has taken.

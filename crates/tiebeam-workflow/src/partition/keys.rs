@@ -6,6 +6,9 @@
 //! | 2, finished | id | `Finished` |
 //! | 3, histories | text of the id, number of the chunk | `History` |
 //! | 4, versions | text of the definition's name, number of the version | `Definition` |
+//! | 5, unread signals | id of a finished instance | `Inbox` |
+//! | 6, keys of signals | text of the id, text of the signal's name, idempotency key | CRC-32C of the payload |
+//! | | text of the id, if the instance has any keys | |
 //! | 128, by state | state, rank | |
 //! | 129, by definition | text of its name, state, rank | |
 //! | 130, by attribute | text of its name, text of its value, rank | |
@@ -22,6 +25,8 @@ pub(super) const UNFINISHED: u8 = 1;
 pub(super) const FINISHED: u8 = 2;
 pub(super) const HISTORIES: u8 = 3;
 const VERSIONS: u8 = 4;
+pub(super) const UNREAD: u8 = 5;
+const SIGNAL_KEYS: u8 = 6;
 const BY_STATE: u8 = 128;
 const BY_DEFINITION: u8 = 129;
 const BY_ATTRIBUTE: u8 = 130;
@@ -70,6 +75,14 @@ impl Key {
 
     pub(super) fn version(name: &str, version: u32) -> Self {
         Self::table(VERSIONS).text(name).number(version.into())
+    }
+
+    pub(super) fn signal_keys(id: &str) -> Self {
+        Self::table(SIGNAL_KEYS).text(id)
+    }
+
+    pub(super) fn signal_key(id: &str, name: &str, idempotency_key: &str) -> Self {
+        Self::signal_keys(id).text(name).bytes(idempotency_key.as_bytes())
     }
 
     pub(super) fn by_state(definition: Option<&str>, state: State) -> Self {

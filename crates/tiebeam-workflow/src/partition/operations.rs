@@ -35,7 +35,13 @@ impl Partition {
         }
         // A heartbeat matters only when the task's time is up, and then the instance wakes by itself.
         let wakes = !matches!(message, Message::ReportTask { report: TaskReport::Alive, .. });
-        if let Err(refusal) = instance.inbox.add(message_id, message) {
+        let added = if self.has_version_4 {
+            let source = self.definitions.source(&instance.start.definition, instance.start.version);
+            instance.receive(message_id, message, source)
+        } else {
+            instance.inbox.add_before_version_4(message_id, message)
+        };
+        if let Err(refusal) = added {
             return Reply::Refused(refusal);
         }
         self.messages += 1;
@@ -110,6 +116,7 @@ impl Partition {
             (Start { definition, version, input: history.input, at_ms: started_ms }, undone_from(&history.journal));
         let mut instance = Instance::restore(self.enqueue(id), start, history.journal);
         instance.attributes = attributes;
+        self.return_signals(id, &mut instance);
         instance.stamp(at_ms, 0, self.term);
         instance.push(Event::Retried { from }, &mut self.counts);
         self.instances.insert(id.to_owned(), instance);

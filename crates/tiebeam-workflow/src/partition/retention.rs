@@ -27,6 +27,10 @@ impl Partition {
     /// chose it, so dead letters stay; earlier releases remove them.
     pub(super) fn forget(&mut self, ids: &[String]) -> Reply {
         let (ids, is_stored) = (ids.iter().map(String::as_str).collect(), self.instances.is_stored());
-        Reply::Forgotten { count: self.instances.forget(&ids, |of| !(is_stored && of.state().is_dead_letter())) }
+        let count = self.instances.forget(&ids, |of| !(is_stored && of.state().is_dead_letter()));
+        for id in ids {
+            self.forget_signals(id);
+        }
+        Reply::Forgotten { count }
     }
 }

@@ -29,6 +29,7 @@ impl Partition {
             IndexQuery::Attributes { id } => IndexAnswer::Attributes(self.find(&id).map(|(of, _)| of.attributes)),
             IndexQuery::Statistics => IndexAnswer::Statistics(self.statistics()),
             IndexQuery::Waiting { id } => IndexAnswer::Waiting(self.waiting(&id)),
+            IndexQuery::Signals { id } => IndexAnswer::Signals(self.unread_signals(&id)),
         }
     }
 

@@ -12,7 +12,7 @@ use super::instances::Instances;
 use super::{Partition, RestoreCommand, actor_rows, peek_keys, snapshot};
 use crate::command::{Command, LONG_REASON_VERSION, Refusal, Reply};
 use crate::limits::{ERROR_BYTES_MAX, REASON_BYTES_MAX};
-use crate::operation::{OPERATIONS_VERSION, Operation};
+use crate::operation::{OPERATIONS_VERSION, Operation, V4_OPERATIONS_VERSION};
 use crate::query::{Answer, Query};
 use crate::search::{IndexAnswer, IndexQuery};
 
@@ -30,6 +30,11 @@ impl StateMachine for Partition {
         let reply = match command.first() {
             Some(&actor_rows::VERSION) => return Ok(self.apply_actor_batch(command).map(|()| Bytes::new())?),
             Some(&OPERATIONS_VERSION) => self.operate_all(Operation::decode_all(command)?),
+            Some(&V4_OPERATIONS_VERSION) => {
+                let operations = Operation::decode_all(command)?;
+                self.has_version_4 = true;
+                self.operate_all(operations)
+            }
             Some(&LONG_REASON_VERSION) => self.execute_within(Command::decode(command)?, REASON_BYTES_MAX),
             _ => self.execute_within(Command::decode(command)?, ERROR_BYTES_MAX),
         };
@@ -50,8 +55,12 @@ impl StateMachine for Partition {
         let refuse = |started: Vec<Option<&str>>| self.overload.refuse(&started, |id| self.status(id));
         let refused = if RestoreCommand::decode(command).is_some() {
             None
-        } else if command.first() == Some(&OPERATIONS_VERSION) {
+        } else if let Some(format @ (OPERATIONS_VERSION | V4_OPERATIONS_VERSION)) = command.first().copied() {
             let operations = Operation::decode_all(command).map_err(undecodable)?;
+            let needs_version_4 = format == V4_OPERATIONS_VERSION || operations.iter().any(Operation::needs_version_4);
+            if needs_version_4 && version < ClusterVersion::V4 {
+                return Err(Reply::Refused(Refusal::NeedsVersion4).encode());
+            }
             refuse(operations.iter().map(Operation::started_id).collect()).map(Reply::Batch)
         } else {
             match Command::decode(command).map_err(undecodable)? {

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use super::json;
 use super::names::Workflow;
 use crate::retry::WorkflowError;
-use crate::wf::{RunFuture, Wf};
+use crate::wf::{RunFuture, UNREADABLE_INPUT_PREFIX, Wf};
 
 type Outcome<O> = BoxFuture<'static, Result<O, Box<dyn Error + Send + Sync>>>;
 
@@ -61,7 +61,7 @@ where
             Box::pin(async move {
                 let input = match json::decode(&input) {
                     Ok(input) => input,
-                    Err(why) => return wf.refuse_input(format!("input doesn't fit workflow {name}: {why}")).await,
+                    Err(why) => return wf.refuse_input(format!("{UNREADABLE_INPUT_PREFIX}{name}: {why}")).await,
                 };
                 let result = function(wf.clone(), input, context).await;
                 let encoded = json::encode(&result.map_err(|error| WorkflowError::from_boxed(&*error))?);

@@ -121,6 +121,21 @@ impl<O> WorkflowHandle<O> {
         self.workflows.signal(&self.id, signal.name(), payload).await
     }
 
+    /// Sends a signal that may be repeated, as [`Workflows::signal_once`] does.
+    ///
+    /// # Errors
+    /// [`OperateError`]
+    pub async fn signal_once<T: Serialize>(
+        &self,
+        signal: &Signal<T>,
+        payload: &T,
+        idempotency_key: &str,
+    ) -> Result<(), OperateError> {
+        tiebeam_world::consume_budget().await;
+        let payload = json::encode(payload).map_err(|reason| OperateError::Payload { id: self.id.clone(), reason })?;
+        self.workflows.signal_once(&self.id, signal.name(), payload, idempotency_key).await
+    }
+
     /// Returns the last answer that the instance gave with [`Wf::answer`](crate::Wf::answer), or `None` as
     /// [`Workflows::query`] does.
     ///

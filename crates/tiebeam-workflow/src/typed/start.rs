@@ -22,6 +22,7 @@ impl Workflows {
     /// | `start(id, "order", bytes)`, with the name of registered code | [`Started`] |
     ///
     /// This is idempotent: an instance with this id is started at most once, however often this is called.
+    /// An id that an instance of another workflow has is refused.
     ///
     /// # Errors
     /// [`StartError`]; [`StartError::is_retryable`] says whether another try can help.

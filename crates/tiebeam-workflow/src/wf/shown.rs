@@ -8,8 +8,9 @@ use tiebeam_states::value::{Fields, Value};
 use tiebeam_wire::{codec, value};
 
 use super::result::RESULT_VERSION;
-use super::wait::{QUERY_PREFIX, SIGNAL_PREFIX};
+use super::wait::QUERY_PREFIX;
 use crate::event::StepId;
+use crate::signal::SIGNAL_PREFIX;
 
 /// Returns the result of `step` as JSON. Returns `None` if it has none, or if only its own type can read it.
 pub(crate) fn shown_result(step: &StepId, recorded: &[u8]) -> Option<Value> {

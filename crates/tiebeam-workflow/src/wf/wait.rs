@@ -18,10 +18,8 @@ use super::run::Run;
 use super::state::{Claim, StepDeclaration, StepKind, Wait};
 use crate::event::StepId;
 use crate::retry::StepError;
+use crate::signal::{DROPPED_PREFIX, SIGNAL_PREFIX};
 use crate::typed::{Query, Signal, json};
-
-/// How the name of a step begins that waits for a signal.
-pub(super) const SIGNAL_PREFIX: &str = "signal ";
 
 /// How the name of a step begins that sets the result of a query.
 pub(super) const QUERY_PREFIX: &str = "answer ";
@@ -97,7 +95,8 @@ impl Wf {
 
     /// Waits for `signal` as [`Wf::signal`] does, and returns its payload.
     ///
-    /// A payload that isn't the JSON of a `T` is dropped, and the wait goes on. The history shows it as a failed attempt.
+    /// If a payload isn't the JSON of a `T`, the instance moves to a node whose code can read it. If there is none, the
+    /// signal is dropped and the wait goes on. The history shows that as a failed attempt.
     pub async fn receive<T: DeserializeOwned>(&self, signal: &Signal<T>) -> T {
         self.read_signal(signal.name(), |payload| json::decode(payload)).await
     }
@@ -141,7 +140,7 @@ impl Wf {
             match &value {
                 Ok(_) => run.record_completion(step.clone(), attempt, codec::encode(RESULT_VERSION, &payload).into()),
                 Err(why) => {
-                    let error = StepError::Permanent(format!("signal is dropped, its payload doesn't fit: {why}"));
+                    let error = StepError::Permanent(format!("{DROPPED_PREFIX}{why}"));
                     run.record_failure(&step, attempt, &error, false);
                 }
             }

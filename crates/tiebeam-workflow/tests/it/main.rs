@@ -7,6 +7,7 @@ mod children;
 mod cluster;
 mod failures;
 mod full_journals;
+mod ids;
 mod late_parents;
 mod races;
 mod takeover;

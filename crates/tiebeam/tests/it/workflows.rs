@@ -12,8 +12,8 @@ use tiebeam::node::ca::Authority;
 use tiebeam::node::wire::Role;
 use tiebeam::node::{Config, Identity};
 use tiebeam::workflow::{
-    Permanent, Query, Registry, ResultError, Search, Signal, StartError, Started, Status, StepError, TestKit, Wf,
-    Workflow, WorkflowError,
+    Permanent, Query, Refusal, Registry, ResultError, Search, Signal, StartError, Started, Status, StepError, TestKit,
+    Wf, Workflow, WorkflowError,
 };
 use tiebeam::{Handle, Node, NodeId, Program, ProgramError, workflow};
 
@@ -191,9 +191,10 @@ async fn mistakes_of_callers_are_errors() {
     let kit = kit(&Inventory::default()).await;
     let workflows = kit.workflows();
     assert_eq!(workflows.start(&PAYMENT, "p", &1).await.unwrap().started(), Some(Started::Now));
-    let other = workflows.start(&ORDER, "p", &wish("1")).await.unwrap();
-    assert_eq!(other.started(), Some(Started::Before(Status::Running)));
-    let error = other.result().await.unwrap_err().to_string();
+    let other = workflows.start(&ORDER, "p", &wish("1")).await;
+    assert!(matches!(other, Err(StartError::Refused { refusal: Refusal::IdTaken { .. }, .. })), "{other:?}");
+    assert_eq!(workflows.start(&PAYMENT, "p", &1).await.unwrap().started(), Some(Started::Before(Status::Running)));
+    let error = workflows.handle(&ORDER, "p").result().await.unwrap_err().to_string();
     assert_eq!(error, r#"result of workflow "p" can't be read: it is an instance of pay-later, not of order"#);
     assert!(matches!(workflows.handle(&ORDER, "none").result().await, Err(ResultError::Unknown(_))));
 

@@ -107,6 +107,7 @@ impl Child {
         let started = self.workflow.clone().select(selection).start(&workflows, &self.id, attempts.first_ms).await;
         let started = started.map_err(|error| match error {
             ChildError::NotDeployed(why) => aws_error("StateMachineDoesNotExist", why),
+            ChildError::IdTaken(why) => aws_error("ExecutionAlreadyExists", why),
             ChildError::Refused(why) => aws_error("Validation", why),
         })?;
         let forgotten = || TaskError::new(names::TASK_FAILED, format!("execution {} was forgotten", self.id));

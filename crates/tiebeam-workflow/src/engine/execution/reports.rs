@@ -1,6 +1,8 @@
 //! Tasks that end when their outcome is reported: by a worker that took the task of an activity, or by the service that
 //! was called with the task's token.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use tiebeam_states::definition::Resource;
 use tiebeam_states::execution::{TaskId, TaskRequest};
@@ -74,10 +76,27 @@ impl Runner {
         }
         let (number, event) = found.unzip();
         for number in obsolete.into_iter().chain(number) {
-            self.handled_messages.push(number);
+            self.handled_messages.insert(number);
             self.received.push(number);
         }
         event
+    }
+
+    /// Drops the heartbeats of tasks that have ended. A map may have thousands of both, so this is one pass over each.
+    pub(super) fn discard_obsolete_heartbeats(&mut self) {
+        let inbox = self.inbox.borrow();
+        if inbox.messages().is_empty() {
+            return;
+        }
+        let tokens: BTreeSet<&str> = self.awaited.iter().map(|(_, task)| task.token.as_str()).collect();
+        for Received { number, message } in inbox.messages() {
+            if let Message::ReportTask { token, report: TaskReport::Alive, .. } = message
+                && !tokens.contains(token.as_str())
+                && self.handled_messages.insert(*number)
+            {
+                self.received.push(*number);
+            }
+        }
     }
 
     /// Returns how to treat a message, or `None` if it isn't about a task.
@@ -89,19 +108,20 @@ impl Runner {
             Message::TakeTask { task, worker } => {
                 (Some(*task), Event::TaskStarted { task: *task, worker: worker.clone() })
             }
+            // A heartbeat is recorded only when a timer is due. Otherwise a task that runs for days would fill the journal.
+            Message::ReportTask { report: TaskReport::Alive, .. } if due_ms.is_none() => {
+                return Some(ReportAction::Defer);
+            }
             Message::ReportTask { token, at_ms, report } => {
-                let task = self.awaited.find(token);
                 // The report came after the timer, which is handled first and may end the task.
                 if due_ms.is_some_and(|due_ms| *at_ms > due_ms) {
                     return Some(ReportAction::Defer);
                 }
+                let task = self.awaited.find(token);
                 let number = task.unwrap_or_default();
                 (
                     task,
                     match report {
-                        // A heartbeat is recorded only when a timer is due. Otherwise a task that runs for days would
-                        // fill the journal.
-                        TaskReport::Alive if due_ms.is_none() && task.is_some() => return Some(ReportAction::Defer),
                         TaskReport::Alive => Event::TaskHeartbeat { task: number, at_ms: *at_ms },
                         TaskReport::Succeeded { output } => self.reported_success(TaskId(number), output),
                         TaskReport::Failed { error, cause } => {

@@ -10,6 +10,7 @@ use crate::engine::instance::{InstanceActor, InstanceArgs};
 use crate::engine::parked::{Parked, ParkedRun};
 use crate::engine::recorder::Mismatch;
 use crate::engine::remote::{CodeHost, Relay};
+use crate::engine::unreadable::UnreadableValues;
 use crate::partition::{LoadedInstance, QueuedInstance};
 use crate::permits::{Permit, Subject, Turn};
 use crate::replica::Replica;
@@ -121,7 +122,9 @@ impl<R: Replica> InstanceSupervisor<R> {
 
     async fn start_next(&mut self, key: QueueKey, turn: Turn, permit: Permit, ctx: &Ctx<Self>) {
         if let Some(queue_number) = self.backlog.pop(&key, turn) {
-            self.launch(Slot { queue_number, key, turn, _permit: permit, reloads: 0, unfit: Vec::new() }, ctx).await;
+            let unreadable = UnreadableValues::default();
+            let slot = Slot { queue_number, key, turn, _permit: permit, reloads: 0, unfit: Vec::new(), unreadable };
+            self.launch(slot, ctx).await;
         }
     }
 
@@ -136,15 +139,31 @@ impl<R: Replica> InstanceSupervisor<R> {
         registry.find(&key.definition).map(|_| Placement::Here).into_iter().chain(others).collect()
     }
 
+    /// Returns a function that tells whether another node than that of `host` offers a workflow.
+    fn watch_other_hosts(&self, key: &QueueKey, host: Pid) -> Box<dyn Fn() -> bool + Send + Sync> {
+        let dispatcher = self.shared.registry.dispatcher().clone();
+        let name = Arc::clone(&key.definition);
+        Box::new(move || {
+            let hosts = dispatcher.hosts().map(|scope| scope.group::<CodeHost>(&*name).members());
+            hosts.into_iter().flatten().any(|other| other.pid().node != host.node)
+        })
+    }
+
     /// Runs an instance, or returns it to the backlog if no node can.
     pub(super) async fn launch(&mut self, slot: Slot, ctx: &Ctx<Self>) {
         let mut placements = self.placements(&slot.key);
         placements.retain(|placement| !slot.unfit.contains(&placement.id(ctx.pid())));
+        let has_alternative = placements.len() > 1;
+        let unreadable = |placement: &Placement| slot.unreadable.count(placement.id(ctx.pid()));
+        let fewest = placements.iter().map(unreadable).min();
+        placements.retain(|placement| Some(unreadable(placement)) == fewest);
         let Some(Loaded { id, load, parked, size }) = self.load(slot.queue_number, &placements).await else {
             return self.backlog.release(&slot.key);
         };
-        let mismatch = Arc::new(Mismatch::new(placements.len() > 1));
         let Some(placement) = choose(placements, parked.as_ref()) else { return self.wait_for_code(&slot, &id) };
+        let host = placement.id(ctx.pid());
+        let has_other_hosts = self.watch_other_hosts(&slot.key, host);
+        let mismatch = Arc::new(Mismatch::new(has_alternative, host, slot.unreadable.clone(), has_other_hosts));
         let (sender, inbox) = watch::channel(load.inbox.clone());
         let replica = self.shared.replica.clone();
         let args = Box::new(InstanceArgs {
@@ -164,7 +183,6 @@ impl<R: Replica> InstanceSupervisor<R> {
             is_reload: slot.reloads > 0,
             mismatch: Arc::clone(&mismatch),
         });
-        let host = placement.id(ctx.pid());
         let started: Result<Pid, ExitReason> = match placement {
             Placement::Here => ctx.spawn_link::<InstanceActor>(args).await.map(|addr| addr.pid()),
             Placement::Host(host) => ctx.spawn_link::<Relay>((args, host)).await.map(|addr| addr.pid()),

@@ -1,0 +1,81 @@
+//! Sends signals that may be repeated, and reads those that an instance hasn't taken.
+
+use bytes::Bytes;
+use tiebeam_wire::ClusterVersion;
+
+use super::operate::reply_error;
+use super::search::unexpected;
+use super::{OperateError, Workflows, partition_of};
+use crate::command::{Command, Message, Refusal, Reply};
+use crate::operation::Operation;
+use crate::search::{IndexAnswer, IndexQuery};
+use crate::signal::UnreadSignal;
+
+impl Workflows {
+    /// As [`Workflows::signal`], but all signals of this name with the same `idempotency_key` count once. A repetition
+    /// succeeds for as long as the instance is kept, even after its end.
+    ///
+    /// Before cluster version 4, only an unfinished instance recognises a repetition, and only among its last 64
+    /// messages.
+    ///
+    /// # Errors
+    /// [`OperateError`], with [`Refusal::KeyReused`] if the first signal with this key had another payload.
+    pub async fn signal_once(
+        &self,
+        id: &str,
+        name: &str,
+        payload: impl Into<Bytes>,
+        idempotency_key: &str,
+    ) -> Result<(), OperateError> {
+        self.send_with_key(id, name, payload.into(), idempotency_key).await
+    }
+
+    /// Returns the signals that an instance hasn't read, in the order of their arrival. A finished instance keeps
+    /// them, and reads them if it is retried or redriven.
+    ///
+    /// # Errors
+    /// [`OperateError`]; this needs cluster version 4.
+    pub async fn unread_signals(&self, id: &str) -> Result<Vec<UnreadSignal>, OperateError> {
+        let partition = partition_of(id);
+        if self.cluster_version(partition).await? < ClusterVersion::V4 {
+            return Err(reply_error(id, "asked for its signals", Reply::Refused(Refusal::NeedsVersion4)));
+        }
+        match self.query_index(partition, IndexQuery::Signals { id: id.to_owned() }).await? {
+            IndexAnswer::Signals(signals) => signals.ok_or_else(|| OperateError::Unknown(id.to_owned())),
+            other => Err(unexpected(partition, &other).into()),
+        }
+    }
+
+    async fn send_with_key(&self, id: &str, name: &str, payload: Bytes, key: &str) -> Result<(), OperateError> {
+        let partition = partition_of(id);
+        let message_id = message_id([name.as_bytes(), key.as_bytes(), &payload]);
+        let signal = Operation::Signal {
+            id: id.to_owned(),
+            message_id,
+            name: name.to_owned(),
+            payload: payload.clone(),
+            key: key.to_owned(),
+        };
+        let mut reply = self.operate(partition, signal).await?;
+        if reply == Reply::Refused(Refusal::NeedsVersion4) {
+            let message = Message::Signal { name: name.to_owned(), payload };
+            reply = self.propose(partition, &Command::Send { id: id.to_owned(), message_id, message }).await?;
+        }
+        match reply {
+            Reply::Sent => Ok(()),
+            other => Err(reply_error(id, "signalled", other)),
+        }
+    }
+}
+
+/// Derives the id of a message with FNV-1a, which gives the same result on every node and in every version.
+fn message_id(parts: [&[u8]; 3]) -> u64 {
+    let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
+    for part in parts {
+        // No text contains the separator.
+        for byte in part.iter().chain(&[u8::MAX]) {
+            hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
+        }
+    }
+    hash
+}
