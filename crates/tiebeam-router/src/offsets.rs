@@ -5,7 +5,8 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use tiebeam_api::route::{RouteSpec, RouteStart};
 use tiebeam_topics::catalog::TopicError;
-use tiebeam_topics::{GroupError, Offset, ReadError, Topics};
+use tiebeam_topics::group::DeadLetters;
+use tiebeam_topics::{GroupError, ReadError, Topics};
 use tiebeam_world::error_chain;
 
 use crate::runner::DRAIN_TIMEOUT;
@@ -20,16 +21,31 @@ pub(crate) const LEAVE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a partition may take to store an offset.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Sets the offsets with which a route begins to read `source`. The dead letters that exist by then belong to another
-/// source, or to a former route with this name, so it skips them.
+/// Sets the offsets with which a route begins to read `source`.
 pub(crate) async fn begin(topics: &Topics, spec: &RouteSpec, source: &str) -> Result<(), String> {
     let group = group(&spec.name);
     // An interrupted change may have left offsets behind.
     remove(topics, source, &group).await.map_err(|error| error_chain(&error))?;
-    if spec.start == RouteStart::End {
-        move_to_end(topics, source, &group).await?;
-    }
-    move_to_end(topics, &dead_letter_topic(&spec.name), &redriven(spec, source)).await
+    move_to(topics, source, &group, spec.start).await
+}
+
+/// Returns the dead letters that a route sends again beside `source`. Its first source has those of former ones too.
+pub(crate) fn dead_letters(topics: &Topics, spec: &RouteSpec, source: &str) -> DeadLetters {
+    let letters = topics.dead_letters(&dead_letter_topic(&spec.name), &group(&spec.name)).of_source(source);
+    let sources = Vec::from_iter(source_topics(spec));
+    if sources.first() == Some(&source) { letters.with_former_sources(&sources) } else { letters }
+}
+
+/// Gives a route the dead letters of its former sources, and of former routes with its name.
+pub(crate) async fn inherit_dead_letters(topics: &Topics, spec: &RouteSpec) -> Result<(), GroupError> {
+    let sources = Vec::from_iter(source_topics(spec));
+    topics.dead_letters(&dead_letter_topic(&spec.name), &group(&spec.name)).pass_to(&sources).await
+}
+
+/// Lets a new `source` pass over the dead letters that exist.
+pub(crate) async fn skip_dead_letters(topics: &Topics, spec: &RouteSpec, source: &str) -> Result<(), String> {
+    let consumer = dead_letters(topics, spec, source).done_consumer();
+    move_to(topics, &dead_letter_topic(&spec.name), &consumer, RouteStart::End).await
 }
 
 /// Deletes a group as soon as its members have left.
@@ -50,10 +66,10 @@ pub(crate) async fn count_dead_letters(topics: &Topics, spec: &RouteSpec) -> Res
     let mut count = 0;
     for source in source_topics(spec) {
         // The topics of events share the dead letters, so the larger count includes the other.
-        let waiting = topics.backlog(&dead_letter_topic(&spec.name), &redriven(spec, source)).await?;
+        let waiting = dead_letters(topics, spec, source).count().await.map_err(|error| error_chain(&error))?;
         // The offset of a source that doesn't exist never moves.
-        if waiting > Some(count) && !matches!(topics.find(source).await, Err(TopicError::NotFound(_))) {
-            count = waiting.unwrap_or(count);
+        if waiting > count && !matches!(topics.find(source).await, Err(TopicError::NotFound(_))) {
+            count = waiting;
         }
     }
     Ok(count)
@@ -63,23 +79,17 @@ pub(crate) const fn is_missing(error: &GroupError) -> bool {
     matches!(error, GroupError::NotFound { .. } | GroupError::Read(ReadError::Topic(TopicError::NotFound(_))))
 }
 
-/// Names the offset in the dead-letter topic before which the letters of `source` are done; see [`Topics::redrive`].
-fn redriven(spec: &RouteSpec, source: &str) -> String {
-    format!("{source}:{}:redriven", group(&spec.name))
-}
-
-async fn move_to_end(topics: &Topics, topic: &str, consumer: &str) -> Result<(), String> {
+/// Also stores offset 0, so that the partition knows its reader when retention deletes records.
+async fn move_to(topics: &Topics, topic: &str, consumer: &str, start: RouteStart) -> Result<(), String> {
     let meta = match topics.find_latest(topic).await {
         Err(TopicError::NotFound(_)) => return Ok(()),
         found => found.map_err(|error| error_chain(&error))?,
     };
     let commits = meta.partitions.iter().map(|partition| async move {
+        let marks = topics.watermarks(partition).await?;
         // A transaction that is open now is new as a whole.
-        let end = topics.watermarks(partition).await?.stable;
-        if end == Offset::ZERO {
-            return Ok(());
-        }
-        topics.commit_offset(partition, consumer, None, end, COMMIT_TIMEOUT).await.map_err(|error| error_chain(&error))
+        let to = if start == RouteStart::End { marks.stable } else { marks.start };
+        topics.commit_offset(partition, consumer, None, to, COMMIT_TIMEOUT).await.map_err(|error| error_chain(&error))
     });
     try_join_all(commits).await.map(drop).map_err(|reason| format!("topic {topic} doesn't answer: {reason}"))
 }

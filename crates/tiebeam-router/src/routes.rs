@@ -7,7 +7,7 @@ use tiebeam_admin::Problem;
 use tiebeam_api::route::{AppliedRoute, RouteSource, RouteSpec, RouteTarget};
 use tiebeam_kv::{Keys, Revision, Txn, TxnReply};
 use tiebeam_subsystem::Context;
-use tiebeam_topics::catalog::is_event_topic;
+use tiebeam_topics::catalog::{TopicError, is_event_topic};
 use tiebeam_topics::delay;
 use tiebeam_wire::{ClusterVersion, Role};
 use tiebeam_world::error_chain;
@@ -71,17 +71,14 @@ impl Routes {
     /// Returns the number of dead letters that the route is to send again.
     pub(crate) async fn redrive(&self, name: &str) -> Result<u64, Problem> {
         let (topics, spec) = (&self.targets.topics, stored::get(&self.context.kv, name).await?.spec);
-        if let RouteSource::Topic(topic) = &spec.from {
-            topics.find_latest(topic).await?;
-        }
-        let (group, dead_letters, mut waiting) = (group(name), dead_letter_topic(name), 0);
+        let mut waiting = 0;
         for topic in source_topics(&spec) {
-            match topics.redrive(topic, &group, Some(&dead_letters)).await {
-                // The topics of events share the dead letters, so the larger count includes the other.
-                Ok(count) => waiting = count.max(waiting),
-                Err(error) if is_missing(&error) => {}
-                Err(error) => return Err(error.into()),
-            }
+            match topics.find_latest(topic).await {
+                Err(TopicError::NotFound(_)) if matches!(spec.from, RouteSource::Events(_)) => continue,
+                found => found?,
+            };
+            // The topics of events share the dead letters, so the larger count includes the other.
+            waiting = offsets::dead_letters(topics, &spec, topic).redrive().await?.max(waiting);
         }
         Ok(waiting)
     }
@@ -170,8 +167,21 @@ impl Routes {
                 Problem::unavailable(format!("version {version} of route {name} is stored, but {reason}"))
             })?;
         }
+        // A pause or a new filter must work while the dead letters are offline.
+        let keeps_sources = applied.changed && former_spec.map(source_topics) == Some(source_topics(&route.spec));
+        if self.inherits_dead_letters() && !keeps_sources {
+            offsets::inherit_dead_letters(&self.targets.topics, &route.spec).await.map_err(|error| {
+                let reason = format!("its dead letters can't be read: {}; hint: apply it again", error_chain(&error));
+                Problem::unavailable(format!("version {version} of route {name} is stored, but {reason}"))
+            })?;
+        }
         applied.version = *version;
         Ok(applied)
+    }
+
+    /// Before cluster version 4, a core may pass over the letters of a former source that it is to send again.
+    fn inherits_dead_letters(&self) -> bool {
+        self.context.cluster.version() >= ClusterVersion::V4
     }
 
     /// Stores `route` in place of the `former` one at `revision`. Returns a warning if it leaves dead letters behind.
@@ -188,9 +198,12 @@ impl Routes {
         // The offsets come first, so that the route misses no record that is published later.
         for topic in after.difference(&before) {
             offsets::begin(topics, &route.spec, topic).await.map_err(not_stored)?;
+            if !self.inherits_dead_letters() {
+                offsets::skip_dead_letters(topics, &route.spec, topic).await.map_err(not_stored)?;
+            }
         }
         let mut left = 0;
-        if let Some(former) = former.filter(|_| !before.is_subset(&after)) {
+        if let Some(former) = former.filter(|_| !self.inherits_dead_letters() && !before.is_subset(&after)) {
             let count = |spec| offsets::count_dead_letters(topics, spec);
             let (had, has) = futures::try_join!(count(former), count(&route.spec)).map_err(not_stored)?;
             left = had.saturating_sub(has);

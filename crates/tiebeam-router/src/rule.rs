@@ -40,6 +40,8 @@ pub(crate) struct Input {
 #[derive(Debug)]
 pub(crate) struct Message {
     pub(crate) idempotency_key: String,
+    /// The record's partition in the source.
+    pub(crate) partition: u32,
     /// The record with its transformed value.
     pub(crate) record: Record,
 }
@@ -83,9 +85,12 @@ impl Rule {
         if input.decoded.is_some() && !matches!(self.spec.to, RouteTarget::Topic(_)) {
             input.record.value = input.decoded.take();
         }
-        if self.filter.is_none() && self.transform.is_none() {
+        let partition = input.partition;
+        // A record without a value deletes its key. No filter can tell whether it has let an earlier value through.
+        let is_deletion = input.record.value.is_none() && input.record.key.is_some() && self.spec.to.topic().is_some();
+        if is_deletion || self.filter.is_none() && self.transform.is_none() {
             let is_selected = self.has_kind(&input.record);
-            return Ok(is_selected.then_some(Message { idempotency_key, record: input.record }));
+            return Ok(is_selected.then_some(Message { idempotency_key, partition, record: input.record }));
         }
         if !self.has_kind(&input.record) {
             return Ok(None);
@@ -112,7 +117,7 @@ impl Rule {
             let result = evaluate("transform", transform, &variables)?.ok_or(RuleError::NoResult)?;
             record.value = Some(result.to_string().into());
         }
-        Ok(Some(Message { idempotency_key, record }))
+        Ok(Some(Message { idempotency_key, partition, record }))
     }
 
     /// Applies the rule to the first inputs, at least one. Stops before a later input that fails.
@@ -270,6 +275,15 @@ mod tests {
             let message = Rule::new(spec(None, transform), 7).unwrap().apply(input(value), 0).unwrap().unwrap();
             assert_eq!(message.record, input(value).record);
         }
+    }
+
+    #[test]
+    fn deletions_pass_the_filter_on_their_way_to_a_topic() {
+        let mut spec = spec(Some("country = 'DE'"), None);
+        let is_sent = |spec| Rule::new(spec, 7).unwrap().apply(input(None), 0).unwrap().is_some();
+        assert!(is_sent(spec.clone()));
+        spec.to = RouteTarget::Workflow("ship".into());
+        assert!(!is_sent(spec));
     }
 
     #[test]

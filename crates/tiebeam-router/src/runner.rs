@@ -7,19 +7,23 @@ use std::time::Duration;
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, OptionFuture, Shared, join_all};
 use futures::stream::FuturesUnordered;
-use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _};
+use futures::{FutureExt as _, StreamExt as _};
 use tiebeam_api::route::{ROUTES_PREFIX, RouteSource, RouteTarget};
 use tiebeam_kv::{Keys, Kv, KvError, Watch};
 use tiebeam_resilience::Backoff;
 use tiebeam_subsystem::Context;
 use tiebeam_topics::catalog::TopicError;
 use tiebeam_topics::consumer::ProcessError;
-use tiebeam_topics::group::{BreakerConfig, ConsumeError, ConsumeOptions, Consumption, Delivery, PermanentError};
+use tiebeam_topics::group::{
+    Batching, BreakerConfig, ConsumeError, ConsumeOptions, Consumption, Delivery, Forwarder, Handled, Handler,
+    OutageError, PermanentError,
+};
 use tiebeam_world::error_chain;
 
 use crate::activity::{Activities, Activity};
+use crate::offsets;
 use crate::rule::{Input, Rule};
-use crate::stored::{self, StoredRoute, dead_letter_topic, group, source_topics};
+use crate::stored::{self, StoredRoute, group, source_topics};
 use crate::targets::{SendError, Targets};
 use crate::throttle::{PAUSE_MAX, Throttle};
 
@@ -163,23 +167,19 @@ impl RunningRoute {
             retries: spec.retries.iter().map(|pause| pause.duration()).collect(),
             handler_timeout: PAUSE_MAX + spec.timeout.duration() + TIMEOUT_MARGIN,
             drain_timeout: DRAIN_TIMEOUT,
-            dead_letter_topic: Some(dead_letter_topic(&spec.name)),
             ..ConsumeOptions::default()
         };
-        let (route, rule, source) = (Arc::clone(self), Arc::clone(rule), topic.to_owned());
-        let handler = move |first: Delivery, followers: Vec<Delivery>| {
-            Arc::clone(&route).handle(Arc::clone(&rule), source.clone(), first, followers)
-        };
+        let (route, rule) = (Arc::clone(self), Arc::clone(rule));
+        let handler: Handler = Arc::new(move |origin, first, followers| {
+            Arc::clone(&route).handle(Arc::clone(&rule), origin.to_owned(), first, followers).boxed()
+        });
+        let batching = if matches!(spec.to, RouteTarget::Topic(_)) { Batching::Ordered } else { Batching::Single };
+        let letters = offsets::dead_letters(&self.runner.targets.topics, spec, topic);
+        let forwarder = Forwarder { handler, batching, letters };
         let (topics, group) = (self.runner.targets.topics.with_breaker(BreakerConfig::default()), group(&spec.name));
         let mut attempt = 0_u32;
         loop {
-            let (options, handler) = (options.clone(), handler.clone());
-            let joined = if matches!(spec.to, RouteTarget::Topic(_)) {
-                topics.consume_batches(topic, &group, options, handler).await
-            } else {
-                topics.consume_with(topic, &group, options, move |one| handler(one, Vec::new()).map_ok(drop)).await
-            };
-            match joined {
+            match topics.join_group(topic, &group, options.clone(), forwarder.clone()).await {
                 Ok(consumption) => return consumption,
                 // The cluster creates the topics of events by itself.
                 Err(ConsumeError::Topic(TopicError::NotFound(_))) if matches!(spec.from, RouteSource::Events(_)) => {}
@@ -198,23 +198,30 @@ impl RunningRoute {
         topic: String,
         first: Delivery,
         followers: Vec<Delivery>,
-    ) -> Result<usize, ProcessError> {
+    ) -> Result<Handled, ProcessError> {
         let deliveries: Vec<_> = std::iter::once(first).chain(followers).collect();
         match self.throttle.send(|| self.attempt(&rule, &topic, &deliveries)).await {
-            Ok(done) => Ok(done - 1),
+            Ok(handled) => Ok(handled),
+            Err(SendError::Outage(reason)) => Err(OutageError(reason).into()),
             Err(error @ SendError::Permanent(_)) => Err(PermanentError::new(error).into()),
             Err(error) => Err(error.into()),
         }
     }
 
     /// Calls [`RunningRoute::deliver`] within the route's timeout, and reports a failure.
-    async fn attempt(&self, rule: &Arc<Rule>, topic: &str, deliveries: &[Delivery]) -> Result<usize, SendError> {
+    async fn attempt(&self, rule: &Arc<Rule>, topic: &str, deliveries: &[Delivery]) -> Result<Handled, SendError> {
         let (partition, offset, spec) = (deliveries[0].partition, deliveries[0].offset, &self.stored.spec);
         // These targets apply the timeout themselves, and know better what it means.
         let has_timeout = matches!(spec.to, RouteTarget::Service(_) | RouteTarget::Webhook(_));
         let timeout = spec.timeout.duration() + if has_timeout { TIMEOUT_MARGIN / 2 } else { Duration::ZERO };
         let delivered = tiebeam_world::timeout(timeout, self.deliver(Arc::clone(rule), topic, deliveries)).await;
-        let timed_out = |_| Err(SendError::Retryable(format!("{} gave no answer within {}", spec.to, spec.timeout)));
+        let timed_out = |_| {
+            let reason = format!("{} gave no answer within {}", spec.to, spec.timeout);
+            // These targets run no code of users before they answer. They may be down for some keys only.
+            let is_storage =
+                matches!(spec.to, RouteTarget::Topic(_) | RouteTarget::Workflow(_) | RouteTarget::WorkflowCode(_));
+            Err(if is_storage { SendError::Outage(reason) } else { SendError::Retryable(reason) })
+        };
         delivered.unwrap_or_else(timed_out).inspect_err(|error| {
             self.update(|activity| activity.failed += 1);
             if let SendError::Throttled { pause, .. } = error {
@@ -225,12 +232,16 @@ impl RunningRoute {
         })
     }
 
-    /// Sends the first of `deliveries`, at least one, and returns their number.
-    async fn deliver(&self, rule: Arc<Rule>, topic: &str, deliveries: &[Delivery]) -> Result<usize, SendError> {
+    /// Sends the first of `deliveries`, at least one.
+    async fn deliver(&self, rule: Arc<Rule>, topic: &str, deliveries: &[Delivery]) -> Result<Handled, SendError> {
         let targets = &self.runner.targets;
-        let entry = targets.topics.entry(topic).await.map_err(|error| SendError::Retryable(error_chain(&error)))?;
-        // Raft groups are never used again, so the first one identifies this incarnation of the topic.
-        let incarnation = entry.meta.partitions.first().map_or(0, |partition| partition.group.0);
+        let incarnation = match targets.topics.entry(topic).await {
+            // Raft groups are never used again, so the first one identifies this incarnation of the topic.
+            Ok(entry) => entry.meta.partitions.first().map_or(0, |partition| partition.group.0),
+            // Dead letters outlive a former source.
+            Err(TopicError::NotFound(_)) if !source_topics(&self.stored.spec).contains(topic) => 0,
+            Err(error) => return Err(SendError::Outage(error_chain(&error))),
+        };
         let input = |of: &Delivery| Input {
             topic: topic.to_owned(),
             incarnation,
@@ -248,6 +259,9 @@ impl RunningRoute {
         let done = applied.len();
         let messages: Vec<_> = applied.into_iter().flatten().collect();
         let sent = messages.len();
+        // Deletions bypass a model.
+        let is_model = matches!(self.stored.spec.to, RouteTarget::Model { .. });
+        let has_reached_target = messages.iter().any(|message| !is_model || message.record.value.is_some());
         targets.send(&self.stored.spec, messages).await.map_err(|error| match error {
             // A follower may be the cause. The group finds it by trying each record alone.
             SendError::Permanent(reason) if done > 1 => SendError::Retryable(reason),
@@ -260,7 +274,7 @@ impl RunningRoute {
                 (activity.sent, activity.sent_at_ms) = (activity.sent + sent as u64, now_ms);
             }
         });
-        Ok(done)
+        Ok(Handled { followers: done - 1, has_reached_target })
     }
 
     fn fail_to_start(&self, error: &str) {

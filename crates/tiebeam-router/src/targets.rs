@@ -39,7 +39,10 @@ pub(crate) struct Targets {
 /// Describes why a message wasn't delivered.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum SendError {
-    /// The target is missing, misconfigured or down. Records wait for it.
+    /// The target is missing or down, and the record isn't the cause. It waits even if others succeed.
+    #[error("{0}")]
+    Outage(String),
+    /// The target or the record may be the cause. The record becomes a dead letter only if others succeed.
     #[error("{0}")]
     Retryable(String),
     /// The target asks for a pause before the next request.
@@ -68,7 +71,7 @@ impl Targets {
                 Ok(())
             }
             _ => {
-                for Message { idempotency_key, record } in messages {
+                for Message { idempotency_key, record, .. } in messages {
                     self.call(spec, idempotency_key, record.value.unwrap_or_default()).await?;
                 }
                 Ok(())
@@ -77,11 +80,16 @@ impl Targets {
     }
 
     async fn publish(&self, topic: &str, messages: Vec<Message>) -> Result<(), SendError> {
-        let records = messages.into_iter().map(|of| (None, with_key_header(of.record, of.idempotency_key)));
+        let partitions = self.topics.entry(topic).await.map_err(|error| outage(&error))?.meta.partitions.len() as u32;
+        let records = messages.into_iter().map(|Message { idempotency_key, partition, record }| {
+            // Records without a key would be spread over all partitions, and lose their order.
+            (record.key.is_none().then_some(partition % partitions), with_key_header(record, idempotency_key))
+        });
         match self.topics.publish_all(topic, records.collect()).await {
             Ok(_) => Ok(()),
             Err(error @ PublishError::Record { .. }) => Err(permanent(&error)),
             Err(error @ PublishError::Schema { .. }) if !error.is_retryable() => Err(permanent(&error)),
+            Err(error) if error.is_retryable() => Err(outage(&error)),
             Err(error) => Err(retryable(&error)),
         }
     }
@@ -98,7 +106,11 @@ impl Targets {
         Ok(message)
     }
 
-    async fn call_actor(&self, target: &str, Message { idempotency_key, record }: Message) -> Result<(), SendError> {
+    async fn call_actor(
+        &self,
+        target: &str,
+        Message { idempotency_key, record, .. }: Message,
+    ) -> Result<(), SendError> {
         let (kind, rest) = target.split_once('/').unwrap_or_default();
         let own_key = record.key.as_deref().and_then(|key| str::from_utf8(key).ok()).map(|key| (key, rest));
         let no_key =
@@ -123,11 +135,11 @@ impl Targets {
             RouteTarget::Workflow(name) => match self.workflows.start_deployed(&key, name, None, body).await {
                 Ok(_) => Ok(()),
                 Err(error @ StartDeployedError::NotDeployed { .. }) => Err(retryable(&error)),
-                Err(error) => Err(if error.is_retryable() { retryable(&error) } else { permanent(&error) }),
+                Err(error) => Err(if error.is_retryable() { outage(&error) } else { permanent(&error) }),
             },
             RouteTarget::WorkflowCode(name) => match self.workflows.start(&key, name, body).await {
                 Ok(_) => Ok(()),
-                Err(error) => Err(if error.is_retryable() { retryable(&error) } else { permanent(&error) }),
+                Err(error) => Err(if error.is_retryable() { outage(&error) } else { permanent(&error) }),
             },
             RouteTarget::Service(service) => {
                 let (name, path) = service.split_once('/').unwrap_or((service, ""));
@@ -204,6 +216,10 @@ fn check_status<B>(target: &RouteTarget, response: &Response<B>) -> Result<(), S
         400..500 => Err(SendError::Permanent(reason())),
         _ => Err(SendError::Retryable(reason())),
     }
+}
+
+fn outage(error: &dyn Error) -> SendError {
+    SendError::Outage(error_chain(error))
 }
 
 fn retryable(error: &dyn Error) -> SendError {

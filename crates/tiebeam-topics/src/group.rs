@@ -27,7 +27,9 @@ mod context;
 mod coordinator;
 pub(crate) mod dead_letter;
 mod delivery;
+mod forward;
 mod growth;
+mod letters;
 mod member;
 mod options;
 mod permanent_error;
@@ -47,24 +49,28 @@ use tokio::sync::watch;
 use self::breaker::GroupBreaker;
 use self::context::Context;
 pub use self::coordinator::{AnnouncedMember, Assignment, Coordinator, JoinError, Member};
+#[doc(hidden)]
+pub use self::dead_letter::origin_topic;
 pub use self::dead_letter::{
     ATTEMPTS_HEADER, ERROR_HEADER, GROUP_HEADER, ORIGIN_OFFSET_HEADER, ORIGIN_PARTITION_HEADER, ORIGIN_TOPIC_HEADER,
     VALUE_OMITTED_HEADER, dead_letter_topic,
 };
 pub use self::delivery::Delivery;
-use self::delivery::Handler;
+#[doc(hidden)]
+pub use self::forward::{Batching, Forwarder, Handled, Handler, OutageError};
+#[doc(hidden)]
+pub use self::letters::DeadLetters;
 pub use self::options::{ConsumeOptions, GroupStart};
 pub use self::permanent_error::PermanentError;
 pub(crate) use self::permanent_error::is_permanent;
+#[doc(hidden)]
+pub use self::redrive::{Letter, LetterPage, REDRIVE_POLL_INTERVAL};
 use crate::Topics;
 use crate::catalog::{TOPIC_NAME_BYTES_MAX, TopicError};
 use crate::consumer::ProcessError;
 
 /// The longest name of a group, in bytes.
 pub const GROUP_NAME_BYTES_MAX: usize = 128;
-
-/// The most records that follow the first one of a batch.
-const FOLLOWERS_MAX: usize = 499;
 
 /// Why a group can't be joined. Nothing was started.
 #[derive(Debug, thiserror::Error)]
@@ -140,13 +146,12 @@ impl Drop for Consumption {
 impl Topics {
     /// Returns a clone that gives each member that it starts a circuit breaker of its own, for all its partitions.
     ///
-    /// While the breaker is open, the member neither fetches nor handles records. After [`BreakerConfig::open`] it
+    /// While the breaker is open, the member handles no records. After [`BreakerConfig::open`] it
     /// tries single records as probes.
     ///
-    /// An outage doesn't fill the dead letters: an error or a timeout uses up none of a record's attempts unless the
-    /// breaker is closed and fewer calls have failed in a row than a record has attempts. A record is spared so at
-    /// most 100 times, and never after a panic. The breaker ignores a [`PermanentError`], and failures of dead letters
-    /// that are sent again.
+    /// An outage makes no dead letters, however long it lasts: errors and timeouts use up a record's attempts only
+    /// while other records succeed. So a record that fails alone waits, with the later ones of its key. A panic always
+    /// uses up an attempt. The breaker ignores a [`PermanentError`], and failures of dead letters that are sent again.
     #[must_use]
     pub fn with_breaker(&self, config: BreakerConfig) -> Self {
         Self { breaker: Some(config), ..self.clone() }
@@ -196,48 +201,32 @@ impl Topics {
         H: Fn(Delivery) -> F + Send + Sync + 'static,
         F: Future<Output = Result<(), ProcessError>> + Send + 'static,
     {
-        let handler: Handler = Arc::new(move |delivery, _| handler(delivery).map_ok(|()| 0).boxed());
-        self.join_group(topic, group, options, handler, 0).await
+        let handled = Handled { followers: 0, has_reached_target: true };
+        let handler: Handler = Arc::new(move |_, delivery, _| handler(delivery).map_ok(move |()| handled).boxed());
+        let name = options.dead_letter_topic.clone().unwrap_or_else(|| dead_letter_topic(topic, group));
+        let letters = self.dead_letters(&name, group).of_source(topic);
+        self.join_group(topic, group, options, Forwarder { handler, batching: Batching::Single, letters }).await
     }
 
-    /// As [`Topics::consume_with`], but `handler` gets a record together with some that follow it in its partition.
-    ///
-    /// It handles the first record and any number of the followers, in order, and returns that number. It gets the
-    /// others again. After a [`PermanentError`], the first record becomes a dead letter. After any other failure, each
-    /// record of the batch comes alone, with all its attempts. Records also come alone while an earlier one waits for
-    /// a retry. A partition has one call at a time, whatever [`ConsumeOptions::concurrency`] says.
+    /// As [`Topics::consume_with`], for a [`Forwarder`].
     ///
     /// # Errors
     /// As [`Topics::consume`].
     #[doc(hidden)]
-    pub async fn consume_batches<H, F>(
+    pub async fn join_group(
         &self,
         topic: &str,
         group: &str,
-        options: ConsumeOptions,
-        handler: H,
-    ) -> Result<Consumption, ConsumeError>
-    where
-        H: Fn(Delivery, Vec<Delivery>) -> F + Send + Sync + 'static,
-        F: Future<Output = Result<usize, ProcessError>> + Send + 'static,
-    {
-        let handler: Handler = Arc::new(move |first, followers| handler(first, followers).boxed());
-        self.join_group(topic, group, ConsumeOptions { concurrency: 1, ..options }, handler, FOLLOWERS_MAX).await
-    }
-
-    async fn join_group(
-        &self,
-        topic: &str,
-        group: &str,
-        options: ConsumeOptions,
-        handler: Handler,
-        followers_max: usize,
+        mut options: ConsumeOptions,
+        Forwarder { handler, batching, letters }: Forwarder,
     ) -> Result<Consumption, ConsumeError> {
         tiebeam_world::consume_budget().await;
         check_name(group)?;
-        let dead_letters = options.dead_letter_topic.clone().unwrap_or_else(|| dead_letter_topic(topic, group));
-        if dead_letters.len() > TOPIC_NAME_BYTES_MAX {
-            return Err(ConsumeError::DeadLetterName(dead_letters));
+        if letters.name.len() > TOPIC_NAME_BYTES_MAX {
+            return Err(ConsumeError::DeadLetterName(letters.name));
+        }
+        if batching == Batching::Ordered {
+            options.concurrency = 1;
         }
         let topic = self.find(topic).await?;
         let partitions = topic.partitions.len() as u32;
@@ -256,10 +245,10 @@ impl Topics {
             first_group: topic.partitions.first().map(|first| first.group),
             topic: topic.name,
             group: group.to_owned(),
-            dead_letters,
+            letters,
             options,
             handler,
-            followers_max,
+            batching,
             partitions,
         };
         let (stop, stopped) = watch::channel(false);

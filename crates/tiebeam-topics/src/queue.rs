@@ -22,6 +22,7 @@ mod error;
 mod job;
 mod manage;
 mod options;
+mod outage;
 mod read;
 mod record_cache;
 mod search;
@@ -127,8 +128,12 @@ impl Queue {
                 self.dead_letter_topic()
             )));
         }
+        self.require(ClusterVersion::V3, "a queue").await
+    }
+
+    async fn require(&self, needed: ClusterVersion, feature: &'static str) -> Result<(), QueueError> {
         let version = self.topics.inner.client.cluster_version(ANSWER_TIMEOUT).await;
-        Ok(version.map_err(|error| TopicError::Unavailable(error.into()))?.require(ClusterVersion::V3, "a queue")?)
+        Ok(version.map_err(|error| TopicError::Unavailable(error.into()))?.require(needed, feature)?)
     }
 
     /// Returns the partitions of the topic, and last that of the dead letters if their topic exists.

@@ -3,16 +3,17 @@
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_resilience::Outcome as Health;
 use tiebeam_world::error_chain;
 
-use super::breaker::Call;
+use super::breaker::{Call, Verdict};
 use super::context::Context;
-use super::dead_letter;
 use super::delivery::Delivery;
+use super::forward::{Handled, OutageError};
 use super::permanent_error::is_permanent;
 use super::window::{Failure, Window};
 use crate::Offset;
@@ -22,19 +23,37 @@ pub(super) type Attempt = BoxFuture<'static, (Offset, Outcome)>;
 
 /// The result of handling a record.
 pub(super) enum Outcome {
-    /// It is done, with this many of its followers.
-    Handled(usize),
-    Failed(Delivery, String),
-    FailedPermanently(Delivery, String),
-    /// It failed in what the circuit breaker takes for an outage, which says little about the record.
-    FailedInOutage(Delivery, String),
+    Handled(Handled),
+    Failed(Failed),
+}
+
+/// An attempt that has failed.
+pub(super) struct Failed {
+    /// The topic of the record.
+    origin: String,
+    delivery: Delivery,
+    error: String,
+    cause: Cause,
+    /// `None` if no circuit breaker protects the record.
+    verdict: Option<Verdict>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    /// The handler returned a [`PermanentError`](super::PermanentError).
+    Record,
+    /// The handler returned an [`OutageError`].
+    Target,
+    Panic,
+    Unknown,
 }
 
 impl Context {
-    /// Calls the handler with a record and its followers. A panic or a timeout counts as a failure.
+    /// Calls the handler with a record of the topic `origin`, and its followers. A panic or a timeout is a failure.
     pub(super) fn handle(
         &self,
         offset: Offset,
+        origin: String,
         delivery: Delivery,
         followers: Vec<Delivery>,
         call: Option<Call>,
@@ -42,30 +61,27 @@ impl Context {
         let (handler, counters) = (Arc::clone(&self.handler), Arc::clone(&self.counters));
         let timeout = self.options.handler_timeout;
         async move {
-            let (first, offered) = (delivery.clone(), followers.len());
-            let handled = AssertUnwindSafe(async move { handler(first, followers).await }).catch_unwind();
-            let result = tiebeam_world::timeout(timeout, handled).await;
-            let has_panicked = matches!(result, Ok(Err(_)));
-            let done = if let Ok(Ok(Ok(done))) = result { done.min(offered) } else { 0 };
-            let (health, error) = match result {
-                Ok(Ok(Ok(_))) => (Health::Success, String::new()),
-                Ok(Ok(Err(error))) if is_permanent(&*error) => (Health::Ignored, error_chain(&*error)),
-                Ok(Ok(Err(error))) => (Health::Failure, error_chain(&*error)),
-                Ok(Err(panic)) => {
-                    (Health::Failure, format!("handler panicked: {}", tiebeam_world::panic_message(&*panic)))
+            let offered = followers.len();
+            let called = AssertUnwindSafe(async { handler(&origin, delivery.clone(), followers).await }).catch_unwind();
+            let finish = |health| call?.finish(health, tiebeam_world::now());
+            let (cause, error) = match tiebeam_world::timeout(timeout, called).await {
+                Ok(Ok(Ok(mut handled))) => {
+                    handled.followers = handled.followers.min(offered);
+                    finish(if handled.has_reached_target { Health::Success } else { Health::Ignored });
+                    counters.handled.fetch_add(1 + handled.followers as u64, Ordering::Relaxed);
+                    return (offset, Outcome::Handled(handled));
                 }
-                Err(_) => (Health::Failure, format!("handler took longer than {timeout:?}")),
+                Ok(Ok(Err(error))) if is_permanent(&*error) => (Cause::Record, error_chain(&*error)),
+                Ok(Ok(Err(error))) if error.is::<OutageError>() => (Cause::Target, error_chain(&*error)),
+                Ok(Ok(Err(error))) => (Cause::Unknown, error_chain(&*error)),
+                Ok(Err(panic)) => {
+                    (Cause::Panic, format!("handler panicked: {}", tiebeam_world::panic_message(&*panic)))
+                }
+                Err(_) => (Cause::Unknown, format!("handler took longer than {timeout:?}")),
             };
-            let is_counted = call.is_none_or(|call| call.finish(health, tiebeam_world::now()));
-            let counter = if health == Health::Success { &counters.handled } else { &counters.failed };
-            counter.fetch_add(1 + done as u64, Ordering::Relaxed);
-            let outcome = match health {
-                Health::Success => Outcome::Handled(done),
-                Health::Ignored => Outcome::FailedPermanently(delivery, error),
-                Health::Failure if is_counted || has_panicked => Outcome::Failed(delivery, error),
-                Health::Failure => Outcome::FailedInOutage(delivery, error),
-            };
-            (offset, outcome)
+            let verdict = finish(if cause == Cause::Record { Health::Ignored } else { Health::Failure });
+            counters.failed.fetch_add(1, Ordering::Relaxed);
+            (offset, Outcome::Failed(Failed { origin, delivery, error, cause, verdict }))
         }
         .boxed()
     }
@@ -73,33 +89,51 @@ impl Context {
     /// Applies an outcome to the window. If the record has no further attempt, returns the future that publishes it as
     /// a dead letter.
     pub(super) fn conclude(self: &Arc<Self>, window: &mut Window, offset: Offset, outcome: Outcome) -> Option<Attempt> {
-        let (delivery, error, retries) = match outcome {
-            Outcome::Handled(followers) => {
-                window.finish_batch(offset, followers);
+        let failed = match outcome {
+            Outcome::Handled(handled) => {
+                window.finish_batch(offset, handled.followers);
+                if handled.has_reached_target {
+                    window.note_success(offset);
+                }
                 return None;
             }
-            Outcome::Failed(..) | Outcome::FailedInOutage(..) if window.split_batch() && window.put_back(offset) => {
-                return None;
-            }
-            Outcome::FailedInOutage(..) if window.put_back(offset) => return None,
-            Outcome::Failed(delivery, error) | Outcome::FailedInOutage(delivery, error) => {
-                (delivery, error, &self.options.retries[..])
-            }
-            Outcome::FailedPermanently(delivery, error) => (delivery, error, &[][..]),
+            Outcome::Failed(failed) => failed,
         };
-        let failure = window.fail(offset, tiebeam_world::now(), retries);
+        if failed.cause != Cause::Record && window.split_batch(offset) {
+            return None;
+        }
+        let now = tiebeam_world::now();
+        let failure = match self.parking_time(window, offset, &failed) {
+            Some(pause) => window.park(offset, now, pause),
+            None if failed.cause == Cause::Record => Failure::Exhausted,
+            None => window.fail(offset, now, &self.options.retries),
+        };
+        let Failed { origin, delivery, error, .. } = failed;
         tracing::info!(
-            topic = self.topic, group = self.group, partition = delivery.partition, offset = %delivery.offset,
+            topic = origin, group = self.group, partition = delivery.partition, offset = %delivery.offset,
             attempt = delivery.attempt, error, ?failure, "record was not handled"
         );
         (failure == Failure::Exhausted).then(|| {
             let context = Arc::clone(self);
             async move {
-                dead_letter::publish(&context.letters(), &delivery, &error).await;
+                context.letters.publish(&origin, &delivery, &error).await;
                 context.counters.dead_letters.fetch_add(1, Ordering::Relaxed);
-                (offset, Outcome::Handled(0))
+                (offset, Outcome::Handled(Handled { followers: 0, has_reached_target: false }))
             }
             .boxed()
         })
+    }
+
+    /// Returns a pause if an outage may explain the failure, so that it must use up no attempt.
+    fn parking_time(&self, window: &mut Window, offset: Offset, failed: &Failed) -> Option<Duration> {
+        let verdict = failed.verdict?;
+        let first_failure = window.note_failure(offset, verdict.failure);
+        let may_be_good = match failed.cause {
+            Cause::Record | Cause::Panic => return None,
+            Cause::Target => true,
+            Cause::Unknown => verdict.has_worked_after < first_failure,
+        };
+        let is_last = failed.delivery.attempt as usize > self.options.retries.len();
+        (verdict.is_in_outage || is_last && may_be_good).then_some(self.breaker.as_ref()?.pause)
     }
 }

@@ -1,4 +1,6 @@
 //! The circuit breaker that all workers of a member share.
+//!
+//! It also tells a bad record from an outage. Both fail alike, so the only evidence is that other records succeed.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -19,6 +21,8 @@ pub(super) struct GroupBreaker {
     group: String,
     /// From this many failures in a row on, they use up no attempts, also before the breaker opens.
     outage_failures_min: usize,
+    /// How long the breaker stays open.
+    pub(super) pause: Duration,
     state: Mutex<State>,
     counters: Arc<GroupCounters>,
 }
@@ -30,13 +34,47 @@ struct State {
     now: Instant,
     /// The failures since the last success.
     failures_in_row: usize,
+    /// The number of the latest failure.
+    failures: FailureNumber,
+    /// The latest failure after which a call has begun and succeeded.
+    has_worked_after: FailureNumber,
+}
+
+/// Counts the failures of a member, from 1.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct FailureNumber(u64);
+
+/// The history of a record, which decides whether its failure counts against the target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Suspicion {
+    /// Its failure counts.
+    None,
+    /// It was parked, so its failure doesn't open a half-open breaker again. That would hold up fresh records.
+    Parked,
+    /// A later record has succeeded, so its failure doesn't open the breaker.
+    Overtaken,
+    /// It is a dead letter that is sent again. Its failure says nothing about the target, and uses up an attempt.
+    DeadLetter,
+}
+
+/// The circumstances of a call that has ended.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Verdict {
+    pub(super) failure: FailureNumber,
+    /// Whether there is a sign of an outage.
+    pub(super) is_in_outage: bool,
+    /// [`State::has_worked_after`] when the call began.
+    pub(super) has_worked_after: FailureNumber,
 }
 
 /// A permitted call of the handler. Dropping it reports that the call has no outcome.
 pub(super) struct Call {
     breaker: Arc<GroupBreaker>,
     permit: Option<Permit>,
-    is_dead_letter: bool,
+    pub(super) suspicion: Suspicion,
+    /// These two are the values of [`State`] when the call began.
+    failures: FailureNumber,
+    has_worked_after: FailureNumber,
 }
 
 impl GroupBreaker {
@@ -57,10 +95,23 @@ impl GroupBreaker {
         if config.window.min(config.open) < Duration::from_millis(1) {
             return Err("window and open must be at least 1 ms");
         }
-        let state = Mutex::new(State { breaker: Breaker::new(config), now: tiebeam_world::now(), failures_in_row: 0 });
+        let state = Mutex::new(State {
+            breaker: Breaker::new(config),
+            now: tiebeam_world::now(),
+            failures_in_row: 0,
+            failures: FailureNumber(0),
+            has_worked_after: FailureNumber(0),
+        });
         // A single failure is no sign of an outage.
         let outage_failures_min = attempts.max(2);
-        Ok(Self { topic: topic.to_owned(), group: group.to_owned(), outage_failures_min, state, counters })
+        Ok(Self {
+            topic: topic.to_owned(),
+            group: group.to_owned(),
+            outage_failures_min,
+            pause: config.open,
+            state,
+            counters,
+        })
     }
 
     /// Returns the state at `now`.
@@ -73,19 +124,37 @@ impl GroupBreaker {
         let state = &mut *lock(&self.state);
         state.advance(now);
         let permit = state.breaker.try_call(state.now).ok()?;
-        Some(Call { breaker: Arc::clone(self), permit: Some(permit), is_dead_letter: false })
+        Some(Call {
+            breaker: Arc::clone(self),
+            permit: Some(permit),
+            suspicion: Suspicion::None,
+            failures: state.failures,
+            has_worked_after: state.has_worked_after,
+        })
     }
 
-    /// Returns whether there is no sign of an outage.
-    fn record(&self, permit: Permit, outcome: Outcome, now: Instant) -> bool {
+    fn record(&self, call: &Call, permit: Permit, outcome: Outcome, now: Instant) -> Verdict {
         let state = &mut *lock(&self.state);
         let was_closed = state.advance(now) == BreakerState::Closed;
+        let is_overtaken = call.suspicion == Suspicion::Overtaken;
+        let mut reported = outcome;
         match outcome {
-            Outcome::Success => state.failures_in_row = 0,
-            Outcome::Failure => (state.now, state.failures_in_row) = (state.now.max(now), state.failures_in_row + 1),
+            Outcome::Success => {
+                state.failures_in_row = 0;
+                state.has_worked_after = state.has_worked_after.max(call.failures);
+            }
+            Outcome::Failure => {
+                state.failures_in_row += 1;
+                state.failures.0 += 1;
+                if is_overtaken || call.suspicion == Suspicion::Parked && !was_closed {
+                    reported = Outcome::Ignored;
+                } else {
+                    state.now = state.now.max(now);
+                }
+            }
             Outcome::Ignored => {}
         }
-        state.breaker.record(state.now, permit, outcome);
+        state.breaker.record(state.now, permit, reported);
         let is_closed = state.breaker.state(state.now) == BreakerState::Closed;
         let Self { topic, group, .. } = self;
         if was_closed && !is_closed {
@@ -96,7 +165,8 @@ impl GroupBreaker {
             tracing::info!(topic, group, "circuit breaker closed");
             self.counters.breakers_open.fetch_sub(1, Ordering::Relaxed);
         }
-        was_closed && state.failures_in_row < self.outage_failures_min
+        let is_in_outage = !(was_closed || is_overtaken) || state.failures_in_row >= self.outage_failures_min;
+        Verdict { failure: state.failures, is_in_outage, has_worked_after: call.has_worked_after }
     }
 }
 
@@ -118,25 +188,20 @@ impl State {
 }
 
 impl Call {
-    /// Marks the call as one with a record that has failed before, so that another failure is no sign of an outage.
-    pub(super) const fn of_dead_letter(mut self) -> Self {
-        self.is_dead_letter = true;
-        self
-    }
-
-    /// Reports the outcome. Returns whether a failure uses up an attempt.
-    pub(super) fn finish(mut self, outcome: Outcome, now: Instant) -> bool {
-        if self.is_dead_letter && outcome == Outcome::Failure {
-            return true;
+    /// Reports the outcome. Returns no verdict for a dead letter that has failed again.
+    pub(super) fn finish(mut self, outcome: Outcome, now: Instant) -> Option<Verdict> {
+        if self.suspicion == Suspicion::DeadLetter && outcome == Outcome::Failure {
+            return None;
         }
-        self.permit.take().is_some_and(|permit| self.breaker.record(permit, outcome, now))
+        let permit = self.permit.take()?;
+        Some(self.breaker.record(&self, permit, outcome, now))
     }
 }
 
 impl Drop for Call {
     fn drop(&mut self) {
         if let Some(permit) = self.permit.take() {
-            self.breaker.record(permit, Outcome::Ignored, tiebeam_world::now());
+            self.breaker.record(self, permit, Outcome::Ignored, tiebeam_world::now());
         }
     }
 }
@@ -154,9 +219,10 @@ mod tests {
         let breaker = Arc::new(GroupBreaker::new("orders", "billing", config, 4, Arc::clone(&counters)).unwrap());
         let (start, open) = (tiebeam_world::now(), || counters.breakers_open.load(Ordering::Relaxed));
         let at = |pauses: u32| start + config.open * pauses;
-        assert!(breaker.try_call(at(0)).unwrap().finish(Outcome::Failure, at(0)));
+        assert!(!breaker.try_call(at(0)).unwrap().finish(Outcome::Failure, at(0)).unwrap().is_in_outage);
         assert!(breaker.try_call(at(0)).is_none());
-        assert!(!breaker.try_call(at(1)).unwrap().finish(Outcome::Failure, at(3)), "a probe uses up no attempt");
+        let verdict = breaker.try_call(at(1)).unwrap().finish(Outcome::Failure, at(3)).unwrap();
+        assert!(verdict.is_in_outage, "a probe uses up no attempt");
         assert_eq!((breaker.state(at(3)), open()), (BreakerState::Open, 1));
 
         drop(breaker.try_call(at(4)).unwrap());
@@ -164,5 +230,21 @@ mod tests {
         assert!(breaker.try_call(at(8)).is_none());
         probe.finish(Outcome::Success, at(9));
         assert_eq!((breaker.state(at(9)), open()), (BreakerState::Closed, 0));
+    }
+
+    /// Fails if an answer that was on its way when an outage began could make a dead letter.
+    #[tokio::test(start_paused = true)]
+    async fn only_a_call_that_began_after_a_failure_shows_that_the_target_works() {
+        let breaker = GroupBreaker::new("orders", "billing", BreakerConfig::default(), 1, Arc::default());
+        let breaker = Arc::new(breaker.unwrap());
+        let now = tiebeam_world::now();
+        let call = |outcome| breaker.try_call(now).unwrap().finish(outcome, now).unwrap();
+        let slow = breaker.try_call(now).unwrap();
+        let first = call(Outcome::Failure).failure;
+        slow.finish(Outcome::Success, now);
+        call(Outcome::Ignored);
+        assert!(call(Outcome::Failure).has_worked_after < first);
+        call(Outcome::Success);
+        assert!(call(Outcome::Failure).has_worked_after >= first);
     }
 }

@@ -1,10 +1,6 @@
 use std::ops::Deref;
-use std::sync::Arc;
-
-use futures::future::BoxFuture;
 
 use crate::batch::Record;
-use crate::consumer::ProcessError;
 
 /// A record that a group handles. Its key, value, headers and offset are those of [`Record`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +20,3 @@ impl Deref for Delivery {
         &self.record
     }
 }
-
-/// Handles a record, and returns how many of the records that follow it in its batch it has handled too.
-pub(super) type Handler =
-    Arc<dyn Fn(Delivery, Vec<Delivery>) -> BoxFuture<'static, Result<usize, ProcessError>> + Send + Sync>;

@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::context::Context;
 use super::coordinator::{Assignment, Member};
-use super::redrive;
+use super::redrive::REDRIVE_POLL_INTERVAL;
 use super::source::Source;
 use super::worker::{self, wait_until_stopped};
 
@@ -123,7 +123,7 @@ async fn handle_dead_letters(context: &Arc<Context>, mut stopped: watch::Receive
         let pending = tokio::select! {
             biased;
             () = wait_until_stopped(&mut stopped) => return,
-            pending = redrive::pending(context) => pending,
+            pending = Source::dead_letters(context) => pending,
         };
         if let Some(source) = pending {
             tracing::info!(topic, group, "handling dead letters again");
@@ -131,6 +131,6 @@ async fn handle_dead_letters(context: &Arc<Context>, mut stopped: watch::Receive
             tracing::warn!(topic, group, reason = error_chain(&error), "dead letters can't be handled, trying again");
         }
         // The next turn notices a stop.
-        let _ = tiebeam_world::timeout(redrive::POLL_INTERVAL, wait_until_stopped(&mut stopped)).await;
+        let _ = tiebeam_world::timeout(REDRIVE_POLL_INTERVAL, wait_until_stopped(&mut stopped)).await;
     }
 }

@@ -1,7 +1,7 @@
 //! The records that a worker handles: those of a partition of the topic, or dead letters that are sent again.
 
 use super::context::Context;
-use super::dead_letter::{self, VALUE_OMITTED_HEADER};
+use super::dead_letter;
 use super::delivery::Delivery;
 use super::options::GroupStart;
 use crate::batch::{Record, RecordBatch};
@@ -46,9 +46,18 @@ impl Source {
         Ok(Self { topic, meta, consumer, start, end: Offset::MAX, partition: Some(partition) })
     }
 
-    /// Selects the dead letters before `end`.
-    pub(super) const fn dead_letters(topic: String, meta: PartitionMeta, consumer: String, end: Offset) -> Self {
-        Self { topic, meta, consumer, start: GroupStart::Beginning, end, partition: None }
+    /// Returns dead letters that the group is to handle again, from one partition of their topic.
+    pub(super) async fn dead_letters(context: &Context) -> Option<Self> {
+        // After an error, the next poll tries again.
+        let (partition, offsets) = context.letters.pending().await.ok()??;
+        Some(Self {
+            meta: partition.topic.partitions[partition.number as usize].clone(),
+            topic: partition.topic.name,
+            consumer: context.letters.done_consumer(),
+            start: GroupStart::Beginning,
+            end: offsets.end,
+            partition: None,
+        })
     }
 
     /// Waits for the records from `offset` on.
@@ -62,21 +71,17 @@ impl Source {
         // The first batch may begin with records that were deleted.
         let offset = reader.trimmed().map_or(offset, |start| start.max(offset));
         let records = batches.iter().flat_map(RecordBatch::records).skip_while(|record| record.offset < offset);
-        let mut next = batches.last().map_or(offset, RecordBatch::end_offset).min(self.end);
+        let next = batches.last().map_or(offset, RecordBatch::end_offset).min(self.end);
         if self.partition.is_some() {
             return Ok(Fetched { records: records.collect(), next: next.max(offset) });
         }
-        let mut records: Vec<Record> = records
-            .filter(|letter| letter.offset < self.end && dead_letter::is_of(&context.letters(), letter))
-            .collect();
-        // Such a record is large, so a fetch ends with the first one.
-        if let Some(at) = records.iter().position(|letter| letter.header(VALUE_OMITTED_HEADER).is_some()) {
-            let letter = records.swap_remove(at);
-            records.truncate(at);
-            next = letter.offset.advance(1);
-            records.extend(dead_letter::with_original_value(&context.letters(), letter).await?);
-        }
+        let (records, next) = context.letters.select(records.collect(), next).await?;
         Ok(Fetched { records, next })
+    }
+
+    /// Returns the topic in which a fetched record was published.
+    pub(super) fn origin<'a>(&'a self, record: &'a Record) -> &'a str {
+        if self.is_topic() { &self.topic } else { dead_letter::origin_topic(record).unwrap_or_default() }
     }
 
     /// Returns a fetched record as the handler gets it.

@@ -7,12 +7,22 @@ use std::time::Duration;
 use bytes::Bytes;
 use tiebeam_wire::Instant;
 
+use super::breaker::{FailureNumber, Suspicion};
+use super::forward::Batching;
 use crate::Offset;
 use crate::batch::Record;
 
-/// How often a record may fail without using up an attempt. A bad record that holds up all others looks like an outage,
-/// and would block its key forever.
-const PUT_BACKS_MAX: u32 = 100;
+/// The number of unfinished records at which no more are read.
+const RECORDS_MAX: usize = 10_000;
+
+/// The size of unfinished keys and values, in bytes, at which no more records are read.
+const BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// So many records are read whatever their size, so that a large one that fails doesn't hold up all others.
+const RECORDS_MIN: usize = 4;
+
+/// How many parked records are tried after each success. With more than one, their rate grows after an outage.
+const UNPARKED_PER_SUCCESS: usize = 2;
 
 /// Records between the first unfinished one and the next one to read.
 #[derive(Debug)]
@@ -24,12 +34,21 @@ pub(super) struct Window {
     ready: BTreeSet<Offset>,
     /// Records that wait for their next attempt.
     delayed: BTreeSet<(Instant, Offset)>,
+    /// Records that may have failed because of an outage, in the order of their next attempts.
+    parked: VecDeque<Offset>,
+    /// When the first of them is tried, if no record has succeeded and no other is ready.
+    unpark_at: Instant,
+    /// The time between two such attempts.
+    unpark_pause: Duration,
+    /// The highest offset that has reached the target.
+    last_success: Offset,
+    batching: Batching,
     /// Unfinished records of each key in order. Only the first may be handled.
-    by_key: HashMap<Bytes, VecDeque<Offset>>,
+    by_key: HashMap<Option<Bytes>, VecDeque<Offset>>,
     /// The size of the keys and values of unfinished records.
     bytes: usize,
-    /// The offset after that of the last probe.
-    next_probe: Offset,
+    /// The records that were parked since the last attempt that was no probe.
+    failed_probes: u32,
     /// The offset after the last follower of the batch in progress.
     batch_end: Option<Offset>,
     /// Records before this offset were in a batch that failed, so they are handled alone.
@@ -41,7 +60,8 @@ struct Unfinished {
     record: Record,
     /// Attempts that were begun.
     attempts: u32,
-    put_backs: u32,
+    first_failure: Option<FailureNumber>,
+    was_parked: bool,
 }
 
 /// The consequence of a failed attempt.
@@ -49,20 +69,27 @@ struct Unfinished {
 pub(super) enum Failure {
     /// It is handled again after this time.
     Retried(Duration),
+    /// It has used up no attempt, and waits for a sign that the target works.
+    Parked,
     /// All attempts are used up. It stays unfinished until [`Window::finish`].
     Exhausted,
 }
 
 impl Window {
-    pub(super) fn new(start: Offset) -> Self {
+    pub(super) fn new(start: Offset, batching: Batching) -> Self {
         Self {
             end: start,
             unfinished: BTreeMap::new(),
             ready: BTreeSet::new(),
             delayed: BTreeSet::new(),
+            parked: VecDeque::new(),
+            unpark_at: Instant::default(),
+            unpark_pause: Duration::ZERO,
+            last_success: start,
+            batching,
             by_key: HashMap::new(),
             bytes: 0,
-            next_probe: start,
+            failed_probes: 0,
             batch_end: None,
             alone_before: start,
         }
@@ -78,14 +105,10 @@ impl Window {
         self.unfinished.first_key_value().map_or(self.end, |(offset, _)| *offset)
     }
 
-    /// How many records lie between [`Window::first_unfinished`] and [`Window::end`].
-    pub(super) fn len(&self) -> u64 {
-        self.end.since(self.first_unfinished())
-    }
-
-    /// How many bytes the keys and values of unfinished records have.
-    pub(super) const fn bytes(&self) -> usize {
-        self.bytes
+    /// Returns whether more records may be read. Those that are done don't count, even behind one that waits.
+    pub(super) fn has_room(&self) -> bool {
+        let records = self.unfinished.len();
+        records < RECORDS_MIN || records < RECORDS_MAX && self.bytes < BYTES_MAX
     }
 
     /// Adds the next record. Offsets only grow; gaps are deleted records.
@@ -95,8 +118,8 @@ impl Window {
         self.end = offset.advance(1);
         self.bytes += size(&record);
         let is_first = match &record.key {
-            None => true,
-            Some(key) => {
+            None if self.batching == Batching::Single => true,
+            key => {
                 let queue = self.by_key.entry(key.clone()).or_default();
                 queue.push_back(offset);
                 queue.len() == 1
@@ -105,7 +128,7 @@ impl Window {
         if is_first {
             self.ready.insert(offset);
         }
-        self.unfinished.insert(offset, Unfinished { record, attempts: 0, put_backs: 0 });
+        self.unfinished.insert(offset, Unfinished { record, attempts: 0, first_failure: None, was_parked: false });
     }
 
     /// Counts the records before `offset` that were not added as done.
@@ -119,24 +142,37 @@ impl Window {
             self.delayed.remove(&(due, offset));
             self.ready.insert(offset);
         }
+        if self.ready.is_empty() && self.unpark_at <= now {
+            self.unpark_at = now + self.unpark_pause;
+            self.ready.extend(self.parked.pop_front());
+        }
         !self.ready.is_empty()
     }
 
     /// Returns the next record to be handled at `now`, with the number of the attempt; none if all wait.
     pub(super) fn next(&mut self, now: Instant) -> Option<(Record, u32)> {
-        self.next_from(Offset::ZERO, now)
+        if !self.has_ready(now) {
+            return None;
+        }
+        self.failed_probes = 0;
+        self.begin(0)
     }
 
-    /// As [`Window::next`], but takes the records in turn, so that a bad one can't keep a circuit breaker open.
+    /// As [`Window::next`], but each failure moves on to another part of the ready records: the newest, the middle, the
+    /// quarters, and so on. So a run of bad records can't keep a circuit breaker open.
     pub(super) fn next_probe(&mut self, now: Instant) -> Option<(Record, u32)> {
-        let probe = self.next_from(self.next_probe, now).or_else(|| self.next(now))?;
-        self.next_probe = probe.0.offset.advance(1);
-        Some(probe)
+        self.has_ready(now);
+        let fraction = match self.failed_probes {
+            0 => 0,
+            1 => u32::MAX,
+            failed => (failed - 1).reverse_bits(),
+        };
+        self.begin(((self.ready.len() as u64 * u64::from(fraction)) >> u32::BITS) as usize)
     }
 
-    fn next_from(&mut self, from: Offset, now: Instant) -> Option<(Record, u32)> {
-        self.has_ready(now);
-        let offset = *self.ready.range(from..).next()?;
+    /// Begins an attempt of the ready record with this `index`.
+    fn begin(&mut self, index: usize) -> Option<(Record, u32)> {
+        let offset = *self.ready.iter().nth(index)?;
         self.ready.remove(&offset);
         let next = self.unfinished.get_mut(&offset).expect("a ready record is unfinished");
         next.attempts += 1;
@@ -149,7 +185,8 @@ impl Window {
         if count == 0 || first < self.alone_before || first != self.first_unfinished() {
             return Vec::new();
         }
-        let followers = self.unfinished.values().skip(1).take(count).take_while(|next| next.attempts == 0);
+        let followers =
+            self.unfinished.values().skip(1).take(count).take_while(|next| next.attempts == 0 && !next.was_parked);
         let followers: Vec<_> = followers.map(|next| next.record.clone()).collect();
         self.batch_end = followers.last().map(|last| last.offset.advance(1));
         followers
@@ -168,30 +205,64 @@ impl Window {
 
     /// Lets the records of a failed batch be handled alone, since any of them may be the cause. Returns false if the
     /// attempt had no followers.
-    pub(super) fn split_batch(&mut self) -> bool {
-        self.batch_end.take().map(|end| self.alone_before = end).is_some()
-    }
-
-    /// Makes a record ready again, as if its last attempt had not begun. Returns false, and changes nothing, after
-    /// [`PUT_BACKS_MAX`] times.
-    pub(super) fn put_back(&mut self, offset: Offset) -> bool {
-        let found = self.unfinished.get_mut(&offset);
-        let Some(record) = found.filter(|record| record.put_backs < PUT_BACKS_MAX) else { return false };
-        (record.attempts, record.put_backs) = (record.attempts - 1, record.put_backs + 1);
-        self.ready.insert(offset);
+    pub(super) fn split_batch(&mut self, first: Offset) -> bool {
+        let Some(end) = self.batch_end.take() else { return false };
+        self.alone_before = end;
+        self.in_progress(first).attempts -= 1;
+        self.ready.insert(first);
         true
     }
 
-    /// When the next delayed record is due.
+    /// Sets a record aside, as if its last attempt had not begun. Parked records are tried in turn: after each
+    /// success, and one after each `pause`.
+    pub(super) fn park(&mut self, offset: Offset, now: Instant, pause: Duration) -> Failure {
+        let record = self.in_progress(offset);
+        record.attempts -= 1;
+        record.was_parked = true;
+        self.parked.push_back(offset);
+        self.unpark_at = now + pause;
+        self.unpark_pause = pause;
+        self.failed_probes = self.failed_probes.wrapping_add(1);
+        Failure::Parked
+    }
+
+    /// Notes that the target has taken the record at `offset`.
+    pub(super) fn note_success(&mut self, offset: Offset) {
+        self.last_success = self.last_success.max(offset);
+        let count = self.parked.len().min(UNPARKED_PER_SUCCESS);
+        self.ready.extend(self.parked.drain(..count));
+    }
+
+    /// Notes a failure of a record, and returns its first one.
+    pub(super) fn note_failure(&mut self, offset: Offset, failure: FailureNumber) -> FailureNumber {
+        *self.in_progress(offset).first_failure.get_or_insert(failure)
+    }
+
+    pub(super) fn suspicion(&self, offset: Offset) -> Suspicion {
+        if offset < self.last_success {
+            Suspicion::Overtaken
+        } else if self.unfinished.get(&offset).is_some_and(|record| record.was_parked) {
+            Suspicion::Parked
+        } else {
+            Suspicion::None
+        }
+    }
+
+    fn in_progress(&mut self, offset: Offset) -> &mut Unfinished {
+        self.unfinished.get_mut(&offset).expect("a record in progress is unfinished")
+    }
+
+    /// When the next delayed or parked record is due.
     pub(super) fn next_due(&self) -> Option<Instant> {
-        self.delayed.first().map(|(due, _)| *due)
+        let parked = (self.ready.is_empty() && !self.parked.is_empty()).then_some(self.unpark_at);
+        self.delayed.first().map(|(due, _)| *due).into_iter().chain(parked).min()
     }
 
     /// Marks a record as done, and makes the next one of its key ready.
     pub(super) fn finish(&mut self, offset: Offset) {
         let Some(Unfinished { record, .. }) = self.unfinished.remove(&offset) else { return };
         self.bytes -= size(&record);
-        let Some(key) = record.key else { return };
+        let key = record.key;
         let Some(queue) = self.by_key.get_mut(&key) else { return };
         queue.pop_front();
         match queue.front() {
@@ -245,7 +316,7 @@ mod tests {
     /// Fails if one bad record could hold up others, or if one of the same key could overtake it.
     #[test]
     fn failed_record_blocks_only_its_key() {
-        let mut window = Window::new(at(5));
+        let mut window = Window::new(at(5), Batching::Single);
         for (offset, key) in [(5, "a"), (6, ""), (7, "a"), (8, "b")] {
             window.add(record(offset, key));
         }
@@ -256,7 +327,7 @@ mod tests {
         assert_eq!(next(&mut window, 0), None);
         window.finish(at(6));
         window.finish(at(8));
-        assert_eq!((window.first_unfinished(), window.len()), (at(5), 4));
+        assert_eq!((window.first_unfinished(), window.end()), (at(5), at(9)));
         assert_eq!(window.next_due(), Some(second(1)));
         assert_eq!(next(&mut window, 1), Some((5, 2)));
         assert_eq!(window.fail(at(5), second(1), &RETRIES), Failure::Retried(RETRIES[1]));
@@ -266,27 +337,64 @@ mod tests {
         window.finish(at(5));
         assert_eq!(next(&mut window, 99), Some((7, 1)));
         window.finish(at(7));
-        assert_eq!((window.first_unfinished(), window.len(), window.bytes()), (at(9), 0, 0));
+        assert_eq!((window.first_unfinished(), window.end(), window.bytes), (at(9), at(9), 0));
+    }
+
+    fn without_keys(count: u64, batching: Batching) -> Window {
+        let mut window = Window::new(at(0), batching);
+        (0..count).for_each(|offset| window.add(record(offset, "")));
+        window
     }
 
     #[test]
-    fn probes_take_the_ready_records_in_turn_and_use_up_no_attempt() {
-        let mut window = Window::new(at(0));
-        for (offset, key) in [(0, "a"), (1, "a"), (2, "b")] {
-            window.add(record(offset, key));
-        }
-        let probes = [(); 3].map(|()| {
-            let (record, attempt) = window.next_probe(second(0)).unwrap();
-            window.put_back(record.offset);
-            (record.offset.get(), attempt)
+    fn probes_spread_over_the_ready_records() {
+        let mut window = without_keys(100, Batching::Single);
+        let probes = [(); 5].map(|()| {
+            let (record, _) = window.next_probe(second(0)).unwrap();
+            window.park(record.offset, second(0), RETRIES[0]);
+            record.offset.get()
         });
-        assert_eq!(probes, [(0, 1), (2, 1), (0, 1)]);
+        assert_eq!(probes, [0, 99, 50, 25, 75]);
+    }
+
+    #[test]
+    fn parked_records_use_up_no_attempt_and_return_in_turn_after_a_pause_or_a_success() {
+        let mut window = without_keys(4, Batching::Single);
+        for offset in 0..4 {
+            next(&mut window, 0);
+            window.park(at(offset), second(0), RETRIES[0]);
+        }
+        assert_eq!((next(&mut window, 0), window.next_due()), (None, Some(second(1))));
+        assert_eq!([next(&mut window, 1), next(&mut window, 1)], [Some((0, 1)), None]);
+        window.finish(at(0));
+        window.note_success(at(0));
+        assert_eq!([(); 3].map(|()| next(&mut window, 1)), [Some((1, 1)), Some((2, 1)), None]);
+        assert_eq!(next(&mut window, 2), Some((3, 1)));
+    }
+
+    #[test]
+    fn records_that_are_done_leave_room_behind_one_that_waits() {
+        let mut window = without_keys(RECORDS_MAX as u64, Batching::Single);
+        assert!(!window.has_room());
+        assert_eq!([next(&mut window, 0), next(&mut window, 0)], [Some((0, 1)), Some((1, 1))]);
+        window.finish(at(1));
+        assert!(window.has_room());
+    }
+
+    #[test]
+    fn ordered_records_without_a_key_wait_for_one_that_failed() {
+        let mut window = without_keys(2, Batching::Ordered);
+        next(&mut window, 0);
+        window.fail(at(0), second(0), &RETRIES);
+        assert_eq!([next(&mut window, 0), next(&mut window, 1)], [None, Some((0, 2))]);
+        window.finish(at(0));
+        assert_eq!(next(&mut window, 1), Some((1, 1)));
     }
 
     /// Fails if a record could overtake a failed one of its key in a batch, or if a failed batch were repeated whole.
     #[test]
     fn batches_keep_the_order_and_fall_apart_after_a_failure() {
-        let mut window = Window::new(at(0));
+        let mut window = Window::new(at(0), Batching::Ordered);
         for (offset, key) in (0..).zip(["a", "a", "b", "a", "", "a", "b", "a"]) {
             window.add(record(offset, key));
         }
@@ -298,9 +406,9 @@ mod tests {
         assert_eq!(batch(&mut window, 0), [0, 1, 2]);
         window.finish_batch(at(0), 1);
         assert_eq!(batch(&mut window, 0), [2, 3, 4]);
-        assert!(window.split_batch() && window.put_back(at(2)));
+        assert!(window.split_batch(at(2)));
         assert_eq!(batch(&mut window, 0), [2]);
-        assert!(!window.split_batch());
+        assert!(!window.split_batch(at(2)));
         window.fail(at(2), second(0), &RETRIES);
         for offset in [3, 4, 5, 7] {
             assert_eq!(batch(&mut window, 0), [offset]);
@@ -311,7 +419,7 @@ mod tests {
         window.add(record(8, "b"));
         assert_eq!(batch(&mut window, 1), [6, 8]);
         window.finish_batch(at(6), 1);
-        assert_eq!((window.first_unfinished(), window.bytes(), next(&mut window, 9)), (at(9), 0, None));
+        assert_eq!((window.first_unfinished(), window.bytes, next(&mut window, 9)), (at(9), 0, None));
     }
 
     proptest! {
@@ -323,7 +431,7 @@ mod tests {
             outcomes in proptest::collection::vec((any::<bool>(), 0..3_usize), 400),
         ) {
             const KEYS: [&str; 4] = ["", "a", "b", "c"];
-            let mut window = Window::new(Offset::ZERO);
+            let mut window = Window::new(Offset::ZERO, Batching::Single);
             for (offset, key) in (0..).zip(&keys) {
                 window.add(record(offset, KEYS[*key]));
             }

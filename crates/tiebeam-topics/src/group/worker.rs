@@ -15,8 +15,9 @@ use tiebeam_wire::codec::DecodeError;
 use tokio::sync::watch;
 
 use super::attempt::Attempt;
-use super::breaker::Call;
+use super::breaker::Suspicion;
 use super::context::Context;
+use super::forward::Batching;
 use super::options::GroupStart;
 use super::source::Source;
 use super::window::Window;
@@ -25,11 +26,8 @@ use crate::consumer::ProcessError;
 use crate::partition::{Command, CommitReply, Query, QueryReply, decode_reply};
 use crate::{Offset, ReadError};
 
-/// Most records between the first unfinished one and the last that was read; more are read when it is done.
-const WINDOW_RECORDS_MAX: u64 = 10_000;
-
-/// The size of unfinished keys and values, in bytes, beyond which no more records are read.
-const WINDOW_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// The most records that follow the first one of a batch.
+const FOLLOWERS_MAX: usize = 499;
 
 /// About how many bytes are fetched at a time.
 const FETCH_BYTES: u32 = 1024 * 1024;
@@ -83,7 +81,7 @@ pub(super) async fn run(
 ) -> Result<(), WorkerError> {
     let commits = Commits { context, topic: &source.topic, consumer: &source.consumer, route: source.meta.route() };
     let mut committed = commits.position(&source.meta, source.start).await?;
-    let mut window = Window::new(committed);
+    let mut window = Window::new(committed, context.batching);
     let mut running = Running::new();
     let mut reader = Some(context.topics.reader(&source.meta, FETCH_BYTES));
     let mut fetching: Fuse<BoxFuture<'_, _>> = Fuse::terminated();
@@ -108,9 +106,8 @@ pub(super) async fn run(
             if breaker == BreakerState::Open || running.len() < concurrency && window.has_ready(now) {
                 resume_at = Some(now + Duration::from_millis(1 + tiebeam_world::random() % BREAKER_POLL_MS_MAX));
             }
-            let has_room = window.len() < WINDOW_RECORDS_MAX && window.bytes() < WINDOW_BYTES_MAX;
             let offset = window.end();
-            let may_fetch = has_room && breaker != BreakerState::Open && offset < source.end;
+            let may_fetch = window.has_room() && offset < source.end;
             if let Some(mut reader) = reader.take_if(|_| may_fetch) {
                 fetching = async move { (source.fetch(context, &mut reader, offset).await, reader) }.boxed().fuse();
             }
@@ -148,23 +145,28 @@ pub(super) async fn run(
 
 /// Begins to handle the next record, unless all wait or the circuit breaker permits no call.
 fn begin_attempt(context: &Context, source: &Source, window: &mut Window, now: Instant) -> Option<Attempt> {
-    let (call, is_probe) = match &context.breaker {
+    let (mut call, is_probe) = match &context.breaker {
         Some(breaker) if window.has_ready(now) => {
             (Some(breaker.try_call(now)?), breaker.state(now) != BreakerState::Closed)
         }
         _ => (None, false),
     };
     let (record, attempt) = if is_probe { window.next_probe(now) } else { window.next(now) }?;
-    let followers = window.begin_batch(record.offset, if is_probe { 0 } else { context.followers_max });
+    let origin = source.origin(&record).to_owned();
+    let has_followers = context.batching == Batching::Ordered && !is_probe;
+    let followers = window.begin_batch(record.offset, if has_followers { FOLLOWERS_MAX } else { 0 });
     if attempt == 1 && source.is_topic() {
         let now_ms = context.clock.now_ms();
         for record in std::iter::once(&record).chain(&followers) {
             context.counters.latency.record(record.timestamp_ms, now_ms);
         }
     }
-    let followers = followers.into_iter().map(|record| source.delivery(record, 1)).collect();
-    let call = if source.is_topic() { call } else { call.map(Call::of_dead_letter) };
-    Some(context.handle(record.offset, source.delivery(record, attempt), followers, call))
+    let followers = followers.into_iter().take_while(|follower| source.origin(follower) == origin);
+    let followers = followers.map(|record| source.delivery(record, 1)).collect();
+    if let Some(call) = &mut call {
+        call.suspicion = if source.is_topic() { window.suspicion(record.offset) } else { Suspicion::DeadLetter };
+    }
+    Some(context.handle(record.offset, origin, source.delivery(record, attempt), followers, call))
 }
 
 /// Decides when a worker commits.

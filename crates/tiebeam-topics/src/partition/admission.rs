@@ -30,7 +30,7 @@ pub(super) fn check(partition: &Partition, command: &Bytes, version: ClusterVers
                 || Arrival::decode(command).is_some()
                 || SetOffset::decode(command).is_some()
                 || RestoreProgress::decode(command).is_some()
-                || QueueCommand::decode(command).is_some()
+                || QueueCommand::decode(command).is_some_and(|command| command.version() <= version)
                 || OffsetCommand::decode(command).is_some()
                 || IdleCommit::decode(command).is_some()));
     // The sender can't decode an empty reply, so it never mistakes it for a result.
@@ -51,9 +51,12 @@ pub(super) fn prepare(
     }
     // A restore needs no time.
     if let Some(change) = QueueCommand::decode(&command).filter(|of| !matches!(of.change, Change::Restore(_))) {
+        if change.version() > version {
+            return Err(Bytes::new());
+        }
         // A wrong clock would end all leases, or grant ones that last for days.
         let now_ms = clock.verified_now_ms().ok_or_else(|| command::encode(&QueueReply::NoTime))?;
-        return Ok(QueueCommand { now_ms, ..change }.encode());
+        return Ok(QueueCommand { now_ms, ..change.upgraded(version) }.encode());
     }
     let checked = command::checked_append(&command);
     let is_checked = checked.is_some();

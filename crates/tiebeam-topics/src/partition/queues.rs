@@ -1,6 +1,7 @@
 //! The queues of a partition: which of its records are leased, delayed or finished.
 
 mod command;
+mod open_jobs;
 mod state;
 mod summary;
 
@@ -10,6 +11,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 pub(crate) use self::command::{Change, QueueCommand, QueueQuery, QueueReply, Summaries};
+use self::state::TakeRule;
 pub(crate) use self::state::{ERROR_BYTES_MAX, Lease, Settlement, Taken};
 pub use self::state::{JOBS_MAX, OPEN_JOBS_MAX, QueueState};
 pub(crate) use self::summary::Definition;
@@ -43,6 +45,11 @@ impl Queues {
     /// Applies a command in a partition that has the records at `kept`.
     pub(super) fn apply(&mut self, command: QueueCommand, kept: &Range<Offset>) -> QueueReply {
         let QueueCommand { queue: name, now_ms, change } = command;
+        let take = |queue: &mut QueueState, rule, lease, jobs_max: u32, lease_ms: Option<u64>| {
+            let lease_ms = lease_ms.unwrap_or(queue.definition.lease_ms);
+            let time = now_ms..now_ms.saturating_add_unsigned(lease_ms);
+            QueueReply::Taken { jobs: queue.take(rule, lease, JOBS_MAX.min(jobs_max as usize), time, kept), lease_ms }
+        };
         match (change, self.0.get_mut(&name)) {
             (Change::Define { lease_ms, deliveries_max, partitions_at_end }, found) => {
                 let known = found.map(|queue| queue.definition);
@@ -59,7 +66,17 @@ impl Queues {
                 queue.definition.is_pending = false;
                 QueueReply::Done
             }
-            (Change::Adopt { definition, at_end }, _) => {
+            (Change::Inherit { definition, .. }, Some(queue))
+                if queue.definition.created_ms < definition.created_ms =>
+            {
+                queue.inherit(definition);
+                QueueReply::Done
+            }
+            (Change::Suspend, Some(queue)) => {
+                queue.definition.is_pending = true;
+                QueueReply::Done
+            }
+            (Change::Adopt { definition, at_end } | Change::Inherit { definition, at_end }, _) => {
                 self.adopt(name, definition, if at_end { kept.end } else { kept.start })
             }
             (Change::Delete, _) => {
@@ -74,9 +91,10 @@ impl Queues {
             (Change::Complete { .. }, _) | (_, None) => QueueReply::NoQueue,
             (_, Some(queue)) if queue.definition.is_pending => QueueReply::NoQueue,
             (Change::Take { lease, jobs_max, lease_ms }, Some(queue)) => {
-                let lease_ms = lease_ms.unwrap_or(queue.definition.lease_ms);
-                let time = now_ms..now_ms.saturating_add_unsigned(lease_ms);
-                QueueReply::Taken { jobs: queue.take(lease, JOBS_MAX.min(jobs_max as usize), time, kept), lease_ms }
+                take(queue, TakeRule::ByOffset, lease, jobs_max, lease_ms)
+            }
+            (Change::TakePastDelayed { lease, jobs_max, lease_ms }, Some(queue)) => {
+                take(queue, TakeRule::PastDelayed, lease, jobs_max, lease_ms)
             }
             (Change::Settle { mut leases, settlement }, Some(queue)) => {
                 leases.retain(|lease| !queue.settle(*lease, &settlement, now_ms));
@@ -147,6 +165,7 @@ impl Queues {
     /// Describes the queue `only`, or all.
     pub(super) fn summaries(&self, only: Option<&str>, now_ms: i64, kept: &Range<Offset>) -> Vec<(String, Summary)> {
         let wanted = self.0.iter().filter(|(name, _)| only.is_none_or(|only| only == *name));
+        let wanted = wanted.filter(|(_, queue)| !queue.is_suspended());
         wanted.map(|(name, queue)| (name.clone(), queue.summary(now_ms, kept))).collect()
     }
 

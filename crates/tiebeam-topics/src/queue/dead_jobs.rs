@@ -11,8 +11,7 @@ use super::read::Found;
 use super::record_cache::bytes_of;
 use super::source::Source;
 use crate::Topics;
-use crate::group::Delivery;
-use crate::group::dead_letter::{self, DeadLetters};
+use crate::group::{DeadLetters, Delivery};
 use crate::partition::{Change, QueueReply, Taken, redriven_queue};
 
 /// About how many bytes of letters are published at a time.
@@ -50,8 +49,8 @@ impl Topics {
 }
 
 impl Queue {
-    pub(super) fn dead_letters<'a>(&'a self, group: &'a str, name: &'a str) -> DeadLetters<'a> {
-        DeadLetters { topics: &self.topics, topic: &self.topic, group, name, has_default_name: true }
+    pub(super) fn dead_letters(&self) -> DeadLetters {
+        self.topics.dead_letters(&self.dead_letter_topic(), &self.group_name()).of_source(&self.topic)
     }
 
     async fn move_first(&self, source: &Source, jobs: Vec<(Taken, String)>) -> Result<(), QueueError> {
@@ -66,9 +65,8 @@ impl Queue {
                 break;
             }
         }
-        let (group, name) = (self.group_name(), self.dead_letter_topic());
-        let letters = self.dead_letters(&group, &name);
-        join_all(failed.iter().map(|(job, error)| dead_letter::publish(&letters, job, error))).await;
+        let letters = self.dead_letters();
+        join_all(failed.iter().map(|(job, error)| letters.publish(&self.topic, job, error))).await;
         self.counters().dead_letters.fetch_add(failed.len() as u64, Ordering::Relaxed);
         self.propose(source, Change::RemoveDead(offsets)).await.map(drop)
     }

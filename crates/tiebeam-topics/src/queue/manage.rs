@@ -12,14 +12,14 @@ use super::options::{DELIVERIES_MAX, QueueOptions, lease_ms, within};
 use super::source::{Source, ask_each};
 use crate::catalog::TopicError;
 use crate::delay::target_of;
-use crate::group::{GroupStart, dead_letter};
+use crate::group::GroupStart;
 use crate::partition::{Change, Definition, QueueReply};
 use crate::settings::Storage;
 
 impl Queue {
     /// Creates the queue with its dead-letter topic. If the queue exists, changes the options that are set.
     ///
-    /// The dead letters of an earlier queue with this name stay in their topic, but aren't those of a new queue.
+    /// From cluster version 4 on, a new queue inherits the unfinished dead letters of a deleted one with its name.
     ///
     /// # Errors
     /// [`QueueError`]; [`QueueError::Invalid`] for a topic in memory. After a timeout a new queue may not exist yet, and
@@ -35,7 +35,7 @@ impl Queue {
             let partitions = Source::of_topic(self.topics.find_latest(&self.topic).await?, &self.name);
             let first = partitions.first().ok_or_else(|| TopicError::NotFound(self.topic.to_string()))?;
             self.check_topic().await?;
-            dead_letter::create(&self.dead_letters(&self.group_name(), &self.dead_letter_topic())).await?;
+            self.dead_letters().create_topic(&self.topic).await?;
             let partitions_at_end = if options.start == GroupStart::End { partitions.len() as u32 } else { 0 };
             let reply = self.propose(first, Change::Define { lease_ms, deliveries_max, partitions_at_end }).await?;
             let QueueReply::Defined(definition) = reply else { return Err(self.unexpected(first, &reply)) };
@@ -64,7 +64,7 @@ impl Queue {
 
     /// Copies the definition of partition 0 to the other partitions, and to those of the dead letters.
     async fn copy_to_others(&self, definition: Definition) -> Result<(), QueueError> {
-        // Letters that precede a new queue are those of a deleted one.
+        // This applies only if no deleted queue has left its state, which says which of its letters are finished.
         let start = if definition.is_pending { GroupStart::End } else { GroupStart::Beginning };
         let definition = Definition { is_pending: false, ..definition };
         let others = self.latest_sources().await?.into_iter().skip(1);

@@ -55,6 +55,10 @@ pub struct WorkOptions {
     /// How long handlers may still run after [`Worker::stop`](super::Worker::stop). Their jobs are then released, and
     /// that delivery doesn't count. Default 30 s.
     pub drain_timeout: Duration,
+    /// Whether an error or a timeout uses up a delivery only if the worker's previous job has succeeded. Otherwise the
+    /// job returns after as long as the failures have lasted, from 1 s to 5 min. So an outage costs each worker one
+    /// delivery of one job, and a job that fails alone waits. Needs cluster version 4. Default false.
+    pub outlasts_outages: bool,
 }
 
 impl QueueOptions {
@@ -110,6 +114,7 @@ impl Default for WorkOptions {
             delays: [1, 10, 60].map(Duration::from_secs).to_vec(),
             handler_timeout: Duration::from_hours(1),
             drain_timeout: Duration::from_secs(30),
+            outlasts_outages: false,
         }
     }
 }
@@ -137,6 +142,12 @@ impl WorkOptions {
     #[must_use]
     pub fn drain_timeout(self, drain_timeout: Duration) -> Self {
         Self { drain_timeout, ..self }
+    }
+
+    /// Turns [`outlasts_outages`](Self::outlasts_outages) on.
+    #[must_use]
+    pub fn outlast_outages(self) -> Self {
+        Self { outlasts_outages: true, ..self }
     }
 }
 

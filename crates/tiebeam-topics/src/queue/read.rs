@@ -48,14 +48,13 @@ impl Queue {
         let mut reader = self.topics.reader(&source.meta, FETCH_BYTES);
         let fetched = self.topics.inner.queues.records.covering(&mut reader, offset).await;
         let fetched = fetched.map_err(|reason| source.unavailable(reason))?;
-        let (group, name) = (self.group_name(), self.dead_letter_topic());
-        let letters = self.dead_letters(&group, &name);
+        let letters = source.has_letters().then(|| self.dead_letters());
         // A consumer group with the queue's name has the same dead-letter topic.
-        let is_job = |record: &&Record| !source.has_letters() || dead_letter::is_of(&letters, record);
+        let is_job = |record: &&Record| letters.as_ref().is_none_or(|letters| letters.contains(record));
         match fetched.starting_at(offset).iter().find(is_job) {
             Some(record) if record.offset > offset => Ok(Found::Gap(record.offset)),
             Some(letter) if source.has_letters() && letter.header(VALUE_OMITTED_HEADER).is_some() => {
-                let complete = dead_letter::with_original_value(&letters, letter.clone()).await;
+                let complete = dead_letter::with_original_value(&self.topics, letter.clone()).await;
                 let complete = complete.map_err(|error| source.unavailable(error_chain(&error)))?;
                 Ok(complete.map_or(Found::Gap(offset.advance(1)), Found::Record))
             }

@@ -41,7 +41,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    fn checked(self) -> Result<Settlement, QueueError> {
+    pub(super) fn checked(self) -> Result<Settlement, QueueError> {
         let cut = |mut error: String| {
             error.truncate(error.floor_char_boundary(ERROR_BYTES_MAX));
             error
@@ -141,7 +141,7 @@ impl Queue {
         let (counters, settled) = (self.counters(), count.saturating_sub(stale.len()) as u64);
         match settlement {
             Settlement::Acknowledge => counters.handled.fetch_add(settled, Ordering::Relaxed),
-            Settlement::Release { .. } | Settlement::Reject { .. } => {
+            Settlement::Release { .. } | Settlement::Reject { .. } | Settlement::Postpone { .. } => {
                 counters.failed.fetch_add(settled, Ordering::Relaxed)
             }
             Settlement::Extend { .. } | Settlement::Undo => 0,

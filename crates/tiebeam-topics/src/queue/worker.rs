@@ -2,20 +2,22 @@
 
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use tiebeam_resilience::Backoff;
-use tiebeam_world::{Task, TaskGuard, error_chain, sleep};
+use tiebeam_wire::ClusterVersion;
+use tiebeam_world::{Task, TaskGuard, error_chain, lock, sleep};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::Queue;
 use super::error::QueueError;
 use super::job::Job;
 use super::options::{WorkOptions, within};
+use super::outage::Health;
 use super::settle::Outcome;
 use crate::consumer::ProcessError;
 use crate::delay::DELAY_MAX;
@@ -50,6 +52,7 @@ struct Work {
     queue: Queue,
     options: WorkOptions,
     handler: Handler,
+    health: Mutex<Health>,
     stop: watch::Receiver<bool>,
 }
 
@@ -111,13 +114,17 @@ impl Queue {
                 .iter()
                 .try_for_each(|delay| within("delay", *delay, Duration::ZERO..=DELAY_MAX).map(drop))?;
             self.check().await?;
+            if options.outlasts_outages {
+                self.require(ClusterVersion::V4, "a worker that outlasts outages").await?;
+            }
             match self.definition().await {
                 // The other partitions work without the first one.
                 Err(error) if !matches!(error, QueueError::Unavailable { .. }) => return Err(error),
                 _ => {}
             }
             let (stop, stopped) = watch::channel(false);
-            let work = Arc::new(Work { queue: self.clone(), options, handler, stop: stopped });
+            let health = Mutex::new(Health::Unknown);
+            let work = Arc::new(Work { queue: self.clone(), options, handler, health, stop: stopped });
             Ok(Worker { stop, task: tiebeam_world::spawn("topics.worker", work.run().boxed()) })
         })
     }
@@ -178,7 +185,7 @@ impl Work {
         let settle = async {
             tokio::select! {
                 biased;
-                outcome = self.call(job.clone(), Arc::clone(&slot)) => self.report(&job, outcome).await,
+                settlement = self.call(job.clone(), Arc::clone(&slot)) => self.report(&job, &settlement?).await,
                 error = self.keep_lease(&job) => Err(error),
                 () = drained(Duration::ZERO) => self.queue.settle_as(&receipts, &Settlement::Undo).await,
             }
@@ -193,20 +200,33 @@ impl Work {
         }
     }
 
-    async fn call(self: &Arc<Self>, job: Job, slot: Slot) -> Outcome {
+    async fn call(self: &Arc<Self>, job: Job, slot: Slot) -> Result<Settlement, QueueError> {
         let WorkOptions { delays, handler_timeout, .. } = &self.options;
         let delay = delays.get((job.deliveries as usize).saturating_sub(1)).or_else(|| delays.last()).copied();
         let (partition, offset, deliveries) = (job.partition, job.offset, job.deliveries);
         let handled = self.run_handler(job, slot);
-        let error = match tiebeam_world::timeout(*handler_timeout, handled).await {
-            Ok(Ok(Ok(()))) => return Outcome::Acknowledge,
-            Ok(Ok(Err(error))) if is_permanent(&*error) => return Outcome::Reject { error: error_chain(&*error) },
+        let result = tiebeam_world::timeout(*handler_timeout, handled).await;
+        let has_panicked = matches!(result, Ok(Err(_)));
+        let error = match result {
+            Ok(Ok(Ok(()))) => {
+                *lock(&self.health) = Health::Working;
+                return Ok(Settlement::Acknowledge);
+            }
+            Ok(Ok(Err(error))) if is_permanent(&*error) => {
+                return Outcome::Reject { error: error_chain(&*error) }.checked();
+            }
             Ok(Ok(Err(error))) => error_chain(&*error),
             Ok(Err(panic)) => format!("handler panicked: {}", tiebeam_world::panic_message(&*panic)),
             Err(_) => format!("handler took longer than {handler_timeout:?}"),
         };
         tracing::info!(queue = ?self.queue, partition, %offset, deliveries, error, "job was not handled");
-        Outcome::Release { delay: delay.unwrap_or_default(), error }
+        if self.options.outlasts_outages
+            && !has_panicked
+            && let Some(delay) = lock(&self.health).fail(tiebeam_world::now())
+        {
+            return Ok(Settlement::Postpone { delay_ms: delay.as_millis() as u64 });
+        }
+        Outcome::Release { delay: delay.unwrap_or_default(), error }.checked()
     }
 
     /// Runs the handler in a task of its own, so that the lease is extended also while the handler computes or blocks.
@@ -225,10 +245,10 @@ impl Work {
         }
     }
 
-    async fn report(&self, job: &Job, outcome: Outcome) -> Result<(), QueueError> {
+    async fn report(&self, job: &Job, settlement: &Settlement) -> Result<(), QueueError> {
         let mut attempt = 1;
         loop {
-            match self.queue.settle(&[job.receipt], outcome.clone()).await {
+            match self.queue.settle_as(&[job.receipt], settlement).await {
                 Err(error) if error.is_retryable() && attempt < SETTLE_ATTEMPTS => attempt += 1,
                 result => return result,
             }

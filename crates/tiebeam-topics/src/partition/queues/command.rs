@@ -1,11 +1,12 @@
-//! The commands, queries and replies of a partition's queues. All need cluster version 3.
+//! The commands, queries and replies of a partition's queues. All need at least cluster version 3.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use tiebeam_wire::codec;
+use tiebeam_wire::{ClusterVersion, codec};
 
+use super::redriven_queue;
 use super::state::{Lease, QueueState, Settlement, Taken};
 use super::summary::{Definition, Summary};
 use crate::Offset;
@@ -51,6 +52,12 @@ pub(crate) enum Change {
     Restore(QueueState),
     /// Ends the creation of the pending queue with this time, once the other partitions have it.
     Complete { created_ms: i64 },
+    /// As [`Change::Take`], with [`TakeRule::PastDelayed`](super::state::TakeRule::PastDelayed).
+    TakePastDelayed { lease: u64, jobs_max: u32, lease_ms: Option<u64> },
+    /// Hides the state of a deleted queue in a dead-letter partition, until a new queue inherits it.
+    Suspend,
+    /// As [`Change::Adopt`] in a dead-letter partition, but a new queue keeps the letters of the one that it replaces.
+    Inherit { definition: Definition, at_end: bool },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,6 +100,33 @@ pub(crate) struct Summaries {
 }
 
 impl QueueCommand {
+    /// Returns the first cluster version whose logs may have this command.
+    pub(crate) fn version(&self) -> ClusterVersion {
+        match &self.change {
+            Change::TakePastDelayed { .. }
+            | Change::Suspend
+            | Change::Inherit { .. }
+            | Change::Settle { settlement: Settlement::Postpone { .. }, .. } => ClusterVersion::V4,
+            Change::Restore(state) if state.needs_version_4() => ClusterVersion::V4,
+            _ => ClusterVersion::V3,
+        }
+    }
+
+    /// Returns the successor of the command that `version` allows. The leader chooses it, so it serves all clients.
+    pub(crate) fn upgraded(self, version: ClusterVersion) -> Self {
+        if version < ClusterVersion::V4 {
+            return self;
+        }
+        let has_letters = redriven_queue(&self.queue).is_some();
+        let change = match self.change {
+            Change::Take { lease, jobs_max, lease_ms } => Change::TakePastDelayed { lease, jobs_max, lease_ms },
+            Change::Delete if has_letters => Change::Suspend,
+            Change::Adopt { definition, at_end } if has_letters => Change::Inherit { definition, at_end },
+            other => other,
+        };
+        Self { change, ..self }
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
         codec::encode(QUEUE_COMMAND, self).into()
     }

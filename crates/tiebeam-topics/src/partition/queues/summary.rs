@@ -18,6 +18,7 @@ pub(crate) struct Definition {
     /// The number of partitions in which the queue begins at the end. It begins at the start in those added later.
     pub(crate) partitions_at_end: u32,
     /// Whether the queue's creation hasn't reached all partitions yet. Only partition 0 has such a definition.
+    /// In a dead-letter partition, it marks the state of a deleted queue.
     pub(crate) is_pending: bool,
 }
 

@@ -5,7 +5,7 @@ use tiebeam_log::StateMachine;
 use tiebeam_wire::ClusterVersion;
 use tiebeam_world::ClusterClock;
 
-use super::state::RECENT_MAX;
+use super::state::{RECENT_MAX, UNFINISHED_JOBS_MAX};
 use super::*;
 use crate::batch::{BatchBuilder, Record};
 use crate::partition::{Command, Partition, append, decode_reply};
@@ -68,6 +68,17 @@ impl Fixture {
     fn settle(&mut self, offset: u64, id: u64, settlement: Settlement) -> bool {
         let leases = vec![Lease { offset: at(offset), id }];
         self.change("q", Change::Settle { leases, settlement }) == QueueReply::Settled { stale: Vec::new() }
+    }
+
+    /// Takes as many jobs as a leader of `version` gives, settles them, and returns their number.
+    fn take_and_settle(&mut self, version: ClusterVersion, settlement: Settlement) -> usize {
+        let id = self.index;
+        let change = Change::Take { lease: id, jobs_max: u32::MAX, lease_ms: None };
+        let take = QueueCommand { queue: "q".to_owned(), now_ms: 0, change }.upgraded(version);
+        let QueueReply::Taken { jobs, .. } = self.change("q", take.change) else { panic!("no queue") };
+        let leases = jobs.iter().map(|job| Lease { offset: job.offset, id }).collect();
+        self.change("q", Change::Settle { leases, settlement });
+        jobs.len()
     }
 
     fn dead(&mut self) -> Vec<(u64, String)> {
@@ -225,6 +236,58 @@ fn letters_become_jobs_only_when_they_are_sent_again() {
 }
 
 #[test]
+fn delayed_jobs_hold_up_no_fresh_ones_from_version_4_on_and_the_largest_state_is_read_back() {
+    let mut queue = Fixture::new(1);
+    queue.now_ms = 1_800_000_000_000;
+    (0..UNFINISHED_JOBS_MAX / OPEN_JOBS_MAX).for_each(|_| queue.append(OPEN_JOBS_MAX));
+    while queue.take_and_settle(ClusterVersion::V3, release(9)) > 0 {}
+    assert_eq!((queue.summary().counts.delayed, queue.summary().is_ready), (OPEN_JOBS_MAX as u64, false));
+    assert_eq!((queue.take_and_settle(ClusterVersion::V4, release(9)), queue.summary().is_ready), (JOBS_MAX, true));
+    while queue.take_and_settle(ClusterVersion::V4, release(9)) > 0 {}
+    assert_eq!((queue.summary().counts.delayed, queue.summary().is_ready), (UNFINISHED_JOBS_MAX as u64, false));
+
+    queue.now_ms += 9;
+    while queue.take_and_settle(ClusterVersion::V4, Settlement::Reject { error: "e".repeat(ERROR_BYTES_MAX) }) > 0 {}
+    assert_eq!((queue.summary().counts.failed, queue.summary().is_ready), (OPEN_JOBS_MAX as u64, false));
+    let mut copy = Partition::default();
+    copy.restore(&queue.partition.snapshot()).unwrap();
+    copy.check();
+    assert!(copy == queue.partition);
+    let restore = command("q", 0, Change::Restore(copy.queues.0["q"].clone()));
+    assert!(restore.len() < crate::batch::LARGE_BATCH_BYTES_MAX);
+    assert_eq!(copy.admit(&restore, ClusterVersion::V3), Err(Bytes::new()));
+}
+
+#[test]
+fn postponed_job_keeps_its_deliveries() {
+    let mut queue = Fixture::new(1);
+    for lease in 1..9 {
+        assert_eq!(queue.take(lease, 1), [(0, 1)]);
+        assert!(queue.settle(0, lease, Settlement::Postpone { delay_ms: 7 }));
+        assert_eq!(queue.summary().counts.delayed, 1);
+        queue.now_ms += 7;
+    }
+}
+
+#[test]
+fn commands_of_version_4_are_refused_before() {
+    let queue = Fixture::new(1);
+    let clock = ClusterClock::default();
+    clock.set_agreed(7_000_000);
+    for change in [
+        Change::TakePastDelayed { lease: 1, jobs_max: 1, lease_ms: None },
+        Change::Suspend,
+        Change::Inherit { definition: queue.summary().definition, at_end: true },
+        Change::Settle { leases: Vec::new(), settlement: Settlement::Postpone { delay_ms: 1 } },
+    ] {
+        let command = command("q", 1, change);
+        assert_eq!(queue.partition.admit(&command, ClusterVersion::V3), Err(Bytes::new()));
+        assert_eq!(queue.partition.prepare(command.clone(), ClusterVersion::V3, &clock), Err(Bytes::new()));
+        assert!(queue.partition.prepare(command, ClusterVersion::V4, &clock).is_ok());
+    }
+}
+
+#[test]
 fn leader_sets_the_time_and_refuses_without_one_or_before_version_3() {
     let (partition, clock) = (Partition::default(), ClusterClock::default());
     let prepare = |version| partition.prepare(command("q", 1, Change::CollectDead), version, &clock);
@@ -248,7 +311,7 @@ fn bytes_are_golden() {
         is_pending: false,
     };
     let settle = |settlement| Change::Settle { leases: vec![Lease { offset: at(7), id: 8 }], settlement };
-    let changes: [(Change, &[u8]); 16] = [
+    let changes: [(Change, &[u8]); 20] = [
         (Change::Define { lease_ms: Some(3), deliveries_max: None, partitions_at_end: 5 }, &[0, 1, 3, 0, 5]),
         (Change::Adopt { definition, at_end: true }, &[1, 2, 2, 3, 4, 5, 0, 1]),
         (Change::Delete, &[2]),
@@ -265,6 +328,10 @@ fn bytes_are_golden() {
         (Change::Restore(QueueState::new(definition, at(6), None)), &[9, 2, 2, 3, 4, 5, 0, 6, 0, 0, 0, 0, 0]),
         (Change::Restore(QueueState::new(definition, at(6), Some(at(7)))), &[9, 2, 2, 3, 4, 5, 0, 6, 1, 7, 0, 0, 0, 0]),
         (Change::Complete { created_ms: 1 }, &[10, 2]),
+        (Change::TakePastDelayed { lease: 8, jobs_max: 2, lease_ms: None }, &[11, 8, 2, 0]),
+        (Change::Suspend, &[12]),
+        (Change::Inherit { definition, at_end: true }, &[13, 2, 2, 3, 4, 5, 0, 1]),
+        (settle(Settlement::Postpone { delay_ms: 3 }), &[4, 1, 7, 8, 5, 3]),
     ];
     for (change, golden) in changes {
         assert_eq!(command("q", 9, change), [&[11, 1, b'q', 18], golden].concat());
