@@ -15,6 +15,7 @@ mod catalog;
 mod compactor;
 mod consumers;
 mod coordinator;
+mod dead_letters;
 mod delays;
 mod directories;
 mod expected;

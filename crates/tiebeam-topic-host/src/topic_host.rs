@@ -27,7 +27,7 @@ use crate::partitions::Partitions;
 use crate::queues::{self, OldestJobs};
 use crate::rooms::{CoreStorage, Rooms};
 use crate::topic_groups::TopicGroups;
-use crate::{compactor, delays, expected, fetch_service, retention, segments, transactions};
+use crate::{compactor, dead_letters, delays, expected, fetch_service, retention, segments, transactions};
 
 /// The subsystem of topics. Every node serves their operations and pages; a core also holds partitions.
 #[derive(Debug)]
@@ -124,6 +124,8 @@ impl Subsystem for TopicHost {
         let queues = move || queues::tend(node.clone(), fetch.clone(), oldest.clone());
         let (node, replicas) = (self.node.clone(), partitions.replicas.clone());
         let transactions = move || transactions::end_abandoned(node.clone(), replicas.clone());
+        let (node, replicas, layout) = (self.node.clone(), partitions.replicas.clone(), self.layout.clone());
+        let letters = move || dead_letters::follow_replicas(node.clone(), replicas.clone(), layout.clone());
         let node = self.node.clone();
 
         // The partitions are in the node's replicas, not in these processes, so none needs another one.
@@ -137,6 +139,7 @@ impl Subsystem for TopicHost {
             .child(task("memory", memory))
             .child(task("delays", move || delays::release(node.clone())))
             .child(task("queues", queues))
+            .child(task("dead-letters", letters))
             .child(task("transactions", transactions))
             .child(task("retention", retention))
             .child(task("compaction", compaction));
