@@ -189,7 +189,7 @@ impl Broker {
         if is_upgraded {
             reader.read_log(wanted.isolation);
         }
-        let batches = reader.fetch_next_encoded(from, wait).await.map_err(|error| {
+        let mut batches = reader.fetch_next_encoded(from, wait).await.map_err(|error| {
             tracing::debug!(%error, "partition can't be read for a Kafka client");
             ResponseError::NotLeaderOrFollower
         })?;
@@ -205,6 +205,9 @@ impl Broker {
             }
         }
         let next = batches.last().map(|batch| batch.end_offset());
+        // A restore leaves empty batches in place of markers and aborted records, and kafka-go panics at two in a row.
+        // A client needs only the last one, to get past it.
+        batches.retain(|batch| batch.records_count() > 0 || Some(batch.end_offset()) == next);
         let bytes = match &batches[..] {
             [one] => one.bytes().clone(),
             many => {

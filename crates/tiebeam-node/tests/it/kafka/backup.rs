@@ -7,6 +7,7 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 use tiebeam_api::{BackupJobStatus, BackupJobView};
 use tiebeam_node::Node;
+use tiebeam_node::topics::batch::EncodedBatch;
 use tiebeam_node::wire::ClusterVersion;
 use tiebeam_node::world::sleep;
 
@@ -74,6 +75,11 @@ async fn only_committed_transactions_are_restored_and_their_id_can_be_used_again
     producer.begin().await;
     assert_eq!((producer.send(0, "third").await, producer.end(true).await), (0, 0));
     assert_eq!(producer.stored().await, ["first", "second", "third"]);
+    // Empty batches in place of the markers would crash kafka-go.
+    let mut batches = producer.fetch_committed(0).await.records.unwrap();
+    while let Some(batch) = EncodedBatch::take_first(&mut batches).unwrap() {
+        assert!(batch.records_count() > 0, "batch at {} is empty", batch.base_offset());
+    }
 
     // The next backup has the transaction that was open, although the first one had its offsets.
     let backup = run_job(&old, "/api/backups").await;
