@@ -1,4 +1,5 @@
 mod change_feed;
+mod epoch;
 mod lease;
 mod lock;
 mod poll;
@@ -10,7 +11,7 @@ mod watch;
 
 use std::borrow::Cow;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -24,6 +25,7 @@ pub use self::lock::HeldLock;
 pub use self::put::{Put, PutValue};
 use self::session::{NoRequestId, PendingRequest, Session};
 pub use self::watch::Watch;
+use crate::epoch::Epoch;
 use crate::message::{Command, CommandReply, Query, QueryReply, decode, encode};
 use crate::settings::state::LiveState;
 use crate::txn::{InvalidTxn, Keys, Op, Pair, Revision, Txn, TxnReply};
@@ -104,6 +106,8 @@ pub struct Kv {
     route: Route,
     session: Arc<Session>,
     feed: Arc<ChangeFeed>,
+    /// The last result of [`Kv::epoch`].
+    known_epoch: Arc<Mutex<Option<Epoch>>>,
     /// The settings in this node's memory, which learn of changes through this client first. None outside of nodes.
     pub(crate) live_settings: Option<Arc<LiveState>>,
 }
@@ -114,7 +118,7 @@ impl Kv {
     #[doc(hidden)]
     pub fn new(client: Client, route: Route) -> Self {
         let feed = Arc::new(ChangeFeed::new(client.clone(), route.clone()));
-        Self { client, route, session: Arc::default(), feed, live_settings: None }
+        Self { client, route, session: Arc::default(), feed, known_epoch: Arc::default(), live_settings: None }
     }
 
     /// Writes the metrics of this handle and its clones.

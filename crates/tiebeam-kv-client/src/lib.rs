@@ -23,6 +23,7 @@
 mod change;
 mod client;
 mod deprecated;
+mod epoch;
 mod lease_id;
 pub mod message;
 pub mod settings;
@@ -35,6 +36,7 @@ pub use change::{Change, Changes};
 pub use client::{HeldLock, Kv, KvError, Lease, Page, Put, PutValue, Watch};
 #[allow(deprecated, reason = "programs written against a release use this name")]
 pub use deprecated::Seat;
+pub use epoch::{BeginEpoch, EPOCH_QUERY, Epoch, EpochCause};
 pub use lease_id::{LEASE_MAX, LEASE_MIN, LEASES_MAX, LeaseId};
 pub use tiebeam_log::COMMAND_BYTES_MAX;
 pub use txn::{

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tiebeam_kv_client::{Change, Changes, Keys, Revision};
 use tiebeam_wire::codec;
 
-/// The changes of consecutive revisions. The last one is the store's current revision.
+/// The changes of revisions that are consecutive, except where an epoch begins. The last one is the store's current revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct History {
     recent: VecDeque<Arc<Changes>>,
@@ -52,12 +52,15 @@ impl History {
         if after >= now {
             return Ok((after, Vec::new()));
         }
-        let first = self.recent.front().map_or(Revision(now.0 + 1), |oldest| oldest.revision);
-        if after.0 + 1 < first.0 {
+        let start = self.recent.partition_point(|changes| changes.revision <= after);
+        let first = self.recent.get(start).map_or(Revision(now.0 + 1), |next| next.revision);
+        // Any other revision before a gap was compacted, was lost, or is that of an earlier cluster.
+        let is_known = start > 0 && self.recent[start - 1].revision == after;
+        if after.0 + 1 < first.0 && !is_known {
             return Err(first);
         }
         let (mut upto, mut found, mut bytes) = (after, Vec::new(), 0);
-        for changes in self.recent.range((after.0 + 1 - first.0) as usize..) {
+        for changes in self.recent.range(start..) {
             if let Some(changes) = filtered(changes, keys) {
                 bytes += size_in_bytes(&changes);
                 if bytes > ANSWER_BYTES_MAX {

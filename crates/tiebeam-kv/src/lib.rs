@@ -15,6 +15,6 @@ mod state;
 #[allow(deprecated, reason = "programs written against a release use these names")]
 pub use deprecated::{BYTES_MAX, expire};
 pub use lease_expiry::expire_leases;
-pub use state::{KvState, REVISION_GAP, STORE_BYTES_MAX};
+pub use state::{EPOCH_GAP_MIN, KvState, REVISION_GAP, STORE_BYTES_MAX};
 #[doc(inline)]
 pub use tiebeam_kv_client::*;

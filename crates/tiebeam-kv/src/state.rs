@@ -1,3 +1,5 @@
+mod epoch;
+
 use std::ops::Bound;
 
 use bytes::Bytes;
@@ -5,12 +7,17 @@ use serde::{Deserialize, Serialize};
 use tiebeam_kv_client::message::{
     Command, CommandReply, Query, QueryReply, RequestId, SEQUENCE_WINDOW, VERSION, decode, encode,
 };
-use tiebeam_kv_client::{Change, Changes, Compare, Keys, LeaseId, Op, Pair, Revision, Test, Txn, TxnReply};
+use tiebeam_kv_client::{
+    BeginEpoch, Change, Changes, Compare, EPOCH_QUERY, Epoch, EpochCause, Keys, LeaseId, Op, Pair, Revision, Test, Txn,
+    TxnReply,
+};
 use tiebeam_log::{RestoreError, StateMachine, UnknownCommand};
 use tiebeam_metrics::Scrape;
 use tiebeam_wire::ClusterVersion;
 use tiebeam_wire::codec;
+use tiebeam_world::ClusterClock;
 
+pub use self::epoch::EPOCH_GAP_MIN;
 use crate::history::History;
 use crate::leases::Leases;
 use crate::paged::PagedMap;
@@ -27,7 +34,11 @@ pub const STORE_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 /// What a key takes beside its name and value, in bytes.
 const KEY_OVERHEAD_BYTES: usize = 100;
 
-/// After a recovery, revisions continue at the next multiple of this. No store reaches it by its own changes.
+/// First byte of the snapshot of a store that has an epoch, which precedes the state.
+const SNAPSHOT_WITH_EPOCH: u8 = 5;
+
+/// More revisions than any store makes by its own changes. Before cluster version 4, revisions continue at its next
+/// multiple after a recovery.
 pub const REVISION_GAP: u64 = 1 << 40;
 
 /// The state of a key store: a pure function of the commands applied to it. Clones share nearly all of their memory.
@@ -40,6 +51,11 @@ pub struct KvState {
     history: History,
     leases: Leases,
     sessions: Sessions,
+    #[serde(skip)]
+    epoch: Option<Epoch>,
+    /// Whether this replica begins the first epoch when it leads. It isn't replicated.
+    #[serde(skip)]
+    begins_epoch: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -283,9 +299,18 @@ impl StateMachine for KvState {
     }
 
     fn try_apply(&mut self, index: u64, command: &Bytes) -> Result<Bytes, UnknownCommand> {
+        let command: Command<'_> = match BeginEpoch::decode(command) {
+            Some(begin) => {
+                let then = begin.then.as_deref().map(decode).transpose()?;
+                self.begin_epoch(&begin);
+                let Some(then) = then else { return Ok(encode(&CommandReply::Done)) };
+                then
+            }
+            None => decode(command)?,
+        };
         // Sessions and leases are named after their entry. Lost entries had the same indexes as the ones that follow.
-        let index = index + self.revision.0 / REVISION_GAP * REVISION_GAP;
-        let reply = match decode::<Command<'_>>(command)? {
+        let index = index + self.first_id();
+        let reply = match command {
             Command::SkipRevisions => {
                 self.history.compact(self.revision);
                 self.revision.0 = (self.revision.0 + 1).next_multiple_of(REVISION_GAP);
@@ -309,8 +334,11 @@ impl StateMachine for KvState {
         Ok(encode(&reply))
     }
 
-    fn admit(&self, command: &Bytes, _: ClusterVersion) -> Result<(), Bytes> {
+    fn admit(&self, command: &Bytes, version: ClusterVersion) -> Result<(), Bytes> {
         let refuse = |reason: String| Err(encode(&CommandReply::Refused(reason)));
+        if BeginEpoch::decode(command).is_some_and(|begin| begin.is_admissible()) {
+            return version.require(ClusterVersion::V4, "an epoch").or_else(|error| refuse(error.to_string()));
+        }
         match decode::<Command<'_>>(command) {
             Ok(Command::SkipRevisions) => refuse("only `tiebeam cluster recover` skips revisions".to_owned()),
             Ok(_) => Ok(()),
@@ -318,13 +346,27 @@ impl StateMachine for KvState {
         }
     }
 
+    fn prepare(&self, command: Bytes, version: ClusterVersion, clock: &ClusterClock) -> Result<Bytes, Bytes> {
+        self.admit(&command, version)?;
+        if self.needs_first_epoch(&command, version) {
+            return Ok(BeginEpoch { then: Some(command), ..BeginEpoch::now(EpochCause::First, clock) }.encode());
+        }
+        Ok(command)
+    }
+
     fn query(&self, request: &[u8]) -> Bytes {
+        if request == EPOCH_QUERY {
+            return encode(&self.epoch);
+        }
         // A caller can't decode an empty answer, and so learns that this replica doesn't understand the query.
         let answer = decode::<Query>(request).ok().and_then(|query| self.answer_query(query));
         answer.map(|answer| encode(&answer)).unwrap_or_default()
     }
 
     fn peek(&self, request: &[u8]) -> Option<Bytes> {
+        if request == EPOCH_QUERY {
+            return Some(encode(&self.epoch));
+        }
         match decode::<Query>(request) {
             // Only the leader knows when leases expire.
             Ok(Query::KeepLeaseAlive(_)) | Err(_) => Some(Bytes::new()),
@@ -333,7 +375,11 @@ impl StateMachine for KvState {
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        codec::encode_sized(VERSION, self, usize::try_from(self.bytes).unwrap_or_default())
+        let size = usize::try_from(self.bytes).unwrap_or_default();
+        match self.epoch {
+            Some(epoch) => codec::encode_sized(SNAPSHOT_WITH_EPOCH, &(epoch, self), size),
+            None => codec::encode_sized(VERSION, self, size),
+        }
     }
 
     fn freeze(&self) -> impl FnOnce() -> Vec<u8> + Send + use<> {
@@ -342,7 +388,13 @@ impl StateMachine for KvState {
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
-        let mut restored: Self = codec::decode_any_size(VERSION, snapshot)?;
+        let mut restored: Self = if snapshot.first() == Some(&SNAPSHOT_WITH_EPOCH) {
+            let (epoch, state): (Epoch, Self) = codec::decode_any_size(SNAPSHOT_WITH_EPOCH, snapshot)?;
+            Self { epoch: Some(epoch), ..state }
+        } else {
+            codec::decode_any_size(VERSION, snapshot)?
+        };
+        restored.begins_epoch = self.begins_epoch;
         // This replica keeps its own lease timers.
         self.leases.restore_grants(std::mem::take(&mut restored.leases));
         restored.leases = std::mem::take(&mut self.leases);

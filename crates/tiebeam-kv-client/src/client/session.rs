@@ -72,6 +72,14 @@ impl Session {
         }
     }
 
+    /// Gives up a session whose id is below `id_min`. Its pending requests continue.
+    pub(super) fn close_below(&self, id_min: u64) {
+        let mut window = self.window();
+        if window.id.is_some_and(|id| id < id_min) {
+            *window = Window::default();
+        }
+    }
+
     fn window(&self) -> MutexGuard<'_, Window> {
         lock(&self.window)
     }
