@@ -18,6 +18,7 @@ mod cache;
 mod chaos;
 pub mod deployment;
 pub mod durable;
+mod epoch;
 mod event;
 mod health;
 mod key;
@@ -61,6 +62,7 @@ pub use self::audit::AuditEntry;
 pub use self::backup::{BackupJobKind, BackupJobStatus, BackupJobView, BackupView};
 pub use self::cache::{CacheList, CacheUsage, CacheView};
 pub use self::chaos::{ChaosCounts, ChaosLevel, ChaosNodeView, ChaosRun, ChaosView, ParseChaosLevelError};
+pub use self::epoch::EpochView;
 pub use self::event::{EventOrder, EventPage, EventView, NewEvent, is_kind_within};
 pub use self::health::{
     ClusterHealth, ExpectedGroup, GroupHealth, HealthProblem, ProblemKind, ReplicaHealth, ReplicaState, StopCheck,

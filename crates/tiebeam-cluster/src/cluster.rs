@@ -469,7 +469,7 @@ impl Cluster {
         Singletons::new(Arc::<Node>::clone(&self.node))
     }
 
-    /// Removes everything that any incarnation of `node` registered in groups, names, presence and services, here at
+    /// Removes everything that the known incarnations of `node` registered in groups, names, presence and services, here at
     /// once and on all nodes eventually. It also denies the node permanently, whatever [`Cluster::deny`] sets later.
     /// Call this only if consensus has established that the node never returns: its id can't be used again.
     ///
@@ -477,10 +477,28 @@ impl Cluster {
     /// [`DenyListFull`]; the registrations are removed anyway.
     #[doc(hidden)]
     pub fn forget(&self, node: NodeId) -> Result<(), DenyListFull> {
+        if let Some(last) = self.node.latest_incarnation(node) {
+            self.node.registries.forget(&self.node, node, last);
+        }
+        self.ban(node)
+    }
+
+    /// Denies `node` as [`Cluster::forget`] does, but leaves its registrations.
+    ///
+    /// # Errors
+    /// [`DenyListFull`].
+    #[doc(hidden)]
+    pub fn ban(&self, node: NodeId) -> Result<(), DenyListFull> {
         lock(&self.node.forgotten).insert(node);
         self.node.view().known.remove(&node);
-        self.node.registries.forget(&self.node, node);
         self.revoke(DenyListEntry::Node(node))
+    }
+
+    /// Ends the effect of [`Cluster::forget`] on later calls of [`Cluster::deny`], for each node that `keep` refuses.
+    /// Call this when the cluster that had removed them is gone.
+    #[doc(hidden)]
+    pub fn retain_forgotten(&self, keep: &dyn Fn(&NodeId) -> bool) {
+        lock(&self.node.forgotten).retain(keep);
     }
 
     /// Sets whether this node is ready for work; all members learn it. While the node is [cut off](QuorumStatus) it

@@ -133,9 +133,10 @@ impl Registries {
         (tiebeam_services::OPERATIONS.withdraw_all)(node);
     }
 
-    /// Removes all entries of a node that never returns, as consensus has decided.
-    pub(crate) fn forget(&self, node: &Node, gone: NodeId) {
-        self.handle_event(node, &Event::Forget(ReplicaId::new(gone, Incarnation(u64::MAX))));
+    /// Removes all entries of a node that never returns, as consensus has decided. The mark spreads to all nodes and
+    /// can't be undone, so it covers no incarnation after `last`: a later cluster may use the id again.
+    pub(crate) fn forget(&self, node: &Node, gone: NodeId, last: Incarnation) {
+        self.handle_event(node, &Event::Forget(ReplicaId::new(gone, last)));
     }
 
     /// Handles a frame. After an error, the connection must be closed.

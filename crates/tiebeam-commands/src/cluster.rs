@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 use clap::{Args, Subcommand};
 use comfy_table::Table;
-use tiebeam_api::operations::{AddCore, GetCluster, ListHosts, RemoveNode, StepDown};
+use tiebeam_api::operations::{AddCore, GetCluster, GetEpoch, ListHosts, RemoveNode, StepDown};
 use tiebeam_api::{ClusterView, CoreChange};
 
 use crate::http::{self, Node};
@@ -59,6 +59,9 @@ enum ClusterCommand {
     /// Print the members: where they are, and whether they are up and ready.
     #[command(after_help = "Example: tiebeam cluster members")]
     Members,
+    /// Print the cluster's epoch, which each founding, recovery and restore changes.
+    #[command(after_help = "Example: tiebeam cluster epoch")]
+    Epoch,
     /// Let a spare take its share of the replicas, and vote unless enough cores do. A spare is a core node that is up and holds no replicas yet.
     #[command(after_help = "Example: tiebeam cluster add 4 --wait")]
     Add {
@@ -117,12 +120,19 @@ pub fn run(args: ClusterArgs) -> Result<ExitCode> {
         ClusterCommand::CanStop { member, wait: false } => node.node()?.can_stop(&member, output),
         ClusterCommand::CanStop { member, wait: true } => node.node()?.wait_until_can_stop(&member, output),
         ClusterCommand::Members => members(node.node()?).and_then(|view| show_members(output, &view)),
+        ClusterCommand::Epoch => show_epoch(&node.node()?, output),
         ClusterCommand::Add { id, wait } => change(&node.node()?, CoreChange::Add(id), wait),
         ClusterCommand::Remove { id, wait } => change(&node.node()?, CoreChange::Remove(id), wait),
         ClusterCommand::Replace { old, new, wait } => change(&node.node()?, CoreChange::Replace { old, new }, wait),
         ClusterCommand::Recover(args) => recover::run(&node.node()?, output, &args),
         ClusterCommand::Rebalance(args) => node.node()?.rebalance(args, output),
         ClusterCommand::StepDown => node.node()?.send(StepDown::new()),
+    })
+}
+
+fn show_epoch(node: &Node, output: Output) -> Result<()> {
+    show(output, &["epoch", "cause", "first epoch"], &[node.send(GetEpoch::new())?], |view| {
+        [view.epoch.to_string(), view.cause.clone(), view.first.to_string()]
     })
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use tiebeam_kv::{Keys, Kv, Op, REVISION_GAP, Revision};
+use tiebeam_kv::{EPOCH_GAP_MIN, Keys, Kv, Op, Revision};
 use tiebeam_wire::{GroupId, NodeId};
 
 use crate::error::ChangeError;
@@ -61,9 +61,9 @@ pub(crate) struct Assignments {
     shards: BTreeMap<u64, u64>,
     #[serde(skip)]
     loaded: BTreeMap<u64, Arc<Shard>>,
-    /// How many recoveries from a lost majority preceded the layout whose shards are loaded.
+    /// The block of revisions of the layout whose shards are loaded. No two epochs share a block.
     #[serde(skip)]
-    recoveries: u64,
+    block: u64,
 }
 
 impl Assignments {
@@ -118,9 +118,9 @@ impl Assignments {
     /// Reads the shards of the layout at `revision`, except those that `known` has. Each is at least as new as its listed
     /// version.
     pub(crate) async fn load(&mut self, kv: &Kv, revision: Revision, known: &Self) -> Result<(), ChangeError> {
-        self.recoveries = revision.0 / REVISION_GAP;
+        self.block = revision.0 / EPOCH_GAP_MIN;
         // A recovery may undo changes, and the next ones get the same versions.
-        let known = (known.recoveries == self.recoveries).then_some(&known.loaded);
+        let known = (known.block == self.block).then_some(&known.loaded);
         for (number, version) in &self.shards {
             let shard = match known.and_then(|known| known.get(number)).filter(|shard| shard.version == *version) {
                 Some(shard) => Arc::clone(shard),
@@ -180,7 +180,11 @@ mod tests {
         undone.set(&empty, group, on(4));
         stored.set(&empty, group, on(5));
         kv.txn(&Txn::of(stored.writes(&empty).unwrap())).await.unwrap();
-        for (revision, expected) in [(Revision(9), on(4)), (Revision(REVISION_GAP + 1), on(5))] {
+        for (revision, expected) in [
+            (Revision(9), on(4)),
+            (Revision(EPOCH_GAP_MIN + 1), on(5)),
+            (Revision(tiebeam_kv::REVISION_GAP + 1), on(5)),
+        ] {
             let mut read = Assignments { loaded: BTreeMap::new(), ..stored.clone() };
             read.load(&kv, revision, &undone).await.unwrap();
             assert_eq!(read.get(group), expected.as_ref());

@@ -1,4 +1,5 @@
 mod commands;
+mod earlier_cluster;
 mod elections;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -306,7 +307,7 @@ impl LayoutManager {
                         }
                         Err(error) => tracing::debug!(%error, "assignments of the layout can't be read yet"),
                     },
-                    Ok(None) => {}
+                    Ok(None) => self.overtake_foreign_voters().await,
                     // All replicas of `meta` that this node knows may be gone. Any core that is up can find the current
                     // ones.
                     Err(error) => {

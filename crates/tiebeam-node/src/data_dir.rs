@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, TryLockError};
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
-use tiebeam_storage::disk::RealDisk;
+use tiebeam_storage::disk::{Disk, RealDisk};
 use tiebeam_storage::{BALLAST_FILE, Ballast};
 use tiebeam_topics::hosting::TOPICS_DIR;
 use tiebeam_wire::{ClusterVersion, Incarnation, NodeId, checksum};
@@ -233,7 +232,7 @@ fn may_be_without_owner(name: &std::ffi::OsStr) -> bool {
     let file = name.strip_suffix(NEW_SUFFIX).unwrap_or(&name);
     [OWNER_FILE, LOCK_FILE, CORES_FILE, LOST_FILE, BALLAST_FILE, tiebeam_log::STARTS_FILE, tiebeam_storage::LOCK_FILE]
         .contains(&file)
-        || [FOUNDERS_FILE, tiebeam_agent::ASSIGNMENTS_FILE].contains(&file)
+        || [FOUNDERS_FILE, LOST_EPOCH_FILE, tiebeam_agent::ASSIGNMENTS_FILE].contains(&file)
         || [RUNNING_FILE, STOPPED_FILE].contains(&file)
         || name.starts_with(tiebeam_storage::DAMAGED_DIR_PREFIX)
         || VOLUME_ENTRIES.contains(&&*name)
@@ -293,18 +292,36 @@ pub fn set_aside(dir: &Path) -> std::io::Result<Option<PathBuf>> {
 /// file is durable when this returns. Otherwise a node could reuse an incarnation, and others would take it for an
 /// earlier start.
 pub(crate) fn replace_file(dir: &Path, name: &str, bytes: &[u8]) -> std::io::Result<()> {
+    replace_file_on(&RealDisk, dir, name, bytes)
+}
+
+/// As [`replace_file`], on a disk that may be simulated.
+pub(crate) fn replace_file_on(disk: &dyn Disk, dir: &Path, name: &str, bytes: &[u8]) -> std::io::Result<()> {
     let new = dir.join(format!("{name}{NEW_SUFFIX}"));
-    let mut file = fs::File::create(&new)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&new, dir.join(name))?;
-    fs::File::open(dir)?.sync_all()
+    let file = disk.create(&new)?;
+    file.write_at(bytes, 0)?;
+    file.sync_data()?;
+    disk.rename(&new, &dir.join(name))?;
+    disk.sync_dir(dir)
+}
+
+/// Reads a file of text.
+pub(crate) fn read_text(disk: &dyn Disk, path: &Path) -> std::io::Result<String> {
+    let file = disk.open(path)?;
+    let mut bytes = vec![0; usize::try_from(file.len()?).map_err(std::io::Error::other)?];
+    file.read_at(&mut bytes, 0)?;
+    String::from_utf8(bytes).map_err(std::io::Error::other)
 }
 
 /// Reads the file `name` with the id of a node on each line. A file that doesn't exist has none.
 pub(crate) fn read_ids(dir: &Path, name: &str) -> Result<BTreeSet<NodeId>, DataDirError> {
+    read_ids_on(&RealDisk, dir, name)
+}
+
+/// As [`read_ids`], on a disk that may be simulated.
+pub(crate) fn read_ids_on(disk: &dyn Disk, dir: &Path, name: &str) -> Result<BTreeSet<NodeId>, DataDirError> {
     let path = dir.join(name);
-    let text = match fs::read_to_string(&path) {
+    let text = match read_text(disk, &path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(BTreeSet::new()),
         text => text.map_err(|error| error.to_string()),
     };
@@ -323,6 +340,8 @@ pub(crate) const CORES_FILE: &str = "cores";
 pub(crate) const FOUNDERS_FILE: &str = "founders";
 /// The file with the ids of the cores that a recovery has given up; see `lost_cores`.
 pub(crate) const LOST_FILE: &str = "lost-cores";
+/// The file with the first epoch of the cluster that has lost those cores.
+pub(crate) const LOST_EPOCH_FILE: &str = "lost-cores-epoch";
 /// The two names of the empty file that tells whether the last stop was clean.
 pub(crate) const RUNNING_FILE: &str = "running";
 pub(crate) const STOPPED_FILE: &str = "stopped";

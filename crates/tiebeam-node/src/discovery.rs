@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +18,7 @@ use tiebeam_wire::{NodeId, Role, codec};
 use crate::config::Config;
 use crate::data_dir::{self, DataDirError, FOUNDERS_FILE};
 use crate::error::StartError;
+use crate::subsystems::only_founder;
 
 /// Asks a member for an [`Answer`]. No other request to the admin service begins with this byte.
 pub(crate) const REQUEST: &[u8] = &[FORMAT];
@@ -49,6 +51,11 @@ pub(crate) fn answer(Context { cluster, layout, .. }: &Context) -> Bytes {
 /// Returns the cores that have founded the cluster: those of the configuration, or the stored ones, or those that a
 /// seed names.
 pub(crate) async fn founders(config: &Config, cluster: &Cluster) -> Result<Vec<NodeId>, StartError> {
+    if is_only_founder(config) {
+        let mut founders = data_dir::read_ids(&config.node.dir, FOUNDERS_FILE)?;
+        founders.insert(config.id());
+        return Ok(founders.into_iter().collect());
+    }
     if !config.cluster.cores.is_empty() {
         return Ok(config.cores().into_keys().collect());
     }
@@ -60,12 +67,32 @@ pub(crate) async fn founders(config: &Config, cluster: &Cluster) -> Result<Vec<N
         return Err(StartError::FounderWithoutCores);
     }
     if stored.is_empty() {
-        let text: String = founders.iter().map(|founder| format!("{}\n", founder.0)).collect();
-        let written = data_dir::replace_file(&dir, FOUNDERS_FILE, text.as_bytes());
-        written.map_err(|source| DataDirError::Unwritable { dir, source })?;
+        store_founders(&dir, &founders)?;
     }
     cluster.set_voters(Voters { version: 0, nodes: founders.clone() });
     Ok(founders.into_iter().collect())
+}
+
+/// Lets an only founder without data look for its cluster. If that exists, the node stores its cores as further
+/// founders, and so rejoins them as if they were configured.
+pub(crate) async fn look_before_founding(config: &Config, cluster: &Cluster) -> Result<(), StartError> {
+    if is_only_founder(config)
+        && let Some(cores) = only_founder::find_cluster(config, cluster).await
+    {
+        tracing::warn!(?cores, "this node has no data, but its cluster exists: it rejoins these cores");
+        store_founders(&config.node.dir, &cores)?;
+    }
+    Ok(())
+}
+
+fn is_only_founder(config: &Config) -> bool {
+    config.cores().into_keys().eq([config.id()])
+}
+
+fn store_founders(dir: &Path, founders: &BTreeSet<NodeId>) -> Result<(), DataDirError> {
+    let text: String = founders.iter().map(|founder| format!("{}\n", founder.0)).collect();
+    let written = data_dir::replace_file(dir, FOUNDERS_FILE, text.as_bytes());
+    written.map_err(|source| DataDirError::Unwritable { dir: dir.to_owned(), source })
 }
 
 /// Asks for the cores whenever this node reaches none. Never returns.

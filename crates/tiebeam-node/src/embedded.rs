@@ -131,7 +131,7 @@ impl Node {
 async fn start(node: &LocalNode, apps: Vec<Arc<dyn Application>>) -> Result<Node, EmbeddedError> {
     let (config, began) = (Config::read(Some(&node.config))?, tiebeam_world::now());
     loop {
-        match Node::start(config.clone(), apps.clone()).await {
+        match Node::start_embedded(config.clone(), apps.clone()).await {
             // If this process has just stopped a node there, its socket may not be closed yet.
             Err(StartError::Http(_) | StartError::Cluster(tiebeam_cluster::StartError::Listen(_)))
                 if tiebeam_world::now().since(began) < SOCKET_CLOSE_TIMEOUT =>

@@ -17,7 +17,7 @@ use tiebeam_storage::disk::{Disk, RealDisk};
 use tiebeam_storage::{SnapshotStore, Wal};
 use tiebeam_subsystem::{Context, Replicas, Tree};
 use tiebeam_topic_host::{Directories, DirectoryGuard};
-use tiebeam_wire::Role;
+use tiebeam_wire::{GroupId, Role};
 use tokio::sync::watch;
 
 use crate::admin_backend::AdminBackend;
@@ -28,8 +28,9 @@ use crate::error::{ReloadError, StartError};
 use crate::foundation::Foundation;
 use crate::handle::Handle;
 use crate::https::Https;
+use crate::lost_cores::LostCores;
 use crate::probes::Probes;
-use crate::subsystems::{KafkaListener, LifeCycle, Prepared, SettingsCopy, Subsystems};
+use crate::subsystems::{EpochFollower, KafkaListener, LifeCycle, Prepared, Recovery, SettingsCopy, Subsystems};
 use crate::temporary_dir::TemporaryDir;
 use crate::{certificates, discovery, known_cores, lost_cores, process};
 
@@ -75,6 +76,13 @@ struct Host {
     validity: Validity,
 }
 
+/// Whether the node's cluster may have cores that its configuration doesn't name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OtherCores {
+    Possible,
+    None,
+}
+
 struct CloseOnDrop(Arc<Tree>);
 
 impl Drop for CloseOnDrop {
@@ -94,12 +102,21 @@ impl Node {
     ///
     /// Returns once the node listens and its own groups are open. Applications start in the background, and are retried
     /// if they fail. At its first start, a node without `cluster.cores` waits up to 30 s for a seed to answer.
+    /// The only founder of a cluster then listens up to 3 s for cores that it may have had before it lost its data.
     ///
     /// # Errors
     /// Returns [`StartError`] with the cause. Nothing is left running then.
     // Boxed, as `stop` is: otherwise each program with a node would compile all of it once more.
     pub fn start(config: Config, apps: Vec<Arc<dyn Application>>) -> BoxFuture<'static, Result<Self, StartError>> {
-        Box::pin(Self::start_all(config, apps))
+        Box::pin(Self::start_all(config, apps, OtherCores::Possible))
+    }
+
+    /// As [`Node::start`], but founds a cluster without listening for other cores first.
+    pub(crate) fn start_embedded(
+        config: Config,
+        apps: Vec<Arc<dyn Application>>,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(Self::start_all(config, apps, OtherCores::None))
     }
 
     /// Starts a node without anything that needs real sockets or files: HTTP, Kafka's clients, and certificates.
@@ -112,7 +129,11 @@ impl Node {
         Box::pin(async move { Self::compose(&config, apps, parts, None, None).await })
     }
 
-    async fn start_all(config: Config, apps: Vec<Arc<dyn Application>>) -> Result<Self, StartError> {
+    async fn start_all(
+        config: Config,
+        apps: Vec<Arc<dyn Application>>,
+        others: OtherCores,
+    ) -> Result<Self, StartError> {
         crate::telemetry::configure(config.id(), &config.node.name, &config.log);
         let unknown = config.apps.keys().find(|name| !apps.iter().any(|app| app.name() == *name));
         if let Some(name) = unknown {
@@ -150,7 +171,13 @@ impl Node {
         }
         let cluster = Cluster::start(cluster, system.clone()).await?;
         let parts = Simulated { system, cluster: cluster.clone(), disk, wal, snapshots, starts };
-        let started = Box::pin(Self::compose(&config, apps, parts, Some(host), kafka)).await;
+        let start = async {
+            if others == OtherCores::Possible && !parts.wal.groups().contains(&GroupId::META) {
+                discovery::look_before_founding(&config, &cluster).await?;
+            }
+            Self::compose(&config, apps, parts, Some(host), kafka).await
+        };
+        let started = Box::pin(start).await;
         if started.is_err() {
             cluster.shutdown().await;
         }
@@ -185,14 +212,14 @@ impl Node {
         let probes = Probes::new(&handle.context, replicas.as_ref(), version_file);
         let storage = replicas.clone().zip(directories.as_ref().map(DirectoryGuard::directories));
         let agent = (host.is_some() && config.runs_instances()).then(|| agent(config, &handle));
-        let prepared = Prepared { kafka, agent, events: event_store(config, &handle, disk) };
+        let running = watch::Sender::new(config.clone());
+        let prepared = prepare(&running, &handle, replicas.clone(), disk, kafka, agent)?;
         let subsystems = Subsystems::open(config, &handle, Arc::clone(&tree.0), storage, apps, prepared).await?;
         if let Some(replicas) = &replicas {
             probes.check_if_alone(replicas).await;
         }
         let status = AdminBackend::new(config, handle.clone(), Arc::clone(&probes), subsystems);
 
-        let running = watch::Sender::new(config.clone());
         let foundation = Foundation { config, handle: &handle, status: &status };
         foundation.supervise_cluster(probes);
         let (mut http_address, mut url) = (SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), String::new());
@@ -338,6 +365,21 @@ impl Node {
         self.handle.system().close_when_empty();
         tracing::info!("node stopped");
     }
+}
+
+fn prepare(
+    running: &watch::Sender<Config>,
+    handle: &Handle,
+    replicas: Option<Replicas>,
+    disk: Arc<dyn Disk>,
+    kafka: Option<KafkaListener>,
+    agent: Option<Agent>,
+) -> Result<Prepared, DataDirError> {
+    let config = running.borrow();
+    let lost = Arc::new(LostCores::open(Arc::clone(&disk), &config.node.dir, handle.cluster().clone())?);
+    let recovery = Recovery::new(&handle.context, replicas, handle.topics().clone(), Arc::clone(&lost));
+    let epoch = EpochFollower::new(handle, lost, running.subscribe());
+    Ok(Prepared { kafka, agent, events: event_store(&config, handle, disk), recovery, epoch })
 }
 
 fn agent(config: &Config, handle: &Handle) -> Agent {

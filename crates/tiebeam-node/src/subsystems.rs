@@ -5,6 +5,7 @@ mod background;
 mod bridges;
 mod caches;
 mod cluster_events;
+mod epoch;
 mod gateway;
 #[cfg(feature = "graph")]
 mod graphs;
@@ -47,6 +48,7 @@ use self::background::Background;
 use self::caches::CacheHost;
 use self::cluster_events::ClusterEvents;
 pub(crate) use self::cluster_events::{AuditEvents, LifeCycle, format_pid};
+pub(crate) use self::epoch::EpochFollower;
 use self::gateway::GatewayRoutes;
 use self::kafka::Kafka;
 pub(crate) use self::kafka::KafkaListener;
@@ -54,7 +56,7 @@ pub use self::kafka::KafkaSection;
 use self::keys::KeyStore;
 use self::layout::LayoutController;
 use self::logs::Logs;
-use self::recovery::Recovery;
+pub(crate) use self::recovery::{Recovery, only_founder};
 use self::rights::RightsCopy;
 pub(crate) use self::settings::SettingsCopy;
 pub(crate) use self::workflows::WorkflowHost;
@@ -89,6 +91,8 @@ pub(crate) struct Prepared {
     pub(crate) kafka: Option<KafkaListener>,
     pub(crate) agent: Option<Agent>,
     pub(crate) events: EventStore,
+    pub(crate) recovery: Recovery,
+    pub(crate) epoch: EpochFollower,
 }
 
 /// Makes the subsystem that backs up the others.
@@ -116,7 +120,7 @@ impl Subsystems {
         tree: Arc<Tree>,
         storage: Option<(Replicas, Directories)>,
         apps: Vec<Arc<dyn Application>>,
-        Prepared { kafka, agent, events }: Prepared,
+        Prepared { kafka, agent, events, recovery, epoch }: Prepared,
     ) -> Result<Self, StartError> {
         let replicas = storage.as_ref().map(|(replicas, _)| replicas.clone());
         let (context, apps) = (&handle.context, Apps::new(apps, &config.apps, handle));
@@ -136,7 +140,6 @@ impl Subsystems {
         let kafka = kafka.map(|listener| Kafka::new(listener, handle, Arc::clone(&audit)));
         kafka.iter().for_each(|kafka| kafka.set_replica_admin(topics.replica_admin()));
         let (kafka, listener) = (kafka.as_ref().map(Kafka::address), kafka);
-        let recovery = Recovery::new(context, replicas.clone(), &config.node.dir)?;
         let export = export(config, handle);
 
         // Replicas open in this order, and so do the children that share a branch.
@@ -152,6 +155,7 @@ impl Subsystems {
             Box::new(ClusterEvents::new(context, replicas.clone())),
             Box::new(LayoutController::new(context, replicas.clone(), replace_after)),
             Box::new(recovery.clone()),
+            Box::new(epoch),
             Box::new(MetricService::new(&config.metrics, context, handle.telemetry().clone())),
             Box::new(handle.alerts().clone()),
             Box::new(export.clone()),

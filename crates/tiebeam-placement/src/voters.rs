@@ -53,6 +53,13 @@ impl VotersCell {
         });
     }
 
+    /// Returns the latest version that a voter has reported.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn reported_version(&self) -> u64 {
+        *self.reported.borrow()
+    }
+
     /// Waits until a voter has reported a later version than this node knows. Cancel safe.
     pub async fn newer_reported(&self) {
         let mut reported = self.reported.subscribe();

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tiebeam_kv::Kv;
+use tiebeam_kv::{Epoch, Kv};
 use tiebeam_schemas::{InvalidSchema, Schema, Source, schema_id};
 use tiebeam_topics::schema::{SchemaError, SchemaSource};
 use tiebeam_wire::Instant;
@@ -43,6 +43,8 @@ pub struct SchemaCache {
 
 #[derive(Default)]
 struct Known {
+    /// The epoch in which the rest was read. Another cluster has other schemas under the same ids.
+    epoch: Option<Epoch>,
     schemas: BTreeMap<u32, Arc<Parsed>>,
     /// The ids of each subject's versions, and when they were read.
     subjects: BTreeMap<String, (BTreeSet<u32>, Instant)>,
@@ -60,12 +62,22 @@ impl SchemaCache {
         Self { kv, known: Arc::default() }
     }
 
+    fn known(&self) -> MutexGuard<'_, Known> {
+        let mut known = lock(&self.known);
+        let epoch = self.kv.known_epoch();
+        if known.epoch.is_some() && known.epoch != epoch {
+            *known = Known::default();
+        }
+        known.epoch = epoch;
+        known
+    }
+
     pub(crate) async fn get(&self, id: u32) -> Result<Arc<Parsed>, Error> {
-        if let Some(parsed) = lock(&self.known).schemas.get(&id) {
+        if let Some(parsed) = self.known().schemas.get(&id) {
             return Ok(Arc::clone(parsed));
         }
         let parsed = Arc::new(self.parse(self.read(id).await?).await?);
-        insert(&mut lock(&self.known).schemas, id, Arc::clone(&parsed));
+        insert(&mut self.known().schemas, id, Arc::clone(&parsed));
         Ok(parsed)
     }
 
@@ -97,7 +109,7 @@ impl SchemaCache {
 
     /// Returns whether `id` is a version of `subject` that isn't deleted.
     async fn has_version(&self, subject: &str, id: u32) -> Result<bool, Error> {
-        let cached = lock(&self.known).subjects.get(subject).filter(|(ids, _)| ids.contains(&id)).map(|(_, at)| *at);
+        let cached = self.known().subjects.get(subject).filter(|(ids, _)| ids.contains(&id)).map(|(_, at)| *at);
         let (asked, read) = (now(), Key::Subject(subject).get::<Vec<Version>>(&self.kv));
         let versions = match cached {
             Some(at) if asked.since(at) < CACHED_FOR => return Ok(true),
@@ -106,14 +118,14 @@ impl SchemaCache {
                 Ok(Ok((versions, _))) => versions,
                 // Producers must continue while the key store has no majority.
                 _ => {
-                    lock(&self.known).subjects.get_mut(subject).into_iter().for_each(|(_, at)| *at = now());
+                    self.known().subjects.get_mut(subject).into_iter().for_each(|(_, at)| *at = now());
                     return Ok(true);
                 }
             },
         };
         let ids: BTreeSet<_> = versions.into_iter().flatten().filter(|of| !of.deleted).map(|of| of.id).collect();
         let has_it = ids.contains(&id);
-        insert(&mut lock(&self.known).subjects, subject.to_owned(), (ids, asked));
+        insert(&mut self.known().subjects, subject.to_owned(), (ids, asked));
         Ok(has_it)
     }
 
@@ -139,7 +151,7 @@ impl SchemaCache {
         let (mut schemas, mut last_id) = (BTreeMap::new(), None);
         for id in ids {
             // Other binary data may name thousands of ids, which one read rules out.
-            if last_id.is_none() && !lock(&self.known).schemas.contains_key(&id) {
+            if last_id.is_none() && !self.known().schemas.contains_key(&id) {
                 last_id = Some(Key::LastId.get(&self.kv).await?.0.unwrap_or(0));
             }
             if (1..=last_id.unwrap_or(u32::MAX)).contains(&id) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::Deserialize;
 use serde_json::Value;
 use tiebeam_cluster::Cluster;
-use tiebeam_kv::{Compare, Op, Revision, Txn, TxnReply};
+use tiebeam_kv::{Compare, Epoch, EpochCause, Op, Revision, Txn, TxnReply};
 use tiebeam_schemas::Compatibility;
 use tiebeam_wire::ClusterVersion;
 
@@ -124,7 +124,10 @@ impl Registry {
             if !conflicts.is_empty() {
                 return Err(Error::Incompatible(conflicts));
             }
-            let id = known.unwrap_or_else(|| last_id.unwrap_or(0) + 1);
+            let id = match known {
+                Some(id) => id,
+                None => next_id(last_id.unwrap_or(0), last_revision, kv.epoch().await?),
+            };
             let added = Version { version: versions.last().map_or(1, |last| last.version + 1), id, deleted: false };
             versions.push(added);
             let mut txn = Txn::of(vec![Key::Subject(subject).put(&versions)]);
@@ -221,5 +224,26 @@ impl Registry {
         let version = self.cluster.version().require(ClusterVersion::V3, "schemas");
         version.map_err(|error| Error::NotPermitted(error.to_string()))?;
         Ok(matches!(self.cache.kv.txn(txn).await?, TxnReply::Done(_)))
+    }
+}
+
+/// Returns the id that follows `last`, which was stored at `revision`. Clients and records may still have the ids of
+/// schemas that a recovery or a restore has lost.
+fn next_id(last: u32, revision: Revision, epoch: Option<Epoch>) -> u32 {
+    /// The most lost ids that are skipped. An id has too few bits to count from the epoch's number.
+    const LOST_IDS_MAX: u32 = 100_000;
+    let may_have_lost = epoch.is_some_and(|epoch| epoch.cause != EpochCause::First && revision.0 < epoch.number);
+    if may_have_lost { last + LOST_IDS_MAX + 1 } else { last + 1 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_jump_once_after_a_loss() {
+        let next = |revision, cause| next_id(7, Revision(revision), Some(Epoch::after(None, 500, cause)));
+        assert_eq!([next(9, EpochCause::Recovery), next(9, EpochCause::Restore)], [100_008; 2]);
+        assert_eq!([next(9, EpochCause::First), next(501, EpochCause::Recovery)], [8; 2]);
     }
 }

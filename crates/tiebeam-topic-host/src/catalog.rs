@@ -248,6 +248,12 @@ impl Catalog {
         self.read(topic).await?.ok_or_else(|| CreateTopicError::NotFound(topic.to_owned()))
     }
 
+    /// Removes all topics from the cache, because another epoch has begun.
+    #[doc(hidden)]
+    pub fn evict_all(&self) {
+        self.cache.retain(|_| false);
+    }
+
     /// Removes deleted topics from the cache.
     pub(crate) fn evict_deleted(&self, deleted: &DeletedGroups) {
         self.cache.retain(|cached| !cached.is_among(deleted));

@@ -90,9 +90,9 @@ pub use self::produce::{FirstSequence, Isolation, Produce, ProduceReply, Produce
 pub(crate) use self::produce::{OffsetCommand, OffsetRefusal, ProducerQuery, TransactionId};
 use self::producer_states::ProducerStates;
 use self::producers::Producers;
-#[doc(hidden)]
-pub use self::producers::name_of_kafka_producer;
 pub use self::producers::{PRODUCERS_MAX, RECENT_BATCHES, TEMPORARY_PREFIX};
+#[doc(hidden)]
+pub use self::producers::{RenumberProducers, name_of_kafka_producer};
 use self::queues::Queues;
 pub(crate) use self::queues::{
     Change, Definition, ERROR_BYTES_MAX, Lease, QueueCommand, QueueQuery, QueueReply, Settlement, Summaries, Taken,
@@ -415,6 +415,10 @@ impl StateMachine for Partition {
         if let Some(change) = QueueCommand::decode(command) {
             let kept = self.stable_offsets();
             return Ok(command::encode(&self.queues.apply(change, &kept)));
+        }
+        if let Some(renumber) = RenumberProducers::decode(command) {
+            self.producers.renumber_all(renumber);
+            return Ok(Bytes::new());
         }
         if let Some(reply) = self.apply_restore(index, command) {
             return Ok(reply);

@@ -28,6 +28,7 @@
 //! | the partition or a disk is full | the same as without an answer, and `flush` fails meanwhile |
 //! | no answer, and the topic was deleted or has begun again | stops writing to the partition |
 //! | `Fenced` | stops writing to the partition: another process has its name |
+//! | the partition was recovered from a lost majority | stops writing to it, since acknowledged records may be missing |
 //! | `OutOfOrder`, `Invalid` | stops writing to the partition: continuing would hide that their states differ |
 
 mod buffer;
@@ -126,6 +127,18 @@ pub enum ProducerError {
     /// Another process opened a producer of the same name. Two at the same time would mix their records.
     #[error("producer {producer} was opened again by somebody else, who writes to partition {partition} now")]
     Fenced {
+        /// The producer's name.
+        producer: String,
+        /// The partition.
+        partition: u32,
+    },
+    /// The partition no longer knows the producer's id, usually because it was recovered from a lost majority. A new
+    /// producer of the same name learns how many records are stored.
+    #[error(
+        "partition {partition} no longer knows producer {producer}; if the cluster was recovered, its latest records \
+         may be lost; hint: open the producer again"
+    )]
+    Expired {
         /// The producer's name.
         producer: String,
         /// The partition.

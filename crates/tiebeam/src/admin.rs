@@ -16,6 +16,8 @@ pub use tiebeam_admin_client::{
 /// The operations that a node serves.
 pub mod operations {
     #[doc(inline)]
+    pub use tiebeam_admin_client::api::operations::GetEpoch;
+    #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{AbortTopicTransaction, ListTopicTransactions};
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{
@@ -70,6 +72,8 @@ pub mod operations {
 
 /// The types of requests and answers.
 pub mod api {
+    #[doc(inline)]
+    pub use tiebeam_admin_client::api::EpochView;
     #[doc(inline)]
     pub use tiebeam_admin_client::api::bridge;
     #[doc(inline)]

@@ -1,5 +1,5 @@
 use crate::operation::format::{Json, NoContent};
-use crate::{ChaosLevel, ChaosView, ClusterView, StateChecksum, UpgradeView};
+use crate::{ChaosLevel, ChaosView, ClusterView, EpochView, StateChecksum, UpgradeView};
 
 crate::operations! {
     tag = "cluster";
@@ -7,6 +7,11 @@ crate::operations! {
     /// Returns the members, groups, partitions and workflow counts, as this node sees them.
     GetCluster: GET "/api/cluster" -> Json<ClusterView> {
         role: Public,
+    }
+
+    /// Returns the cluster's epoch, which each founding, recovery and restore changes. Needs cluster version 4.
+    GetEpoch: GET "/api/epoch" -> Json<EpochView> {
+        role: Viewer,
     }
 
     /// Lets a core node hold replicas, and vote unless enough others do.

@@ -119,3 +119,31 @@ fn partitions_are_recovered_while_the_keys_work_and_begin_empty_only_on_request(
     assert_eq!(records(node, "scratch"), 0);
     refused(node, &[], "no recovery is needed");
 }
+
+/// The survivor doesn't know the edge's producer, and would give its id to the next one.
+#[test]
+fn edge_that_keeps_running_loses_no_record_in_the_new_epoch() {
+    let site = Site::new();
+    let [one, two, last] = cores::<3>(&site, 3);
+    let mut edge = site.node(9, Role::Edge);
+    edge.cores.clone_from(&last.cores);
+    let [first, second, third, _edge] = [&one, &two, &last, &edge].map(|file| site.start(&file.text()));
+    let epoch = || -> serde_json::Value {
+        serde_json::from_str(&last.run_ok(&["cluster", "epoch", "--output", "json"])).unwrap()
+    };
+    last.run_ok(&["topic", "create", "orders", "--partitions", "1"]);
+    until_all_lead(&last, 20);
+    let before = epoch();
+    drop(third);
+    produce(&site, &edge, "orders", "lost\n");
+    drop((first, second));
+
+    let _third = site.start(&last.text());
+    last.run_ok(&["cluster", "recover", "--lost", "1,2", "--confirm"]);
+    for node in [&last, &last, &edge, &edge] {
+        produce(&site, node, "orders", "kept\n");
+    }
+    assert_eq!(records(&last, "orders"), 4);
+    let after = epoch();
+    assert_eq!((after["cause"].as_str(), &after["first"]), (Some("recovery"), &before["epoch"]));
+}

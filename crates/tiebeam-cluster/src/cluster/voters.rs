@@ -19,6 +19,20 @@ impl Cluster {
         self.node.dial_due.notify_one();
     }
 
+    /// Dials `core` without the usual backoff, unless it is connected.
+    #[doc(hidden)]
+    pub fn redial_core(&self, core: NodeId) {
+        self.node.view().dialler.retry_node_now(tiebeam_world::now(), core);
+        self.node.dial_due.notify_one();
+    }
+
+    /// Returns the latest version of the voters that a voter has reported to this node.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn reported_voters_version(&self) -> u64 {
+        self.node.voters.reported_version()
+    }
+
     /// Returns the voters that this node knows.
     #[must_use]
     #[doc(hidden)]

@@ -114,6 +114,16 @@ impl Dialler {
         }
     }
 
+    /// Makes the addresses of `node` due at once.
+    pub(crate) fn retry_node_now(&mut self, now: Instant, node: NodeId) {
+        for target in self.targets.values_mut().filter(|target| target.belongs_to(node)) {
+            target.last_useful = now;
+            if let State::Waiting { due } = &mut target.state {
+                *due = now.min(*due);
+            }
+        }
+    }
+
     /// Makes all addresses due at once, because the cause of their refusals may be fixed.
     pub(crate) fn retry_all_now(&mut self, now: Instant) {
         for target in self.targets.values_mut() {

@@ -116,5 +116,5 @@ async fn store_setting_changes(replicas: Replicas, kv: Kv, events: Events) {
 
 async fn open_meta(replicas: &Replicas, members: Vec<NodeId>, founding: Founding) -> Result<(), ReplicaError> {
     let config = GroupConfig { founding, ..GroupConfig::fast() };
-    replicas.open::<KvState>("meta".to_owned(), GroupId::META, members, config).await.map(drop)
+    replicas.open_with("meta".to_owned(), GroupId::META, members, config, KvState::of_cluster).await.map(drop)
 }

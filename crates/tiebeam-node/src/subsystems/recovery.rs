@@ -5,27 +5,28 @@
 
 mod coordinator;
 mod message;
+pub(crate) mod only_founder;
 mod plan;
 mod survivor;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, join, join_all};
 use tiebeam_admin::Problem;
 use tiebeam_api::{RecoveryRequest, RecoveryView};
 use tiebeam_cluster::{Cluster, RequestError, Service};
+use tiebeam_kv::KvState;
 use tiebeam_subsystem::{Branch, Context, Replicas, Subsystem, Tree, task};
-use tiebeam_wire::NodeId;
+use tiebeam_topics::Topics;
+use tiebeam_wire::{GroupId, NodeId};
 use tokio::sync::watch;
 
 use self::coordinator::Coordinator;
 use self::message::Request;
 use self::survivor::Survivor;
-use crate::data_dir::DataDirError;
 use crate::lost_cores::LostCores;
 
 /// How often a core looks for members that it hasn't informed of the lost cores, once there are any.
@@ -36,36 +37,42 @@ const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) struct Recovery {
     context: Context,
     lost: Arc<LostCores>,
-    is_core: bool,
+    topics: Topics,
+    /// `None` on an edge.
+    replicas: Option<Replicas>,
 }
 
 impl Recovery {
-    /// Makes the subsystem, and begins to answer the requests of cores. `dir` is the node's data directory.
-    pub(crate) fn new(context: &Context, replicas: Option<Replicas>, dir: &Path) -> Result<Self, DataDirError> {
-        let (lost, is_core) = (Arc::new(LostCores::open(dir, context.cluster.clone())?), replicas.is_some());
-        let survivor = Arc::new(Survivor { context: context.clone(), replicas, lost: Arc::clone(&lost) });
+    /// Makes the subsystem, and begins to answer the requests of cores.
+    pub(crate) fn new(context: &Context, replicas: Option<Replicas>, topics: Topics, lost: Arc<LostCores>) -> Self {
+        let survivor =
+            Arc::new(Survivor { context: context.clone(), replicas: replicas.clone(), lost: Arc::clone(&lost) });
         context.cluster.serve(Service::RECOVERY, Arc::new(move |_, body| Arc::clone(&survivor).answer(body).boxed()));
-        Ok(Self { context: context.clone(), lost, is_core })
+        Self { context: context.clone(), lost, topics, replicas }
+    }
+
+    async fn run(self, replicas: Replicas) {
+        // A spare core may have its list from an earlier cluster.
+        replicas.wait_for::<KvState>(GroupId::META).await;
+        join(announce(self.context.cluster.clone(), self.lost.watch()), only_founder::dial(&self.context)).await;
     }
 
     /// Plans a recovery, and works on it for a while if the request confirms it.
     pub(crate) fn recover(&self, request: RecoveryRequest) -> BoxFuture<'_, Result<RecoveryView, Problem>> {
         Box::pin(async move {
-            if !self.is_core {
+            if self.replicas.is_none() {
                 return Err(Problem::conflict("an edge can't recover the cluster; hint: ask a surviving core"));
             }
-            Coordinator { context: &self.context, request }.run().await
+            Coordinator { context: &self.context, topics: &self.topics, request }.run().await
         })
     }
 }
 
 impl Subsystem for Recovery {
     fn supervise(&mut self, tree: &Tree) {
-        if self.is_core {
-            let (cluster, lost) = (self.context.cluster.clone(), self.lost.watch());
-            tree.branch(Branch::Orchestration)
-                .child(task("lost-cores", move || announce(cluster.clone(), lost.clone())));
-        }
+        let Some(replicas) = self.replicas.clone() else { return };
+        let recovery = self.clone();
+        tree.branch(Branch::Orchestration).child(task("lost-cores", move || recovery.clone().run(replicas.clone())));
     }
 }
 

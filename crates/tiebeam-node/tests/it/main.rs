@@ -11,6 +11,7 @@ mod compaction;
 mod cores;
 mod discovery;
 mod embedded;
+mod epoch;
 mod event_store;
 mod grafana;
 mod kafka;

@@ -8,11 +8,12 @@ use super::plan::{NODE_LABEL, Plan};
 
 /// The metrics that several nodes report for the whole cluster. Their sum over the nodes would count each thing once
 /// for each replica.
-const CLUSTER_WIDE: [&str; 15] = [
+const CLUSTER_WIDE: [&str; 16] = [
     "tiebeam_backup_last_failed",
     "tiebeam_backup_last_success_timestamp_seconds",
     "tiebeam_backup_overdue",
     "tiebeam_backup_running",
+    "tiebeam_cluster_epoch",
     "tiebeam_cluster_members",
     "tiebeam_cluster_version",
     "tiebeam_cluster_voters",

@@ -36,6 +36,8 @@ const DIRECTORY_READ_PAUSE: Duration = Duration::from_millis(100);
 
 /// The key of the next unused group id.
 const NEXT_GROUP: &str = "groups/next";
+/// Group ids skip a multiple of this, which 1 to 10 divide. Replicas and leaders then continue their round-robin.
+const SKIPPED_IDS_UNIT: u64 = 2_520;
 /// The groups that a core may hold beside those of topics: the key store, and one for each workflow partition.
 const OWN_GROUPS: usize = 1 + tiebeam_workflow::limits::PARTITIONS as usize;
 /// The most groups that a core may hold before cluster version 3. Older programs can't open more.
@@ -148,6 +150,7 @@ impl Catalog {
             Some(pair) => (decode(topic, &pair.value)?, pair.revision),
             None => (FIRST_TOPIC_GROUP.0, Revision::default()),
         };
+        let first = self.group_id_in_epoch(first).await?;
         let next = first + u64::from(count);
         let mut counts = self.count_replicas(first).await?;
         let take_ids = Txn::of(vec![Op::put(NEXT_GROUP, codec::encode(VERSION, &next))]);
@@ -163,6 +166,12 @@ impl Catalog {
         }
         entry.meta.partitions.extend(added);
         Ok((entry, txn, counts))
+    }
+
+    /// Returns `next`, or the first group id of the epoch if `next` is older. Lost topics may have had the ids between.
+    async fn group_id_in_epoch(&self, next: u64) -> Result<u64, CreateTopicError> {
+        let id_min = self.kv.epoch().await?.map_or(0, |epoch| epoch.number);
+        Ok(next + id_min.saturating_sub(next).next_multiple_of(SKIPPED_IDS_UNIT))
     }
 
     /// Returns the names of a core's directories. A core that has just started may not have written them yet, and one

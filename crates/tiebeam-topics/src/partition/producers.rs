@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use tiebeam_wire::codec;
 
 use super::command::{AppendReply, OpenReply, Opened};
 use super::name::is_name;
@@ -28,6 +30,33 @@ pub fn name_of_kafka_producer(id: i64, epoch: i16) -> String {
 
 /// Openings of each producer that are recognised when they are proposed again.
 const NONCES: usize = 4;
+
+/// First byte of [`RenumberProducers`].
+const RENUMBER_PRODUCERS: u8 = 21;
+
+/// The least number of ids that [`RenumberProducers`] skips, in case the clock is behind.
+const SKIPPED_IDS_MIN: i64 = 1 << 32;
+
+/// Gives all producers new ids, because lost entries may have given out ids, epochs and sequences that would be used
+/// again. Only a recovery writes it, from cluster version 4 on; no client can propose it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RenumberProducers {
+    /// The lowest new id.
+    pub id_min: i64,
+}
+
+impl RenumberProducers {
+    /// Encodes the command for the log.
+    #[must_use]
+    pub fn encode(self) -> Bytes {
+        codec::encode(RENUMBER_PRODUCERS, &self).into()
+    }
+
+    /// Reads `command`; `None` if it is another command.
+    pub(super) fn decode(command: &[u8]) -> Option<Self> {
+        codec::decode(RENUMBER_PRODUCERS, command).ok()
+    }
+}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Producers {
@@ -111,8 +140,8 @@ impl Producers {
     pub(super) fn append(&mut self, stamp: ProducerStamp, records: u32, end: Offset) -> Result<(), AppendReply> {
         let ProducerStamp { id, epoch, base_sequence } = stamp;
         let Some(producer) = self.by_id.get_mut(&id) else {
-            // Ids are assigned in ascending order, so a lower one is this producer's own from before its epochs ran
-            // out.
+            // Ids are assigned in ascending order, so a lower one is this producer's own from before a recovery, or
+            // from before its epochs ran out.
             return Err(match id < self.next_id {
                 true => AppendReply::Fenced { epoch: i16::MAX },
                 false => AppendReply::Invalid { reason: format!("producer id {id} was never given out") },
@@ -174,6 +203,23 @@ impl Producers {
             .entry(id)
             .and_modify(|producer| (producer.appended, producer.openings) = (appended, VecDeque::new()));
         Ok(())
+    }
+
+    /// Fences all ids that were given out. A producer that repeats its opening learns its new one.
+    pub(super) fn renumber_all(&mut self, RenumberProducers { id_min }: RenumberProducers) {
+        if tiebeam_world::mutation("ignore-epoch") {
+            return;
+        }
+        self.next_id = id_min.max(self.next_id + SKIPPED_IDS_MIN);
+        for (old, mut producer) in std::mem::take(&mut self.by_id) {
+            let id = self.next_id;
+            self.next_id += 1;
+            for opening in producer.openings.iter_mut().filter(|opening| opening.producer_id == old) {
+                opening.producer_id = id;
+            }
+            self.ids.insert(producer.name.clone(), id);
+            self.by_id.insert(id, producer);
+        }
     }
 
     pub(super) fn count(&self) -> u32 {
@@ -358,5 +404,23 @@ mod tests {
         }
         assert!(matches!(producers.open("late".to_owned(), 1), OpenReply::Refused { .. }));
         assert!(matches!(producers.open("0".to_owned(), 2), OpenReply::Opened(_)));
+    }
+
+    #[test]
+    fn no_id_from_before_a_recovery_is_valid_afterwards() {
+        const FIRST: i64 = 1 << 50;
+        let stamp = |id| ProducerStamp { id, epoch: 0, base_sequence: 0 };
+        let opened = |producer_id, appended| OpenReply::Opened(Opened { producer_id, epoch: 0, appended });
+        let mut producers = Producers::default();
+        producers.open("kept".to_owned(), 7);
+        producers.append(stamp(0), 3, Offset::ZERO).unwrap();
+        producers.renumber_all(RenumberProducers { id_min: FIRST });
+        assert_eq!(producers.open("new".to_owned(), 8), opened(FIRST + 1, 0));
+        assert_eq!(producers.open("kept".to_owned(), 7), opened(FIRST, 3));
+        for id in [0, 1] {
+            assert_eq!(producers.append(stamp(id), 1, Offset::ZERO), Err(AppendReply::Fenced { epoch: i16::MAX }));
+        }
+        producers.check(Offset::ZERO.advance(3));
+        assert_eq!(RenumberProducers { id_min: 4 }.encode()[..], [21, 8]);
     }
 }

@@ -17,7 +17,9 @@ use super::rules::Rules;
 use super::{ProducerConfig, ProducerCounters, ProducerError};
 use crate::Offset;
 use crate::batch::{Compression, ProducerStamp, Record, RecordBatch, SEQUENCE_MODULUS};
-use crate::partition::{AppendReply, Command, Full, OpenReply, Opened, append, append_checked, decode_reply};
+use crate::partition::{
+    AppendReply, Command, Full, OpenReply, Opened, TEMPORARY_PREFIX, append, append_checked, decode_reply,
+};
 
 /// How often a sender asks for the cluster's version while that is below 3.
 const VERSION_CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -112,7 +114,7 @@ impl PartitionSender {
     pub(super) fn start(context: Arc<Context>, room: Arc<Semaphore>, partition: u32, route: Route) -> Self {
         let buffer = Arc::new(Buffer::new(&context.config, Arc::clone(&context.rules), room));
         let (publish, progress) = watch::channel(Progress::default());
-        let worker = Worker { context, partition, route, buffer: Arc::clone(&buffer) };
+        let worker = Worker { context, partition, route, buffer: Arc::clone(&buffer), nonce: tiebeam_world::random() };
         let task = tiebeam_world::spawn("topics.producer.lane", async move {
             let error = worker.run(&publish).await;
             // Each refused publication ends a sender, and gets the error itself.
@@ -220,37 +222,29 @@ struct Worker {
     partition: u32,
     route: Route,
     buffer: Arc<Buffer>,
+    /// Identifies this sender's opening, so that a repetition fences nobody.
+    nonce: u64,
 }
 
 impl Worker {
     async fn run(&self, publish: &watch::Sender<Progress>) -> ProducerError {
-        let opened = match self.open().await {
+        let mut opened = match self.open().await {
             Ok(opened) => opened,
             Err(error) => return error,
         };
         publish.send_modify(|progress| progress.appended = Some(opened.appended));
-        let mut sequence = opened.appended % SEQUENCE_MODULUS;
         let mut version = KnownVersion::default();
         loop {
-            let Opened { producer_id: id, epoch, .. } = opened;
-            let stamp = ProducerStamp { id, epoch, base_sequence: sequence as i32 };
             let Unsent { builder, receipts, room } = self.buffer.take().await;
             let linger = *lock(&self.context.linger);
             let linger_until = (!linger.is_zero()).then(|| tiebeam_world::now() + linger);
-            let batch = builder.build(Some(stamp)).expect("a batch begins with a record");
+            let batch = builder.build(Some(next_stamp(opened))).expect("a batch begins with a record");
             let records = u64::from(batch.records_count());
-            let command = match version.is_v3(&self.context).await {
-                true => self.encode(batch).await,
-                false => match batch.as_ref().check_plain_headers() {
-                    Err(reason) if version.is_known() => return self.refused(reason),
-                    _ => append(&batch),
-                },
-            };
-            let base_offset = match self.append_when_room(&command, stamp, records, publish).await {
+            let base_offset = match self.store(batch, &mut opened, &mut version, publish).await {
                 Ok(base_offset) => base_offset,
                 Err(error) => return error,
             };
-            sequence = (sequence + records) % SEQUENCE_MODULUS;
+            opened.appended += records;
             for (number, receipt) in receipts {
                 match base_offset {
                     // An error means that the receipt was dropped.
@@ -260,7 +254,7 @@ impl Worker {
                 }
             }
             publish.send_modify(|progress| progress.acknowledged += records);
-            drop((command, room));
+            drop(room);
             if let Some(until) = linger_until {
                 // At the timeout, the next batch has what there is.
                 let _ = tiebeam_world::timeout(until.since(tiebeam_world::now()), self.buffer.due()).await;
@@ -268,9 +262,46 @@ impl Worker {
         }
     }
 
+    /// Appends `batch`, which has the next stamp of `opened`.
+    ///
+    /// A temporary producer continues after a recovery, under its new id. Its callers only rely on single records,
+    /// whereas the owner of a name counts them.
+    async fn store(
+        &self,
+        mut batch: RecordBatch,
+        opened: &mut Opened,
+        version: &mut KnownVersion,
+        publish: &watch::Sender<Progress>,
+    ) -> Result<Option<Offset>, ProducerError> {
+        let records = u64::from(batch.records_count());
+        loop {
+            let command = match version.is_v3(&self.context).await {
+                true => self.encode(batch.clone()).await,
+                false => match batch.as_ref().check_plain_headers() {
+                    Err(reason) if version.is_known() => return Err(self.refused(reason)),
+                    _ => append(&batch),
+                },
+            };
+            let expired = match self.append_when_room(&command, next_stamp(*opened), records, publish).await {
+                Err(error @ ProducerError::Expired { .. }) if self.context.name.starts_with(TEMPORARY_PREFIX) => error,
+                outcome => return outcome,
+            };
+            let mut again = self.open().await?;
+            if again.producer_id == opened.producer_id {
+                return Err(expired);
+            }
+            if again.epoch == opened.epoch && again.appended == opened.appended + records {
+                // The batch has survived. Its repetition gets the offset.
+                again.appended = opened.appended;
+            }
+            *opened = again;
+            batch = batch.with_producer(Some(next_stamp(again)));
+        }
+    }
+
     async fn open(&self) -> Result<Opened, ProducerError> {
         let producer = self.context.name.clone();
-        let command = Command::OpenProducer { producer, nonce: tiebeam_world::random() }.encode();
+        let command = Command::OpenProducer { producer, nonce: self.nonce }.encode();
         match self.propose(command).await? {
             OpenReply::Opened(opened) => Ok(opened),
             OpenReply::Refused { reason } => Err(self.refused(reason)),
@@ -332,6 +363,9 @@ impl Worker {
                 self.context.duplicates.fetch_add(1, Ordering::Relaxed);
                 base_offset
             }
+            AppendReply::Fenced { epoch: i16::MAX } => {
+                return Err(ProducerError::Expired { producer: producer(), partition });
+            }
             AppendReply::Fenced { .. } => return Err(ProducerError::Fenced { producer: producer(), partition }),
             AppendReply::OutOfOrder { expected } => {
                 let sent = stamp.base_sequence;
@@ -380,4 +414,8 @@ impl Worker {
     fn refused(&self, reason: String) -> ProducerError {
         ProducerError::Refused { producer: self.context.name.clone(), partition: self.partition, reason }
     }
+}
+
+const fn next_stamp(Opened { producer_id, epoch, appended }: Opened) -> ProducerStamp {
+    ProducerStamp { id: producer_id, epoch, base_sequence: (appended % SEQUENCE_MODULUS) as i32 }
 }

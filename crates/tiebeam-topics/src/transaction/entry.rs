@@ -174,6 +174,13 @@ impl Entry {
         }
     }
 
+    /// Aborts the open transaction, and uses up the epochs, so that the next producer gets another id.
+    pub(super) fn retire_producer(&mut self) {
+        self.fence();
+        self.producer.epoch = i16::MAX;
+        self.previous = None;
+    }
+
     /// Returns the open transaction, and begins one if there is none; `None` while the previous one is ending.
     pub(super) fn open(
         &mut self,
@@ -337,5 +344,16 @@ mod tests {
         assert!(matches!(entry.scope(at(0)), Err(TransactionError::Fenced)));
         finish(&mut entry);
         assert_eq!([week_ms, week_ms + 1].map(|now_ms| entry.is_expired(now_ms)), [false, true]);
+    }
+
+    #[test]
+    fn epoch_that_a_recovery_has_lost_is_not_given_out_again() {
+        let kept = ProducerEpoch { id: 7, epoch: 3 };
+        let lost = ProducerEpoch { id: 7, epoch: 4 };
+        let mut entry = Entry::new(kept, 1_000);
+        entry.retire_producer();
+        assert!(entry.check(kept).is_err() && entry.check(lost).is_err());
+        entry.begin_epoch(None, 1_000, 8).unwrap();
+        assert_eq!(entry.producer, ProducerEpoch { id: 8, epoch: 0 });
     }
 }

@@ -189,6 +189,34 @@ impl Coordinator {
         }
     }
 
+    /// Fences all producers and aborts their open transactions, for a recovery. These may have lost records, and the
+    /// epochs and numbers of lost changes would be used again. [`Coordinator::end_abandoned`] writes the markers.
+    ///
+    /// # Errors
+    /// [`TransactionError`]; the call can be repeated.
+    #[doc(hidden)]
+    pub async fn retire_producers(&self) -> Result<(), TransactionError> {
+        let mut changes = Vec::new();
+        for (id, current) in self.load_all().await? {
+            changes.push(self.retire_producer(id, current).boxed());
+        }
+        let results: Vec<_> = stream::iter(changes).buffer_unordered(TRANSACTIONS_AT_ONCE).collect().await;
+        results.into_iter().collect()
+    }
+
+    async fn retire_producer(&self, id: String, current: Current) -> Result<(), TransactionError> {
+        let mut entry = current.entry.clone();
+        entry.retire_producer();
+        if entry == current.entry || self.replace(&id, current.revision, entry).await?.is_some() {
+            return Ok(());
+        }
+        let retire = |entry: &mut Entry| {
+            entry.retire_producer();
+            Ok(())
+        };
+        self.change_known(&id, retire).await.map(drop)
+    }
+
     /// Finishes the transactions whose commit is decided now. Their offsets may become visible before their records, so
     /// a backup calls this between reading offsets and reading records.
     ///

@@ -4,6 +4,7 @@
 //! restore applies them last. So it yields the keys of one revision, and neither side holds more than a few pages.
 //!
 //! ```text
+//! epoch        the number of the epoch, from cluster version 4 on
 //! pairs/N      keys with their values, in order
 //! changes/N    later changes, in order; a deletion has no value
 //! ```
@@ -17,7 +18,7 @@ use tiebeam_api::model::MODELS_PREFIX;
 use tiebeam_api::rights::RIGHTS_PREFIX;
 use tiebeam_api::route::ROUTES_PREFIX;
 use tiebeam_api::{RESERVED_PREFIXES, SCHEMAS_PREFIX};
-use tiebeam_kv::{Keys, Kv, KvError, OPS_MAX, Op, Page, Txn};
+use tiebeam_kv::{EpochCause, Keys, Kv, KvError, OPS_MAX, Op, Page, REVISION_GAP, Txn};
 use tiebeam_subsystem::backup::{BackupError, BackupReader, BackupSource, BackupWriter, Restore};
 use tiebeam_wire::checksum::crc32c;
 use tiebeam_wire::codec;
@@ -25,6 +26,7 @@ use tiebeam_wire::codec;
 /// First byte of a piece.
 const VERSION: u8 = 1;
 
+const EPOCH: &str = "epoch";
 const PAIRS: &str = "pairs/";
 const CHANGES: &str = "changes/";
 
@@ -132,9 +134,17 @@ impl KeyBackup {
             known = Some(upto);
             if is_last {
                 pairs.flush().await?;
-                return changes.flush().await;
+                changes.flush().await?;
+                return self.export_epoch(to).await;
             }
         }
+    }
+
+    async fn export_epoch(&self, to: &dyn BackupWriter) -> Result<(), BackupError> {
+        if let Some(epoch) = self.0.epoch().await.map_err(failed)? {
+            to.put(EPOCH.to_owned(), codec::encode(VERSION, &epoch.number).into()).await?;
+        }
+        Ok(())
     }
 
     async fn check_empty(&self) -> Result<(), BackupError> {
@@ -159,7 +169,21 @@ impl KeyBackup {
             let writes: Vec<_> = pieces.map(|piece| self.restore_piece(from, piece.name).boxed()).collect();
             stream::iter(writes).buffered(at_once).try_collect::<()>().await?;
         }
-        Ok(())
+        self.begin_epoch(from).await
+    }
+
+    /// Begins an epoch whose revisions exceed those of the saved cluster, even if that one's clock was ahead.
+    async fn begin_epoch(&self, from: &dyn BackupReader) -> Result<(), BackupError> {
+        let Some(current) = self.0.epoch().await.map_err(failed)? else { return Ok(()) };
+        let mut number_min = 0;
+        if !from.list(EPOCH).is_empty() {
+            let saved: u64 = codec::decode(VERSION, &from.get(EPOCH).await?)
+                .map_err(|error| BackupError::Damaged(format!("epoch of the keys can't be decoded: {error}")))?;
+            if saved > current.number {
+                number_min = saved.saturating_add(REVISION_GAP);
+            }
+        }
+        self.0.begin_epoch(EpochCause::Restore, number_min).await.map_err(failed)
     }
 
     async fn restore_piece(&self, from: &dyn BackupReader, name: String) -> Result<(), BackupError> {

@@ -2,12 +2,14 @@
 //!
 //! 1. All survivors refuse the lost cores. From then on no group without a majority changes any more.
 //! 2. `meta` continues from its most advanced replica.
-//! 3. The layout removes the lost cores.
-//! 4. The other groups continue from their most advanced replicas.
+//! 3. A new epoch begins, and transactional producers are fenced.
+//! 4. The layout removes the lost cores.
+//! 5. The other groups continue from their most advanced replicas, and partitions give their producers new ids.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::join_all;
 use futures::{FutureExt, StreamExt, stream};
 use serde::de::DeserializeOwned;
@@ -15,8 +17,12 @@ use tiebeam_admin::Problem;
 use tiebeam_api::{RecoveryRequest, RecoveryView};
 use tiebeam_cluster::RequestError;
 use tiebeam_kv::message::{Command, encode};
+use tiebeam_kv::{BeginEpoch, EpochCause};
+use tiebeam_layout::FIRST_TOPIC_GROUP;
 use tiebeam_log::{ForceVoter, ReplicaLogState};
 use tiebeam_subsystem::Context;
+use tiebeam_topics::Topics;
+use tiebeam_topics::partition::RenumberProducers;
 use tiebeam_wire::{ClusterVersion, GroupId, NodeId};
 use tiebeam_world::error_chain;
 
@@ -38,7 +44,16 @@ const CONCURRENT_GROUPS_MAX: usize = 32;
 
 pub(super) struct Coordinator<'a> {
     pub(super) context: &'a Context,
+    pub(super) topics: &'a Topics,
     pub(super) request: RecoveryRequest,
+}
+
+/// How far this request has got with the new epoch. A request that continues a recovery begins another one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum NewEpoch {
+    NotBegun,
+    Begun,
+    ProducersFenced,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -84,8 +99,9 @@ impl Coordinator<'_> {
 
     /// Takes steps until none is left, and keeps in `waits_for` why the last one failed.
     async fn work(&self, lost: BTreeSet<NodeId>, waits_for: &mut String) {
+        let mut epoch = NewEpoch::NotBegun;
         loop {
-            match self.step(&lost).await {
+            match self.step(&lost, &mut epoch).await {
                 Ok(0) => return,
                 Ok(left) => *waits_for = format!("{left} groups are left"),
                 // The groups have got their majorities back, and no core had to be given up.
@@ -99,7 +115,13 @@ impl Coordinator<'_> {
     }
 
     /// Takes the next step. Returns 0 if there was none, and otherwise how many groups were left before it, at least 1.
-    async fn step(&self, lost: &BTreeSet<NodeId>) -> Result<usize, StepError> {
+    async fn step(&self, lost: &BTreeSet<NodeId>, epoch: &mut NewEpoch) -> Result<usize, StepError> {
+        let has_epochs = self.context.cluster.version() >= ClusterVersion::V4;
+        if has_epochs && *epoch == NewEpoch::Begun {
+            let fenced = self.topics.transaction_coordinator(None).retire_producers().await;
+            fenced.map_err(|error| StepError::NotYet(format!("transactional producers can't be fenced: {error}")))?;
+            *epoch = NewEpoch::ProducersFenced;
+        }
         let plan = self.plan().await?;
         let is_wanted = |group: &&StalledGroup| self.request.accept_empty || !group.replicas.is_empty();
         let groups: Vec<&StalledGroup> = plan.groups.iter().filter(is_wanted).collect();
@@ -109,6 +131,11 @@ impl Coordinator<'_> {
             answers.into_iter().collect::<Result<(), _>>()?;
         } else if let Some(meta) = groups.first().filter(|group| group.id == GroupId::META) {
             self.continue_group(meta, &plan.survivors).await?;
+            *epoch = NewEpoch::Begun;
+        } else if has_epochs && *epoch == NewEpoch::NotBegun && !(plan.is_recorded && groups.is_empty()) {
+            let begun = self.context.kv.begin_epoch(EpochCause::Recovery, 0).await;
+            begun.map_err(|error| StepError::NotYet(format!("no epoch can begin: {}", error_chain(&error))))?;
+            *epoch = NewEpoch::Begun;
         } else if !plan.is_recorded {
             let removed = self.context.layout.remove_lost(lost).await;
             removed
@@ -178,14 +205,26 @@ impl Coordinator<'_> {
     }
 
     async fn force(&self, core: NodeId, group: &StalledGroup) -> Result<Forced, StepError> {
-        let skips = group.id == GroupId::META && self.context.cluster.version() >= ClusterVersion::V3;
         let order = ForceVoter {
             group: group.id,
             learners: group.replicas.iter().map(|(other, _)| *other).filter(|other| *other != core).collect(),
             committed: group.committed().map(|(position, _)| position),
-            command: skips.then(|| encode(&Command::SkipRevisions)),
+            command: self.first_command(group.id),
         };
         self.send(core, &Request::Force(order)).await
+    }
+
+    /// Returns the command by which `group` skips the ids that its lost entries may have given out.
+    fn first_command(&self, group: GroupId) -> Option<Bytes> {
+        let version = self.context.cluster.version();
+        if version < ClusterVersion::V4 {
+            return (group == GroupId::META && version == ClusterVersion::V3).then(|| encode(&Command::SkipRevisions));
+        }
+        let begin = BeginEpoch::now(EpochCause::Recovery, &self.context.cluster.clock());
+        if group == GroupId::META {
+            return Some(begin.encode());
+        }
+        (group >= FIRST_TOPIC_GROUP).then(|| RenumberProducers { id_min: begin.number_min.cast_signed() }.encode())
     }
 
     async fn send<T: DeserializeOwned>(&self, core: NodeId, request: &Request) -> Result<T, StepError> {

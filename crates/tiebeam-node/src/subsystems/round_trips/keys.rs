@@ -2,7 +2,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use serde_json::json;
-use tiebeam_kv::{Keys, Kv, LEASE_MAX, Op, Txn};
+use tiebeam_kv::{EpochCause, Keys, Kv, LEASE_MAX, Op, Txn};
 use tiebeam_subsystem::backup::RestoreScope;
 
 use super::{Cluster, Saved, assert_refused};
@@ -105,6 +105,23 @@ async fn keys_that_only_resemble_those_of_the_cluster_are_restored() {
     for key in keys {
         assert_eq!(target.0.get(key).await.unwrap().unwrap().value, "mine");
     }
+    old.stop().await;
+    new.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fencing_tokens_grow_through_a_restore_although_the_old_clock_was_ahead() {
+    const WEEK_US: u64 = 7 * 86_400_000_000;
+    let (old, new) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
+    let source = KeyBackup(old.handle().kv().clone());
+    let now_us = source.0.epoch().await.unwrap().unwrap().number;
+    source.0.begin_epoch(EpochCause::Recovery, now_us + WEEK_US).await.unwrap();
+    let saved = Saved::default().export(&source).await;
+    let lost = source.0.put("a", "lost").await.unwrap();
+    let target = KeyBackup(new.handle().kv().clone());
+    saved.restore(&target, RestoreScope::Everything).await.unwrap();
+    assert_eq!(target.0.epoch().await.unwrap().unwrap().cause, EpochCause::Restore);
+    assert!(target.0.put("a", "new").await.unwrap() > lost);
     old.stop().await;
     new.stop().await;
 }

@@ -19,7 +19,7 @@ impl Catalog {
             let has_lost = |found: &Cached| found.entry.meta.partitions.iter().any(|at| at.group == lost);
             let Some(Cached { entry, revision, .. }) = self.read(topic).await?.filter(has_lost) else { return Ok(()) };
             let Some(ids) = self.kv.get(NEXT_GROUP).await? else { return Ok(()) };
-            let first: u64 = decode(topic, &ids.value)?;
+            let first = self.group_id_in_epoch(decode(topic, &ids.value)?).await?;
             let next = first + entry.meta.partitions.len() as u64;
             let (mut deleted, deleted_at) = self.read_deleted(topic).await?;
             let count = self.wanted_replicas(&layout, &entry.meta).await?.min(layout.cores.len());

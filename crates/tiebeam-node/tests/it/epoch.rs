@@ -1,0 +1,118 @@
+//! Founds a cluster again beside nodes that have kept running.
+
+use std::path::Path;
+use std::time::Duration;
+
+use tiebeam_node::local::{self, Ports};
+use tiebeam_node::topics::batch::Record;
+use tiebeam_node::wire::NodeId;
+use tiebeam_node::{Config, Node};
+
+const LONG: Duration = Duration::from_secs(60);
+
+/// Returns the configurations of the only founder, of two spare cores, and of an edge.
+fn configs(dir: &Path) -> [Config; 4] {
+    let load = |laid_out: local::LocalNode| {
+        let mut config = Config::load(&laid_out.config, []).unwrap();
+        config.cluster.cores.retain(|id, _| id == "1");
+        config.node.drain_ms = 0;
+        config
+    };
+    let laid_out = local::lay_out(dir, 3, 1, Ports::Free, |_| String::new()).unwrap();
+    laid_out.into_iter().map(load).collect::<Vec<_>>().try_into().unwrap()
+}
+
+async fn start(config: &Config) -> Node {
+    Node::start(config.clone(), Vec::new()).await.unwrap()
+}
+
+async fn wipe(node: Node, config: &Config) {
+    let incarnation = node.handle().cluster().incarnation().0;
+    node.stop().await;
+    std::fs::remove_dir_all(&config.node.dir).unwrap();
+    // Without a directory, the next incarnation follows from the clock's seconds.
+    until("a later incarnation", || tiebeam_world::wall_clock_ms().cast_unsigned() / 1_000 >= incarnation).await;
+}
+
+async fn until(what: &str, is_done: impl Fn() -> bool) {
+    let wait = async {
+        while !is_done() {
+            tiebeam_world::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    assert!(tiebeam_world::timeout(LONG, wait).await.is_ok(), "waited in vain for {what}");
+}
+
+/// Returns a new revision, lease id and group id, all of which `edge` has used.
+async fn new_ids(core: &Node, edge: &Node) -> [u64; 3] {
+    core.handle().catalog().create("orders", 1, 1).await.unwrap();
+    let topic = core.handle().catalog().find("orders").await.unwrap().unwrap();
+    assert_eq!(edge.handle().topics().publish("orders", Record::new("pear")).await.unwrap().offset.get(), 0);
+    let revision = edge.handle().kv().put("greeting", "hello").await.unwrap();
+    let lease = edge.handle().kv().lease(LONG).await.unwrap();
+    [revision.0, lease.id().0, topic.partitions[0].group.0]
+}
+
+/// The first cluster has lost core 3, has removed core 2, and has changed its voters.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn edge_brings_no_id_ban_or_voter_into_a_cluster_that_was_founded_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let [one, two, three, edge_config] = configs(dir.path());
+    std::fs::create_dir_all(&edge_config.node.dir).unwrap();
+    std::fs::write(edge_config.node.dir.join("lost-cores"), "3\n").unwrap();
+    let [founder, spare, edge] = [start(&one).await, start(&two).await, start(&edge_config).await];
+    let (cluster, layout) = (edge.handle().cluster(), edge.handle().layout());
+    until("both cores", || layout.cores_up().len() == 2 && founder.handle().layout().cores_up().len() == 2).await;
+    let old_ids = new_ids(&founder, &edge).await;
+    founder.handle().layout().remove(NodeId(2)).await.unwrap();
+    until("the removal", || layout.layout().removed.contains(&NodeId(2))).await;
+    until("the first epoch", || edge_config.node.dir.join("lost-cores-epoch").exists()).await;
+    wipe(spare, &two).await;
+    wipe(founder, &one).await;
+    cluster.set_voters(tiebeam_cluster::Voters { version: 5, nodes: [NodeId(1), NodeId(7), NodeId(8)].into() });
+
+    let cores = [start(&one).await, start(&two).await, start(&three).await];
+    // A node's version comes from a registry, which a ban would close to it.
+    let described = || cluster.members().iter().filter(|member| member.live && !member.info.version.is_empty()).count();
+    until("all new cores", || layout.cores_up().len() == 3 && described() == 4).await;
+    let epoch = edge.handle().kv().epoch().await.unwrap().unwrap().number;
+    assert!(old_ids.iter().all(|id| *id < epoch), "{old_ids:?} in epoch {epoch}");
+    let ids = new_ids(&cores[0], &edge).await;
+    assert!(ids.iter().all(|id| *id >= epoch), "{ids:?} in epoch {epoch}");
+    assert!(cluster.leases().acquire("lease", LONG).await.unwrap().is_held());
+    assert_eq!(std::fs::read_to_string(edge_config.node.dir.join("lost-cores")).unwrap(), "");
+    edge.stop().await;
+    futures::future::join_all(cores.map(Node::stop)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_founder_that_has_lost_its_data_rejoins_its_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    let [mut one, two, three, absent] = configs(dir.path());
+    let [founder, second, third] = [start(&one).await, start(&two).await, start(&three).await];
+    until("all cores", || founder.handle().layout().cores_up().len() == 3).await;
+    for core in [2, 3] {
+        founder.handle().layout().add(NodeId(core)).await.unwrap();
+    }
+    let voters =
+        |node: &Node| node.groups().unwrap().status_of(tiebeam_node::wire::GroupId::META).map(|of| of.members.len());
+    until("three voters", || [&second, &third].map(voters) == [Some(3); 2]).await;
+    until("the workflows to have three replicas", || {
+        let groups = second.groups().unwrap();
+        (0..16)
+            .map(tiebeam_layout::workflow_group)
+            .all(|id| groups.status_of(id).is_some_and(|of| of.members.len() == 3))
+    })
+    .await;
+    founder.handle().kv().put("greeting", "hello").await.unwrap();
+    let epoch = founder.handle().kv().epoch().await.unwrap();
+    wipe(founder, &one).await;
+
+    // With any seed the founder listens longer, which a busy machine needs.
+    one.cluster.seeds = vec![absent.listen.quic.to_string()];
+    let founder = start(&one).await;
+    assert_eq!(founder.handle().kv().epoch().await.unwrap(), epoch);
+    until("the founder to vote", || voters(&founder) == Some(3)).await;
+    assert_eq!(founder.handle().kv().get("greeting").await.unwrap().unwrap().value, "hello");
+    futures::future::join_all([founder, second, third].map(Node::stop)).await;
+}
