@@ -165,3 +165,4 @@ nav:
           - adr/0049-each-node-keeps-its-budget-for-models.md
           - adr/0050-each-node-has-a-stateful-set.md
           - adr/0051-each-actor-of-a-module-is-an-instance.md
+          - adr/0052-ids-count-from-the-epoch.md
