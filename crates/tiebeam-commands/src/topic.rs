@@ -1,5 +1,6 @@
 //! `tiebeam topic`, `tiebeam group`, `tiebeam queue` and `tiebeam transaction`: manage, write and read topics.
 
+mod alter;
 mod consume;
 mod group;
 mod limit;
@@ -12,10 +13,10 @@ mod transaction;
 use std::io::Write;
 use std::process::ExitCode;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::{Args, Subcommand};
-use tiebeam_api::operations::{AlterTopic, CreateTopic, DeleteTopic, GetTopicSettings, ListTopics, UpdateTopic};
-use tiebeam_api::{RetentionView, TopicChange, TopicOptions, TopicUpdate, TopicView};
+use tiebeam_api::operations::{CreateTopic, DeleteTopic, GetTopicSettings, ListTopics};
+use tiebeam_api::{TopicOptions, TopicView};
 
 pub use self::group::Args as GroupArgs;
 pub(crate) use self::limit::size_bytes;
@@ -23,7 +24,6 @@ pub use self::queue::Args as QueueArgs;
 pub use self::transaction::Args as TransactionArgs;
 use crate::http::{self, Node};
 use crate::output::{Output, show, stdout};
-use crate::rebalance::Goal;
 
 /// The commands about topics.
 #[derive(Debug, Subcommand)]
@@ -77,29 +77,11 @@ enum TopicCommand {
         #[arg(long, value_name = "NAME")]
         directory: Option<String>,
     },
-    /// Change settings of a topic or its replicas, or add partitions. Only what is named changes, with one exception: without options
-    /// for other settings, --max-bytes, --max-age and --compact replace all three. A topic that is in
-    /// memory or halts keeps its size limit.
-    #[command(after_help = "Example: tiebeam topic alter orders --max-bytes 10GB --max-age 7d")]
-    Alter {
-        topic: String,
-        /// How many partitions it shall have. A key may get into another partition than before from then on.
-        #[arg(long)]
-        partitions: Option<u32>,
-        /// How many core nodes keep each partition. Two become three.
-        #[arg(long)]
-        replicas: Option<usize>,
-        /// Return when each partition has that many replicas. They go on moving if this is interrupted.
-        #[arg(long, requires = "replicas")]
-        wait: bool,
-        #[command(flatten)]
-        limits: limit::Limits,
-        #[command(flatten)]
-        settings: settings::Settings,
-        /// Give a setting its default; may be repeated.
-        #[arg(long, value_name = "NAME")]
-        reset: Vec<String>,
-    },
+    /// Change settings of a topic or its replicas, or add partitions. Only what is named changes, with one exception:
+    /// without --keep-limits or an option for another setting, --max-bytes, --max-age and --compact replace all three.
+    /// The command then names what it removes, and asks first on a terminal.
+    #[command(after_help = "Example: tiebeam topic alter orders --max-bytes 10GB --keep-limits")]
+    Alter(alter::Args),
     /// Print all settings of a topic; with --output json also what they do.
     #[command(after_help = "Example: tiebeam topic settings orders")]
     Settings { topic: String },
@@ -139,38 +121,7 @@ impl Node {
                 options.settings = settings.values([("storage", storage), ("directory", directory)]);
                 show_replicated(output, self.send(CreateTopic::new(topic, options))?, replicas)
             }
-            // Nodes of the previous release have only this route.
-            TopicCommand::Alter { topic, partitions, replicas: None, limits, settings, reset, .. }
-                if settings.is_empty() && reset.is_empty() =>
-            {
-                let RetentionView { max_bytes, max_age_ms, compact } = limits.view();
-                let change = TopicChange { partitions, max_bytes, max_age_ms, compact };
-                show_topics(output, &[self.send(AlterTopic::new(topic, change))?])
-            }
-            TopicCommand::Alter { topic, partitions, replicas, wait, limits, settings, reset } => {
-                let has_settings = !settings.is_empty() || !reset.is_empty();
-                let mut update = TopicUpdate::default();
-                (update.partitions, update.replicas, update.preset) = (partitions, replicas, settings.preset);
-                update.settings = settings.values([]);
-                for name in reset {
-                    update.settings.entry(name).or_default();
-                }
-                match has_settings {
-                    true => update.limits = limits.view(),
-                    false => update.retention = Some(limits.view()).filter(|view| *view != RetentionView::default()),
-                }
-                let altered = self.send(UpdateTopic::new(&topic, update))?;
-                note_replicas(&altered, replicas)?;
-                if has_settings {
-                    let all = self.send(GetTopicSettings::new(&topic));
-                    let mut all = all.context("the topic is changed, but its settings can't be read")?;
-                    all.retain(|setting| setting.is_set);
-                    settings::print(output, &all)?;
-                } else {
-                    show_topics(output, &[altered])?;
-                }
-                if wait { self.wait_for_replicas(Goal::Topic(&topic)).map(drop) } else { Ok(()) }
-            }
+            TopicCommand::Alter(args) => self.alter_topic(args, output),
             TopicCommand::Settings { topic } => settings::print(output, &self.send(GetTopicSettings::new(topic))?),
             TopicCommand::Describe { topic } => self.describe_topic(&topic, output),
             TopicCommand::Delete { topic } => {

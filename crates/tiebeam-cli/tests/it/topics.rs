@@ -231,3 +231,23 @@ fn settings_change_one_by_one_and_survive_a_restart() {
     assert!(run("alter audit --max-bytes 3GB --output json").1.contains("\"partitions\":1,"));
     assert_eq!(set(), format!("max.message.bytes=5000000 retention.bytes=3000000000 {others}"));
 }
+
+#[test]
+fn alter_names_the_limits_that_it_removes_unless_it_keeps_them() {
+    let site = Site::new();
+    let file = site.node(1, Role::Core);
+    let _node = site.start(&file.text());
+    let run = |line: &str| {
+        let (code, printed) = file.tiebeam(&line.split(' ').collect::<Vec<_>>());
+        assert_eq!(code, 0, "{line}: {printed}");
+        printed
+    };
+    run("topic create prices --compact --max-age 7d");
+    let kept = run("topic alter prices --max-bytes 1GB --keep-limits");
+    assert!(kept.contains("1GB a partition, 7d, last record of each key") && !kept.contains("warning"), "{kept}");
+    assert!(!run("topic alter prices --partitions 2").contains("warning"));
+    let replaced = run("topic alter prices --max-bytes 2GB");
+    assert!(replaced.contains("warning: this removes the age limit of 7d and compaction from"), "{replaced}");
+    assert!(!run("topic alter prices --max-bytes 3GB").contains("warning"));
+    assert!(run("topic alter prices").contains("warning: this removes the size limit of 3GB a partition from"));
+}
