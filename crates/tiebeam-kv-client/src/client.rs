@@ -5,6 +5,7 @@ mod lock;
 mod poll;
 mod put;
 mod recipes;
+mod reserved;
 mod session;
 mod snapshot;
 mod watch;
@@ -68,6 +69,9 @@ pub enum KvError {
     /// The lease has ended, and the keys attached to it were deleted.
     #[error("lease has ended")]
     LeaseEnded,
+    /// The transaction would change this key of the cluster, or one with this prefix. Nothing was changed.
+    #[error("keys at {0:?} are the cluster's own and can't be changed; hint: give your keys another prefix")]
+    Reserved(String),
 }
 
 impl From<ClientError> for KvError {
@@ -108,6 +112,8 @@ pub struct Kv {
     feed: Arc<ChangeFeed>,
     /// The last result of [`Kv::epoch`].
     known_epoch: Arc<Mutex<Option<Epoch>>>,
+    /// The keys that this value refuses to change.
+    reserved: &'static [Keys],
     /// The settings in this node's memory, which learn of changes through this client first. None outside of nodes.
     pub(crate) live_settings: Option<Arc<LiveState>>,
 }
@@ -118,7 +124,7 @@ impl Kv {
     #[doc(hidden)]
     pub fn new(client: Client, route: Route) -> Self {
         let feed = Arc::new(ChangeFeed::new(client.clone(), route.clone()));
-        Self { client, route, session: Arc::default(), feed, known_epoch: Arc::default(), live_settings: None }
+        Self { client, route, session: Arc::default(), feed, known_epoch: Arc::default(), reserved: &[], live_settings: None }
     }
 
     /// Writes the metrics of this handle and its clones.
@@ -138,6 +144,7 @@ impl Kv {
         Box::pin(async move {
             tiebeam_world::consume_budget().await;
             txn.validate()?;
+            reserved::check(txn, self.reserved)?;
             loop {
                 let request = self.begin_request().await?;
                 let command = encode(&Command::Txn { id: request.id, txn: Cow::Borrowed(txn) });

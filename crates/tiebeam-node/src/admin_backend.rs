@@ -483,7 +483,7 @@ impl Source for AdminBackend {
     }
 
     fn keys(&self) -> KeyAccess {
-        KeyAccess { kv: self.handle.kv().clone(), reserved_prefixes: tiebeam_api::RESERVED_PREFIXES }
+        KeyAccess { kv: self.handle.context.kv.clone(), reserved_prefixes: tiebeam_api::RESERVED_PREFIXES }
     }
 
     fn actors(&self) -> Inspect {

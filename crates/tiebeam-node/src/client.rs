@@ -61,7 +61,7 @@ impl Client {
         let topics = tiebeam_topic_host::topics_of_client(&name, kv.clone(), client, connector);
         #[cfg(feature = "schemas")]
         topics.schemas().install(tiebeam_schema_registry::SchemaCache::new(kv.clone()));
-        Ok(Self { name, kv, workflows, topics, durable_actors })
+        Ok(Self { name, kv: crate::own_keys::protect(&kv), workflows, topics, durable_actors })
     }
 
     /// Returns the cluster's keys.

@@ -47,6 +47,8 @@ pub struct Handle {
     pub(crate) rights: Rights,
     #[cfg(feature = "graph")]
     pub(crate) graphs: tiebeam_graph::Graphs,
+    /// Unlike the context's client, it refuses to change the cluster's own keys.
+    kv: Kv,
     workflows: Workflows,
     durable_actors: DurableActors,
     schedules: Schedules,
@@ -85,6 +87,7 @@ impl Handle {
             models: Models::new(context.cluster.clone(), context.kv.clone(), topics.topics().clone()),
             events: Events::new(&context, topics.topics().clone()),
             topics,
+            kv: crate::own_keys::protect(&context.kv),
             caches: Caches::new(context.kv.clone(), context.cluster.clone()),
             rights: Rights::new(context.kv.clone(), context.cluster.clone()),
             #[cfg(feature = "graph")]
@@ -208,7 +211,7 @@ impl Handle {
     /// Returns the cluster's keys.
     #[must_use]
     pub const fn kv(&self) -> &Kv {
-        &self.context.kv
+        &self.kv
     }
 
     /// Returns the cluster's settings, as they apply to this node.

@@ -54,6 +54,7 @@ mod known_cores;
 pub mod local;
 mod lost_cores;
 mod node;
+mod own_keys;
 pub mod pipelines;
 mod probes;
 mod process;

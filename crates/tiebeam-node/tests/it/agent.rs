@@ -170,7 +170,8 @@ async fn node_itself_refuses_what_it_does_not_allow_and_new_instances_under_over
     cluster.apply(json!({})).await;
     cluster.call().await;
     let assign = async |sequence, changes: Value| {
-        let (spec, kv) = (DeploymentSpec::from_json(&cluster.spec(changes)).unwrap(), edge.handle().kv());
+        let (spec, kv) =
+            (DeploymentSpec::from_json(&cluster.spec(changes)).unwrap(), edge.handle().kv().with_reserved(&[]));
         let assignment = Assignment {
             id: AssignmentId { fence: 0, sequence },
             node: edge.handle().cluster().node(),

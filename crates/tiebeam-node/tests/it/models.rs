@@ -75,7 +75,7 @@ async fn results_of_jobs_expire_only_by_a_verified_time() {
     let (clock, models) = (handle.cluster().clock(), handle.models());
     // The node's next round of probes verifies the clock again, and may do so before the expiry.
     loop {
-        handle.kv().put(key, "0").await.unwrap();
+        handle.kv().with_reserved(&[]).put(key, "0").await.unwrap();
         clock.set_unverified();
         models.jobs().expire().await.unwrap();
         if clock.verified_now_ms().is_none() {

@@ -38,10 +38,6 @@ const PIECE_BYTES: usize = 1024 * 1024;
 /// How many pieces are restored at a time.
 const PIECES_MAX: usize = 8;
 
-/// The keys below `groups/` that the cluster writes, each with those below it.
-const OWN_GROUP_KEYS: [&str; 6] =
-    ["groups/deleted", "groups/directories", "groups/members", "groups/next", "groups/replicas", "groups/restored"];
-
 /// A key with its value, or without one if it was deleted.
 type Entry = (String, Option<Bytes>);
 
@@ -80,17 +76,12 @@ impl<'a> Pieces<'a> {
 }
 
 /// Returns whether a key belongs to the cluster's users. The others describe this cluster's nodes and groups.
-///
-/// Only the HTTP API refuses all reserved prefixes. Programs can write keys such as `groups/admins` or `layouts/home`.
 fn is_saved(key: &str) -> bool {
-    let is_below = |parent: &str| key.strip_prefix(parent).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
     match RESERVED_PREFIXES.iter().find(|prefix| key.starts_with(**prefix)).copied() {
-        Some("layout") => !is_below("layout"),
-        Some("groups/") => !OWN_GROUP_KEYS.into_iter().any(is_below),
         // A restored bridge is paused, so that a copy of a cluster takes no messages from the queues of the original.
         Some(BRIDGES_PREFIX) => key.starts_with(DECLARED_PREFIX),
         Some(ROUTES_PREFIX | BINDINGS_PREFIX | RIGHTS_PREFIX | STATE_PREFIX | SCHEMAS_PREFIX | MODELS_PREFIX) => true,
-        reserved => reserved.is_none() || key.starts_with(tiebeam_kafka::GROUP_SETTINGS_PREFIX),
+        _ => !crate::own_keys::contains(key) || key.starts_with(tiebeam_kafka::GROUP_SETTINGS_PREFIX),
     }
 }
 

@@ -96,7 +96,7 @@ async fn fill_orders(handle: &Handle) {
     let producer = handle.producer("orders", "shop", ProducerConfig::default()).await.unwrap();
     producer.send_to(0, Record::new("last")).await.unwrap();
     producer.flush().await.unwrap();
-    handle.kv().put("kafka/offsets/billing/orders/0", "17 a note").await.unwrap();
+    handle.context.kv.put("kafka/offsets/billing/orders/0", "17 a note").await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -105,7 +105,7 @@ async fn superseded_coordinator_accepts_no_commit() {
     let member = join_with_member_id(&mut client).await;
     sync(&mut client, &member).await;
     let without_members = vec![1, 5, 0, 0, 8, 1, 0, 0, 4, 0, 0, 0, 0];
-    node.handle().kv().put(HEAD, without_members).await.unwrap();
+    node.handle().kv().with_reserved(&[]).put(HEAD, without_members).await.unwrap();
     assert_eq!(commit(&mut client, &member, 1).await, ResponseError::NotCoordinator.code());
     assert_eq!(commit(&mut client, &member, 1).await, ResponseError::UnknownMemberId.code());
     assert_eq!(join_with_member_id(&mut client).await.generation_id, 3);

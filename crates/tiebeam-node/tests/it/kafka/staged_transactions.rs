@@ -147,7 +147,7 @@ async fn decided_commit_without_its_staged_records_fences_its_producer() {
     }
     // What a broker leaves that dies after the decision: the state `Committing` from 0 to 1, no groups and no progress.
     let entry = (producer.id.0, producer.epoch, 600_000_u32, (2_u32, 0_u64, 1_u64), 0_u64, 0_u64);
-    node.handle().kv().put("kafka/transactions/transfer", codec::encode(1, &entry)).await.unwrap();
+    node.handle().kv().with_reserved(&[]).put("kafka/transactions/transfer", codec::encode(1, &entry)).await.unwrap();
     assert_eq!(producer.end(true).await, ResponseError::ProducerFenced.code());
     let mut producer = Producer::start(&node).await;
     producer.begin().await;

@@ -194,7 +194,7 @@ async fn operator_finds_an_open_transaction_and_aborts_it() {
         );
 
         if !is_known {
-            node.handle().kv().delete("kafka/transactions/transfer").await.unwrap();
+            node.handle().kv().with_reserved(&[]).delete("kafka/transactions/transfer").await.unwrap();
             let code = client.call(request, 0).await.transaction_states[0].error_code;
             assert_eq!(code, ResponseError::TransactionalIdNotFound.code());
         }
