@@ -55,7 +55,11 @@ impl Agent {
                 tracing::warn!("stopping instances that no other node has taken over; see services.handover_ms");
             }
             let longest = self.0.all().iter().map(|instance| instance.stop_timeout()).max();
-            let _ = timeout(longest.unwrap_or_default() * 2 + STOP_MARGIN, self.0.stop_all()).await;
+            let _ = timeout(
+                longest.unwrap_or_default() * 2 + crate::handover::STORE_TIMEOUT + STOP_MARGIN,
+                self.0.stop_all(),
+            )
+            .await;
         })
     }
 

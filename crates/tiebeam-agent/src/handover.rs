@@ -19,6 +19,9 @@ use crate::instance::{Instance, Phase};
 /// The largest state, which one transaction must hold.
 const STATE_BYTES_MAX: usize = 15 * 1024 * 1024;
 
+/// How long an exported state waits for the key store, beyond `update.stop_timeout`. A failover takes less time.
+pub(crate) const STORE_TIMEOUT: Duration = Duration::from_secs(15);
+
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// The value of the key. The keys below it hold the state.
@@ -87,6 +90,7 @@ async fn discard_state(instance: Arc<Instance>) {
         () = instance.reached(Phase::Stopped) => {}
         is_discarded = retry(discard) => if is_discarded.unwrap_or(false) {
             instance.note("has discarded the state of its predecessor, because it has no handover");
+            instance.host.context.aggregator.add_lost_state(&instance.to_string(), "its successor has no handover");
         },
     }
 }
@@ -95,7 +99,8 @@ async fn discard_state(instance: Arc<Instance>) {
 pub(crate) async fn leave_state(instance: &Instance, pid: Pid) {
     let Some((offer, handover)) = handover_of(instance).filter(|_| instance.phase() >= Phase::Stopping) else { return };
     let leave = async {
-        let exported = (handover.export)(&instance.host.context.system, pid).await;
+        let exported = timeout(instance.stop_timeout(), (handover.export)(&instance.host.context.system, pid)).await;
+        let exported = exported.map_err(|_| "update.stop_timeout has passed before its export".to_owned())?;
         let ExportedState { version, state } = exported.map_err(|_| "it has ended before its export".to_owned())?;
         if state.len() > STATE_BYTES_MAX {
             return Err(format!("it has {} bytes, and the limit is {STATE_BYTES_MAX}", state.len()));
@@ -103,21 +108,25 @@ pub(crate) async fn leave_state(instance: &Instance, pid: Pid) {
         let head = Head { assignment: instance.assignment.id, state: Some((offer.to_owned(), version)) };
         let store = || async {
             let stored = read(instance).await?;
-            // The key is gone if the deployment is.
-            let is_own = stored.head.assignment == head.assignment && stored.revision != Revision(0);
+            // The key is gone if the deployment is, and then nothing needs the state.
+            if stored.revision == Revision(0) {
+                return Ok(true);
+            }
+            let is_own = stored.head.assignment == head.assignment;
             Ok(is_own && write(instance, stored.revision, &head, &state).await?)
         };
         let is_stored = retry(store).await.map_err(|error| error_chain(&error))?;
         is_stored.then_some(()).ok_or_else(|| "its successor has started already".to_owned())
     };
-    match timeout(instance.stop_timeout(), leave)
+    match timeout(instance.stop_timeout() + STORE_TIMEOUT, leave)
         .await
-        .unwrap_or_else(|_| Err("update.stop_timeout has passed".to_owned()))
+        .unwrap_or_else(|_| Err("the key store hasn't answered in time".to_owned()))
     {
-        Ok(()) => instance.note("has left its state to its successor"),
+        Ok(()) => instance.note("has left its state to its successor, if it gets one"),
         Err(reason) => {
             tracing::warn!(%instance, reason, "state of an instance is lost");
             instance.log(&format!("tiebeam: instance has lost its state: {reason}"));
+            instance.host.context.aggregator.add_lost_state(&instance.to_string(), &reason);
         }
     }
 }

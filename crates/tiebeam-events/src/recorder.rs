@@ -128,6 +128,18 @@ impl EventRecorder {
         push_and_wait(&self.0.cluster, pending, STORE_TIMEOUT).await.map(drop)
     }
 
+    /// As [`EventRecorder::store_system`], but waits as long as the node tries. So a caller that retries after an error
+    /// doesn't store the event twice.
+    ///
+    /// # Errors
+    /// [`StoreError::Invalid`], [`StoreError::Dropped`].
+    #[doc(hidden)]
+    pub async fn store_system_without_timeout(&self, event: Event) -> Result<(), StoreError> {
+        let (waiter, outcome) = oneshot::channel();
+        self.0.cluster.push(Pending { json: self.encode_system(event)?, is_audit: false, waiter: Some(waiter) });
+        outcome.await.map(drop).map_err(|_| StoreError::Dropped)
+    }
+
     /// Records an audit entry, and returns once it is on the local disk or in the topic. If neither takes it within two
     /// seconds, this logs a warning and returns.
     pub async fn record_audit(&self, event: Event) {

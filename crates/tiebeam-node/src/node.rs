@@ -347,6 +347,8 @@ impl Node {
         }
         self.status.subsystems().dispatcher.hand_back().await;
         Foundation::prepare_to_drain(&self.tree.0).await;
+        let virtual_actors = self.handle.cluster().virtual_actors();
+        virtual_actors.prepare_to_leave().await;
         self.handle.cluster().drain();
         tiebeam_world::sleep(drain).await;
         // Before the tree stops, since tasks may need any part of it.
@@ -355,6 +357,8 @@ impl Node {
         self.tree.0.stop().await;
         self.settings.flush().await;
         last_export.await;
+        // Before the events close, so that a lost state is recorded.
+        virtual_actors.hand_over_all().await;
         self.life_cycle.record_stopped();
         self.status.subsystems().events.close().await;
         if let Some(replicas) = &self.status.subsystems().replicas {

@@ -6,6 +6,7 @@ mod call;
 mod gateway;
 mod handover;
 mod host;
+mod received_states;
 mod ring;
 
 use std::fmt;
@@ -13,6 +14,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tiebeam_actor::{Actor, CALL_TIMEOUT, CallError, CodeChange, Dispatch, ExitReason};
 use tiebeam_registry::replicated::ClusterRegistryError;
 use tiebeam_registry::watch::WatchError;
@@ -230,7 +232,8 @@ impl VirtualActors {
     /// a host stops, or a new one takes its share. The next activation then [imports](CodeChange::import) the state.
     ///
     /// The state is lost if its node dies, if no other node hosts the kind, or if the actor stops because it is idle.
-    /// If the import fails, the node logs an error and calls `init`.
+    /// If the import fails, the node logs an error and calls `init`. A failed handover is recorded as the event
+    /// `actor.state-lost`.
     ///
     /// # Errors
     /// [`HostError`] if this node can't host the kind.
@@ -276,6 +279,25 @@ impl VirtualActors {
     /// hosted here again only after another call.
     pub async fn withdraw<A>(&self, kind: &Kind<A>) -> bool {
         host::close(&self.node, kind.name).await
+    }
+
+    /// Waits until the states that are moving to this node have their actors, and refuses further ones. Call it before
+    /// the node leaves its process groups.
+    #[doc(hidden)]
+    pub fn prepare_to_leave(&self) -> BoxFuture<'_, ()> {
+        Box::pin(host::stop_receiving(&self.node))
+    }
+
+    /// Stops hosting all kinds with a handover, and waits a limited time until their states have moved.
+    #[doc(hidden)]
+    pub fn hand_over_all(&self) -> BoxFuture<'_, ()> {
+        Box::pin(host::hand_over_all(&self.node))
+    }
+
+    /// Calls `observer` with `KIND/KEY` and the reason whenever a handover fails. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn observe_lost_states(&self, observer: impl Fn(&str, &str) + Send + Sync + 'static) {
+        self.node.virtual_actors().lost_state_observer.get_or_init(|| Box::new(observer));
     }
 
     /// Returns a reference to an actor of a kind. Nothing is started.

@@ -42,6 +42,12 @@ impl EventAggregator {
         }
     }
 
+    /// Counts an actor whose state hasn't reached its successor in a planned handover.
+    pub fn add_lost_state(&self, actor: &str, reason: &str) {
+        let occurrence = Occurrence::new("actor.state-lost", "actors", actor);
+        self.add(occurrence, serde_json::json!({ "reason": reason }));
+    }
+
     /// Records each event when it is due. Never returns. Cancel safe.
     pub async fn run(&self) {
         loop {

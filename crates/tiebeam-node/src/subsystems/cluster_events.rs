@@ -17,6 +17,7 @@ mod condition;
 mod groups;
 mod life_cycle;
 mod membership;
+mod topics;
 
 use futures::FutureExt as _;
 use tiebeam_subsystem::{Branch, Context, Replicas, Subsystem, Tree, task};
@@ -37,6 +38,9 @@ impl ClusterEvents {
     pub(super) fn new(context: &Context, replicas: Option<Replicas>) -> Self {
         let aggregator = context.aggregator.clone();
         context.system.observe_incidents(move |incident| actors::record(&aggregator, incident));
+        let aggregator = context.aggregator.clone();
+        let virtual_actors = context.cluster.virtual_actors();
+        virtual_actors.observe_lost_states(move |actor, reason| aggregator.add_lost_state(actor, reason));
         Self { context: context.clone(), replicas }
     }
 
@@ -49,7 +53,7 @@ impl ClusterEvents {
                 membership::observe_quorum(context).boxed(),
                 membership::observe_layout(context).boxed(),
                 groups::observe_leaders(context, replicas).boxed(),
-                groups::observe_topics(context, replicas).boxed(),
+                topics::observe(context, replicas).boxed(),
             ]);
         }
         futures::future::join_all(observers).await;

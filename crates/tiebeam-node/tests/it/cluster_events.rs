@@ -153,3 +153,42 @@ async fn floods_are_counted_exactly_without_secrets_and_survive_a_restart() {
     assert!(!format!("{:?}", until(&node, "audit,actor", |_| true).await).contains("sesame"));
     node.stop().await;
 }
+
+/// The observer that starts again is in the position of a new leader of the key store.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn changes_of_topics_without_an_observer_are_recorded_later() {
+    let (node, _dir) = crate::site::start().await;
+    let (topics, kv, system) = (node.handle().topics(), node.handle().kv(), node.handle().system());
+    for topic in ["grows", "goes"] {
+        topics.create(topic, 1).await.unwrap();
+    }
+    while kv.get("groups/topic-events/goes").await.unwrap().is_none() {
+        sleep(Duration::from_millis(20)).await;
+    }
+    let processes = crate::supervision::processes(system);
+    let find = |name| processes.iter().find(|(path, _)| path.ends_with(name)).unwrap().1;
+    system.suspend(find("foundation")).await.unwrap();
+    system.exit(find("cluster-events"), ExitReason::Kill);
+    system.wait(find("cluster-events")).await;
+
+    topics.add_partitions("grows", 2).await.unwrap();
+    topics.delete("goes").await.unwrap();
+    topics.create("new", 1).await.unwrap();
+    kv.put("key", "value").await.unwrap();
+    kv.compact(kv.revision().await.unwrap()).await.unwrap();
+    topics.create("brief", 1).await.unwrap();
+    topics.delete("brief").await.unwrap();
+    system.resume(find("foundation")).await.unwrap();
+
+    for (kind, topic) in [
+        ("topic.altered", "grows"),
+        ("topic.deleted", "goes"),
+        ("topic.created", "new"),
+        ("topic.created", "brief"),
+        ("topic.deleted", "brief"),
+    ] {
+        let names_topic = |event: &EventView| event.data["topics"].as_array().unwrap().contains(&json!(topic));
+        until(&node, kind, |events| events.iter().any(names_topic)).await;
+    }
+    node.stop().await;
+}

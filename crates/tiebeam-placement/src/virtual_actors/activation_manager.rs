@@ -541,9 +541,15 @@ impl<P: PendingMessage> ActivationManager<P> {
         self.outputs.pop_front()
     }
 
-    /// Returns whether all shards are being released.
-    pub(crate) const fn is_closing(&self) -> bool {
-        self.is_closing
+    /// Returns the keys of all actors, including those that start or end.
+    pub(crate) fn keys(&self) -> Vec<String> {
+        let mut keys = Vec::new();
+        for shard in self.shards.values() {
+            if let Shard::Held(held) = shard {
+                keys.extend(held.slots.keys().cloned());
+            }
+        }
+        keys
     }
 
     /// Returns whether no shard is held or requested.

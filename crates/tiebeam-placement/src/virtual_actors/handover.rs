@@ -2,6 +2,9 @@
 //!
 //! The old host sends each state to the shard's next owner, and keeps its lease until that has arrived. So the state is
 //! there before the actor can start. The new host then activates the actor at once, and can hand it on in turn.
+//!
+//! A host that leaves first waits until the actors of all received states have started. No lease protects a state
+//! before that, so the owner after it could start the actor anew.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -12,6 +15,7 @@ use tiebeam_actor::{CallError, CodeChange, ExitReason, ExportedState, Pid, Start
 use tiebeam_world::{lock, now, sleep};
 
 use super::activation::Activation;
+use super::received_states::ReceivedStates;
 
 /// How long a host looks for the next owner of a state, and how long that one waits for the shard.
 pub(super) const HANDOVER_TIME_MAX: Duration = Duration::from_secs(8);
@@ -24,8 +28,7 @@ type Import = dyn Fn(Activation, Starter, ExportedState) -> BoxFuture<'static, R
 pub(super) struct Handover {
     pub(super) import: Box<Import>,
     export: fn(&System, Pid) -> BoxFuture<'static, Result<ExportedState, CallError>>,
-    /// The states whose actors haven't started here yet, by key.
-    pub(super) received: Mutex<BTreeMap<String, ExportedState>>,
+    pub(super) received: ReceivedStates,
     /// The exports of the actors that are stopping.
     exports: Mutex<BTreeMap<Pid, tiebeam_world::Task<Result<ExportedState, CallError>>>>,
 }
@@ -40,7 +43,7 @@ impl Handover {
             let actor = system.addr::<A>(pid);
             Box::pin(async move { actor.export_and_stop().await })
         };
-        Self { import: Box::new(import), export, received: Mutex::default(), exports: Mutex::default() }
+        Self { import: Box::new(import), export, received: ReceivedStates::default(), exports: Mutex::default() }
     }
 
     /// Lets an actor export its state and stop.
@@ -50,10 +53,10 @@ impl Handover {
         exports.insert(pid, tiebeam_registry::context::spawn(runtime, "cluster.virtual", (self.export)(system, pid)));
     }
 
-    /// Returns the state of an actor that has ended, if it has exported one.
-    pub(super) async fn exported(&self, pid: Pid) -> Option<ExportedState> {
+    /// Returns the state of an actor that has ended, if it was asked for one.
+    pub(super) async fn exported(&self, pid: Pid) -> Option<Result<ExportedState, CallError>> {
         let export = lock(&self.exports).remove(&pid)?;
-        export.await.ok()?.ok()
+        export.await.ok()
     }
 
     /// Forgets an export that was asked for just when its actor ended by itself.

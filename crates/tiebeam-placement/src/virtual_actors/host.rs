@@ -5,12 +5,12 @@ mod moves;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use tiebeam_actor::{Addr, CallError, ExitReason, Pid, Starter};
 use tiebeam_registry::context::spawn;
 use tiebeam_registry::groups::{self, Groups, GroupsContext};
@@ -52,6 +52,9 @@ impl PendingMessage for IncomingMessage {
 /// Starts an actor of a kind.
 pub(super) type Start = Arc<dyn Fn(Activation, Starter) -> BoxFuture<'static, Result<Pid, ExitReason>> + Send + Sync>;
 
+/// Gets `KIND/KEY` of an actor whose handover has failed, and the reason.
+type LostStateObserver = Box<dyn Fn(&str, &str) + Send + Sync>;
+
 /// A node that hosts virtual actors.
 pub trait VirtualActorsContext: GroupsContext + LeasesContext {
     /// Returns the virtual actors of this node.
@@ -66,6 +69,7 @@ pub struct VirtualActorHosts {
     rings: Mutex<BTreeMap<String, Arc<HashRing>>>,
     /// The last known host of each shard. Kinds are constants of the program, which bounds their number.
     pub(super) last_owners: Mutex<BTreeMap<(&'static str, u16), NodeId>>,
+    pub(super) lost_state_observer: OnceLock<LostStateObserver>,
 }
 
 impl fmt::Debug for VirtualActorHosts {
@@ -77,6 +81,10 @@ impl fmt::Debug for VirtualActorHosts {
 impl VirtualActorHosts {
     pub(super) fn host(&self, kind: &str) -> Option<Arc<KindHost>> {
         read_lock(&self.hosts).get(kind).cloned()
+    }
+
+    fn all(&self) -> Vec<Arc<KindHost>> {
+        read_lock(&self.hosts).values().cloned().collect()
     }
 
     /// Returns how many actors of each kind run here.
@@ -169,6 +177,7 @@ pub(super) async fn open(
 /// Stops hosting a kind after its actors have ended.
 pub(super) async fn close(node: &Arc<dyn VirtualActorsContext>, kind: &str) -> bool {
     let Some(host) = node.virtual_actors().host(kind) else { return false };
+    host.stop_receiving().await;
     let gateway = node.virtual_actors().gateway.lock().await.clone();
     if let Some(gateway) = gateway {
         let group = Groups::new(Arc::<dyn VirtualActorsContext>::clone(node)).scope(SCOPE).group::<Gateway>(host.kind);
@@ -190,17 +199,37 @@ pub(super) async fn close(node: &Arc<dyn VirtualActorsContext>, kind: &str) -> b
     true
 }
 
+/// Prepares all kinds for the node's withdrawal from their rings.
+pub(super) async fn stop_receiving(node: &Arc<dyn VirtualActorsContext>) {
+    let hosts = node.virtual_actors().all();
+    join_all(hosts.iter().map(|host| host.stop_receiving())).await;
+}
+
+/// Stops hosting the kinds that hand over their states, and reports the states that haven't moved in time.
+pub(super) async fn hand_over_all(node: &Arc<dyn VirtualActorsContext>) {
+    let hand_over = |host: Arc<KindHost>| async move {
+        if tiebeam_world::timeout(LEAVE_MAX + HANDOVER_TIME_MAX, close(node, host.kind)).await.is_err() {
+            let keys = lock(&host.state).manager.keys();
+            for key in keys {
+                host.report_lost(node, &key, "its node has stopped before the handover ended");
+            }
+            lock(&host.tasks).clear();
+            write_lock(&node.virtual_actors().hosts).remove(host.kind);
+        }
+    };
+    let mut hosts = node.virtual_actors().all();
+    hosts.retain(|host| host.handover.is_some());
+    join_all(hosts.into_iter().map(hand_over)).await;
+}
+
 /// Shuts down all virtual actors of a node that leaves and releases their shards. Waits for at most 2 s, and longer
 /// if states are handed over.
 pub fn close_all(node: &Arc<dyn VirtualActorsContext>) -> BoxFuture<'_, ()> {
     Box::pin(async move {
-        let (kinds, hands_over): (Vec<&'static str>, _) = {
-            let hosts = read_lock(&node.virtual_actors().hosts);
-            (hosts.keys().copied().collect(), hosts.values().any(|host| host.handover.is_some()))
-        };
-        let time = if hands_over { LEAVE_MAX + HANDOVER_TIME_MAX } else { LEAVE_MAX };
-        let closed = futures::future::join_all(kinds.into_iter().map(|kind| close(node, kind)));
-        if tiebeam_world::timeout(time, closed).await.is_err() {
+        hand_over_all(node).await;
+        let hosts = node.virtual_actors().all();
+        let closed = join_all(hosts.iter().map(|host| close(node, host.kind)));
+        if tiebeam_world::timeout(LEAVE_MAX, closed).await.is_err() {
             tracing::warn!(node = %node.me().node, "node leaves before all virtual actors have ended");
         }
     })
@@ -298,7 +327,7 @@ impl KindHost {
         let (host, node) = (Arc::clone(self), Arc::clone(node));
         drop(spawn(node.clone().runtime(), "cluster.virtual", async move {
             // Creating the arguments runs the user's code, which may panic.
-            let start = AssertUnwindSafe(host.import_or_start(activation, starter));
+            let start = AssertUnwindSafe(host.import_or_start(&node, activation, starter));
             let started = start.catch_unwind().await;
             let started = started.unwrap_or_else(|panic| Err(ExitReason::Panic(tiebeam_world::panic_message(&*panic))));
             let pid = started.as_ref().ok().copied();

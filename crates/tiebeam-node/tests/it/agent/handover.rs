@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use tiebeam_api::EventView;
 use tiebeam_node::Node;
 use tiebeam_node::actor::{Actor, CodeChange, Ctx, ExitReason, ExportedState, Handler, MessageTable, Offer};
 use tiebeam_node::cluster::virtual_actors::{HostingConfig, Kind};
@@ -77,6 +78,11 @@ async fn until_all_host(cluster: &Cluster) {
     until("all see both hosts", async || cluster.edges.iter().chain(&cluster.core).all(sees_both)).await;
 }
 
+async fn until_lost(cluster: &Cluster, reason: &str) {
+    let has_reason = |events: &[EventView]| events.iter().any(|event| event.data["reason"] == reason);
+    crate::cluster_events::until(cluster.core(), "actor.state-lost", has_reason).await;
+}
+
 async fn restart(cluster: &mut Cluster, name: &str) {
     cluster.edges.remove(0).stop().await;
     cluster.edges.push(cluster.start_node(name).await);
@@ -141,5 +147,45 @@ async fn state_that_a_successor_could_not_take_does_not_return_later() {
         before = services.passing("worker")[0].actor;
         assert_eq!(client.call::<u64>(&()).await.unwrap(), 1, "{offer}");
     }
+    until_lost(&cluster, "its successor has no handover").await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn virtual_actors_keep_their_states_when_a_host_leaves_while_it_receives_them() {
+    let mut cluster = start().await;
+    let actors = cluster.core().handle().cluster().virtual_actors();
+    install(cluster.core()).await;
+    let sees_all = |node: &Node| node.handle().cluster().virtual_actors().hosts(&KIND).len() == 3;
+    until("all see three hosts", async || cluster.edges.iter().chain(&cluster.core).all(sees_all)).await;
+    let counters: Vec<_> = (0..200).map(|key| actors.actor_ref(&KIND, key.to_string())).collect();
+    let add =
+        async || join_all(counters.iter().map(async |counter| counter.call(Add).timeout(LONG).await.unwrap())).await;
+    assert_eq!(add().await, [1; 200]);
+
+    let [first, second] = [0, 1].map(|edge| cluster.edges[edge].handle().cluster().virtual_actors());
+    let before = first.activations(&KIND);
+    let leave_next = async {
+        while first.activations(&KIND) == before {
+            tiebeam_world::sleep(Duration::from_millis(1)).await;
+        }
+        tokio::join!(second.withdraw(&KIND), add()).1
+    };
+    assert_eq!(tokio::join!(first.withdraw(&KIND), leave_next).1, [2; 200]);
+    join_all(cluster.edges.drain(..).map(Node::stop)).await;
+    assert_eq!(add().await, [3; 200]);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn last_host_that_stops_reports_the_lost_state() {
+    let mut cluster = Cluster::start(1).await;
+    install(&cluster.edges[0]).await;
+    let actors = cluster.edges[0].handle().cluster().virtual_actors();
+    actors.actor_ref(&KIND, "a").call(Add).timeout(LONG).await.unwrap();
+    cluster.edges.remove(0).stop().await;
+    // On a busy machine the event may have stayed in the spool.
+    cluster.edges.push(cluster.start_node("edge-1").await);
+    until_lost(&cluster, "no other node hosts the kind").await;
     cluster.stop().await;
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tiebeam_actor::{CallError, ExitReason, ExportedState, Pid, Starter};
 use tiebeam_registry::context::spawn;
-use tiebeam_world::{lock, now};
+use tiebeam_world::now;
 use tokio::sync::oneshot;
 
 use super::{ACTIVATE_TAG, IncomingMessage, KindHost, VirtualActorsContext, deliver};
@@ -26,11 +26,9 @@ pub(in crate::virtual_actors) fn receive_state(
     if node.virtual_actors().ring(&**node, host.kind).owner(host.kind, shard_of(&key)) != Some(node.me().node) {
         return false;
     }
-    {
-        // Under this lock, so that a host which closes finds the state.
-        let manager = &lock(&host.state).manager;
-        let Some(handover) = host.handover.as_ref().filter(|_| !manager.is_closing()) else { return false };
-        lock(&handover.received).insert(key.clone(), ExportedState { version, state: state.into() });
+    let Some(handover) = &host.handover else { return false };
+    if !handover.received.insert(key.clone(), ExportedState { version, state: state.into() }) {
+        return false;
     }
     let node = Arc::clone(node);
     drop(spawn(node.clone().runtime(), "cluster.virtual", async move { host.activate(&node, &key).await }));
@@ -38,13 +36,20 @@ pub(in crate::virtual_actors) fn receive_state(
 }
 
 impl KindHost {
-    pub(super) async fn import_or_start(&self, activation: Activation, starter: Starter) -> Result<Pid, ExitReason> {
+    pub(super) async fn import_or_start(
+        &self,
+        node: &Node,
+        activation: Activation,
+        starter: Starter,
+    ) -> Result<Pid, ExitReason> {
         if let Some((handover, state)) = self.handover.as_ref().zip(self.take_received(&activation.key)) {
             let (kind, key, version) = (self.kind, &activation.key, state.version);
             match (handover.import)(activation.clone(), starter.clone(), state).await {
                 Ok(pid) => return Ok(pid),
                 Err(reason) => {
-                    tracing::error!(kind, key, version, %reason, "virtual actor can't import its state: it starts anew")
+                    tracing::error!(kind, key, version, %reason, "virtual actor can't import its state: it starts anew");
+                    // The text of the reason may contain secrets.
+                    self.report_lost(node, key, "its import has failed");
                 }
             }
         }
@@ -54,14 +59,23 @@ impl KindHost {
     /// Sends the state of an actor that has ended to its next host, if it has exported one.
     pub(super) async fn send_exported(self: &Arc<Self>, node: &Node, key: &str, pid: Pid) {
         let Some(handover) = &self.handover else { return };
-        if let Some(state) = handover.exported(pid).await {
-            Box::pin(self.send_state(node, key, state)).await;
+        match handover.exported(pid).await {
+            Some(Ok(state)) => Box::pin(self.send_state(node, key, state)).await,
+            Some(Err(_)) => self.report_lost(node, key, "it has ended before its export"),
+            None => {}
+        }
+    }
+
+    /// Waits until the actors of the received states have started, and takes no further states.
+    pub(super) async fn stop_receiving(&self) {
+        if let Some(handover) = &self.handover {
+            handover.received.close(HANDOVER_TIME_MAX).await;
         }
     }
 
     /// Passes on the states that this node has received, and won't use because it leaves.
     pub(super) async fn send_received(self: &Arc<Self>, node: &Node) {
-        let received = self.handover.as_ref().map(|handover| std::mem::take(&mut *lock(&handover.received)));
+        let received = self.handover.as_ref().map(|handover| handover.received.take_all());
         let send = |(key, state): (String, _)| async move { self.send_state(node, &key, state).await };
         futures::future::join_all(received.into_iter().flatten().map(send)).await;
     }
@@ -80,14 +94,14 @@ impl KindHost {
             }
         };
         if let Err(reason) = retry(attempt).await {
-            tracing::warn!(kind = self.kind, key, reason, "state of a virtual actor is lost");
+            self.report_lost(node, key, &reason);
         }
     }
 
     /// Starts the actor of a received state once its shard is here. If the shard goes elsewhere, the state follows.
     async fn activate(self: &Arc<Self>, node: &Node, key: &str) {
         let (began, me) = (now(), node.me().node);
-        let is_waiting = || self.handover.as_ref().is_some_and(|handover| lock(&handover.received).contains_key(key));
+        let is_waiting = || self.handover.as_ref().is_some_and(|handover| handover.received.contains(key));
         let attempt = || async {
             if !is_waiting() {
                 return Ok(());
@@ -116,11 +130,18 @@ impl KindHost {
         let reason = retry(attempt).await.err().unwrap_or_else(|| "it runs already".to_owned());
         // A state that stayed would be outdated when it is used.
         if self.take_received(key).is_some() {
-            tracing::warn!(kind = self.kind, key, reason, "state of a virtual actor is lost");
+            self.report_lost(node, key, &reason);
+        }
+    }
+
+    pub(super) fn report_lost(&self, node: &Node, key: &str, reason: &str) {
+        tracing::warn!(kind = self.kind, key, reason, "state of a virtual actor is lost");
+        if let Some(observer) = node.virtual_actors().lost_state_observer.get() {
+            observer(&format!("{}/{key}", self.kind), reason);
         }
     }
 
     fn take_received(&self, key: &str) -> Option<ExportedState> {
-        lock(&self.handover.as_ref()?.received).remove(key)
+        self.handover.as_ref()?.received.take(key)
     }
 }
