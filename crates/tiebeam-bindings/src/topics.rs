@@ -19,12 +19,9 @@ const KEY_FIELDS: [&str; 2] = ["MessageGroupId", "PartitionKey"];
 /// The header by which consumers recognise a repeated message.
 const KEY_HEADER: &str = "idempotency-key";
 
-/// The topic in which the transactions of Kafka's clients wait for their end.
-const TRANSACTIONS_TOPIC: &str = "kafka.transactions";
-
 /// Refuses the topics whose records the cluster itself acts on.
 pub(crate) fn check_writable(topic: &str) -> Result<(), String> {
-    if topic == TRANSACTIONS_TOPIC || tiebeam_topics::delay::target_of(topic).is_some() {
+    if tiebeam_topics::internal::InternalTopic::of(topic).is_some() {
         return Err(format!("the topic {topic} belongs to the cluster"));
     }
     Ok(())

@@ -36,6 +36,7 @@ use tiebeam_world::now;
 use crate::broker::Broker;
 use crate::coordinator::{HostedGroup, PROTOCOL_CHANGED};
 use crate::error_code::code;
+use crate::internal::check_group_not_internal;
 
 pub(crate) use self::catalog::TopicLists;
 use self::catalog::{LIST_AGE_MAX, TopicList, VisibleTopics};
@@ -87,6 +88,7 @@ impl Broker {
         let member = request.member_id.clone();
         let joined = async {
             let refusal = |code| (code, String::new());
+            check_group_not_internal(&request.group_id).map_err(refusal)?;
             self.check_join(&request.group_id, &request).map_err(refusal)?;
             let hosted = self.load_group(&request.group_id).await.map_err(refusal)?;
             let joined = self.join_member(&hosted, join(request, version, client, host), permissions).await;

@@ -17,7 +17,6 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use tiebeam_topics::catalog::{PartitionMeta, TopicEntry, TopicError, TopicMeta};
-use tiebeam_topics::delay::target_of;
 use tiebeam_topics::settings::TopicSettings;
 use tiebeam_topics::{ReplicaSet, partition_of};
 use tiebeam_wire::{GroupId, NodeId};
@@ -26,9 +25,8 @@ use uuid::Uuid;
 use crate::broker::Broker;
 use crate::brokers::{Advertised, broker_id, broker_ids};
 use crate::error_code::code_of;
+use crate::internal::{check_not_internal, is_listed};
 use crate::leader_epochs::{NO_EPOCH, epoch_of};
-use crate::listed::is_listed;
-use crate::staging::staged::check_not_internal;
 use crate::topic_ids::topic_id;
 
 /// The kinds of coordinators: of groups, and of transactions.
@@ -142,7 +140,7 @@ impl Broker {
 
     async fn find_or_create(&self, topic: &str, may_create: bool) -> Result<TopicMeta, ResponseError> {
         match self.topics.find(topic).await {
-            Err(TopicError::NotFound(_)) if may_create && target_of(topic).is_none() => {}
+            Err(TopicError::NotFound(_)) if may_create && check_not_internal(topic).is_ok() => {}
             found => return found.map_err(|error| code_of(&error)),
         }
         match self.topics.create(topic, self.config.partitions).await {

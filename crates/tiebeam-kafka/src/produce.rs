@@ -32,8 +32,8 @@ pub(crate) use self::failures::FailedBatches;
 pub(crate) use self::locks::AppendLocks;
 use crate::broker::Broker;
 use crate::frames::shrink;
+use crate::internal::check_not_internal;
 use crate::records::{self, Format, InvalidRecords, Kind, UNCOMPRESSED_BYTES_MAX};
-use crate::staging::staged::check_not_internal;
 use crate::transactions::OpenTransaction;
 use crate::turns::{Turn, Turns};
 

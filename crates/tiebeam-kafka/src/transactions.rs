@@ -24,8 +24,9 @@ use tiebeam_topics::transaction::{Member, ProducerEpoch, Scope, TIMEOUT_MAX};
 use self::outcome::{at_partition, unless_staged};
 use crate::broker::Broker;
 use crate::error_code::code;
+use crate::internal::check_not_internal;
 use crate::staging::entry;
-use crate::staging::staged::{APPEND_TIMEOUT, check_not_internal};
+use crate::staging::staged::APPEND_TIMEOUT;
 
 /// The versions from which on clients know `PRODUCER_FENCED`: of `InitProducerId`, and of the other requests.
 const INIT_KNOWS_FENCED: i16 = 4;

@@ -13,6 +13,7 @@ use tiebeam_api::model::{MODELS_PREFIX, ModelJob, ModelJobState, check_model_nam
 use tiebeam_kv::{Compare, Keys, Kv, Op, Revision, Txn};
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::catalog::{NewTopic, TopicError, TopicMeta};
+use tiebeam_topics::internal::InternalTopic;
 use tiebeam_topics::queue::{DELIVERIES_MAX, Queue, QueueError, QueueOptions};
 use tiebeam_topics::settings::SettingChanges;
 use tiebeam_topics::{Cursor, Offset, PublishError, ReadError, ReadOptions, Topics};
@@ -21,10 +22,10 @@ use crate::error::ModelErrorKind::{Invalid, NotFound, Overloaded, Unavailable};
 use crate::error::{ModelError, unavailable};
 
 /// The name of a model follows this in the topic of its requests.
-const JOBS_PREFIX: &str = "tiebeam.model-jobs.";
+const JOBS_PREFIX: &str = InternalTopic::MODEL_JOBS_PREFIX;
 
 /// The topic of the results. A record has the id of its job as its key, and a [`ModelJob`] as its value.
-const RESULTS_TOPIC: &str = "tiebeam.model-results";
+const RESULTS_TOPIC: &str = InternalTopic::MODEL_RESULTS;
 
 /// How long a job and its result are kept, from its submission.
 pub const RETENTION: Duration = Duration::from_hours(7 * 24);

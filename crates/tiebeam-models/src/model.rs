@@ -10,6 +10,7 @@ use tiebeam_cluster::Cluster;
 use tiebeam_kv::Kv;
 use tiebeam_metrics::Scrape;
 use tiebeam_topics::Topics;
+use tiebeam_topics::internal::Owner;
 use tiebeam_world::{now, sleep};
 
 use crate::call::{Answer, CallOptions, Caller};
@@ -46,7 +47,7 @@ impl Models {
     pub fn new(cluster: Cluster, kv: Kv, topics: Topics) -> Self {
         Self {
             caller: Caller { locations: Locations::new(cluster), permits: Permits::default() },
-            jobs: Jobs { kv, topics },
+            jobs: Jobs { kv, topics: topics.acting_for(Owner::Models) },
         }
     }
 

@@ -40,6 +40,7 @@ use tiebeam_scheduler::Scheduler;
 use tiebeam_subsystem::{Replicas, Subsystem, Tree};
 use tiebeam_telemetry::{Export, MetricService};
 use tiebeam_topic_host::{Directories, EventBackup, TopicHost};
+use tiebeam_topics::internal::Owner;
 use tiebeam_topics::producer::ProducerConfig;
 use tiebeam_workflow::{Dispatcher, Registry};
 
@@ -230,7 +231,8 @@ fn bindings(config: &Config, handle: &Handle) -> Result<BindingHost, StartError>
 }
 
 fn router(config: &Config, handle: &Handle, workflow_code: BTreeSet<String>) -> Result<Router, StartError> {
-    let (topics, workflows) = (handle.topics().clone(), (handle.workflows().clone(), handle.durable_actors().clone()));
+    let topics = handle.topics().acting_for(Owner::Routes);
+    let workflows = (handle.workflows().clone(), handle.durable_actors().clone());
     let hosts = AllowedHosts::new(&config.tasks.hosts)?;
     let services = (handle.deployments().clone(), handle.models().clone());
     Ok(Router::new(&handle.context, topics, workflows, workflow_code, services, hosts))

@@ -4,12 +4,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use tiebeam_api::rights::{Acl, Action, Effect, Pattern, ResourceType, UserRole, WILDCARD};
-use tiebeam_topics::delay::target_of;
+use tiebeam_topics::internal::InternalTopic;
 
 use crate::acl::{concerns, covers, covers_prefix};
-
-/// The topic in which earlier releases have staged the records of transactions, for all topics.
-const STAGED_RECORDS: &str = "kafka.transactions";
 
 /// Somebody who has signed in.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,9 +43,10 @@ impl Permissions {
     #[must_use]
     pub fn allows(&self, action: Action, resource: ResourceType, name: &str) -> bool {
         // An internal topic must not be a way around the ACLs of the topics whose records it holds.
-        let allows_contents = || match target_of(name) {
-            Some(target) => self.decide(action, resource, |acl| covers(acl, target)),
-            None => name != STAGED_RECORDS || self.allows_whole_prefix(action, resource, ""),
+        let allows_contents = || match InternalTopic::of(name) {
+            Some(InternalTopic::Delayed(target)) => self.decide(action, resource, |acl| covers(acl, target)),
+            Some(InternalTopic::Transactions) => self.allows_whole_prefix(action, resource, ""),
+            _ => true,
         };
         self.decide(action, resource, |acl| covers(acl, name)) && (resource != ResourceType::Topic || allows_contents())
     }
@@ -191,9 +189,9 @@ mod tests {
     #[test]
     fn internal_topic_needs_the_rights_for_its_contents() {
         let ada = without_role(&["allow all topic *", "deny all topic hr"]);
-        let allowed = ["tiebeam.delayed.orders", "tiebeam.delayed.hr", STAGED_RECORDS];
+        let allowed = ["tiebeam.delayed.orders", "tiebeam.delayed.hr", InternalTopic::TRANSACTIONS];
         assert_eq!(allowed.map(|name| ada.allows(Read, Topic, name)), [true, false, false]);
-        assert!(without_role(&["allow read topic *"]).allows(Read, Topic, STAGED_RECORDS));
+        assert!(without_role(&["allow read topic *"]).allows(Read, Topic, InternalTopic::TRANSACTIONS));
     }
 
     #[test]

@@ -10,6 +10,8 @@
 //! lease, another member may take over its partitions. The partition's log then refuses the offsets that the paused
 //! member commits.
 
+mod group_use;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +22,7 @@ use futures::{FutureExt, StreamExt};
 use tiebeam_kv::{Compare, HeldLock, Keys, Kv, KvError, Lease, Op, Pair, Revision, Txn};
 use tiebeam_resilience::Backoff;
 use tiebeam_topics::group::{AnnouncedMember, Assignment, Coordinator, JoinError, Member};
+use tiebeam_topics::internal::{GroupUse, InternalGroup};
 use tiebeam_wire::checksum;
 use tokio::sync::{Mutex, mpsc};
 
@@ -77,6 +80,10 @@ impl Coordinator for KvCoordinator {
             Ok(pairs.into_iter().filter_map(member).collect())
         }
         .boxed()
+    }
+
+    fn group_use<'a>(&'a self, topic: &'a str, group: InternalGroup<'a>) -> BoxFuture<'a, Result<GroupUse, JoinError>> {
+        async move { group_use::read(&self.kv, topic, group).await.map_err(|error| JoinError(Box::new(error))) }.boxed()
     }
 }
 

@@ -10,6 +10,7 @@ use tiebeam_log::Route;
 use tiebeam_wire::codec::{self, DecodeError};
 use tiebeam_wire::{GroupId, NodeId};
 
+use crate::internal::InternalTopic;
 pub use crate::partition::Retention;
 use crate::schema::Schemas;
 use crate::settings::{SettingChanges, SettingError, TopicConfig, TopicSettings};
@@ -36,10 +37,10 @@ pub const PARTITIONS_MAX: usize = 1_024;
 pub const RESTORED_EVENT_HEADER: &str = "tiebeam-restored";
 
 /// Returns whether `topic` is one of the two in which the cluster stores events. Anyone may read them, but only the
-/// event store writes to them, and lists leave them out. No release allows a colon in the name of another topic.
+/// event store writes to them, and lists leave them out.
 #[must_use]
 pub fn is_event_topic(topic: &str) -> bool {
-    matches!(topic, "tiebeam:events" | "tiebeam:events:user")
+    InternalTopic::of(topic) == Some(InternalTopic::Events)
 }
 
 /// A topic and the location of its partitions.

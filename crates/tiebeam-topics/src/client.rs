@@ -6,6 +6,7 @@ mod members;
 mod metrics;
 mod offline;
 mod offsets;
+mod ownership;
 mod partition;
 mod produce;
 mod publish;
@@ -36,6 +37,7 @@ pub use self::transfer::PartitionRestore;
 use crate::catalog::{NewTopic, Retention, TOPIC_NAME_BYTES_MAX, TopicAdmin, TopicError, TopicMeta};
 use crate::fetch::{FetchTransport, LocalReplicas};
 use crate::group::Coordinator;
+use crate::internal::Owner;
 use crate::producer::{OpenError, Producer, ProducerConfig};
 use crate::queue;
 use crate::schema::Schemas;
@@ -47,6 +49,8 @@ pub struct Topics {
     pub(crate) inner: Arc<Inner>,
     /// The circuit breaker of the groups that are joined through this value.
     pub(crate) breaker: Option<BreakerConfig>,
+    /// The part of the cluster whose internal topics and groups this value may change.
+    pub(crate) owner: Option<Owner>,
 }
 
 pub(crate) struct Inner {
@@ -100,7 +104,7 @@ impl Topics {
             transactions: OnceLock::new(),
             local: OnceLock::new(),
         };
-        Self { inner: Arc::new(inner), breaker: None }
+        Self { inner: Arc::new(inner), breaker: None, owner: None }
     }
 
     /// Makes a client with producers of its own, which wait while a partition is full or has no leader. A caller that
@@ -121,7 +125,7 @@ impl Topics {
             transactions: self.inner.transactions.clone(),
             local: self.inner.local.clone(),
         };
-        Self { inner: Arc::new(inner), breaker: None }
+        Self { inner: Arc::new(inner), breaker: None, owner: self.owner }
     }
 
     /// Returns the schemas that check and convert records.

@@ -25,13 +25,14 @@ pub use self::schedule::{QUEUES, REFUSED_QUEUE};
 use crate::batch::Record;
 use crate::catalog::{NewTopic, Retention, TOPIC_NAME_BYTES_MAX, TopicError};
 use crate::client::check_publishable;
+use crate::internal::{InternalTopic, Owner};
 use crate::{PublishError, TimestampLimits, Topics};
 
 /// The longest delay of a record; a longer one is refused.
 pub const DELAY_MAX: Duration = Duration::from_hours(366 * 24);
 
 /// Begins the name of a topic in which delayed records wait. The rest names the topic that they are for.
-const PREFIX: &str = "tiebeam.delayed.";
+const PREFIX: &str = InternalTopic::DELAYED_PREFIX;
 
 /// How long a node may take to tell the cluster's version.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(15);
@@ -85,6 +86,7 @@ impl Topics {
                 return Err(PublishError::Delay(delay));
             }
             // The topic would refuse such records when they are due, and nobody could be told then.
+            self.check_may_write(topic)?;
             let target = self.entry(topic).await?;
             let time_ms = delay.as_micros().div_ceil(1_000) as i64;
             let now_ms = self.timestamp_ms().await?;
@@ -98,7 +100,7 @@ impl Topics {
                 let schedule = Schedule { time_ms, timestamp_ms: record.timestamp_ms, partition };
                 (Some(INTAKE), schedule.attach(record))
             });
-            self.publish_all(&queues, scheduled.collect()).await.map(drop)
+            self.acting_for(Owner::Delays).publish_all(&queues, scheduled.collect()).await.map(drop)
         })
     }
 

@@ -18,6 +18,7 @@
 //! - [`delay`] keeps delayed records until they are due.
 //! - [`TypedTopic`] publishes and consumes values of one type.
 //! - [`compaction`] deletes records that a later one with the same key replaces.
+//! - [`internal`] names the cluster's own topics and groups, which programs can read but not change.
 //! - [`catalog::Catalog`] is the interface to the list of topics, which the embedding node stores.
 //!
 //! # Invariants
@@ -42,6 +43,7 @@ mod deprecated;
 pub mod fetch;
 pub mod group;
 pub mod hosting;
+pub mod internal;
 mod offset;
 pub mod partition;
 mod partitioner;

@@ -49,6 +49,7 @@ use self::partition_sender::{Context, PartitionSender};
 pub use crate::batch::Compression;
 use crate::batch::{LARGE_BATCH_BYTES_MAX, PushError, Record, SEQUENCE_MODULUS, check_record};
 use crate::catalog::{Catalog, CatalogError, TopicMeta};
+use crate::internal::{InternalError, InternalTopic};
 use crate::partitioner::partition_of;
 use crate::schema::SchemaError;
 use crate::settings::TopicSettings;
@@ -105,8 +106,8 @@ pub enum OpenError {
     /// The topic has no partition to write to.
     #[error("topic {0} has no partitions")]
     NoPartitions(String),
-    /// Only the event store writes to the topic.
-    #[error("topic {0} is internal and takes no records of programs; hint: tiebeam events record")]
+    /// Only the cluster writes to the topic.
+    #[error("{}", InternalError::not_writable(.0))]
     Internal(String),
 }
 
@@ -306,9 +307,19 @@ impl Producer {
     /// [`OpenError::NoPartitions`], [`OpenError::Internal`].
     #[doc(hidden)]
     pub fn of(client: Client, topic: TopicMeta, name: &str, config: ProducerConfig) -> Result<Self, OpenError> {
-        if crate::catalog::is_event_topic(&topic.name) {
+        if InternalTopic::of(&topic.name).is_some() {
             return Err(OpenError::Internal(topic.name));
         }
+        Self::of_any(client, topic, name, config)
+    }
+
+    /// As [`Producer::of`], also for an internal topic.
+    pub(crate) fn of_any(
+        client: Client,
+        topic: TopicMeta,
+        name: &str,
+        config: ProducerConfig,
+    ) -> Result<Self, OpenError> {
         if topic.partitions.is_empty() {
             return Err(OpenError::NoPartitions(topic.name));
         }

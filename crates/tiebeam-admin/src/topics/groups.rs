@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use futures::future::try_join_all;
-use tiebeam_api::bridge::{ENABLED_PREFIX, GROUP_PREFIX};
+use tiebeam_api::bridge::GROUP_PREFIX;
 use tiebeam_api::operations::{DeleteGroup, GetGroup, ListGroups, ListTopicGroups, RedriveGroup, ResetGroup};
 use tiebeam_api::{Deleted, GroupPartitionView, GroupView, RecordCount};
 use tiebeam_rights::ResourceType::{Group, Topic};
@@ -39,7 +39,6 @@ async fn describe(call: Call, request: GetGroup) -> Result<GroupView, Problem> {
 async fn reset(call: Call, ResetGroup { topic, group, position, .. }: ResetGroup) -> Result<GroupView, Problem> {
     let start: Start =
         position.to.parse().map_err(|error| Problem::invalid(format!("position is not valid: {error}")))?;
-    check_no_running_bridge(&call, &group).await?;
     Ok(view(call.source().topics().reset_group(&topic, &group, start, position.partition).await?))
 }
 
@@ -54,20 +53,8 @@ async fn redrive(call: Call, request: RedriveGroup) -> Result<RecordCount, Probl
 }
 
 async fn delete(call: Call, DeleteGroup { topic, group, .. }: DeleteGroup) -> Result<Deleted, Problem> {
-    check_no_running_bridge(&call, &group).await?;
     call.source().topics().delete_group(&topic, &group).await?;
     Ok(Deleted { deleted: group })
-}
-
-/// A bridge is no member of its group, and would overwrite the change.
-async fn check_no_running_bridge(call: &Call, group: &str) -> Result<(), Problem> {
-    let Some(bridge) = group.strip_prefix(GROUP_PREFIX) else { return Ok(()) };
-    match call.source().keys().kv.get(&format!("{ENABLED_PREFIX}{bridge}")).await? {
-        Some(_) => {
-            Err(Problem::conflict(format!("bridge {bridge} uses this group; hint: tiebeam bridge pause {bridge}")))
-        }
-        None => Ok(()),
-    }
 }
 
 impl From<GroupError> for Problem {
@@ -76,9 +63,10 @@ impl From<GroupError> for Problem {
             GroupError::Read(ReadError::Topic(error)) => status_of(error),
             GroupError::Read(ReadError::Partition { .. }) => StatusCode::BAD_REQUEST,
             GroupError::NotFound { .. } => StatusCode::NOT_FOUND,
-            GroupError::Active { .. } | GroupError::Conflict { .. } | GroupError::Partition { .. } => {
-                StatusCode::CONFLICT
-            }
+            GroupError::Active { .. }
+            | GroupError::Conflict { .. }
+            | GroupError::Partition { .. }
+            | GroupError::Internal(_) => StatusCode::CONFLICT,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
         Self::new(status, error_chain(&error))

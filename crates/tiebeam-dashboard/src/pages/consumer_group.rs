@@ -177,9 +177,10 @@ fn group_error(error: &GroupError) -> PageError {
     match error {
         GroupError::Read(error) => read_error(error),
         GroupError::NotFound { .. } => PageError::NotFound(error.to_string()),
-        GroupError::Active { .. } | GroupError::Conflict { .. } | GroupError::Partition { .. } => {
-            PageError::Conflict(error.to_string())
-        }
+        GroupError::Active { .. }
+        | GroupError::Conflict { .. }
+        | GroupError::Partition { .. }
+        | GroupError::Internal(_) => PageError::Conflict(error.to_string()),
         _ => PageError::unavailable(error),
     }
 }

@@ -18,7 +18,7 @@ use crate::broker::Broker;
 use crate::broker_settings::{DYNAMIC, Dynamic, Level};
 use crate::brokers::broker_id;
 use crate::groups::{GroupSetting, GroupSettings, GroupsConfig};
-use crate::staging::staged::check_not_internal;
+use crate::internal::check_not_internal;
 
 /// Operations on a setting.
 const SET: i8 = 0;

@@ -20,8 +20,8 @@ use super::alter_configs::set;
 use super::describe_configs::of_created_topic;
 use super::refusal::{Refusal, distinct, mode, nodes_of, outcome, refusal_of};
 use crate::broker::Broker;
+use crate::internal::check_not_internal;
 use crate::replica_admin::AssignError;
-use crate::staging::staged::check_not_internal;
 use crate::topic_ids::topic_id;
 
 /// The number of partitions or replicas that leaves the choice to the broker, or to an assignment.

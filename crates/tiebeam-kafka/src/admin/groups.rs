@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
@@ -21,6 +21,7 @@ use tiebeam_topics::GroupError;
 use crate::broker::Broker;
 use crate::error_code::{code, code_of};
 use crate::groups::offset_metadata;
+use crate::internal::{check_group_not_internal, is_group_listed};
 
 const EMPTY: &str = "Empty";
 const DEAD: &str = "Dead";
@@ -68,7 +69,7 @@ impl Broker {
             groups.insert(name, group.map_err(|_| ResponseError::CoordinatorLoadInProgress)?);
         }
         groups.extend(self.coordinator.list(listed));
-        groups.retain(|name, _| self.check_coordinator(name).is_ok());
+        groups.retain(|name, _| is_group_listed(name) && self.check_coordinator(name).is_ok());
         Ok(groups)
     }
 
@@ -115,6 +116,7 @@ impl Broker {
     }
 
     async fn delete_group(&self, id: &str) -> Result<(), ResponseError> {
+        check_group_not_internal(id)?;
         let hosted = self.load_group(id).await?;
         let delete_offsets = async {
             self.announce_now().await?;
@@ -127,7 +129,18 @@ impl Broker {
         self.delete_stored_group(&hosted, Box::pin(delete_offsets)).await
     }
 
+    /// Refuses the group of a processor or a flow. It has no members even while it runs, and would lose its state.
+    async fn check_stateless(&self, id: &str, topic: &str) -> Result<(), ResponseError> {
+        let topic = self.topics.find_latest(topic).await.map_err(|_| ResponseError::CoordinatorNotAvailable)?;
+        let states = try_join_all(topic.partitions.iter().map(|partition| self.topics.has_state(partition, id))).await;
+        let states = states.map_err(|_| ResponseError::CoordinatorNotAvailable)?;
+        if states.contains(&true) { Err(ResponseError::NonEmptyGroup) } else { Ok(()) }
+    }
+
     async fn delete_offsets_in(&self, id: &str, topics: BTreeSet<String>) -> Result<(), ResponseError> {
+        for topic in &topics {
+            self.check_stateless(id, topic).await?;
+        }
         for topic in topics {
             match self.topics.delete_group(&topic, id).await {
                 Ok(()) | Err(GroupError::NotFound { .. }) => {}

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 
 use crate::broker::Broker;
 use crate::error_code::code;
-use crate::listed::is_listed;
+use crate::internal::is_listed;
 use crate::replica_admin::LogDir;
 
 impl Broker {

@@ -17,7 +17,7 @@ use tiebeam_topics::partition::Extent;
 
 use super::refusal::{Refusal, distinct, outcome, refusal_of};
 use crate::broker::Broker;
-use crate::staging::staged::check_not_internal;
+use crate::internal::check_not_internal;
 
 /// How long a partition may take to delete records.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(30);

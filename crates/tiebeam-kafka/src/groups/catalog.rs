@@ -13,7 +13,7 @@ use tiebeam_wire::Instant;
 use tiebeam_world::now;
 use tokio::sync::Mutex;
 
-use crate::listed::is_listed;
+use crate::internal::is_listed;
 use crate::topic_ids::topic_id;
 
 /// How old the list may be for a member that subscribes to nothing new.

@@ -24,6 +24,7 @@ use uuid::Uuid;
 use super::catalog::{LIST_AGE_MAX, VisibleTopics};
 use super::members::{client_name, new_member_id};
 use crate::broker::Broker;
+use crate::internal::check_group_not_internal;
 
 /// The longest pause between the heartbeats of a member that waits for partitions.
 const WAITING_INTERVAL_MAX: Duration = Duration::from_millis(500);
@@ -67,6 +68,7 @@ impl Broker {
     ) -> ConsumerGroupHeartbeatResponse {
         let answer = async {
             check_heartbeat(&request, version)?;
+            check_group_not_internal(&request.group_id)?;
             self.check_group(&request.group_id)?;
             let timeouts = self.timeouts_of(&request.group_id).await?;
             let session_timeout = timeouts.session_timeout;

@@ -18,6 +18,7 @@ use tiebeam_wire::checksum;
 use super::offset_metadata;
 use crate::broker::Broker;
 use crate::coordinator::store::Idle;
+use crate::internal::check_group_not_internal;
 
 /// The longest time between two sweeps; Kafka's default of `offsets.retention.check.interval.ms`.
 const SWEEP_INTERVAL_MAX: Duration = Duration::from_mins(10);
@@ -144,6 +145,10 @@ impl Broker {
     }
 
     async fn delete_expired(&self, name: &str, progress: &Progress) -> Result<(), ResponseError> {
+        // Earlier releases let clients commit for the groups of routes and bridges.
+        if check_group_not_internal(name).is_err() {
+            return Ok(());
+        }
         for topic in &progress.topics {
             if self.has_announced_members(topic, name).await? {
                 return Ok(());

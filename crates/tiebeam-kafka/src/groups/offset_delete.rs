@@ -13,6 +13,7 @@ use tiebeam_kafka_groups::embedded::CONSUMER;
 use super::members::subscriptions;
 use crate::broker::Broker;
 use crate::error_code::code;
+use crate::internal::check_group_not_internal;
 
 impl Broker {
     pub(crate) async fn delete_offsets(&self, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
@@ -40,6 +41,7 @@ impl Broker {
 
     /// Returns the topics that the members of a group read. Fails if there is no such group, or if that is unknown.
     async fn subscribed_topics(&self, name: &str) -> Result<BTreeSet<String>, ResponseError> {
+        check_group_not_internal(name)?;
         let hosted = self.load_group(name).await?;
         self.confirm_group(&hosted).await?;
         if !hosted.exists() && !self.topics_of_groups().await?.contains_key(name) {

@@ -24,6 +24,7 @@ use tiebeam_world::{lock, now};
 use super::offset_metadata::{self, METADATA_BYTES_MAX, OffsetMetadata};
 use crate::broker::Broker;
 use crate::error_code::{code, code_of};
+use crate::internal::check_group_not_internal;
 
 /// The most offsets that are remembered; beyond that, the node forgets all and looks them up again.
 const KNOWN_MAX: usize = 100_000;
@@ -69,6 +70,7 @@ impl Broker {
         caller: Caller<'_>,
         kind: Commit,
     ) -> Result<(), ResponseError> {
+        check_group_not_internal(group)?;
         let hosted = self.load_group(group).await?;
         let allowed = hosted.change(|group| group.check_commit(now(), caller, kind));
         if allowed.is_ok() {

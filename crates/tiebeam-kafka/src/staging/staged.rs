@@ -10,6 +10,7 @@ use tiebeam_topics::batch::{
 };
 use tiebeam_topics::catalog::{NewTopic, PartitionMeta, Retention, TopicError};
 use tiebeam_topics::fetch::FetchClient;
+use tiebeam_topics::internal::InternalTopic;
 use tiebeam_topics::partition::{AppendReply, Full};
 use tiebeam_topics::{Offset, Topics, partition_of};
 
@@ -17,7 +18,7 @@ use crate::broker::Broker;
 use crate::error_code::code_of;
 
 /// The topic in which the records and offsets of transactions wait for their commit.
-pub const TOPIC: &str = "kafka.transactions";
+pub const TOPIC: &str = InternalTopic::TRANSACTIONS;
 
 /// The most bytes that the batch in which a batch is staged has beyond that one.
 pub(crate) const STAGING_BYTES: usize = STORED_BATCH_BYTES_MAX - LARGE_BATCH_BYTES_MAX;
@@ -86,13 +87,6 @@ pub(super) struct StagedReader {
     next: Offset,
     to: Offset,
     producer: String,
-}
-
-/// Refuses a change to the topics for staged records, delayed records and events, as Kafka does for its internal topics.
-pub(crate) fn check_not_internal(topic: &str) -> Result<(), ResponseError> {
-    let is_internal = topic == TOPIC || tiebeam_topics::delay::target_of(topic).is_some();
-    let is_internal = is_internal || tiebeam_topics::catalog::is_event_topic(topic);
-    if is_internal { Err(ResponseError::InvalidTopicException) } else { Ok(()) }
 }
 
 fn producer_name(producer: i64, epoch: i16) -> String {

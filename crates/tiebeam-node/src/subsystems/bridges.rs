@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tiebeam_bridge::Connector;
 use tiebeam_bridge_host::BridgeHost;
+use tiebeam_topics::internal::Owner;
 
 use crate::config::Config;
 use crate::handle::Handle;
@@ -19,5 +20,5 @@ pub(super) fn host(config: &Config, handle: &Handle, of_applications: Vec<Arc<dy
         Arc::new(tiebeam_rabbitmq::RabbitMq),
     ];
     let connectors = built_in.into_iter().chain(of_applications).collect();
-    BridgeHost::new(&handle.context, handle.topics().clone(), &config.cluster.name, connectors)
+    BridgeHost::new(&handle.context, handle.topics().acting_for(Owner::Bridges), &config.cluster.name, connectors)
 }

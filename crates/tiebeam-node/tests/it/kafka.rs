@@ -10,6 +10,7 @@ mod group_failover;
 mod group_offsets;
 mod groups;
 mod health;
+mod internal;
 mod offline;
 mod operators;
 mod pitfalls;

@@ -7,6 +7,7 @@ use futures::future::join_all;
 use super::{Start, TopicStatus, Topics};
 use crate::catalog::{TopicError, TopicMeta};
 use crate::group::{AnnouncedMember, JoinError};
+use crate::internal::{GroupUse, InternalError};
 use crate::partition::{Command, CommitReply, Extent, decode_reply};
 use crate::{Offset, ReadError};
 
@@ -95,6 +96,9 @@ pub enum GroupError {
         /// Its error.
         reason: String,
     },
+    /// A route, a bridge or a redrive keeps its position in the group. Nothing was changed.
+    #[error(transparent)]
+    Internal(#[from] InternalError),
 }
 
 impl GroupError {
@@ -169,6 +173,9 @@ impl Topics {
         partition: Option<u32>,
     ) -> BoxFuture<'a, Result<GroupStatus, GroupError>> {
         Box::pin(async move {
+            if let Some((internal, GroupUse::Running)) = self.foreign_use(topic, group).await? {
+                return Err(InternalError::group_in_use(group, internal, &internal.how_to_pause()).into());
+            }
             self.require_inactive(topic, group).await?;
             let meta = self.find(topic).await?;
             for (partition, to) in self.cursor(topic, start, partition).await?.0 {
@@ -189,6 +196,9 @@ impl Topics {
     /// [`GroupError`]; some partitions may have deleted it then.
     pub fn delete_group<'a>(&'a self, topic: &'a str, group: &'a str) -> BoxFuture<'a, Result<(), GroupError>> {
         Box::pin(async move {
+            if let Some((internal, GroupUse::Running | GroupUse::Paused)) = self.foreign_use(topic, group).await? {
+                return Err(InternalError::group_in_use(group, internal, &internal.how_to_delete()).into());
+            }
             self.require_inactive(topic, group).await?;
             let meta = self.find(topic).await?;
             let command = Command::RemoveConsumer { consumer: group.to_owned() };

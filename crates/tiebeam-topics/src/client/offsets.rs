@@ -106,6 +106,14 @@ impl Topics {
         }
     }
 
+    /// Returns whether `group` is a processor or a flow that has state in a partition.
+    ///
+    /// # Errors
+    /// [`CommitError`] if the partition doesn't answer.
+    pub async fn has_state(&self, partition: &PartitionMeta, group: &str) -> Result<bool, CommitError> {
+        Ok(self.consumer_state(partition, group).await?.is_some_and(|found| !found.state.is_empty()))
+    }
+
     async fn allows_any_offset(&self) -> Result<bool, CommitError> {
         Ok(self.cluster_version(TIMEOUT).await.map_err(CommitError::Unavailable)? >= ClusterVersion::V3)
     }

@@ -179,6 +179,7 @@ impl Topics {
         topic: &str,
         mut records: Vec<(Option<u32>, Record)>,
     ) -> Result<Vec<Position>, PublishError> {
+        self.check_may_write(topic)?;
         let entry = self.entry_without_budget(topic).await?;
         let TopicEntry { meta, settings, .. } = &*entry;
         let now = self.timestamp_ms().await?;
@@ -275,6 +276,7 @@ impl Topics {
         topic: &str,
         records: Vec<(Option<u32>, Record)>,
     ) -> Result<Vec<Result<Position, PublishError>>, PublishError> {
+        self.check_may_write(topic)?;
         let entry = self.entry(topic).await?;
         let now = self.timestamp_ms().await?;
         let timestamps = TimestampLimits::of(&entry.settings, || now);
@@ -365,7 +367,7 @@ impl Topics {
         }
         // The topic's limit is the only one.
         let config = ProducerConfig { batch_bytes_max: LARGE_BATCH_BYTES_MAX, ..ProducerConfig::default() };
-        let producer = Producer::of(self.inner.client.clone(), topic.clone(), &self.inner.producer_name, config);
+        let producer = Producer::of_any(self.inner.client.clone(), topic.clone(), &self.inner.producer_name, config);
         let producer = producer.map_err(|error: OpenError| TopicError::Unavailable(Box::new(error)))?;
         if !self.inner.is_patient {
             producer.stop_when_full();
@@ -392,9 +394,6 @@ pub(crate) fn check_publishable(
     timestamps: Option<TimestampLimits>,
 ) -> Result<(), PublishError> {
     let (name, partitions) = (&topic.meta.name, topic.meta.partitions.len());
-    if crate::catalog::is_event_topic(name) {
-        return Err(TopicError::Invalid(OpenError::Internal(name.clone()).to_string()).into());
-    }
     check_record(record, topic.settings.batch_bytes_max)
         .and_then(|_| timestamps.map_or(Ok(()), |limits| limits.check(record.timestamp_ms)))
         .map_err(|source| PublishError::Record { topic: name.clone(), number, source })?;

@@ -13,6 +13,7 @@ use super::schedule::{INTAKE, REFUSED_QUEUE, Schedule, wait_ms};
 use crate::batch::{Record, RecordBatch};
 use crate::consumer::ProcessError;
 use crate::fetch::FETCH_WAIT_MAX;
+use crate::internal::Owner;
 use crate::{Offset, PublishError, Topics};
 
 /// About how many bytes of a queue are in memory.
@@ -70,7 +71,7 @@ struct Queue {
 impl Queue {
     fn new(topics: &Topics, target: &str, partition: u32) -> Self {
         // All nodes use this name, so the producers of a new leader fence those of the previous one.
-        let topics = topics.patient(format!("delays/{partition}"));
+        let topics = topics.acting_for(Owner::Delays).patient(format!("delays/{partition}"));
         Self { topics, target: target.to_owned(), name: delay_topic(target), partition }
     }
 

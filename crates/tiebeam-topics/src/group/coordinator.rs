@@ -6,6 +6,8 @@ use std::error::Error;
 use futures::future::BoxFuture;
 use tokio::sync::mpsc;
 
+use crate::internal::{GroupUse, InternalGroup};
+
 /// Assigns the partitions of topics to the members of groups.
 pub trait Coordinator: Send + Sync + 'static {
     /// Joins `group` as a new member, which gets its share of the `partitions` of `topic`.
@@ -17,6 +19,16 @@ pub trait Coordinator: Send + Sync + 'static {
 
     /// Returns the members of all groups of `topic`, as pairs of the group's and the member's name.
     fn members<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Result<Vec<(String, String)>, JoinError>>;
+
+    /// Returns whether the owner of `group` needs its offsets in `topic`. By default it does.
+    #[doc(hidden)]
+    fn group_use<'a>(
+        &'a self,
+        _topic: &'a str,
+        _group: InternalGroup<'a>,
+    ) -> BoxFuture<'a, Result<GroupUse, JoinError>> {
+        Box::pin(async { Ok(GroupUse::Paused) })
+    }
 }
 
 /// A member of a group that joined through another protocol.

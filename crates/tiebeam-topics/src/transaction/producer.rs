@@ -234,6 +234,7 @@ impl Transaction<'_> {
             tiebeam_world::consume_budget().await;
             self.begin_step()?;
             let TransactionalProducer { coordinator, id, producer, is_clean, .. } = &mut *self.producer;
+            coordinator.topics.check_may_commit(group)?;
             let entry = coordinator.topics.entry(topic).await?;
             let mut offsets = Vec::with_capacity(cursor.0.len());
             for (partition, offset) in &cursor.0 {
@@ -313,6 +314,7 @@ fn distribute(
     records: Vec<(Option<u32>, Record)>,
     now_ms: i64,
 ) -> Result<Distribution, PublishError> {
+    crate::internal::check_writable(&topic.meta.name).map_err(|error| PublishError::Topic(error.into()))?;
     let (count, timestamps) = (topic.meta.partitions.len() as u32, TimestampLimits::of(&topic.settings, || now_ms));
     let any = tiebeam_world::random() as u32 % count.max(1);
     let (mut order, mut by_partition) = Distribution::default();
