@@ -96,7 +96,7 @@ groups:
         expr: tiebeam_topics_halted_partitions > 0
         annotations:
           summary: "Partitions that {{ $labels.instance }} leads have reached their size limit, and refuse records"
-          todo: tiebeam qa names the topic. Raise its limit (tiebeam topic alter), or delete records.
+          todo: tiebeam qa names the topic. Raise its limit (tiebeam topic alter --max-bytes SIZE --keep-limits), or delete records.
       - alert: TiebeamSegmentDamaged
         expr: tiebeam_topics_damaged_replicas > 0
         for: 10m
@@ -108,7 +108,7 @@ groups:
         for: 10m
         annotations:
           summary: "{{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is free"
-          todo: Free space, or keep the records of topics for a shorter time (tiebeam topic alter).
+          todo: Free space, or keep the records of topics for a shorter time (tiebeam topic alter --max-age AGE --keep-limits).
       - alert: TiebeamOverloaded
         expr: tiebeam_resources_overloaded == 1 or increase(tiebeam_resources_overloads_total[5m]) > 0
         annotations:

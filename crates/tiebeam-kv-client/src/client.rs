@@ -124,7 +124,15 @@ impl Kv {
     #[doc(hidden)]
     pub fn new(client: Client, route: Route) -> Self {
         let feed = Arc::new(ChangeFeed::new(client.clone(), route.clone()));
-        Self { client, route, session: Arc::default(), feed, known_epoch: Arc::default(), reserved: &[], live_settings: None }
+        Self {
+            client,
+            route,
+            session: Arc::default(),
+            feed,
+            known_epoch: Arc::default(),
+            reserved: &[],
+            live_settings: None,
+        }
     }
 
     /// Writes the metrics of this handle and its clones.

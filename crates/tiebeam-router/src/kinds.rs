@@ -9,6 +9,7 @@ use tiebeam_events::RESERVED_KINDS;
 const CLUSTER_KINDS: &[&str] = &[
     "actor.crashed",
     "actor.restarted",
+    "actor.state-lost",
     "alarm.cleared",
     "alarm.raised",
     "alert.firing",

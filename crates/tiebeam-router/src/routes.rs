@@ -7,8 +7,8 @@ use tiebeam_admin::Problem;
 use tiebeam_api::route::{AppliedRoute, RouteSource, RouteSpec, RouteTarget};
 use tiebeam_kv::{Keys, Revision, Txn, TxnReply};
 use tiebeam_subsystem::Context;
-use tiebeam_topics::catalog::{TopicError, is_event_topic};
-use tiebeam_topics::delay;
+use tiebeam_topics::catalog::TopicError;
+use tiebeam_topics::internal;
 use tiebeam_wire::{ClusterVersion, Role};
 use tiebeam_world::error_chain;
 
@@ -261,10 +261,8 @@ impl Routes {
 /// search for loops.
 fn check_writable(target: &RouteTarget) -> Result<(), Problem> {
     match target.topic() {
-        Some(topic) if is_event_topic(topic) || delay::target_of(topic).is_some() => {
-            Err(Problem::invalid(format!("to.topic: only the cluster writes to {topic}")))
-        }
-        _ => Ok(()),
+        Some(topic) => internal::check_writable(topic).map_err(|error| Problem::invalid(format!("to.topic: {error}"))),
+        None => Ok(()),
     }
 }
 

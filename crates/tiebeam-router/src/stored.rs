@@ -8,6 +8,7 @@ use tiebeam_api::deployment::NAME_BYTES_MAX;
 use tiebeam_api::route::{ROUTES_PREFIX, RouteSource, RouteSpec};
 use tiebeam_events::{CLUSTER_TOPIC, RESERVED_KINDS, USER_TOPIC};
 use tiebeam_kv::{Kv, KvError, Pair};
+use tiebeam_topics::internal::InternalGroup;
 
 /// The value of the key `tiebeam/routes/NAME`, in JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,7 +42,7 @@ pub(crate) fn key(name: &str) -> String {
 
 /// Returns the consumer group that holds the offsets of a route.
 pub(crate) fn group(name: &str) -> String {
-    format!("tiebeam.route.{name}")
+    format!("{}{name}", InternalGroup::ROUTE_PREFIX)
 }
 
 pub(crate) fn dead_letter_topic(name: &str) -> String {

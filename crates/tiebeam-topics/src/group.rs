@@ -222,6 +222,8 @@ impl Topics {
     ) -> Result<Consumption, ConsumeError> {
         tiebeam_world::consume_budget().await;
         check_name(group)?;
+        self.check_may_commit(group)?;
+        self.check_may_write(&letters.name)?;
         if letters.name.len() > TOPIC_NAME_BYTES_MAX {
             return Err(ConsumeError::DeadLetterName(letters.name));
         }

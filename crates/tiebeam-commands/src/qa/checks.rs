@@ -221,7 +221,8 @@ pub(super) fn halts(details: &TopicDetails) -> Option<Finding> {
         "{topic} refuses records in {halted} of {} partitions, which are at their size limit",
         partitions.len()
     );
-    let hint = format!("raise the limit with tiebeam topic alter {topic}, or delete records");
+    let hint =
+        format!("raise the limit with tiebeam topic alter {topic} --max-bytes SIZE --keep-limits, or delete records");
     (halted > 0).then(|| Finding::problem(what, hint))
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use tiebeam_bridge::BridgeError;
 use tiebeam_topics::batch::Record;
+use tiebeam_topics::internal::InternalGroup;
 use tiebeam_topics::partition::NAME_BYTES_MAX;
 use tiebeam_topics::{CommitError, Cursor, Offset, ReadOptions, Topics};
 
@@ -54,8 +55,9 @@ impl Translator {
     ) -> Result<(), BridgeError> {
         let (Translation { topics, target, .. }, next) = (translation, checkpoint.next.unwrap_or_default());
         let state = |of: &GroupOffset| (of.offset, of.offset.min(next));
-        let is_due =
-            |of: &&GroupOffset| of.group.len() <= NAME_BYTES_MAX && self.done.get(&of.group) != Some(&state(of));
+        // The routes and bridges of the source aren't those of this cluster.
+        let is_translated = |group: &str| group.len() <= NAME_BYTES_MAX && InternalGroup::of(group).is_none();
+        let is_due = |of: &&GroupOffset| is_translated(&of.group) && self.done.get(&of.group) != Some(&state(of));
         let due: Vec<&GroupOffset> = groups.iter().filter(is_due).collect();
         if due.is_empty() {
             return Ok(());

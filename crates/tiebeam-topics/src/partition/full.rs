@@ -36,7 +36,7 @@ impl Full {
     pub fn halt_reason(settings: &TopicSettings, bytes: u64) -> Option<String> {
         let limit =
             settings.retention.max_bytes.filter(|limit| settings.when_full == WhenFull::Halt && bytes >= *limit)?;
-        let hint = "raise it with tiebeam topic alter, or delete records";
+        let hint = "raise it with tiebeam topic alter --max-bytes SIZE --keep-limits, or delete records";
         Some(format!("{}it has reached its limit of {limit} bytes; hint: {hint}", Self::Partition.prefix()))
     }
 
