@@ -52,7 +52,7 @@ pub(crate) fn needs(operation: &Declaration) -> Option<&'static [Need]> {
         RunTransaction => [Any(Write, Key)],
 
         ListTopics => [Any(Describe, Topic)],
-        GetTopic | ListTopicGroups => [topic(Describe)],
+        GetTopic | ListTopicGroups | ListLosses => [topic(Describe)],
         CreateTopic => [topic(Create)],
         AlterTopic | UpdateTopic => [TopicChange],
         GetTopicSettings => [topic(DescribeConfigs)],

@@ -25,6 +25,8 @@ mod health;
 #[doc(hidden)]
 pub mod in_process;
 mod keys;
+#[doc(hidden)]
+pub mod losses;
 mod metrics;
 mod node;
 mod operation_set;

@@ -34,6 +34,7 @@ use crate::problem::Problem;
 pub fn operations() -> Operations {
     let topics = Operations::default().with(list).with(describe).with(create).with(alter).with(delete);
     let topics = topics.with(update).with(set_replicas).with(settings::list).with(settings::alter);
+    let topics = topics.with(crate::losses::list);
     let topics = topics.merge(queues::operations()).with(transactions::list).with(transactions::abort);
     topics.with(records::read).with(records::publish).with(records::publish_delayed).merge(groups::operations())
 }

@@ -23,6 +23,7 @@ mod event;
 mod health;
 mod key;
 mod log;
+mod loss;
 mod metric;
 pub mod model;
 pub mod openapi;
@@ -73,6 +74,7 @@ pub use self::key::{
     TransactionOperation, TransactionResult,
 };
 pub use self::log::{LOG_FILTER_SETTING, LogFilters, LogLevel, LogLine, LogPage, ParseLogLevelError};
+pub use self::loss::{LossView, OffsetRange};
 pub use self::metric::{
     Aggregation, InvalidMetricQuery, LabelMatcher, MatchOperator, MetricFunction, MetricKind, MetricList, MetricQuery,
     MetricResult, MetricSeries, MetricView, UnansweredNode,

@@ -1,6 +1,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::loss::LossView;
 use crate::topic::RecordView;
 
 /// The options of a queue. One that is missing keeps its value, or has its default in a new queue.
@@ -33,6 +34,9 @@ pub struct QueueView {
     pub deliveries_max: u32,
     /// The sums over the partitions that have answered.
     pub jobs: JobCountsView,
+    /// The records that were deleted before it had finished them, in the partitions that have answered.
+    #[serde(default)]
+    pub lost: Vec<LossView>,
     /// The age of the oldest job that isn't finished, in milliseconds.
     pub oldest_age_ms: Option<u64>,
     /// The partitions of the topic, and then those of the dead letters.

@@ -4,7 +4,7 @@ use futures::FutureExt as _;
 use maud::{Markup, html};
 use tiebeam_admin::{Access, AccessRole, Problem};
 use tiebeam_api::bridge::{BridgeState, BridgeView};
-use tiebeam_dashboard::elements::{Tone, count, empty, state, time, unknown};
+use tiebeam_dashboard::elements::{Tone, count, empty, lost, state, time, unknown};
 use tiebeam_dashboard::{Group, Page, PageError, Pages, View, link};
 
 use crate::runner::Runner;
@@ -52,7 +52,7 @@ fn row(bridge: &BridgeView) -> Markup {
             td { (bridge.to) }
             td { (state(tone, bridge.state.as_str())) }
             td { (bridge.node.as_deref().unwrap_or_default()) }
-            td.n { (bridge.lag.map_or_else(unknown, count)) }
+            td.n { (bridge.lag.map_or_else(unknown, count)) (lost(&bridge.lost)) }
             td.n { @match bridge.dead_letters {
                 Some(letters @ 1..) => a href=(link("topic", &[("name", &bridge.dead_letter_topic)])) { (count(letters)) },
                 letters => (letters.map_or_else(unknown, count)),

@@ -6,6 +6,7 @@ use tiebeam_api::bridge::{BridgeEnd, BridgeState, BridgeView};
 use tiebeam_bridge::{dead_letter_topic, group};
 use tiebeam_cluster::Member;
 use tiebeam_topics::Topics;
+use tiebeam_topics::loss::Reader;
 
 use crate::peers::{self, Report};
 use crate::runner::Runner;
@@ -44,7 +45,10 @@ async fn view(topics: &Topics, bridge: &StoredBridge, runs: &Runs, reports: &[(M
         view.state = BridgeState::Paused;
     }
     if let Some(topic) = stored::topic(&spec.from) {
-        view.lag = topics.backlog(topic, &view.group).await.ok().flatten();
+        let lost = tiebeam_admin::losses::of_reader(topics, topic, Reader::group(&view.group));
+        let (lag, lost) = futures::join!(topics.backlog(topic, &view.group), lost);
+        view.lag = lag.ok().flatten();
+        view.lost = lost;
     }
     // The bridge's group has no offsets there, so all records count.
     view.dead_letters = topics.backlog(&view.dead_letter_topic, &view.group).await.ok().map(Option::unwrap_or_default);

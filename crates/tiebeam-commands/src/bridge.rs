@@ -13,7 +13,7 @@ use tiebeam_api::operations::{
 };
 
 use crate::http::{self, Node};
-use crate::output::{Output, printable, show, stdout, time};
+use crate::output::{Output, loss, printable, show, stdout, time};
 use crate::spec_file;
 
 /// The arguments of `tiebeam bridge`.
@@ -91,7 +91,7 @@ fn execute(node: &Node, command: BridgeCommand, output: Output) -> Result<()> {
         }
         BridgeCommand::Status { name } => {
             let bridge = node.send(GetBridge::new(name))?;
-            (serde_json::to_string(&bridge)?, describe(&bridge))
+            (serde_json::to_string(&bridge)?, loss::below(describe(&bridge), &bridge.lost))
         }
         BridgeCommand::Show { name } => {
             let spec = node.send(GetBridgeSpec::new(name))?;
@@ -107,7 +107,8 @@ fn execute(node: &Node, command: BridgeCommand, output: Output) -> Result<()> {
 fn list(output: Output, bridges: &[BridgeView]) -> Result<()> {
     show(output, &["name", "from", "to", "state", "node", "lag", "dead letters"], bridges, |of| {
         let (state, node) = (of.state.as_str().to_owned(), of.node.clone().unwrap_or_default());
-        [of.name.clone(), of.from.clone(), of.to.clone(), state, node, count(of.lag), count(of.dead_letters)]
+        let lag = loss::beside(count(of.lag), &of.lost);
+        [of.name.clone(), of.from.clone(), of.to.clone(), state, node, lag, count(of.dead_letters)]
     })
 }
 

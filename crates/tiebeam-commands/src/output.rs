@@ -1,5 +1,6 @@
 //! Prints the results of commands.
 
+pub(crate) mod loss;
 mod terminal;
 
 use std::io::Write;

@@ -11,7 +11,7 @@ use tiebeam_api::route::{RouteOutcome, RouteSpec, RouteTest, RouteView};
 
 use crate::arguments::text_or_file;
 use crate::http::{self, Node};
-use crate::output::{Output, printable, show, stdout, time, warn, warn_of_unanswered};
+use crate::output::{Output, loss, printable, show, stdout, time, warn, warn_of_unanswered};
 use crate::spec_file;
 
 /// The arguments of `tiebeam route`.
@@ -96,7 +96,7 @@ fn execute(node: &Node, command: RouteCommand, output: Output) -> Result<()> {
         RouteCommand::Show { name, spec: false } => {
             let route = node.send(GetRoute::new(name))?;
             warn_of_unanswered(&route.unanswered);
-            (serde_json::to_string(&route)?, describe(&route))
+            (serde_json::to_string(&route)?, loss::below(describe(&route), &route.lost))
         }
         RouteCommand::Redrive { name } => {
             let count = node.send(RedriveRoute::new(&name))?;
@@ -118,7 +118,8 @@ fn list(output: Output, routes: &[RouteView]) -> Result<()> {
     warn_of_unanswered(routes.first().map_or(&[], |route| &route.unanswered));
     show(output, &["name", "from", "to", "state", "lag", "dead letters", "last error"], routes, |of| {
         let (state, error) = (of.state.as_str().to_owned(), last_error(of).unwrap_or_default());
-        [of.name.clone(), of.from.clone(), of.to.clone(), state, count(of.lag), count(of.dead_letters), error]
+        let lag = loss::beside(count(of.lag), &of.lost);
+        [of.name.clone(), of.from.clone(), of.to.clone(), state, lag, count(of.dead_letters), error]
     })
 }
 

@@ -1,7 +1,7 @@
 //! Elements that several pages use, and how they write numbers, times and data.
 
 use maud::{Markup, Render, html};
-use tiebeam_api::ClusterView;
+use tiebeam_api::{ClusterView, LossView};
 
 use crate::address::link;
 
@@ -58,6 +58,11 @@ pub(crate) fn copy_button() -> Markup {
 /// A number in a table. Zeros are paler, so that others stand out.
 pub fn count(value: u64) -> Markup {
     html! { @if value == 0 { span.zero { "0" } } @else { (grouped(value)) } }
+}
+
+/// Renders how many records a reader has lost, beside its lag; nothing if it has lost none.
+pub fn lost(losses: &[LossView]) -> Markup {
+    html! { @if !losses.is_empty() { " " (state(Tone::Bad, &format!("{} lost", grouped(LossView::total(losses))))) } }
 }
 
 /// Renders a number with its name, linked to a page with details.

@@ -61,6 +61,7 @@ const CLUSTER_KINDS: &[&str] = &[
     "topic.altered",
     "topic.created",
     "topic.deleted",
+    "topic.records-lost",
     "voters.changed",
 ];
 

@@ -4,7 +4,7 @@ use futures::FutureExt as _;
 use maud::{Markup, html};
 use tiebeam_admin::{Access, AccessRole};
 use tiebeam_api::route::{RouteState, RouteView};
-use tiebeam_dashboard::elements::{Tone, count, empty, state, time, unknown};
+use tiebeam_dashboard::elements::{Tone, count, empty, lost, state, time, unknown};
 use tiebeam_dashboard::{Group, Page, PageError, Pages, View, link};
 use tiebeam_subsystem::Context;
 use tiebeam_topics::Topics;
@@ -56,7 +56,7 @@ fn row(route: &RouteView) -> Markup {
             td { (route.from) }
             td { (route.to) }
             td { (state(tone, route.state.as_str())) }
-            td.n { (route.lag.map_or_else(unknown, count)) }
+            td.n { (route.lag.map_or_else(unknown, count)) (lost(&route.lost)) }
             td.n { @match route.dead_letters {
                 Some(letters @ 1..) => a href=(link("topic", &[("name", &route.dead_letter_topic)])) { (count(letters)) },
                 letters => (letters.map_or_else(unknown, count)),

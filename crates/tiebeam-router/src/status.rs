@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use futures::{StreamExt as _, stream};
-use tiebeam_api::UnansweredNode;
 use tiebeam_api::route::{RouteFailure, RouteSource, RouteState, RouteView};
+use tiebeam_api::{LossView, UnansweredNode};
 use tiebeam_subsystem::Context;
 use tiebeam_topics::Topics;
 use tiebeam_topics::catalog::TopicError;
+use tiebeam_topics::loss::Reader;
 
 use crate::activity::{self, Activity, Report};
 use crate::offsets;
@@ -44,7 +45,8 @@ async fn view(
     view.unanswered = unanswered.to_vec();
     let of_route = |report: &Report| report.activity(&spec.name, *id).cloned().unwrap_or_default();
     let mut activities: Vec<_> = reports.values().map(of_route).collect();
-    let lag = lag(topics, route).await;
+    let (lag, lost) = futures::join!(lag(topics, route), losses(topics, route));
+    view.lost = lost;
     if let Err(error) = &lag {
         let mut own = Activity::default();
         own.set_error(&context.name, context.cluster.clock().now_ms(), error);
@@ -90,6 +92,14 @@ async fn lag(topics: &Topics, route: &StoredRoute) -> Result<u64, String> {
         }
     }
     Ok(lag)
+}
+
+async fn losses(topics: &Topics, route: &StoredRoute) -> Vec<LossView> {
+    let mut losses = Vec::new();
+    for topic in source_topics(&route.spec) {
+        losses.extend(tiebeam_admin::losses::of_reader(topics, topic, Reader::group(&group(&route.spec.name))).await);
+    }
+    losses
 }
 
 #[cfg(test)]

@@ -50,6 +50,11 @@ impl Consumers {
         self.state().partitions.values().filter(|partition| is_wanted(&partition.name.topic)).cloned().collect()
     }
 
+    /// Returns the names of the consumers of `topic`.
+    pub(crate) fn names(&self, topic: &str) -> Vec<String> {
+        self.state().specs.iter().filter(|spec| spec.topic == topic).map(|spec| spec.name.clone()).collect()
+    }
+
     /// Starts a consumer beside the partitions of its topic. [`add_partition`](Self::add_partition) starts it beside
     /// later ones.
     pub(crate) async fn add(&self, spec: ConsumerSpec) -> Result<(), ChildError> {

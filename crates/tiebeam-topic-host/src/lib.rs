@@ -24,6 +24,7 @@ mod flow_metrics;
 mod hosted_partition;
 mod kafka_replicas;
 mod local_settings;
+mod losses;
 mod memory;
 mod node_topics;
 mod offline_partitions;

@@ -11,13 +11,16 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use tiebeam_log::Group;
 use tiebeam_topics::Offset;
+use tiebeam_topics::catalog::{PartitionMeta, TopicMeta};
 use tiebeam_topics::fetch::FetchServer;
+use tiebeam_topics::loss::{Reader, Readers};
 use tiebeam_topics::partition::{Arrival, Command, Partition, USE_SEGMENTS};
 use tiebeam_topics::segments::SegmentInfo;
 use tiebeam_topics::settings::{TopicSettings, WhenFull};
-use tiebeam_wire::{ClusterVersion, GroupId, NodeId};
+use tiebeam_wire::{ClusterVersion, GroupId};
 
 use crate::catalog::{Catalog, CreateTopicError};
+use crate::node_topics::NodeTopics;
 use crate::pace::paced;
 
 /// How often the leader of a partition looks for such records.
@@ -29,20 +32,26 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How many partitions get a command at a time.
 const PROPOSALS_MAX: usize = 64;
 
+/// From how many topics records are removed at a time.
+const TOPICS_MAX: usize = 32;
+
+/// Stands for all readers in `retention.readers`.
+const ALL_READERS: &str = "*";
+
 /// How far the cluster's clock may be behind while voters are missing, when it follows the slowest clock of a majority.
 /// Records with true timestamps must not count as coming from the future then, or they would expire that much earlier.
 const CLOCK_LAG_MS_MAX: i64 = 60_000;
 
 /// Removes records from the partitions that `node` leads. Never returns. The leader decides by the cluster's clock and
 /// writes the decision to the log, so that all replicas remove the same records.
-pub(crate) async fn enforce(node: NodeId, catalog: Catalog, replicas: FetchServer) {
+pub(crate) async fn enforce(node: NodeTopics, replicas: FetchServer) {
     loop {
         tiebeam_world::sleep(paced(CHECK_INTERVAL, &replicas)).await;
         let mut led = replicas.groups();
-        led.retain(|group| group.leader() == Some(node));
+        led.retain(|group| group.leader() == Some(node.cluster.node()));
         let missing: Vec<_> = led.iter().filter_map(|group| Some(propose(group, missing_command(group)?))).collect();
         stream::iter(missing).buffer_unordered(PROPOSALS_MAX).count().await;
-        if let Err(error) = remove_expired(&led, &catalog).await {
+        if let Err(error) = remove_expired(&led, &node).await {
             tracing::debug!(%error, "limits of topics can't be read, trying again");
         }
     }
@@ -60,32 +69,116 @@ pub(crate) async fn read_settings(
     Ok(all)
 }
 
-async fn remove_expired(led: &[Group<Partition>], catalog: &Catalog) -> Result<(), CreateTopicError> {
-    let mut candidates = Vec::new();
-    for group in led {
-        // No record is too old while the time is unverified.
-        let now_ms = group.clock().verified_now_ms().unwrap_or(i64::MIN);
-        let settings = group.read(|partition| partition.settings().get());
-        candidates
-            .extend(group.read(|partition| expired(partition, &settings, now_ms)).map(|cut| (group, settings, cut)));
-    }
+/// A partition with records to remove, by the settings that its replica knows.
+struct Candidate<'a> {
+    group: &'a Group<Partition>,
+    settings: Arc<TopicSettings>,
+    excess: Excess,
+}
+
+async fn remove_expired(led: &[Group<Partition>], node: &NodeTopics) -> Result<(), CreateTopicError> {
+    let mut candidates: BTreeMap<_, _> = led.iter().filter_map(|group| Some((group.id(), candidate(group)?))).collect();
     if candidates.is_empty() {
         return Ok(());
     }
-    let current = read_settings(catalog).await?;
-    candidates.retain(|(group, settings, _)| current.get(&group.id()) == Some(settings) && settings.restore.is_none());
-    let removals: Vec<_> = candidates.into_iter().map(|(group, _, cut)| remove(group, cut, catalog)).collect();
-    stream::iter(removals).buffer_unordered(PROPOSALS_MAX).count().await;
+    let mut removals = Vec::new();
+    for (topic, settings) in node.catalog().list_with_settings().await? {
+        let take = |partition: &PartitionMeta| Some((partition.clone(), candidates.remove(&partition.group)?));
+        let mut of_topic: Vec<_> = topic.partitions.iter().filter_map(take).collect();
+        of_topic.retain(|(_, candidate)| *candidate.settings == settings);
+        if !of_topic.is_empty() && settings.restore.is_none() {
+            removals.push(remove_in_topic(node, topic, settings, of_topic));
+        }
+    }
+    stream::iter(removals).buffer_unordered(TOPICS_MAX).count().await;
     Ok(())
 }
 
-async fn remove(group: &Group<Partition>, cut: Cut, catalog: &Catalog) {
-    let before = crate::staged::deletable_before(catalog, group.id(), cut.before).await;
-    if before > group.read(Partition::start) {
-        tracing::debug!(group = %group.id(), %before, "removing old records");
+fn candidate(group: &Group<Partition>) -> Option<Candidate<'_>> {
+    // No record is too old while the time is unverified.
+    let now_ms = group.clock().verified_now_ms().unwrap_or(i64::MIN);
+    group.read(|partition| {
+        let settings = partition.settings().get();
+        let excess = Excess::of(partition, &settings, now_ms)?;
+        excess.removable(partition, &settings, &Readers::default())?;
+        Some(Candidate { group, settings, excess })
+    })
+}
+
+async fn remove_in_topic(
+    node: &NodeTopics,
+    topic: TopicMeta,
+    settings: TopicSettings,
+    candidates: Vec<(PartitionMeta, Candidate<'_>)>,
+) {
+    let mut readers = node.topics().readers(&topic).await;
+    // A flow that fails at its first record has no position anywhere, nor has a named reader that never ran.
+    readers.known.extend(node.consumers.names(&topic.name).iter().map(|name| Reader::group(name)));
+    for name in &settings.retention_readers {
+        if name != ALL_READERS && !readers.known.contains(&Reader::queue(name)) {
+            readers.known.insert(Reader::group(name));
+        }
+    }
+    let removals: Vec<_> = candidates.iter().map(|(meta, candidate)| remove(node, meta, candidate, &readers)).collect();
+    stream::iter(removals).buffer_unordered(PROPOSALS_MAX).count().await;
+}
+
+async fn remove(node: &NodeTopics, meta: &PartitionMeta, candidate: &Candidate<'_>, readers: &Readers) {
+    let Candidate { group, settings, excess } = candidate;
+    let Some(cut) = group.read(|partition| excess.removable(partition, settings, readers)) else { return };
+    let before = crate::staged::deletable_before(node.catalog(), group.id(), cut.before).await;
+    if before <= group.read(Partition::start) {
+        return;
+    }
+    tracing::debug!(group = %group.id(), %before, "removing old records");
+    if group.cluster_version() < ClusterVersion::V4 {
         let command = if cut.is_exact { Command::DeleteRecords { before } } else { Command::Trim { before } };
         propose(group, command.encode()).await;
+    } else if let Err(error) = node.topics().delete_and_note_losses(meta, before, readers, PROPOSE_TIMEOUT).await {
+        tracing::debug!(group = %group.id(), error, "limits of a partition can't be enforced yet");
     }
+}
+
+/// The records of a partition that exceed its limits.
+#[derive(Clone, Copy)]
+struct Excess {
+    any_limit: Cut,
+    size_limit: Option<Cut>,
+}
+
+impl Excess {
+    fn of(partition: &Partition, settings: &TopicSettings, now_ms: i64) -> Option<Self> {
+        Some(Self {
+            any_limit: expired(partition, settings, now_ms)?,
+            size_limit: expired(partition, settings, i64::MIN),
+        })
+    }
+
+    /// Returns the part that `retention.readers` doesn't keep.
+    fn removable(self, partition: &Partition, settings: &TopicSettings, readers: &Readers) -> Option<Cut> {
+        let finished = Cut { before: first_needed(partition, &settings.retention_readers, readers), is_exact: true };
+        let cut = self.size_limit.max(Some(self.any_limit.min(finished)));
+        cut.filter(|cut| cut.before > partition.start())
+    }
+}
+
+/// Returns the first offset that a reader with one of these `names` hasn't finished. One without a position needs all
+/// records.
+fn first_needed(partition: &Partition, names: &[String], readers: &Readers) -> Offset {
+    if names.is_empty() {
+        return Offset::MAX;
+    }
+    let positions = partition.first_unfinished();
+    let may_lack_position = |name: &String| match name.as_str() {
+        ALL_READERS => readers.is_partial,
+        name => positions.keys().all(|reader| reader.name != name),
+    };
+    if names.iter().any(may_lack_position) {
+        return Offset::ZERO;
+    }
+    let is_named = |reader: &&Reader| names.iter().any(|name| name == ALL_READERS || *name == reader.name);
+    let named = positions.keys().chain(&readers.known).filter(is_named);
+    named.map(|reader| positions.get(reader).copied().unwrap_or_default()).min().unwrap_or(Offset::MAX)
 }
 
 /// The offset before which all records exceed the limits.
@@ -179,6 +272,37 @@ mod tests {
         partition.apply(1, &tiebeam_topics::partition::append(&batch.build(None).unwrap()));
         let after_lag = |seconds: i64| has_future_records(&partition, timestamp_ms - seconds * 1_000);
         assert_eq!([0, 30, 60, 3_600].map(after_lag), [false, false, false, true]);
+    }
+
+    #[test]
+    fn named_readers_keep_old_records_up_to_the_size_limit() {
+        let mut partition = Partition::default();
+        for index in 1..=8 {
+            let mut batch = BatchBuilder::default();
+            batch.push(&Record { timestamp_ms: 1, ..Record::new(vec![0; 600_000]) }).unwrap();
+            partition.apply(index, &tiebeam_topics::partition::append(&batch.build(None).unwrap()));
+        }
+        for (name, offset) in [("slow", 1), ("fast", 7)] {
+            let to = Offset::ZERO.advance(offset);
+            partition.apply(9, &Command::MoveConsumer { consumer: name.to_owned(), expected: None, to }.encode());
+        }
+        let removed = |names: &str, max_bytes, readers: &Readers| {
+            let mut settings = TopicSettings::default();
+            settings.retention.max_age_ms = Some(1);
+            settings.retention.max_bytes = max_bytes;
+            settings.retention_readers = names.split_whitespace().map(str::to_owned).collect();
+            let excess = Excess::of(&partition, &settings, 1_000).unwrap();
+            excess.removable(&partition, &settings, readers).map_or(0, |cut| cut.before.get())
+        };
+        let names = ["", "fast", "fast slow", "*", "fast unknown"];
+        let mut readers = Readers::default();
+        assert_eq!(names.map(|names| removed(names, None, &readers)), [8, 7, 1, 1, 0]);
+        assert_eq!(names.map(|names| removed(names, Some(2_500_000), &readers)), [8, 7, 4, 4, 4]);
+        readers.is_partial = true;
+        assert_eq!(names.map(|names| removed(names, None, &readers)), [8, 7, 1, 0, 0]);
+        readers.is_partial = false;
+        readers.known.insert(Reader::queue("elsewhere"));
+        assert_eq!(names.map(|names| removed(names, None, &readers)), [8, 7, 1, 0, 0]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -5,6 +5,7 @@ use tiebeam_actor::Strategy;
 use tiebeam_admin::{Operations, operations};
 use tiebeam_api::{ConsumerStatus, ExpectedGroup, NodeStatus, PartitionStatus};
 use tiebeam_dashboard::Pages;
+use tiebeam_events::EventRecorder;
 use tiebeam_kafka::ReplicaAdmin;
 use tiebeam_layout::{GroupSource, LayoutManager};
 use tiebeam_metrics::Scrape;
@@ -27,7 +28,7 @@ use crate::partitions::Partitions;
 use crate::queues::{self, OldestJobs};
 use crate::rooms::{CoreStorage, Rooms};
 use crate::topic_groups::TopicGroups;
-use crate::{compactor, dead_letters, delays, expected, fetch_service, retention, segments, transactions};
+use crate::{compactor, dead_letters, delays, expected, fetch_service, losses, retention, segments, transactions};
 
 /// The subsystem of topics. Every node serves their operations and pages; a core also holds partitions.
 #[derive(Debug)]
@@ -40,6 +41,7 @@ pub struct TopicHost {
     rooms: Rooms,
     oldest_jobs: OldestJobs,
     resources: ResourceMonitor,
+    events: EventRecorder,
     /// The controller knows the partitions for as long as this lives.
     _groups: Arc<TopicGroups>,
     /// The [`OfflineServer`] holds them only weakly.
@@ -67,6 +69,7 @@ impl TopicHost {
             rooms,
             oldest_jobs: OldestJobs::default(),
             resources: context.resources.clone(),
+            events: context.events.clone(),
             _groups: groups,
             _topics: topics,
         }
@@ -106,8 +109,10 @@ impl Subsystem for TopicHost {
             memory: MemoryReplicas::default(),
         };
 
-        let (me, Partitions { catalog, fetch, .. }) = (self.node.cluster.node(), partitions.clone());
-        let retention = move || retention::enforce(me, catalog.clone(), fetch.clone());
+        let (node, fetch) = (self.node.clone(), self.fetch.clone());
+        let retention = move || retention::enforce(node.clone(), fetch.clone());
+        let (node, fetch, events) = (self.node.clone(), self.fetch.clone(), self.events.clone());
+        let losses = move || losses::report(node.clone(), fetch.clone(), events.clone());
         let (cluster, Partitions { catalog, fetch, replicas, .. }) = (self.node.cluster.clone(), partitions.clone());
         let compaction =
             move || compactor::compact(catalog.clone(), fetch.clone(), replicas.groups().clone(), cluster.clone());
@@ -133,7 +138,7 @@ impl Subsystem for TopicHost {
         topics
             .subtree(self.node.consumers.supervisor())
             .child(task("room", room))
-            .subtree(&segment_tasks(me, &partitions))
+            .subtree(&segment_tasks(partitions.node, &partitions))
             .child(try_task("partitions", move || partitions.clone().follow()))
             .child(task("settings", settings))
             .child(task("memory", memory))
@@ -142,6 +147,7 @@ impl Subsystem for TopicHost {
             .child(task("dead-letters", letters))
             .child(task("transactions", transactions))
             .child(task("retention", retention))
+            .child(task("losses", losses))
             .child(task("compaction", compaction));
         tree.branch(Branch::Messaging).subtree(&topics);
     }
@@ -151,6 +157,7 @@ impl Subsystem for TopicHost {
         self.rooms.measure(self.node.cluster.node(), scrape);
         self.node.flows.measure(scrape);
         delays::measure(self.led(), scrape);
+        losses::measure(self.led(), scrape);
         self.oldest_jobs.measure(&self.node, scrape);
         let rows = self.led().map(|partition| {
             let labels = [partition.name.topic.to_string(), partition.name.partition.to_string()];

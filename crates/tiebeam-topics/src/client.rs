@@ -2,6 +2,7 @@
 
 mod cursor;
 mod groups;
+mod losses;
 mod members;
 mod metrics;
 mod offline;

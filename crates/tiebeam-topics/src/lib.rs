@@ -16,6 +16,7 @@
 //! - [`queue`] leases single records to competing workers.
 //! - [`transaction`] publishes to several partitions and commits offsets, all or nothing.
 //! - [`delay`] keeps delayed records until they are due.
+//! - [`loss`] describes the records that were deleted before a reader had finished them.
 //! - [`TypedTopic`] publishes and consumes values of one type.
 //! - [`compaction`] deletes records that a later one with the same key replaces.
 //! - [`internal`] names the cluster's own topics and groups, which programs can read but not change.
@@ -44,6 +45,7 @@ pub mod fetch;
 pub mod group;
 pub mod hosting;
 pub mod internal;
+pub mod loss;
 mod offset;
 pub mod partition;
 mod partitioner;

@@ -23,6 +23,7 @@
 //! | arrival | records before an offset age from the given time at the latest |
 //! | use segments | from now on a snapshot covers the records, and each replica has them in its segments |
 //! | delete records | no record before an offset is served any longer |
+//! | delete and note losses | the same, and each reader's unfinished records among them are noted; see [`crate::loss`] |
 //! | restore batches | they are kept at the offsets in their headers, if those follow the end |
 //! | restore progress | consumers and producers are added, unless they are known |
 //! | change a queue | its jobs are leased, settled or skipped; see [`crate::queue`] |
@@ -45,6 +46,7 @@ mod epochs;
 mod full;
 mod index;
 mod local;
+mod losses;
 mod name;
 mod produce;
 mod producer_states;
@@ -85,6 +87,8 @@ pub use self::full::{Full, Room};
 use self::index::Index;
 pub use self::index::{BatchLocation, Retention};
 pub(crate) use self::local::{Local, Source};
+use self::losses::Ledger;
+pub(crate) use self::losses::{LossCommand, LossQuery, Positions};
 pub use self::name::NAME_BYTES_MAX;
 pub use self::produce::{FirstSequence, Isolation, Produce, ProduceReply, ProducerStatus, Watermarks};
 pub(crate) use self::produce::{OffsetCommand, OffsetRefusal, ProducerQuery, TransactionId};
@@ -108,6 +112,7 @@ pub use self::transfer::Contents;
 pub(crate) use self::transfer::{ExportQuery, RestoreProgress};
 use crate::Offset;
 use crate::batch::EncodedBatch;
+use crate::loss::Reader;
 
 /// The former name of [`BatchLocation`].
 #[deprecated = "renamed to `BatchLocation`"]
@@ -124,6 +129,7 @@ pub struct Partition {
     consumers: Consumers,
     committed_epochs: CommittedEpochs,
     queues: Queues,
+    losses: Ledger,
     counters: Counters,
     /// Records before this one were deleted, though some of them may still be in the log.
     deleted_before: Offset,
@@ -325,6 +331,7 @@ impl Partition {
             }
             Command::RemoveConsumer { consumer } => {
                 self.consumers.remove(&consumer);
+                self.losses.clear(&Reader::group(&consumer));
                 self.committed_epochs.remove(&consumer);
                 command::encode(&CommitReply::Committed)
             }
@@ -409,10 +416,16 @@ impl StateMachine for Partition {
             let kept = self.start()..self.end();
             return Ok(command::encode(&self.consumers.commit_idle(commit, kept)));
         }
+        if let Some(change) = LossCommand::decode(command) {
+            return Ok(self.apply_loss(change));
+        }
         if let Some(change) = SetOffset::decode(command) {
             return Ok(command::encode(&self.set_offset(change)));
         }
         if let Some(change) = QueueCommand::decode(command) {
+            if change.change == Change::Delete {
+                self.losses.clear(&Reader::queue(&change.queue));
+            }
             let kept = self.stable_offsets();
             return Ok(command::encode(&self.queues.apply(change, &kept)));
         }
@@ -453,6 +466,7 @@ impl StateMachine for Partition {
                 let of_queues = || self.queues.answer(request, self.stable_offsets());
                 self.answer_export(request)
                     .or_else(of_queues)
+                    .or_else(|| self.answer_losses(request))
                     .or_else(|| self.answer_producers(request))
                     .unwrap_or_default()
             }

@@ -42,9 +42,9 @@ pub mod operations {
         GetWorkflowSummary, GetWorkflowTrends, GrantLease, InspectActor, InvalidateCache, ListActors, ListAlertRules,
         ListAlerts, ListAuditEntries, ListBackupJobs, ListBackups, ListCaches, ListCrashes, ListDeadLetters,
         ListDefinitions, ListDeployments, ListGroups, ListHosts, ListInstances, ListKeys, ListLogFilters, ListLogs,
-        ListMapItems, ListMapRuns, ListMetrics, ListPipelines, ListServices, ListSettingVersions, ListSupervised,
-        ListTasks, ListTopicGroups, ListTopics, ListWorkflows, PublishDelayedRecords, PublishRecords, PutKey,
-        QueryMetric, ReadRecords, Rebalance, RecoverCluster, RedriveGroup, RegisterInstance, RemoveDefinition,
+        ListLosses, ListMapItems, ListMapRuns, ListMetrics, ListPipelines, ListServices, ListSettingVersions,
+        ListSupervised, ListTasks, ListTopicGroups, ListTopics, ListWorkflows, PublishDelayedRecords, PublishRecords,
+        PutKey, QueryMetric, ReadRecords, Rebalance, RecoverCluster, RedriveGroup, RegisterInstance, RemoveDefinition,
         RemoveNode, RemoveSchema, RemoveSetting, RenewInstance, RenewLease, ResetGroup, ResolveWorkflow, RestoreBackup,
         RetryWorkflow, RevokeLease, RollBackDeployment, RollBackSetting, RunTransaction, ScaleDeployment, SetAlertRule,
         SetSchema, SetSetting, SetTopicReplicas, SignalWorkflow, StartChaos, StartWorkflow, StepDown, StopChaos,
@@ -118,6 +118,8 @@ pub mod api {
     pub use tiebeam_admin_client::api::{EventOrder, EventPage, EventView, NewEvent};
     #[doc(inline)]
     pub use tiebeam_admin_client::api::{JobCountsView, JobView, QueueChange, QueuePartitionView, QueueView, Receipts};
+    #[doc(inline)]
+    pub use tiebeam_admin_client::api::{LossView, OffsetRange};
     #[doc(inline)]
     pub use tiebeam_admin_client::api::{TopicTransactionState, TopicTransactionView};
 }

@@ -40,6 +40,8 @@ pub use tiebeam_node::topics::group::{
 };
 pub use tiebeam_node::topics::internal::InternalError;
 #[doc(inline)]
+pub use tiebeam_node::topics::loss::{Loss, Reader, ReaderKind};
+#[doc(inline)]
 pub use tiebeam_node::topics::partition::Extent;
 #[doc(inline)]
 pub use tiebeam_node::topics::queue::{

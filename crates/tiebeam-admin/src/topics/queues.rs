@@ -12,6 +12,7 @@ use tiebeam_api::{Deleted, JobCountsView, JobView, QueuePartitionView, QueueView
 use tiebeam_topics::Topics;
 use tiebeam_topics::catalog::TopicError;
 use tiebeam_topics::group::GroupStart;
+use tiebeam_topics::loss::Reader;
 use tiebeam_topics::queue::{Job, JobCounts, Outcome, QueueError, QueueOptions, QueuePartition, Receipt, TakeOptions};
 use tiebeam_world::error_chain;
 
@@ -137,8 +138,11 @@ impl From<QueueError> for Problem {
 }
 
 async fn view(topics: &Topics, topic: &str, queue: String) -> Result<QueueView, QueueError> {
-    let status = topics.queue(topic, &queue).status().await?;
+    let lost = crate::losses::of_reader(topics, topic, Reader::queue(&queue));
+    let (status, lost) = futures::future::join(topics.queue(topic, &queue).status(), lost).await;
+    let status = status?;
     let mut view = QueueView::default();
+    view.lost = lost;
     (view.topic, view.queue) = (topic.to_owned(), queue);
     (view.lease_ms, view.deliveries_max) = (milliseconds(status.lease), status.deliveries_max);
     (view.jobs, view.oldest_age_ms) = (counts_view(status.counts), status.oldest_age.map(milliseconds));

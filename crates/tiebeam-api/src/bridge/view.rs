@@ -3,6 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::LossView;
+
 /// A bridge with its progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
@@ -27,6 +29,9 @@ pub struct BridgeView {
     pub group: String,
     /// The records that wait in its source; none if that is unknown.
     pub lag: Option<u64>,
+    /// The records that were deleted before it had finished them, in the partitions that have answered.
+    #[serde(default)]
+    pub lost: Vec<LossView>,
     /// The records that its present node has copied.
     pub copied: u64,
     /// The records that its present node has left out, because they had arrived before or would go round in a loop.

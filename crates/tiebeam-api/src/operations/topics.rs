@@ -2,8 +2,8 @@ use std::collections::BTreeMap;
 
 use crate::operation::format::Json;
 use crate::{
-    DelayedRecords, Deleted, GroupReset, GroupView, NewRecords, RecordCount, RecordPosition, RecordsPage, TopicChange,
-    TopicDetails, TopicOptions, TopicPreset, TopicSettingView, TopicUpdate, TopicView,
+    DelayedRecords, Deleted, GroupReset, GroupView, LossView, NewRecords, RecordCount, RecordPosition, RecordsPage,
+    TopicChange, TopicDetails, TopicOptions, TopicPreset, TopicSettingView, TopicUpdate, TopicView,
 };
 
 crate::operations! {
@@ -153,6 +153,15 @@ crate::operations! {
         body {
             /// The delay, and up to 10,000 records.
             records: DelayedRecords as Json,
+        }
+    }
+
+    /// Lists the records that were deleted before a reader had finished them, in the partitions that answer.
+    ListLosses: GET "/api/topics/{topic}/losses" -> Json<Vec<LossView>> {
+        role: Viewer,
+        path {
+            /// The name of the topic.
+            topic: String,
         }
     }
 

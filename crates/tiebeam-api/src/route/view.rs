@@ -2,7 +2,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::spec::RouteSpec;
-use crate::UnansweredNode;
+use crate::{LossView, UnansweredNode};
 
 /// A route with its progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -26,6 +26,9 @@ pub struct RouteView {
     pub group: String,
     /// The records that it hasn't finished; none if a partition doesn't answer.
     pub lag: Option<u64>,
+    /// The records that were deleted before it had finished them, in the partitions that have answered.
+    #[serde(default)]
+    pub lost: Vec<LossView>,
     /// The topic that gets the records which can't be sent.
     pub dead_letter_topic: String,
     /// The dead letters that haven't been sent again; none if their topic doesn't answer.

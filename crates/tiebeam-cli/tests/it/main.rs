@@ -63,6 +63,7 @@ mod topics;
 mod topics_delays;
 mod topics_groups;
 mod topics_handlers;
+mod topics_losses;
 mod topics_queues;
 mod topics_transactions;
 mod topics_trouble;

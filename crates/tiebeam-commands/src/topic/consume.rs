@@ -5,10 +5,10 @@ use std::io::Write;
 
 use anyhow::{Context, Result, ensure};
 use tiebeam_api::operations::{GetTopic, ListTopicTransactions, ReadRecords};
-use tiebeam_api::{Data, RecordView, RecordsPage};
+use tiebeam_api::{Data, LossView, RecordView, RecordsPage};
 
 use crate::http::Node;
-use crate::output::{Output, printable, stdout};
+use crate::output::{Output, loss, printable, stdout, warn};
 
 /// How long the node waits for records before it answers that there are none.
 const WAIT_MS: u64 = 10_000;
@@ -57,6 +57,8 @@ impl Node {
         let mut next = self.page(args, &args.from, 0, 0)?.next;
         // A node of an earlier release refuses the parameter.
         let decodes = !args.raw && self.send(request(args, &next, 0, 0).decode(true)).is_ok();
+        // The beginning is wherever the first page finds it.
+        let mut has_position = args.from != "beginning";
         while left > 0 && end.as_ref().is_none_or(|end| is_before(&next, end)) {
             let limit = if args.filter.is_some() { PAGE } else { PAGE.min(left) };
             let read = request(args, &next, limit, if args.follow { WAIT_MS } else { 0 });
@@ -69,6 +71,10 @@ impl Node {
                 }
                 page => page?,
             };
+            if has_position && let Err(error) = self.warn_of_losses(&args.topic, &next, &page) {
+                warn(&format!("records from {next} on may have been deleted unread: {error:#}"));
+            }
+            has_position = true;
             for record in &page.records {
                 let is_wanted =
                     end.as_ref().is_none_or(|end| end.get(&record.partition).is_none_or(|end| record.offset < *end));
@@ -89,6 +95,30 @@ impl Node {
             left == 0 || missing.is_empty(),
             "partitions {missing:?} of {topic} don't answer, so only the others were read to their end; hint: {hint}"
         );
+        Ok(())
+    }
+
+    /// Warns if `page` doesn't begin at the cursor `from` because records were deleted.
+    fn warn_of_losses(&self, topic: &str, from: &str, page: &RecordsPage) -> Result<()> {
+        let from = offsets(from)?;
+        let mut firsts = offsets(&page.next)?;
+        firsts.extend(page.records.iter().rev().map(|record| (record.partition, record.offset)));
+        if firsts == from {
+            return Ok(());
+        }
+        // Compaction, transactions and the filter leave gaps too, but only behind the start of a partition.
+        for at in self.send(GetTopic::new(topic))?.partitions {
+            let Some((&from, &first)) = from.get(&at.partition).zip(firsts.get(&at.partition)) else { continue };
+            let deleted = from..first.min(at.start_offset.unwrap_or_default());
+            if !deleted.is_empty() {
+                let mut lost = LossView::default();
+                topic.clone_into(&mut lost.topic);
+                lost.partition = at.partition;
+                lost.records = deleted.end - deleted.start;
+                lost.offsets.push(deleted.into());
+                warn(&loss::line(&lost));
+            }
+        }
         Ok(())
     }
 

@@ -1,14 +1,19 @@
 //! `tiebeam group`: shows and moves consumer groups.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 
 use anyhow::Result;
 use clap::Subcommand;
-use tiebeam_api::operations::{DeleteGroup, GetGroup, ListGroups, ListTopicGroups, RedriveGroup, ResetGroup};
-use tiebeam_api::{GroupPartitionView, GroupReset, GroupView};
+use serde::Serialize;
+use tiebeam_admin_client::ErrorKind;
+use tiebeam_api::operations::{
+    DeleteGroup, GetGroup, ListGroups, ListLosses, ListTopicGroups, RedriveGroup, ResetGroup,
+};
+use tiebeam_api::{GroupPartitionView, GroupReset, GroupView, LossView};
 
-use crate::http;
-use crate::output::{Output, show, stdout};
+use crate::http::{self, Node};
+use crate::output::{Output, loss, show, stdout, warn};
 
 /// The arguments of `tiebeam group`.
 #[derive(Debug, clap::Args)]
@@ -59,6 +64,22 @@ enum GroupCommand {
     Delete { topic: String, group: String },
 }
 
+/// A group with the records that were deleted before it had handled them.
+#[derive(Serialize)]
+struct GroupWithLosses<'a> {
+    #[serde(flatten)]
+    group: &'a GroupView,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    lost: Vec<LossView>,
+}
+
+impl<'a> GroupWithLosses<'a> {
+    fn new(group: &'a GroupView, losses: &[LossView]) -> Self {
+        let is_own = |loss: &&LossView| loss.topic == group.topic && loss.kind == "group" && loss.reader == group.group;
+        Self { group, lost: losses.iter().filter(is_own).cloned().collect() }
+    }
+}
+
 pub(super) fn run(args: Args) -> Result<()> {
     let Args { node, output, command } = args;
     let node = node.node()?;
@@ -68,13 +89,11 @@ pub(super) fn run(args: Args) -> Result<()> {
                 Some(topic) => node.send(ListTopicGroups::new(topic))?,
                 None => node.send(ListGroups::new())?,
             };
-            show(output, &["group", "topic", "members", "lag"], &groups, |of: &GroupView| {
-                [of.group.clone(), of.topic.clone(), of.members.len().to_string(), of.lag.to_string()]
-            })
+            list(&node, output, &groups)
         }
-        GroupCommand::Describe { topic, group } => describe(output, &node.send(GetGroup::new(topic, group))?),
+        GroupCommand::Describe { topic, group } => describe(&node, output, &node.send(GetGroup::new(topic, group))?),
         GroupCommand::Reset { topic, group, to, partition } => {
-            describe(output, &node.send(ResetGroup::new(topic, group, GroupReset { to, partition }))?)
+            describe(&node, output, &node.send(ResetGroup::new(topic, group, GroupReset { to, partition }))?)
         }
         GroupCommand::Redrive { topic, group, dead_letter_topic } => {
             let mut request = RedriveGroup::new(&topic, &group);
@@ -96,12 +115,36 @@ pub(super) fn run(args: Args) -> Result<()> {
     }
 }
 
-fn describe(output: Output, group: &GroupView) -> Result<()> {
+fn losses(node: &Node, topic: &str) -> Vec<LossView> {
+    node.try_send(ListLosses::new(topic)).unwrap_or_else(|(kind, error)| {
+        // A node of an earlier release lacks the operation.
+        if kind != ErrorKind::NotFound {
+            warn(&format!("lost records of {topic} are unknown: {error:#}"));
+        }
+        Vec::new()
+    })
+}
+
+fn list(node: &Node, output: Output, groups: &[GroupView]) -> Result<()> {
+    let topics: BTreeSet<_> = groups.iter().map(|group| &group.topic).collect();
+    let losses: Vec<_> = topics.into_iter().flat_map(|topic| losses(node, topic)).collect();
+    let groups: Vec<_> = groups.iter().map(|group| GroupWithLosses::new(group, &losses)).collect();
+    show(output, &["group", "topic", "members", "lag"], &groups, |GroupWithLosses { group, lost }| {
+        let lag = loss::beside(group.lag.to_string(), lost);
+        [group.group.clone(), group.topic.clone(), group.members.len().to_string(), lag]
+    })
+}
+
+fn describe(node: &Node, output: Output, group: &GroupView) -> Result<()> {
+    let described = GroupWithLosses::new(group, &losses(node, &group.topic));
     if output == Output::Json {
-        return Ok(writeln!(stdout(), "{}", serde_json::to_string(group)?)?);
+        return Ok(writeln!(stdout(), "{}", serde_json::to_string(&described)?)?);
     }
     if !group.members.is_empty() {
         writeln!(stdout(), "members: {}", group.members.join(", "))?;
+    }
+    for lost in &described.lost {
+        writeln!(stdout(), "{}", loss::line(lost))?;
     }
     show(output, &["partition", "offset", "end offset", "lag"], &group.partitions, |of: &GroupPartitionView| {
         [u64::from(of.partition), of.offset, of.end_offset, of.lag].map(|number| number.to_string())

@@ -14,7 +14,7 @@ use tiebeam_api::{Data, JobCountsView, JobView, QueueChange, QueuePartitionView,
 
 use super::limit::duration_ms;
 use crate::http;
-use crate::output::{Output, printable, show, stdout};
+use crate::output::{Output, loss, printable, show, stdout};
 
 /// How long a change of all partitions may take. The node has a timeout for each, and stops when the command ends.
 const CHANGE_TIMEOUT: Duration = Duration::from_mins(5);
@@ -177,6 +177,7 @@ fn list(output: Output, queues: &[QueueView]) -> Result<()> {
         let more = if of.partitions.iter().any(|partition| partition.jobs.is_none()) { "+" } else { "" };
         let [ready, leased, delayed, dead] =
             [ready, leased, delayed, dead_letters].map(|count| format!("{count}{more}"));
+        let ready = loss::beside(ready, &of.lost);
         [of.queue.clone(), of.topic.clone(), ready, leased, delayed, dead, age(of.oldest_age_ms)]
     })
 }
@@ -189,7 +190,7 @@ fn describe(output: Output, queue: &QueueView) -> Result<()> {
          acknowledged: {acknowledged}, dead letters: {dead_letters}, offsets without a job: {skipped}",
         *lease_ms as f64 / 1_000.0
     );
-    print(output, queue, &summary)?;
+    print(output, queue, &loss::below(summary, &queue.lost))?;
     if output == Output::Json {
         return Ok(());
     }

@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use futures::StreamExt as _;
 use futures::TryStreamExt as _;
 use maud::{Markup, html};
+use tiebeam_api::LossView;
 use tiebeam_topics::catalog::TopicMeta;
+use tiebeam_topics::loss::Reader;
 use tiebeam_topics::{Cursor, GroupError, Offset, Start, Topics};
 
 use super::records::read_error;
@@ -39,7 +41,9 @@ pub(super) async fn members(topics: &Topics, topic: &str) -> Option<Members> {
 
 pub(super) async fn detail(context: &Context, address: &Address) -> Result<View, PageError> {
     let (topics, topic, name) = (context.source().topics(), address.require("topic")?, address.require("name")?);
-    let (found, members) = futures::future::join(find(context, topic), members(&topics, topic)).await;
+    let lost = tiebeam_admin::losses::of_reader(&topics, topic, Reader::group(name));
+    let lost = tiebeam_world::timeout(OPTIONAL_TIMEOUT, lost);
+    let (found, members, lost) = futures::future::join3(find(context, topic), members(&topics, topic), lost).await;
     let (report, meta, _) = found?;
     let members = members.map(|mut members| members.remove(name).unwrap_or_default());
     let partitions = report.partitions(&meta);
@@ -53,8 +57,16 @@ pub(super) async fn detail(context: &Context, address: &Address) -> Result<View,
     }
     Ok(View::of("topics", name)
         .part("facts", facts(topic, name, &partitions, members.as_deref()))
+        .part("losses", losses(&lost.unwrap_or_default()))
         .part("actions", reset_form(topic, name))
         .part("partitions", table(address, name, partitions)?))
+}
+
+fn losses(lost: &[LossView]) -> Markup {
+    html! {
+        @for loss in lost.iter().take(ROWS_MAX) { p { (state(Tone::Bad, "Lost records")) " " (loss) } }
+        @if lost.len() > ROWS_MAX { p.soft { (lost.len() - ROWS_MAX) " more partitions have lost records." } }
+    }
 }
 
 fn facts(topic: &str, name: &str, partitions: &[Partition<'_>], members: Option<&[String]>) -> Markup {

@@ -62,7 +62,7 @@ impl Kind {
             Values::Integer(_, max) if i32::try_from(max).is_ok() => Self::Int,
             Values::Integer(..) | Values::Limit(_) => Self::Long,
             Values::Ratio => Self::Double,
-            Values::ListOf(_) => Self::List,
+            Values::ListOf(_) | Values::Names => Self::List,
             Values::Only("false", _) => Self::Boolean,
             _ => Self::String,
         }

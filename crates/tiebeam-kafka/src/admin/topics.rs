@@ -13,6 +13,7 @@ use kafka_protocol::messages::{
     DeleteRecordsRequest, DeleteRecordsResponse, DeleteTopicsRequest, DeleteTopicsResponse, TopicName,
 };
 use tiebeam_topics::Offset;
+use tiebeam_topics::loss::Readers;
 use tiebeam_topics::partition::Extent;
 
 use super::refusal::{Refusal, distinct, outcome, refusal_of};
@@ -68,9 +69,14 @@ impl Broker {
     pub(crate) async fn delete_records(&self, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
         let topics = request.topics.into_iter().map(async |topic: DeleteRecordsTopic| {
             let DeleteRecordsTopic { name, partitions, .. } = topic;
+            let readers = match self.topics.find(&name).await {
+                Ok(topic) => self.topics.readers(&topic).await,
+                // Each partition reports the error.
+                Err(_) => Readers::default(),
+            };
             let partitions = partitions.into_iter().map(async |asked: DeleteRecordsPartition| {
                 let result = DeleteRecordsPartitionResult::default().with_partition_index(asked.partition_index);
-                match self.delete_before(&name, asked.partition_index, asked.offset).await {
+                match self.delete_before(&name, asked.partition_index, asked.offset, &readers).await {
                     Ok(start) => result.with_low_watermark(start.get() as i64),
                     Err(code) => result.with_error_code(code.code()).with_low_watermark(-1),
                 }
@@ -81,7 +87,13 @@ impl Broker {
         DeleteRecordsResponse::default().with_topics(join_all(topics).await)
     }
 
-    async fn delete_before(&self, topic: &str, partition: i32, before: i64) -> Result<Offset, ResponseError> {
+    async fn delete_before(
+        &self,
+        topic: &str,
+        partition: i32,
+        before: i64,
+        readers: &Readers,
+    ) -> Result<Offset, ResponseError> {
         check_not_internal(topic)?;
         let partition = self.partition(topic, partition).await?;
         let Extent { start, end, .. } =
@@ -95,6 +107,7 @@ impl Broker {
         if before <= start {
             return Ok(start);
         }
-        self.topics.delete_records(&partition, before, DELETE_TIMEOUT).await.map_err(|_| ResponseError::RequestTimedOut)
+        let deleted = self.topics.delete_and_note_losses(&partition, before, readers, DELETE_TIMEOUT).await;
+        deleted.map_err(|_| ResponseError::RequestTimedOut)
     }
 }

@@ -17,6 +17,7 @@ mod grafana;
 mod kafka;
 mod kafka_clients;
 mod local;
+mod losses;
 mod metrics;
 mod models;
 mod order;

@@ -220,6 +220,11 @@ impl Catalog {
 
 /// Before version 3 a topic has only a retention. That suffices if the other settings were set to their defaults.
 fn for_version(entry: TopicEntry, version: ClusterVersion) -> Result<TopicEntry, SettingError> {
+    // A leader of an earlier release would ignore the setting, and delete the records.
+    if !entry.settings.retention_readers.is_empty() {
+        let allowed = version.require(ClusterVersion::V4, "retention.readers");
+        allowed.map_err(|needed| SettingError::Conflict(needed.to_string()))?;
+    }
     let plain = TopicEntry::from(entry.meta.clone());
     let beyond = entry.config.differences(&plain.config).next().map(|setting| setting.name);
     match version.require(ClusterVersion::V3, beyond.unwrap_or("cleanup.policy=compact,delete")) {
@@ -312,6 +317,8 @@ mod tests {
             assert!(format_at(ClusterVersion::V2, values).unwrap_err().contains("needs cluster version 3"));
             assert_eq!(format_at(ClusterVersion::V3, values), Ok(4));
         }
+        let readers = [("retention.readers", "billing")];
+        assert!(format_at(ClusterVersion::V3, &readers).unwrap_err().contains("needs cluster version 4"));
     }
 
     #[test]

@@ -8,6 +8,7 @@ use super::Partition;
 use super::command::{self, AppendReply, Arrival, Command, IdleCommit, appended_batch};
 use super::consumers::SetOffset;
 use super::full;
+use super::losses::LossCommand;
 use super::produce::{OffsetCommand, Produce};
 use super::queues::{Change, QueueCommand, QueueReply};
 use super::transfer::RestoreProgress;
@@ -25,6 +26,7 @@ pub(super) fn check(partition: &Partition, command: &Bytes, version: ClusterVers
     }
     let is_known = appended_batch(command).is_some()
         || command::decode::<Command>(command).is_ok()
+        || (version >= ClusterVersion::V4 && LossCommand::decode(command).is_some())
         || (version >= ClusterVersion::V3
             && (command.first() == Some(&command::APPEND_ALL)
                 || Arrival::decode(command).is_some()

@@ -42,6 +42,10 @@ const FORMAT_WITH_TRANSACTIONS: u8 = 7;
 /// consumers have committed, and then one of the other versions.
 const FORMAT_WITH_EPOCHS: u8 = 8;
 
+/// The version of a partition whose readers have lost records, which takes a command of cluster version 4: a frame
+/// with the losses, and then one of the other versions.
+const FORMAT_WITH_LOSSES: u8 = 9;
+
 #[derive(Serialize, Deserialize)]
 struct Head {
     counters: Counters,
@@ -63,6 +67,7 @@ pub(super) fn write(partition: &Partition) -> Vec<u8> {
         consumers,
         committed_epochs,
         queues,
+        losses,
         counters,
         deleted_before,
         local: _,
@@ -87,6 +92,10 @@ pub(super) fn write(partition: &Partition) -> Vec<u8> {
         FORMAT
     };
     let mut bytes = Vec::new();
+    if !losses.is_empty() {
+        bytes.push(FORMAT_WITH_LOSSES);
+        put(&mut bytes, losses);
+    }
     if !epochs.is_empty() || !committed_epochs.is_empty() {
         bytes.push(FORMAT_WITH_EPOCHS);
         put(&mut bytes, epochs);
@@ -123,6 +132,12 @@ pub(super) fn write(partition: &Partition) -> Vec<u8> {
 }
 
 pub(super) fn read(bytes: &[u8]) -> Result<Partition, DecodeError> {
+    let Some(mut rest) = bytes.strip_prefix(&[FORMAT_WITH_LOSSES]) else { return read_with_epochs(bytes) };
+    let losses = take(&mut rest)?;
+    Ok(Partition { losses, ..read_with_epochs(rest)? })
+}
+
+fn read_with_epochs(bytes: &[u8]) -> Result<Partition, DecodeError> {
     let Some(mut rest) = bytes.strip_prefix(&[FORMAT_WITH_EPOCHS]) else { return read_with_transactions(bytes) };
     let (epochs, committed_epochs) = (take(&mut rest)?, take(&mut rest)?);
     Ok(Partition { epochs, committed_epochs, ..read_with_transactions(rest)? })
@@ -147,7 +162,7 @@ fn read_with_queues(bytes: &[u8]) -> Result<Partition, DecodeError> {
 fn read_without_queues(bytes: &[u8]) -> Result<Partition, DecodeError> {
     let (format, mut rest) = bytes.split_first().ok_or(DecodeError::Empty)?;
     if !(FORMAT..=FORMAT_WITH_SEGMENTS).contains(format) {
-        return Err(DecodeError::Version { found: *format, expected: FORMAT_WITH_EPOCHS });
+        return Err(DecodeError::Version { found: *format, expected: FORMAT_WITH_LOSSES });
     }
     let head: Head = take(&mut rest)?;
     let deleted_before = if *format == FORMAT { Offset::ZERO } else { take(&mut rest)? };

@@ -2,7 +2,7 @@ use super::config::TopicConfig;
 use super::effective::{Storage, WhenFull};
 use super::error::SettingError;
 use super::preset::Preset;
-use super::table::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS, SETTINGS, Setting, WHEN_FULL};
+use super::table::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS, RETENTION_READERS, SETTINGS, Setting, WHEN_FULL};
 use super::values::{Values, items};
 use crate::partition::Retention;
 
@@ -52,10 +52,11 @@ impl SettingChanges {
         self.with(name, Change::Reset)
     }
 
-    /// Gives all of Kafka's settings their defaults. `directory`, `storage` and `when.full` stay, and so does a size
+    /// Gives all of Kafka's settings their defaults. Tiebeam's own stay, such as `when.full`, and so does a size
     /// limit that the topic needs, as with [`Self::retention`].
     pub fn reset_all(self) -> Self {
-        let is_reset = |of: &&Setting| !of.is_fixed() && of.name != WHEN_FULL && !OF_RETENTION.contains(&of.name);
+        let is_own = |setting: &Setting| setting.is_fixed() || [WHEN_FULL, RETENTION_READERS].contains(&setting.name);
+        let is_reset = |of: &&Setting| !is_own(of) && !OF_RETENTION.contains(&of.name);
         SETTINGS
             .iter()
             .filter(is_reset)
@@ -159,10 +160,12 @@ impl Change {
         let value = match self {
             Self::Reset => None,
             Self::Set(value) => Some(setting.parse(value)?),
-            _ if !matches!(setting.values, Values::ListOf(_)) => return Err(SettingError::NotAList(setting.name)),
+            _ if !matches!(setting.values, Values::ListOf(_) | Values::Names) => {
+                return Err(SettingError::NotAList(setting.name));
+            }
             Self::Append(list) => {
                 let (old, list) = (config.value(setting), setting.parse(list)?);
-                Some(items(old).chain(without(&list, old)).collect::<Vec<_>>().join(","))
+                Some(setting.parse(&items(old).chain(without(&list, old)).collect::<Vec<_>>().join(","))?)
             }
             Self::Subtract(list) => {
                 Some(without(config.value(setting), &setting.parse(list)?).collect::<Vec<_>>().join(","))

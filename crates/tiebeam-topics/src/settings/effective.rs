@@ -14,6 +14,8 @@ use crate::partition::Retention;
 pub struct TopicSettings {
     /// Which records each partition keeps.
     pub retention: Retention,
+    /// The groups and queues whose unfinished records outlast [`Retention::max_age_ms`]; `*` stands for all readers.
+    pub retention_readers: Vec<String>,
     /// The behaviour of a partition that has reached [`Retention::max_bytes`].
     pub when_full: WhenFull,
     /// Where the records are kept.
@@ -109,6 +111,7 @@ impl Default for TopicSettings {
     fn default() -> Self {
         Self {
             retention: Retention::default(),
+            retention_readers: Vec::new(),
             when_full: WhenFull::default(),
             storage: Storage::default(),
             directory: None,

@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use super::effective::{Compression, Storage, TimestampType, TopicSettings, WhenFull};
 use super::error::{SettingError, excerpt};
-use super::values::Values::{self, FormatVersion, Integer, Limit, ListOf, Name, OneOf, Only, Ratio};
+use super::values::Values::{self, FormatVersion, Integer, Limit, ListOf, Name, Names, OneOf, Only, Ratio};
+use super::values::items;
 use crate::batch::LARGE_BATCH_BYTES_MAX;
 
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
 pub(super) const DIRECTORY: &str = "directory";
 pub(super) const RETENTION_BYTES: &str = "retention.bytes";
 pub(super) const RETENTION_MS: &str = "retention.ms";
+pub(super) const RETENTION_READERS: &str = "retention.readers";
 pub(super) const SEGMENT_BYTES: &str = "segment.bytes";
 pub(super) const STORAGE: &str = "storage";
 pub(super) const WHEN_FULL: &str = "when.full";
@@ -237,6 +239,13 @@ pub static SETTINGS: &[Setting] = &[
         default: "-1",
         doc: "the age beyond which records are deleted",
         apply: |to, value| to.retention.max_age_ms = value.parse().ok(),
+    },
+    Setting {
+        name: RETENTION_READERS,
+        values: Names,
+        default: "",
+        doc: "the groups and queues whose unfinished records outlast `retention.ms`, up to `retention.bytes`; `*`: all",
+        apply: |to, value| to.retention_readers = items(value).map(str::to_owned).collect(),
     },
     Setting {
         name: SEGMENT_BYTES,

@@ -40,6 +40,7 @@ fn each_field_has_a_setting_that_reads_back() {
         ("min.insync.replicas", "2"),
         ("retention.bytes", "2000000"),
         ("retention.ms", "8"),
+        ("retention.readers", "billing,route.copy"),
         ("segment.bytes", "9000"),
         ("segment.index.bytes", "10"),
         ("segment.jitter.ms", "11"),
@@ -49,6 +50,7 @@ fn each_field_has_a_setting_that_reads_back() {
     let (config, ms) = (config(&values).unwrap(), Duration::from_millis);
     let expected = TopicSettings {
         retention: Retention { max_bytes: Some(2_000_000), max_age_ms: Some(8), compact: true },
+        retention_readers: vec!["billing".to_owned(), "route.copy".to_owned()],
         when_full: WhenFull::Halt,
         storage: Storage::Durable,
         directory: Some("cold".to_owned()),
@@ -85,6 +87,15 @@ fn limits_are_kept_but_apply_only_with_the_policy_delete() {
     assert_eq!(both.settings().retention, Retention { compact: true, max_age_ms: Some(5), max_bytes: None });
     let neither = SettingChanges::new().subtract("cleanup.policy", "compact,delete").apply(both).unwrap();
     assert_eq!(neither.settings().retention, Retention::default());
+}
+
+#[test]
+fn readers_are_a_bounded_list_that_kafkas_reset_leaves_alone() {
+    let name = "retention.readers";
+    let changed = SettingChanges::new().append(name, "b, c").subtract(name, "a").reset_all();
+    assert_eq!(changed.apply(config(&[(name, "a, b")]).unwrap()).unwrap().get(name), Some("b,c"));
+    assert!(changed.apply(config(&[(name, &"x".repeat(1_024))]).unwrap()).is_err());
+    assert!(config(&[(name, "route.*")]).unwrap_err().contains("whole names"));
 }
 
 #[test]

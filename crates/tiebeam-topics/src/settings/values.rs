@@ -3,6 +3,9 @@ use std::fmt;
 /// The longest value of a setting, in bytes.
 pub(super) const VALUE_BYTES_MAX: usize = 64;
 
+/// The longest list of names, in bytes.
+const NAMES_BYTES_MAX: usize = 1_024;
+
 /// The values that a setting takes. `Display` describes them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -23,12 +26,15 @@ pub enum Values {
     Name,
     /// A release of Kafka with format 2 of records, such as `2.8` or `3.0-IV1`.
     FormatVersion,
+    /// Any names, with commas between them.
+    Names,
 }
 
 impl Values {
     /// Returns `text` without the blanks that Kafka allows, if it is one of these values.
     pub(super) fn parse(self, text: &str) -> Option<String> {
-        let text = Some(text.trim()).filter(|text| text.len() <= VALUE_BYTES_MAX)?;
+        let bytes_max = if self == Self::Names { NAMES_BYTES_MAX } else { VALUE_BYTES_MAX };
+        let text = Some(text.trim()).filter(|text| text.len() <= bytes_max)?;
         let is_name = text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_'));
         let is_valid = match self {
             Self::Integer(min, max) => text.parse::<u64>().is_ok_and(|number| (min..=max).contains(&number)),
@@ -41,6 +47,11 @@ impl Values {
             }
             Self::Only(word, _) => return text.eq_ignore_ascii_case(word).then(|| word.to_owned()),
             Self::Name => is_name,
+            Self::Names => {
+                // `route.*` would look like a pattern, and match nothing.
+                let is_valid = |name: &str| name == "*" || !name.contains(|c: char| c == '*' || c.is_control());
+                return items(text).all(is_valid).then(|| items(text).collect::<Vec<_>>().join(","));
+            }
             Self::FormatVersion => {
                 let mut numbers = text.split(['.', '-']).map(|number| number.parse::<u32>().ok());
                 is_name && (numbers.next().flatten(), numbers.next().flatten()) >= (Some(0), Some(11))
@@ -66,6 +77,7 @@ impl fmt::Display for Values {
             Self::ListOf(words) => write!(f, "a list of {}", words.join(", ")),
             Self::Only(word, reason) => write!(f, "{word}, since {reason}"),
             Self::Name => write!(f, "up to {VALUE_BYTES_MAX} letters, digits, dots, hyphens or underscores"),
+            Self::Names => write!(f, "a list of whole names, of up to {NAMES_BYTES_MAX} bytes"),
             Self::FormatVersion => f.write_str("0.11 or later"),
         }
     }

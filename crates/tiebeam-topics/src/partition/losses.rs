@@ -1,0 +1,186 @@
+//! Deletes records, and notes in the same step which of them each reader hadn't finished.
+
+mod ledger;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use tiebeam_wire::codec;
+
+pub(super) use self::ledger::Ledger;
+use self::ledger::Mark;
+use super::Partition;
+use super::command::{self, Command, TrimReply};
+use super::name::is_name;
+use super::queues::QueueState;
+use crate::Offset;
+use crate::loss::{Loss, Reader};
+
+/// First byte of a [`LossCommand`].
+const LOSS_COMMAND: u8 = 16;
+
+/// First byte of a [`LossQuery`].
+const LOSS_QUERY: u8 = 6;
+
+/// Ends the name of the offset up to which a redrive was requested. It is no position of a reader. Applying the log
+/// depends on this text, so it must stay even if redrives change their names.
+const REDRIVE_REQUEST: &str = ":redrive";
+
+/// Needs cluster version 4. Answered by [`TrimReply`]. The order of the variants is part of the log's format.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum LossCommand {
+    /// As [`Command::DeleteRecords`], and notes the losses.
+    Delete {
+        before: Offset,
+        /// Readers of the topic that may have no position here. They have read nothing then.
+        readers: BTreeSet<Reader>,
+        /// Ascending offsets without a record for readers. The state can't tell, since each replica compacts alone.
+        gaps: Vec<Range<Offset>>,
+    },
+    /// An event has the losses of a reader up to `mark`.
+    Reported { reader: Reader, mark: Mark },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum LossQuery {
+    /// Answered by [`Positions`].
+    Positions,
+    /// Answered by a list of [`Loss`]. A partition doesn't know its own number.
+    Losses { partition: u32 },
+}
+
+/// Where the readers of a partition continue.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Positions {
+    /// The first offset that is kept. No reader's offset is lower.
+    pub(crate) start: Offset,
+    pub(crate) readers: BTreeMap<Reader, Offset>,
+}
+
+impl LossCommand {
+    pub(crate) fn encode(&self) -> Bytes {
+        codec::encode(LOSS_COMMAND, self).into()
+    }
+
+    /// Reads `command`; `None` if it is another command.
+    pub(super) fn decode(command: &[u8]) -> Option<Self> {
+        codec::decode(LOSS_COMMAND, command).ok()
+    }
+}
+
+impl LossQuery {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        codec::encode(LOSS_QUERY, self)
+    }
+}
+
+#[doc(hidden)]
+impl Partition {
+    /// Returns the losses of the readers in this partition, which has the number `partition`.
+    #[must_use]
+    pub fn losses(&self, partition: u32) -> Vec<Loss> {
+        self.losses.losses(partition)
+    }
+
+    /// Returns the losses that no event has yet, each with the command to propose once its event is stored.
+    #[must_use]
+    pub fn unreported_losses(&self, partition: u32) -> Vec<(Loss, Bytes)> {
+        let with_command = |(loss, mark): (Loss, Mark)| {
+            let command = LossCommand::Reported { reader: loss.reader.clone(), mark };
+            (loss, command.encode())
+        };
+        self.losses.unreported(partition).map(with_command).collect()
+    }
+
+    /// Returns the first kept offset that each reader with a position here hasn't finished.
+    #[must_use]
+    pub fn first_unfinished(&self) -> BTreeMap<Reader, Offset> {
+        let Positions { start, mut readers } = self.positions();
+        for (name, queue) in &self.queues.0 {
+            if let Some(open) = open_jobs(queue, start..Offset::MAX).next() {
+                readers.insert(Reader::queue(name), open);
+            }
+        }
+        readers
+    }
+}
+
+impl Partition {
+    pub(super) fn apply_loss(&mut self, command: LossCommand) -> Bytes {
+        match command {
+            LossCommand::Delete { before, readers, gaps } => {
+                self.note_losses(before.min(self.end()), readers, &gaps);
+                self.command(Command::DeleteRecords { before })
+            }
+            LossCommand::Reported { reader, mark } => {
+                self.losses.mark_reported(&reader, mark);
+                command::encode(&TrimReply { start: self.start() })
+            }
+        }
+    }
+
+    /// Answers a [`LossQuery`]; `None` if `request` is another query.
+    pub(super) fn answer_losses(&self, request: &[u8]) -> Option<Bytes> {
+        Some(match codec::decode(LOSS_QUERY, request).ok()? {
+            LossQuery::Positions => command::encode(&self.positions()),
+            LossQuery::Losses { partition } => command::encode(&self.losses(partition)),
+        })
+    }
+
+    fn positions(&self) -> Positions {
+        let start = self.start();
+        let mut readers = BTreeMap::new();
+        for (name, consumer) in self.consumers.parts().filter(|(name, _)| !name.ends_with(REDRIVE_REQUEST)) {
+            readers.insert(Reader::group(name), consumer.offset.max(start));
+        }
+        for (name, queue) in &self.queues.0 {
+            let (_, next) = queue.unfinished();
+            readers.insert(Reader::queue(name), next.max(start));
+        }
+        Positions { start, readers }
+    }
+
+    fn note_losses(&mut self, before: Offset, others: BTreeSet<Reader>, gaps: &[Range<Offset>]) {
+        let Positions { start, mut readers } = self.positions();
+        for reader in others.into_iter().filter(|reader| is_name(&reader.name)) {
+            readers.entry(reader).or_insert(start);
+        }
+        for (name, queue) in &self.queues.0 {
+            let reader = Reader::queue(name);
+            for job in open_jobs(queue, start..before) {
+                self.losses.add(&reader, job..job.advance(1), 1);
+            }
+        }
+        for (reader, position) in readers {
+            let (first, records) = records_within(position..before, gaps);
+            if records > 0 {
+                self.losses.add(&reader, first..before, records);
+            }
+        }
+    }
+}
+
+/// Returns the jobs within `offsets` that were delivered and aren't finished, in ascending order.
+fn open_jobs(queue: &QueueState, offsets: Range<Offset>) -> impl Iterator<Item = Offset> {
+    let (open, _) = queue.unfinished();
+    open.filter(move |job| offsets.contains(job))
+}
+
+/// Returns the offset of the first record within `offsets`, and the number of records there.
+fn records_within(offsets: Range<Offset>, gaps: &[Range<Offset>]) -> (Offset, u64) {
+    let mut first = offsets.start;
+    let mut records = offsets.end.since(offsets.start);
+    for gap in gaps {
+        if gap.contains(&first) {
+            first = gap.end;
+        }
+        let overlap = gap.end.min(offsets.end).since(gap.start.max(offsets.start));
+        records = records.saturating_sub(overlap);
+    }
+    (first, records)
+}
+
+#[cfg(test)]
+mod tests;
