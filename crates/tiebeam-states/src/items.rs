@@ -1,14 +1,13 @@
 //! Items of a map that come from a file, and batches of items.
 
+mod csv_file;
 pub(crate) mod parts;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::definition::ReaderConfig;
 use crate::execution::Revision;
-use crate::limits::VALUE_BYTES_MAX;
-use crate::value::{FIELD_BYTES, Fields, Value};
+use crate::value::{Fields, Value};
 
 /// An item, with its key if it comes from an object.
 pub(crate) type Item = (Option<Arc<str>>, Value);
@@ -19,7 +18,7 @@ pub(crate) fn of_file(content: Value, config: &ReaderConfig, revision: Revision)
     if is_csv && !config.csv_first_row && config.csv_headers.is_empty() && revision > Revision::First {
         return Err("A CSV file needs the CSVHeaderLocation FIRST_ROW, or GIVEN with CSVHeaders.".to_owned());
     }
-    let mut items = read(content, config)?;
+    let mut items = read(content, config, revision)?;
     for step in config.items_pointer.iter().flat_map(|pointer| pointer.split('/').skip(1)) {
         let step = step.replace("~1", "/").replace("~0", "~");
         let found = items.get(&step).or_else(|| items.as_array()?.get(step.parse::<usize>().ok()?));
@@ -44,11 +43,11 @@ pub(crate) fn listed_keys(list: &Value) -> Result<Vec<Value>, String> {
 
 /// Parses the content of a file by its input type. Content that isn't a string is already parsed and is returned
 /// unchanged.
-fn read(content: Value, config: &ReaderConfig) -> Result<Value, String> {
+fn read(content: Value, config: &ReaderConfig, revision: Revision) -> Result<Value, String> {
     let Value::String(text) = content else { return Ok(content) };
     let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
     match config.input_type.as_deref() {
-        Some("CSV") => rows(text, config),
+        Some("CSV") => csv_file::rows(text, config, revision),
         Some("JSONL") => {
             let lines = text.lines().filter(|line| !line.trim().is_empty()).map(Value::parse);
             Ok(lines
@@ -59,33 +58,6 @@ fn read(content: Value, config: &ReaderConfig) -> Result<Value, String> {
         None | Some("JSON") => Value::parse(text).map_err(|error| format!("The file is no JSON: {error}")),
         Some(other) => Err(format!("The input type {other} is not supported.")),
     }
-}
-
-fn rows(text: &str, config: &ReaderConfig) -> Result<Value, String> {
-    let delimiter = config.csv_delimiter.unwrap_or(b',');
-    let mut reader =
-        csv::ReaderBuilder::new().delimiter(delimiter).has_headers(false).flexible(true).from_reader(text.as_bytes());
-    let mut rows = reader.records();
-    let mut headers = config.csv_headers.clone();
-    if config.csv_first_row {
-        let first = rows.next().transpose().map_err(|error| error.to_string())?.unwrap_or_default();
-        headers = first.iter().map(Arc::from).collect();
-    }
-    if headers.iter().collect::<BTreeSet<_>>().len() < headers.len() {
-        return Err("CSV headers cannot contain duplicates.".to_owned());
-    }
-    // Each row has a field for every header, so short rows would take far more memory than their text.
-    let fields_max = text.len().max(VALUE_BYTES_MAX / FIELD_BYTES);
-    let items = rows.enumerate().map(|(number, row)| {
-        if (number + 1).saturating_mul(headers.len()) > fields_max {
-            return Err(format!("The rows of the file have more than {fields_max} fields."));
-        }
-        let row = row.map_err(|error| error.to_string())?;
-        // Missing fields are empty, those beyond the headers are left out.
-        let field = |(at, header): (usize, &Arc<str>)| (Arc::clone(header), row.get(at).unwrap_or_default().into());
-        Ok(headers.iter().enumerate().map(field).collect::<Fields>().into())
-    });
-    Ok(items.collect::<Result<Vec<Value>, String>>()?.into())
 }
 
 /// Groups items into batches of at most `items_max` items and `bytes_max` bytes. The first revision counts only the
@@ -139,7 +111,7 @@ mod tests {
     #[test]
     fn quoted_fields_hold_commas_and_lines() {
         let config = ReaderConfig { input_type: Some("CSV".into()), csv_first_row: true, ..ReaderConfig::default() };
-        let read = read("a,b\r\n\"1,\n2\",\"\"\"\"\r\n".into(), &config).unwrap();
+        let read = read("a,b\r\n\"1,\n2\",\"\"\"\"\r\n".into(), &config, Revision::Third).unwrap();
         assert_eq!(read.to_string(), r#"[{"a":"1,\n2","b":"\""}]"#);
     }
 }

@@ -19,6 +19,8 @@ pub enum Revision {
     /// - The size of a batch is that of the whole input of its iteration.
     /// - An `ItemSelector` applies to each item before batches are made, not to each batch.
     /// - A CSV file without headers fails its map.
-    #[default]
     Second,
+    /// Differs from the second in that a CSV file fails its map if it has an open quote, or a row with stray fields.
+    #[default]
+    Third,
 }

@@ -148,6 +148,19 @@ impl Execution {
         }
     }
 
+    /// Stops the timeouts of an activity's task that never reached its worker. They begin anew with the next worker.
+    pub fn release_task(&mut self, task: TaskId) {
+        if self.revision == Revision::First {
+            // Its timeouts include the wait for a worker.
+            return;
+        }
+        let Some((id, TaskTarget::Activity)) = self.task(task) else { return };
+        let Some(Pending::Task(running)) = self.branches.get(&id).map(|branch| &branch.pending) else { return };
+        let running = running.clone();
+        self.cancel_task_timers(&running);
+        self.set_pending(id, Pending::Task(RunningTask { timeout: None, heartbeat: None, ..running }));
+    }
+
     pub(super) fn task_submitted(&mut self, task: TaskId, output: Value) {
         self.part_read(task, &output);
         if let Some((id, target @ TaskTarget::Service { .. })) = self.task(task) {
