@@ -18,7 +18,7 @@ use futures::future::BoxFuture;
 use tiebeam_api::binding::Bindings;
 use tiebeam_states::value::Value;
 
-pub use self::check::{CONNECTION_FIELDS, HTTP_INVOKE_FIELDS, connection_name, unserved};
+pub use self::check::{CONNECTION_FIELDS, HTTP_INVOKE_FIELDS, connection_name, incomplete_key, unserved};
 pub(crate) use self::check::{binding_problems, needs_bindings};
 pub use self::lambda::{payload, result};
 pub use self::name::{TaskName, pattern_problem};

@@ -8,6 +8,7 @@ mod existing;
 mod failure;
 mod fork;
 mod inspect;
+mod offered_code;
 mod operate;
 mod search;
 mod signals;
@@ -32,7 +33,7 @@ pub use self::bulk::{BulkAction, BulkOutcome};
 pub use self::deploy::{DeployError, Deployed, StartDeployedError};
 pub use self::fork::ForkError;
 pub use self::operate::OperateError;
-pub use self::tasks::TakenTask;
+pub use self::tasks::{ClaimedTask, TakenTask};
 pub use self::transfer::{PartitionExport, PartitionRestore, TransferError};
 use crate::binding::BindingSource;
 use crate::command::{Command, Refusal, Reply, StartInstance};
@@ -180,6 +181,7 @@ pub struct Workflows {
     routes: Arc<[Route]>,
     timeout: Duration,
     bindings: Option<Arc<dyn BindingSource>>,
+    offered_code: Option<Arc<offered_code::OfferedCode>>,
 }
 
 impl Workflows {
@@ -196,7 +198,7 @@ impl Workflows {
 
     pub(crate) fn with_log_client(client: Arc<dyn LogClient>, routes: Vec<Route>, timeout: Duration) -> Self {
         assert_eq!(routes.len(), PARTITIONS as usize, "one route per workflow partition");
-        Self { client, routes: routes.into(), timeout, bindings: None }
+        Self { client, routes: routes.into(), timeout, bindings: None, offered_code: None }
     }
 
     /// Starts many instances, those of one partition together in few log entries. The results are in the order of
@@ -308,6 +310,7 @@ impl Workflows {
         items: Vec<(usize, NewInstance)>,
         earliest_ms: i64,
     ) -> Vec<(usize, Result<Started, StartError>)> {
+        items.iter().for_each(|(_, new)| self.log_missing_code(&new.definition));
         let mut results = Vec::with_capacity(items.len());
         for chunk in chunks(items) {
             let ids: Vec<(usize, String)> = chunk.iter().map(|(at, new)| (*at, new.id.clone())).collect();

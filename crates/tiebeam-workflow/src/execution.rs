@@ -14,6 +14,7 @@ use tiebeam_states::execution::{
 use tiebeam_states::history::HistoryEvent;
 use tiebeam_states::limits::EVENTS_MAX;
 use tiebeam_states::value::Value;
+use tiebeam_wire::ClusterVersion;
 use tiebeam_wire::checksum::crc32c;
 
 use crate::event::{Event, StepId};
@@ -30,6 +31,9 @@ pub(crate) const UPDATE_MAP_RUN: &str = "tiebeam.update-map-run";
 
 /// The upper half of the second word of a seed, if its execution has [`Revision::Second`]. Earlier seeds are random.
 const SECOND_REVISION_MARK: u64 = u32::from_be_bytes(*b"REV2") as u64;
+
+/// The same for [`Revision::Third`].
+const THIRD_REVISION_MARK: u64 = u32::from_be_bytes(*b"REV3") as u64;
 
 /// An execution and the tasks and timers that it waits for.
 #[derive(Debug)]
@@ -170,8 +174,13 @@ impl ExecutionState {
 
     fn new_execution(&self, seed: [u64; 2]) -> Execution {
         let identity = Identity { seed, ..self.identity.clone() };
+        let revision = match seed[1] >> 32 {
+            THIRD_REVISION_MARK => Revision::Third,
+            SECOND_REVISION_MARK => Revision::Second,
+            _ => Revision::First,
+        };
         let mut execution = Execution::new(Arc::clone(&self.machine), identity)
-            .with_revision(if seed[1] >> 32 == SECOND_REVISION_MARK { Revision::Second } else { Revision::First })
+            .with_revision(revision)
             .with_map_run_prefix(AWS_ARN_PREFIX)
             .with_events_max(self.events_max);
         if self.records_iterations {
@@ -251,6 +260,7 @@ impl ExecutionState {
             Event::StepCompleted { step, result, .. } if step.name == UPDATE_MAP_RUN => {
                 return Ok(self.update_map_run(at_ms, result));
             }
+            Event::TaskDropped { task } => return Ok(self.release_task(TaskId(*task))),
             Event::Retried { .. } => return Ok(self.retry(at_ms, had_failed)),
             // These events record what the engine did. They don't change the execution.
             _ => return Ok(None),
@@ -261,6 +271,14 @@ impl ExecutionState {
         // The heartbeat timeout starts when the worker sent the heartbeat, not when it was recorded.
         let at_ms = if let Event::TaskHeartbeat { at_ms, .. } = event { *at_ms } else { at_ms };
         Ok(Some(Work { execution, input: Some((at_ms, input)), is_done: false }))
+    }
+
+    /// A task that is dropped while the execution still needs it was released, and waits for another worker.
+    fn release_task(&mut self, task: TaskId) -> Option<Work> {
+        self.tasks.get(&task)?;
+        let mut execution = self.execution.take()?;
+        execution.release_task(task);
+        Some(Work { execution, input: None, is_done: false })
     }
 
     fn fail_as_full(&mut self, at_ms: i64) -> Option<Work> {
@@ -449,8 +467,14 @@ impl ExecutionState {
 }
 
 /// Returns the event that begins an execution. It has the newest rules once all nodes know them.
-pub(crate) fn execution_started(is_upgraded: bool) -> Event {
-    let mark = if is_upgraded { SECOND_REVISION_MARK } else { 0 };
+pub(crate) fn execution_started(version: ClusterVersion) -> Event {
+    let mark = if version >= ClusterVersion::V4 {
+        THIRD_REVISION_MARK
+    } else if version >= ClusterVersion::V3 {
+        SECOND_REVISION_MARK
+    } else {
+        0
+    };
     Event::ExecutionStarted { seed: [tiebeam_world::random(), (mark << 32) | (tiebeam_world::random() >> 32)] }
 }
 
@@ -518,7 +542,10 @@ mod tests {
             ["m:e", "arn:aws:states:local:000000000000:execution:m:e"].map(|id| Some(Outcome::Succeeded(id.into())));
         assert_eq!(id(Event::ExecutionStarted { seed: [1, 0x5245_5631_0000_0002] }), first);
         assert_eq!(id(Event::ExecutionStarted { seed: [1, 0x5245_5632_0000_0002] }), second);
-        assert_eq!([false, true].map(execution_started).map(id), [first, second]);
+        assert_eq!([ClusterVersion::V2, ClusterVersion::V3].map(execution_started).map(id), [first, second]);
+        for (version, mark) in [(ClusterVersion::V3, 0x5245_5632), (ClusterVersion::V4, 0x5245_5633)] {
+            assert!(matches!(execution_started(version), Event::ExecutionStarted { seed } if seed[1] >> 32 == mark));
+        }
     }
 
     /// Fails if the name of a map run or the form of its update changes, since journals have both.

@@ -57,6 +57,8 @@ mod waiting_parents;
 mod wf;
 
 pub use child::ChildWorkflow;
+#[doc(hidden)]
+pub use client::ClaimedTask;
 pub use client::{
     BulkAction, BulkOutcome, DeployError, Deployed, ForkError, NewInstance, OperateError, StartDeployedError,
     StartError, Started, TakenTask, Workflows, WorkflowsError, partition_of,

@@ -6,6 +6,7 @@
 
 mod agent;
 mod endpoint;
+mod instance;
 mod ledger;
 mod limit;
 mod limiter;
@@ -13,6 +14,7 @@ mod table;
 
 pub(crate) use self::agent::LimitAgent;
 pub(crate) use self::endpoint::{LimitedEndpoints, RequestContext};
+pub(crate) use self::instance::InstancePermit;
 pub use self::limit::{Limit, LimitRules, Limits};
 pub(crate) use self::limit::{Subject, Turn};
 pub use self::table::EndpointLoad;

@@ -1,18 +1,24 @@
 //! Counts the instances that don't use up the limit of running instances.
 
-use std::sync::Arc;
+use std::future::poll_fn;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+use std::task::Poll;
 
 use tokio::sync::Notify;
 
 use crate::limits::WAITING_PARENTS_MAX;
+use crate::permits::InstancePermit;
 
 /// Counts instances that only wait for workflows that they started. They don't count towards the limit of running
-/// instances. Otherwise the workflows that they wait for might never start.
+/// instances, nor towards the `concurrency` of their definition. Otherwise the workflows that they wait for might never
+/// start.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WaitingParents {
     count: Arc<AtomicUsize>,
     changed: Arc<Notify>,
+    /// The permit of the instance that has this clone. Weak, since a parked run must not keep it.
+    permit: Weak<InstancePermit>,
 }
 
 /// Counts an instance as waiting until it is dropped.
@@ -22,10 +28,23 @@ pub(crate) struct WaitingParentGuard(WaitingParents);
 impl WaitingParents {
     /// Makes a count that notifies `changed` of each change.
     pub(crate) fn new(changed: Arc<Notify>) -> Self {
-        Self { count: Arc::default(), changed }
+        Self { count: Arc::default(), changed, permit: Weak::new() }
+    }
+
+    /// Returns a clone for the instance that has `permit`.
+    pub(crate) fn for_instance(&self, permit: &Arc<InstancePermit>) -> Self {
+        Self { permit: Arc::downgrade(permit), ..self.clone() }
+    }
+
+    /// Waits until an instance that has stopped waiting for its children may work again.
+    pub(crate) async fn regain_permit(&self) {
+        poll_fn(|cx| self.permit.upgrade().map_or(Poll::Ready(()), |permit| permit.poll_ready(cx))).await;
     }
 
     pub(crate) fn begin(&self) -> WaitingParentGuard {
+        if let Some(permit) = self.permit.upgrade() {
+            permit.release();
+        }
         self.count.fetch_add(1, Ordering::Relaxed);
         self.changed.notify_one();
         WaitingParentGuard(self.clone())
@@ -39,6 +58,9 @@ impl WaitingParents {
 
 impl Drop for WaitingParentGuard {
     fn drop(&mut self) {
+        if let Some(permit) = self.0.permit.upgrade() {
+            permit.request();
+        }
         self.0.count.fetch_sub(1, Ordering::Relaxed);
         self.0.changed.notify_one();
     }

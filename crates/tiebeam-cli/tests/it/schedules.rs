@@ -161,7 +161,7 @@ fn run_of_a_schedule_says_that_it_waits_for_a_limit() {
     cluster.apply("name = 'often'\nevery = '1s'\nworkflow = 'report'", 0, "");
     cluster.until_printed(&["schedule", "show", "often"], "running, waits for limit");
     cluster.edge.run_ok(&["workflow", "cancel", &begun]);
-    cluster.until_printed(&["schedule", "show", "begun"], "running, waits for limit, to be cancelled");
+    cluster.until_printed(&["workflow", "show", &begun, "--output", "json"], r#""status":"cancelled""#);
 }
 
 #[test]

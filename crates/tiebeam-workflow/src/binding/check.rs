@@ -56,6 +56,13 @@ pub fn unserved(target: &BindingTarget, task: &TaskName, parameters: &[&str]) ->
     Some(format!("{task} is bound to {target}, which has no parameter {unknown}; {hint}"))
 }
 
+/// Returns why the `key` of a binding doesn't fit a table whose key has these attributes, if that is so.
+#[must_use]
+pub fn incomplete_key(key: &str, attributes: &[&str]) -> Option<String> {
+    let missing = attributes.iter().find(|name| !key.contains(&format!("{{Key.{name}}}")))?;
+    Some(format!("the key of the binding lacks {{Key.{missing}}}, so different items would be one"))
+}
+
 /// Returns the name in `arn:aws:events:REGION:ACCOUNT:connection/NAME/ID`. Any other text is a name itself.
 #[must_use]
 pub fn connection_name(arn: &str) -> &str {
@@ -106,8 +113,12 @@ fn task_problem(site: &TaskSite<'_>, bindings: &Bindings) -> Option<String> {
     }
     let parameters = site.parameters.map(Template::field_names).unwrap_or_default();
     let problem = |target: &BindingTarget| {
-        let is_key = matches!(target, BindingTarget::Key(_));
-        unserved(target, &task, &parameters).or_else(|| expression_problem(site.parameters.filter(|_| is_key)?))
+        unserved(target, &task, &parameters).or_else(|| {
+            let BindingTarget::Key(key) = target else { return None };
+            let parameters = site.parameters?;
+            // Only this task would fail when it runs, after a `putItem` may have replaced other items.
+            expression_problem(parameters).or_else(|| incomplete_key(key, &parameters.part("Key")?.field_names()))
+        })
     };
     // A name that only the running task knows may match any binding of the action.
     let found = match is_computed {
@@ -234,5 +245,13 @@ mod tests {
         };
         let qualifiers = [r#""Qualifier":"prod""#, r#""Qualifier.$":"$.stage""#, r#""Qualifier":"dev""#];
         assert_eq!(qualifiers.map(deploys_with), [true, true, false]);
+    }
+
+    #[test]
+    fn binding_without_the_sort_key_is_refused_before_anything_runs() {
+        let parameters = r#"{"TableName":"t","Key":{"user":{"S.$":"$.user"},"date.$":"$.date"}}"#;
+        let deploys_to =
+            |key| deploys("dynamodb:getItem", parameters, &format!(r#"{{"dynamodb":{{"to":{{"key":"{key}"}}}}}}"#));
+        assert_eq!(["t/{Key.user}/{Key.date}", "t/{Key.user}"].map(deploys_to), [true, false]);
     }
 }

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-use super::{OperateError, Workflows, WorkflowsError, partition_of};
+use super::{OperateError, Workflows, WorkflowsError, partition_of, unexpected};
 use crate::event::{Event, effective};
 use crate::failure::Failure;
 use crate::history::{self, HistoryError};
 use crate::limits::{ERROR_BYTES_MAX, REASON_BYTES_MAX};
-use crate::query::{InstanceDetails, Status};
+use crate::query::{Answer, InstanceDetails, InstanceView, Query, Status};
 
 /// How long [`Workflows::stop`] waits for the end of the instance.
 const STOP_WAIT: Duration = Duration::from_secs(5);
@@ -68,7 +68,7 @@ impl Workflows {
     /// Returns the error and the cause with which an instance ended, or `None` if it completed or hasn't finished.
     ///
     /// Both are exact while the history of the instance is kept. After that, and for code, they are the parts of
-    /// [`InstanceView::error`](crate::InstanceView::error) before and after its first colon.
+    /// [`InstanceView::error`] before and after its first colon.
     ///
     /// # Errors
     /// [`WorkflowsError`]
@@ -93,6 +93,20 @@ impl Workflows {
             }
             Ok(Some(Failure::from_text(&view.error)))
         })
+    }
+
+    /// Returns when the last event of an instance was recorded, in milliseconds since 1970.
+    ///
+    /// # Errors
+    /// [`WorkflowsError`]
+    #[doc(hidden)]
+    pub async fn last_event_ms(&self, instance: &InstanceView) -> Result<Option<i64>, WorkflowsError> {
+        let partition = partition_of(&instance.id);
+        let query = Query::History { id: instance.id.clone(), from: instance.position.saturating_sub(1), limit: 1 };
+        match self.query_partition(partition, &query).await? {
+            Answer::History(events) => Ok(events.last().map(|recorded| recorded.at_ms)),
+            other => Err(unexpected(partition, &other)),
+        }
     }
 
     /// Returns the reason of a cancelled instance. Its status has only the beginning of a long one.

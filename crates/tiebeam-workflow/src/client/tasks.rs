@@ -1,12 +1,17 @@
 //! Takes tasks of activities for workers, and reports the progress and the outcome of tasks.
 
+mod claim;
+
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use tokio::sync::watch;
 
+pub use self::claim::ClaimedTask;
+use self::claim::claim;
 use super::operate::reply_error;
 use super::{OperateError, Workflows, WorkflowsError, partition_of, unexpected};
 use crate::command::{Command, Message, Reply, TaskReport};
@@ -37,6 +42,7 @@ impl Workflows {
     /// task, and returns `None` if there was none.
     ///
     /// A task is taken once. If its worker dies, the definition's `TimeoutSeconds` or `HeartbeatSeconds` end it.
+    /// If this call is dropped or fails after it has taken a task, the task is offered again.
     ///
     /// # Errors
     /// [`OperateError::Refused`] if the worker's name is too long; [`OperateError::Workflows`] if no partition
@@ -48,6 +54,28 @@ impl Workflows {
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Option<TakenTask>, OperateError>> {
         Box::pin(async move {
+            let (_never_stops, stopping) = watch::channel(false);
+            let claimed = self.claim_task(activity, worker, timeout, stopping).await?;
+            Ok(claimed.map(ClaimedTask::confirm))
+        })
+    }
+
+    /// As [`Workflows::take_task`], for a server that has yet to send the task to its worker.
+    ///
+    /// Returns `None` once `stopping` is true. A clone of that receiver lives until the task is confirmed or released, so
+    /// that the server can wait for it.
+    ///
+    /// # Errors
+    /// As [`Workflows::take_task`].
+    #[doc(hidden)]
+    pub fn claim_task<'a>(
+        &'a self,
+        activity: &'a str,
+        worker: &'a str,
+        timeout: Duration,
+        mut stopping: watch::Receiver<bool>,
+    ) -> BoxFuture<'a, Result<Option<ClaimedTask>, OperateError>> {
+        Box::pin(async move {
             tiebeam_world::consume_budget().await;
             let start = tiebeam_world::now();
             loop {
@@ -55,25 +83,26 @@ impl Workflows {
                 if left.is_zero() {
                     return Ok(None);
                 }
-                let mut open = self.open_tasks(activity, None).await?;
-                if open.is_empty() {
-                    open = self.open_tasks(activity, Some(left)).await?;
-                }
+                let mut open = tokio::select! {
+                    biased;
+                    _ = stopping.wait_for(|is_stopping| *is_stopping) => return Ok(None),
+                    open = self.wait_for_open_tasks(activity, left) => open?,
+                };
                 // Choose a random task, so that concurrent workers don't all try to take the same one.
                 for _ in 0..open.len().min(ATTEMPTS_MAX) {
                     let at = usize::try_from(tiebeam_world::random() % open.len() as u64).unwrap_or(0);
-                    let OpenTask { id, task, token, input } = open.swap_remove(at);
-                    let message = Message::TakeTask { task, worker: worker.to_owned() };
-                    let command = Command::Send { id: id.clone(), message_id: tiebeam_world::random(), message };
-                    match self.propose(partition_of(&id), &command).await? {
-                        Reply::Sent => return Ok(Some(TakenTask { token, input })),
-                        Reply::NoTask | Reply::Ended { .. } | Reply::Unknown => {}
-                        other => return Err(reply_error(&id, "worked on", other)),
+                    if let Some(claimed) = claim(self, open.swap_remove(at), worker, stopping.clone()).await? {
+                        return Ok(Some(claimed));
                     }
                 }
                 tiebeam_world::sleep(CONTENTION_DELAY).await;
             }
         })
+    }
+
+    async fn wait_for_open_tasks(&self, activity: &str, timeout: Duration) -> Result<Vec<OpenTask>, WorkflowsError> {
+        let open = self.open_tasks(activity, None).await?;
+        if open.is_empty() { self.open_tasks(activity, Some(timeout)).await } else { Ok(open) }
     }
 
     /// Returns the oldest tasks of the partitions that answer quickly. With `wait`, returns those of the first partition

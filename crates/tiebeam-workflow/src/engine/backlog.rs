@@ -19,6 +19,9 @@ const BUSY_FACTOR: usize = 4;
 /// In a busy partition, a definition may run its usual number of instances divided by this.
 const BUSY_DIVISOR: usize = 16;
 
+/// How many cancelled instances of one definition a partition runs beyond all limits. Further ones wait for these.
+const OUT_OF_TURN_MAX: usize = 16;
+
 pub(super) struct Backlog {
     queues: BTreeMap<QueueKey, Queue>,
     running_max: usize,
@@ -34,6 +37,10 @@ pub(super) struct Queue {
     queued: [BTreeSet<u64>; 2],
     /// Instances that need newer code than any node has.
     ahead_of_code: BTreeSet<u64>,
+    /// Cancelled instances that have to run in order to end. They also keep their place in `queued`.
+    cancelled: BTreeSet<u64>,
+    /// Those of them that run.
+    out_of_turn: BTreeSet<u64>,
     running: usize,
     /// Whether no node has the code. The search is repeated only after the hosts have changed.
     pub(super) lacks_code: bool,
@@ -82,8 +89,38 @@ impl Backlog {
         Some(queue_number)
     }
 
-    pub(super) fn release(&mut self, key: &QueueKey) {
-        self.queue(key).running -= 1;
+    /// Lets a queued instance that was cancelled run out of turn.
+    pub(super) fn mark_cancelled(&mut self, queue_number: u64) {
+        for queue in self.queues.values_mut() {
+            if queue.queued[Turn::Resume as usize].contains(&queue_number) {
+                queue.cancelled.insert(queue_number);
+            }
+        }
+    }
+
+    /// Takes a cancelled instance whatever the limits are. It counts as running until [`Backlog::release`].
+    pub(super) fn pop_cancelled(&mut self) -> Option<(QueueKey, u64)> {
+        for (key, queue) in &mut self.queues {
+            if queue.lacks_code || queue.out_of_turn.len() >= OUT_OF_TURN_MAX {
+                continue;
+            }
+            while let Some(queue_number) = queue.cancelled.pop_first() {
+                // It may have had its turn meanwhile.
+                if queue.queued[Turn::Resume as usize].remove(&queue_number) {
+                    queue.out_of_turn.insert(queue_number);
+                    queue.running += 1;
+                    self.running += 1;
+                    return Some((key.clone(), queue_number));
+                }
+            }
+        }
+        None
+    }
+
+    pub(super) fn release(&mut self, key: &QueueKey, queue_number: u64) {
+        let queue = self.queue(key);
+        queue.out_of_turn.remove(&queue_number);
+        queue.running -= 1;
         self.running -= 1;
     }
 

@@ -163,7 +163,8 @@ fn interrupted() -> Exit {
 impl Runner {
     /// Restores the execution from its journal, unless it was parked.
     async fn load(args: InstanceArgs, source: String) -> Result<Self, Halt> {
-        let (position, is_upgraded) = (position(&args), (args.version)() >= ClusterVersion::V3);
+        let position = position(&args);
+        let version = (args.version)();
         let InstanceArgs { id, term, node, load, inbox, registry, proposer, waiting, clock, is_reload, parked, .. } =
             args;
         // Any event but its end could lead into the work again at which the last run was interrupted or got stuck.
@@ -208,7 +209,7 @@ impl Runner {
             runner.interpret(recorded.at_ms, &recorded.event, |_| false).await?;
         }
         runner.inherit_children();
-        runner.must_warn = is_upgraded && !runner.execution.is_half_full();
+        runner.must_warn = version >= ClusterVersion::V3 && !runner.execution.is_half_full();
         if ends_first {
             runner.cancel_or_time_out(deadline_ms).await?;
             if runner.unwritten.last().is_some_and(Event::is_end) {
@@ -216,7 +217,7 @@ impl Runner {
             }
         }
         if !runner.execution.has_started() {
-            runner.apply_event(0, execution_started(is_upgraded)).await?;
+            runner.apply_event(0, execution_started(version)).await?;
         }
         let restarted = runner.calls().count();
         if restarted > 0 && runner.unwritten.is_empty() {
@@ -256,7 +257,7 @@ impl Runner {
                 }
                 self.pacer.renew();
             }
-            self.reconcile_tasks();
+            self.reconcile_tasks().await;
             match self.wait().await {
                 Ok(()) => {}
                 Err(Halt::Stuck(reason)) => self.set_stuck(reason),

@@ -14,7 +14,7 @@ use crate::partition::{Inbox, LoadedInstance};
 use crate::proposer::Proposer;
 use crate::registry::Registry;
 use crate::waiting_parents::WaitingParents;
-use crate::wf::{Code, Exit, Run, VersionSource};
+use crate::wf::{Code, Exit, Run, VersionSource, Write};
 
 pub(super) struct InstanceArgs {
     pub(super) id: String,
@@ -103,11 +103,11 @@ pub(super) async fn run(mut args: Box<InstanceArgs>) -> Exit {
     if let Some(source) = args.load.source.take() {
         return Box::pin(execution::run(*args, source)).await;
     }
-    let recorder = args.recorder();
+    let write = write_with_permit(args.recorder(), args.waiting.clone());
     let (inbox, parking) = (args.inbox.clone(), args.parking.take());
     let (clock, mismatch) = (args.clock.clone(), Arc::clone(&args.mismatch));
     let mut code = args.into_code();
-    let exit = run_code(&mut code, inbox, Box::new(move |record| recorder.write(record))).await;
+    let exit = run_code(&mut code, inbox, write).await;
     if let Exit::MustReload(why) = &exit {
         mismatch.run_stopped(why);
     } else if let Some((parking, position)) = parking.zip(code.paused_at()) {
@@ -115,4 +115,18 @@ pub(super) async fn run(mut args: Box<InstanceArgs>) -> Exit {
     }
     // A declined run is no crash. The supervisor learns of it from `mismatch`.
     if mismatch.is_declined() { Exit::Ended } else { exit }
+}
+
+/// A step begins only after the outcomes before it are recorded. So holding back the outcome of a child makes its parent
+/// wait for the permit.
+fn write_with_permit(recorder: Recorder, waiting: WaitingParents) -> Write {
+    let recorder = Arc::new(recorder);
+    Box::new(move |record| {
+        let recorder = Arc::clone(&recorder);
+        let waiting = waiting.clone();
+        Box::pin(async move {
+            waiting.regain_permit().await;
+            recorder.write(record).await
+        })
+    })
 }

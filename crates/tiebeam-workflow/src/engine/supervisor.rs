@@ -13,7 +13,7 @@ use tiebeam_resilience::Backoff;
 use tokio::sync::{Notify, watch};
 
 use self::launch::HostsChanged;
-use self::sweep::Sweep;
+use self::sweep::{Sweep, cancel_request};
 use super::Shared;
 use super::backlog::Backlog;
 use super::parked::{PARTITION_BYTES_MAX, ParkedRuns};
@@ -23,7 +23,7 @@ use super::unreadable::UnreadableValues;
 use crate::command::Command;
 use crate::limits::BATCH_COMMANDS_MAX;
 use crate::partition::{Inbox, Partition};
-use crate::permits::{Permit, Turn};
+use crate::permits::{InstancePermit, Turn};
 use crate::proposer::Proposer;
 use crate::replica::Replica;
 use crate::timer::{UNVERIFIED_PAUSE, time_between};
@@ -81,12 +81,19 @@ struct Slot {
     queue_number: u64,
     key: QueueKey,
     turn: Turn,
-    _permit: Permit,
+    permit: Arc<InstancePermit>,
     /// How often the instance was loaded again in succession.
     reloads: u32,
     /// The hosts whose code doesn't fit its journal.
     unfit: Vec<Pid>,
     unreadable: UnreadableValues,
+}
+
+impl Slot {
+    fn new(queue_number: u64, key: QueueKey, turn: Turn, permit: InstancePermit) -> Self {
+        let permit = Arc::new(permit);
+        Self { queue_number, key, turn, permit, reloads: 0, unfit: Vec::new(), unreadable: UnreadableValues::default() }
+    }
 }
 
 /// A running instance, and the channel on which it receives its inbox.
@@ -200,7 +207,7 @@ impl<R: Replica> InstanceSupervisor<R> {
         let (known, running) = (self.messages, &self.running);
         self.messages = self.shared.replica.read(|partition| {
             let changed = running.values().filter(|_| partition.messages_received() != known);
-            for Running { id, inbox, .. } in changed {
+            for Running { id, inbox, slot, .. } in changed {
                 let Some(now) = partition.inbox(id) else { continue };
                 inbox.send_if_modified(|before| {
                     let is_new = now.last_number() > before.last_number();
@@ -209,6 +216,9 @@ impl<R: Replica> InstanceSupervisor<R> {
                     }
                     is_new
                 });
+                if cancel_request(&now).is_some() {
+                    slot.permit.waive();
+                }
             }
             partition.messages_received()
         });
@@ -295,7 +305,7 @@ impl<R: Replica> InstanceSupervisor<R> {
             tracing::info!(instance = id, node = %host.node, "code of a node doesn't fit the journal, trying others");
             slot.unfit.push(host);
         } else if *reason == ExitReason::Normal {
-            self.backlog.release(&slot.key);
+            self.backlog.release(&slot.key, slot.queue_number);
             drop(slot);
             return self.start_queued(ctx).await;
         }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, ready};
 
+use futures::FutureExt;
 use tiebeam_world::lock;
 use tokio::sync::{Notify, oneshot};
 
@@ -214,11 +216,22 @@ impl Permit {
 
     /// Waits until the permit is granted.
     pub(crate) async fn granted(mut self) -> Self {
-        if let Some(granted) = self.granted.take() {
-            // The sender is dropped only after it has sent, or with this permit.
-            let _ = granted.await;
-        }
+        std::future::poll_fn(|cx| self.poll_granted(cx)).await;
         self
+    }
+
+    pub(super) fn poll_granted(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if let Some(granted) = &mut self.granted {
+            // The sender is dropped only after it has sent, or with this permit.
+            let _ = ready!(granted.poll_unpin(cx));
+            self.granted = None;
+        }
+        Poll::Ready(())
+    }
+
+    /// Returns where to ask for another permit like this one, and for what.
+    pub(super) fn origin(&self) -> (Permits, Subject) {
+        (self.permits.clone(), self.subject.clone())
     }
 }
 

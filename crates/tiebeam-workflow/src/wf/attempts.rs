@@ -10,9 +10,20 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// Counts an attempt as in progress until it is dropped.
 struct InProgress<'a>(&'a Run);
 
+impl<'a> InProgress<'a> {
+    fn begin(run: &'a Run) -> Self {
+        let mut state = run.state();
+        state.attempts_in_progress += 1;
+        run.update_waiting(&mut state);
+        Self(run)
+    }
+}
+
 impl Drop for InProgress<'_> {
     fn drop(&mut self) {
-        self.0.state().attempts_in_progress -= 1;
+        let mut state = self.0.state();
+        state.attempts_in_progress -= 1;
+        self.0.update_waiting(&mut state);
     }
 }
 
@@ -22,8 +33,7 @@ impl Run {
         if self.state().is_finishing {
             return std::future::pending().await;
         }
-        self.state().attempts_in_progress += 1;
-        let _in_progress = InProgress(self);
+        let _in_progress = InProgress::begin(self);
         attempt().await
     }
 

@@ -70,9 +70,7 @@ impl Drop for WaitingForChild<'_> {
     fn drop(&mut self) {
         let mut state = self.0.state();
         state.awaited_children -= 1;
-        if state.awaited_children == 0 {
-            state.waiting_guard = None;
-        }
+        self.0.update_waiting(&mut state);
     }
 }
 
@@ -160,8 +158,17 @@ impl Run {
     pub(super) fn begin_waiting_for_child(&self) -> WaitingForChild<'_> {
         let mut state = self.state();
         state.awaited_children += 1;
-        state.waiting_guard.get_or_insert_with(|| lock(&self.waiting).begin());
+        self.update_waiting(&mut state);
         WaitingForChild(self)
+    }
+
+    /// Counts the instance as a waiting parent while all its attempts in progress are those of children.
+    pub(super) fn update_waiting(&self, state: &mut State) {
+        if state.awaited_children > 0 && state.attempts_in_progress <= state.awaited_children {
+            state.waiting_guard.get_or_insert_with(|| lock(&self.waiting).begin());
+        } else {
+            state.waiting_guard = None;
+        }
     }
 
     pub(crate) fn id(&self) -> &str {

@@ -166,3 +166,31 @@ async fn resource_that_is_a_function_of_cloudformation_needs_its_value() {
     let stored = kit.workflows().definition("a", None).await.unwrap().unwrap().source;
     assert!(stored.contains(r#""Resource":"signal:packed""#), "{stored}");
 }
+
+/// Fails if a task stays with a worker that never got it, or if its timeout runs on while it waits for the next one.
+#[tokio::test(start_paused = true)]
+async fn task_is_offered_again_wherever_its_claim_is_dropped() {
+    let mut kit = TestKit::start(Registry::new()).await;
+    let workflows = kit.workflows().clone();
+    let task = "{Type: Task, Resource: 'arn:aws:states:local:0:activity:pack', TimeoutSeconds: 60, End: true}";
+    workflows.deploy("packing", &format!("StartAt: Pack\nStates: {{Pack: {task}}}")).await.unwrap();
+    workflows.start_deployed("box", "packing", None, "7").await.unwrap();
+    let (_server, stopping) = tokio::sync::watch::channel(false);
+    let mut is_claimed = false;
+    for polls in 1..100 {
+        kit.skip(Duration::from_secs(61)).await;
+        let mut claim = workflows.claim_task("pack", "gone", DAY, stopping.clone()).fuse();
+        for _ in 0..polls {
+            is_claimed |= matches!((&mut claim).now_or_never(), Some(Ok(Some(_))));
+            tokio::task::yield_now().await;
+        }
+        if is_claimed {
+            break;
+        }
+    }
+    assert!(is_claimed);
+    kit.restart().await;
+    assert_eq!(workflows.take_task("pack", "silent", DAY).await.unwrap().unwrap().input, "7");
+    assert_eq!(workflows.take_task("pack", "third", Duration::from_secs(61)).await.unwrap(), None);
+    assert_eq!(workflows.status("box").await.unwrap().unwrap().error, "States.Timeout");
+}

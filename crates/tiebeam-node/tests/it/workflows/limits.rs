@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::json;
-use tiebeam_node::workflow::{Retry, Wf};
+use tiebeam_node::workflow::{ChildWorkflow, Retry, Wf};
 use tiebeam_node::{WorkflowApp, world};
 
 use super::cluster::{Cluster, until};
@@ -112,4 +112,51 @@ async fn rate_holds_back_starts_but_not_instances_that_wake_and_bad_limits_are_r
     until("the others wait", async || cluster.metric(waiting) == 7).await;
     cluster.set("workflows/limits/order", json!({})).await;
     assert_eq!(cluster.finished().await.completed, 10);
+}
+
+/// Returns code that runs itself as a child once, and then works.
+fn recursive(name: &'static str, overlap: &Arc<Overlap>) -> WorkflowApp {
+    let overlap = Arc::clone(overlap);
+    WorkflowApp::new(name, move |_, wf: Wf, input: Bytes| {
+        let overlap = Arc::clone(&overlap);
+        async move {
+            if input.is_empty() {
+                wf.child("inner", ChildWorkflow::registered(name, "leaf")).await?;
+            }
+            let work = async |_| {
+                overlap.work().await;
+                Ok(Bytes::new())
+            };
+            wf.run("work", Retry::default(), work).await
+        }
+    })
+}
+
+/// Fails if parents keep their places while they wait, or go on without one afterwards.
+#[tokio::test]
+async fn workflows_that_start_themselves_end_within_a_limit_of_1() {
+    let overlaps: [Arc<Overlap>; 3] = Default::default();
+    let mut cluster = Cluster::start(1, 1).await;
+    cluster.stop_node("core-1").await;
+    cluster.start_node("core-1", vec![recursive("near", &overlaps[0])]).await;
+    cluster.start_node("edge-1", vec![recursive("far", &overlaps[1])]).await;
+    cluster.set("workflows/limits", json!({ "concurrency": 1 })).await;
+    let states = json!({
+        "Depth": { "Type": "Choice", "Default": "Inner", "Choices": [{ "Variable": "$.leaf", "IsPresent": true, "Next": "Work" }] },
+        "Inner": { "Type": "Task", "Resource": "arn:aws:states:::states:startExecution.sync:2", "Next": "Work",
+            "Parameters": { "StateMachineArn": "tree", "Input": { "leaf": true } } },
+        "Work": { "Type": "Task", "Resource": format!("http://127.0.0.1:{}/", serve(&overlaps[2], 12)),
+            "Parameters": {}, "End": true },
+    });
+    cluster.workflows().deploy("tree", &json!({ "StartAt": "Depth", "States": states }).to_string()).await.unwrap();
+    for n in 0..6 {
+        cluster.workflows().start_deployed(&format!("tree-{n}"), "tree", None, "{}").await.unwrap();
+    }
+    for name in ["near", "far"] {
+        cluster.until_offered(name, 1).await;
+        assert_eq!(cluster.workflows().missing_code(name), None);
+        cluster.start_instances(name, 6).await;
+    }
+    assert_eq!(cluster.finished().await.completed, 36);
+    assert_eq!(overlaps.map(|overlap| *overlap.peak.lock().unwrap()), [1, 1, 1]);
 }

@@ -39,12 +39,18 @@ impl Runner {
     }
 
     /// Starts the tasks that the execution waits for, and stops those that it no longer needs.
-    pub(super) fn reconcile_tasks(&mut self) {
+    pub(super) async fn reconcile_tasks(&mut self) {
         // Update this before a child is started, because the child may have to run in place of this instance.
-        let only_waits = self.calls().next().is_some() && self.calls().all(|(_, task)| Child::of(task).is_some());
+        let awaits_child = |task: &TaskRequest| matches!(Child::of(task), Some(Ok(child)) if child.is_awaited());
+        let only_waits = self.calls().next().is_some() && self.calls().all(|(_, task)| awaits_child(task));
         self.waiting_guard = only_waits.then(|| self.waiting_guard.take().unwrap_or_else(|| self.waiting.begin()));
         let tasks = self.execution.tasks();
         self.running.retain(|task, _| tasks.contains_key(task));
+        self.waiting.regain_permit().await;
+        if self.cancel_request().is_some() {
+            // It has arrived meanwhile, and is handled next.
+            return;
+        }
         let new = self.calls().filter(|(id, _)| !self.running.contains_key(*id));
         let started: Vec<_> = new.map(|(id, request)| (*id, self.start(request))).collect();
         self.running.extend(started);

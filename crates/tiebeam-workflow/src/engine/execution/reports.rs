@@ -13,7 +13,7 @@ use crate::command::{Message, TaskReport};
 use crate::event::Event;
 use crate::execution::parse;
 use crate::partition::Received;
-use crate::task::activity_name;
+use crate::task::{TASK_NOT_SENT, activity_name};
 
 /// How the engine treats a message about a task.
 enum ReportAction {
@@ -124,6 +124,10 @@ impl Runner {
                     match report {
                         TaskReport::Alive => Event::TaskHeartbeat { task: number, at_ms: *at_ms },
                         TaskReport::Succeeded { output } => self.reported_success(TaskId(number), output),
+                        // The execution still needs the task, so it is offered again like a new one.
+                        TaskReport::Failed { error, .. } if error == TASK_NOT_SENT => {
+                            Event::TaskDropped { task: number }
+                        }
                         TaskReport::Failed { error, cause } => {
                             Event::TaskFailed { task: number, error: error.clone(), cause: cause.clone() }
                         }

@@ -1,6 +1,7 @@
 //! One instance that runs on a host.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tiebeam_actor::{Actor, Addr, Ctx, ExitReason, Handler, Info, MessageTable};
@@ -69,11 +70,13 @@ impl Actor for HostedInstance {
                 run.finish_attempts().await;
                 Exit::MustReload("its node stops".to_owned())
             };
+            let waits =
+                Arc::new(WaitReporter { relay: relay.clone(), parents, has_reported_wait: AtomicBool::new(false) });
             let exit = tokio::select! {
                 biased;
                 exit = handed_back => exit,
-                exit = run_code(&mut code, messages, write_through(relay.clone())) => exit,
-                exit = report_waits(&relay, &parents, &parents_changed) => exit,
+                exit = run_code(&mut code, messages, write_through(relay.clone(), Arc::clone(&waits))) => exit,
+                exit = waits.report_changes(&parents_changed) => exit,
             };
             if let (Exit::Ended, Some((parking, position))) = (&exit, parking.zip(code.paused_at())) {
                 parking.park(Parked::Code(code), position, &clock);
@@ -107,20 +110,39 @@ impl Handler<InboxChanged> for HostedInstance {
     }
 }
 
-fn write_through(relay: Addr<Relay>) -> Write {
+fn write_through(relay: Addr<Relay>, waits: Arc<WaitReporter>) -> Write {
     Box::new(move |Record { position, events, received, sleep }| {
         let relay = relay.clone();
+        let waits = Arc::clone(&waits);
         Box::pin(async move {
+            // The relay holds back the record of a parent that continues, until it has its permit again.
+            waits.report().await;
             let written = relay.call(WriteRecord { position, events, received, sleep }).timeout(WRITE_TIMEOUT).await;
             written.unwrap_or_else(|error| Err(error.to_string())).map_err(OutcomeUnknown)
         })
     })
 }
 
-/// Tells the relay whether the code waits for children. Never returns.
-async fn report_waits(relay: &Addr<Relay>, parents: &WaitingParents, changed: &Notify) -> Exit {
-    loop {
-        changed.notified().await;
-        relay.cast(if parents.extra_instances() > 0 { Progress::WaitsForChildren } else { Progress::Continues }).await;
+/// Tells the relay whether the code waits for children.
+struct WaitReporter {
+    relay: Addr<Relay>,
+    parents: WaitingParents,
+    has_reported_wait: AtomicBool,
+}
+
+impl WaitReporter {
+    async fn report(&self) {
+        let waits = self.parents.extra_instances() > 0;
+        if self.has_reported_wait.swap(waits, Ordering::Relaxed) != waits {
+            self.relay.cast(if waits { Progress::WaitsForChildren } else { Progress::Continues }).await;
+        }
+    }
+
+    /// Never returns.
+    async fn report_changes(&self, changed: &Notify) -> Exit {
+        loop {
+            changed.notified().await;
+            self.report().await;
+        }
     }
 }

@@ -101,6 +101,7 @@ impl Handler<WriteRecord> for Relay {
     /// Waits for the outcome, so that no record is in flight when the loss of the host leads to the next run.
     async fn handle(&mut self, record: WriteRecord, _: &mut Ctx<Self>) -> Self::Reply {
         let WriteRecord { position, events, received, sleep } = record;
+        self.parents.regain_permit().await;
         let reply = self.recorder.write(Record { position, events, received, sleep }).await;
         if let (Ok(Reply::Recorded { position }), Some(_)) = (&reply, sleep)
             && let Some(parking) = self.parking.take()
@@ -116,7 +117,9 @@ impl Handler<Progress> for Relay {
 
     async fn handle(&mut self, progress: Progress, ctx: &mut Ctx<Self>) {
         match progress {
-            Progress::WaitsForChildren => self.waiting_guard = Some(self.parents.begin()),
+            Progress::WaitsForChildren => {
+                self.waiting_guard.get_or_insert_with(|| self.parents.begin());
+            }
             Progress::Continues => self.waiting_guard = None,
             Progress::Ended => ctx.stop(ExitReason::Normal),
             Progress::MustReload(why) => {

@@ -10,9 +10,8 @@ use crate::engine::instance::{InstanceActor, InstanceArgs};
 use crate::engine::parked::{Parked, ParkedRun};
 use crate::engine::recorder::Mismatch;
 use crate::engine::remote::{CodeHost, Relay};
-use crate::engine::unreadable::UnreadableValues;
 use crate::partition::{LoadedInstance, QueuedInstance};
-use crate::permits::{Permit, Subject, Turn};
+use crate::permits::{InstancePermit, Permit, Subject, Turn};
 use crate::replica::Replica;
 use crate::waiting::QueueKey;
 
@@ -68,6 +67,7 @@ impl<R: Replica> InstanceSupervisor<R> {
     pub(super) async fn start_queued(&mut self, ctx: &mut Ctx<Self>) {
         self.set_alarm(ctx);
         self.read_run_queue();
+        self.start_cancelled(ctx).await;
         while let startable @ [_, ..] = &self.backlog.startable()[..] {
             for (key, turn) in startable.iter().cloned() {
                 self.request_permit(key, turn, ctx).await;
@@ -122,9 +122,7 @@ impl<R: Replica> InstanceSupervisor<R> {
 
     async fn start_next(&mut self, key: QueueKey, turn: Turn, permit: Permit, ctx: &Ctx<Self>) {
         if let Some(queue_number) = self.backlog.pop(&key, turn) {
-            let unreadable = UnreadableValues::default();
-            let slot = Slot { queue_number, key, turn, _permit: permit, reloads: 0, unfit: Vec::new(), unreadable };
-            self.launch(slot, ctx).await;
+            self.launch(Slot::new(queue_number, key, turn, InstancePermit::new(permit)), ctx).await;
         }
     }
 
@@ -158,7 +156,7 @@ impl<R: Replica> InstanceSupervisor<R> {
         let fewest = placements.iter().map(unreadable).min();
         placements.retain(|placement| Some(unreadable(placement)) == fewest);
         let Some(Loaded { id, load, parked, size }) = self.load(slot.queue_number, &placements).await else {
-            return self.backlog.release(&slot.key);
+            return self.backlog.release(&slot.key, slot.queue_number);
         };
         let Some(placement) = choose(placements, parked.as_ref()) else { return self.wait_for_code(&slot, &id) };
         let host = placement.id(ctx.pid());
@@ -177,7 +175,7 @@ impl<R: Replica> InstanceSupervisor<R> {
             inbox,
             registry: self.shared.registry.clone(),
             proposer: self.proposer.clone(),
-            waiting: self.backlog.queue(&slot.key).parents.clone(),
+            waiting: self.backlog.queue(&slot.key).parents.for_instance(&slot.permit),
             clock: replica.clock(),
             version: Arc::new(move || replica.cluster_version()),
             is_reload: slot.reloads > 0,
@@ -209,9 +207,10 @@ impl<R: Replica> InstanceSupervisor<R> {
     }
 
     fn wait_for_code(&mut self, slot: &Slot, id: &str) {
-        self.backlog.release(&slot.key);
+        self.backlog.release(&slot.key, slot.queue_number);
         self.sweep.repeat();
         if slot.unfit.is_empty() {
+            self.backlog.queue(&slot.key).lacks_code = true;
             self.backlog.push(&slot.key, slot.turn, slot.queue_number);
         } else {
             tracing::debug!(instance = id, "no node has code that fits the instance's journal");

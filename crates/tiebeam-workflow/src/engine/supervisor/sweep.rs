@@ -7,11 +7,12 @@ use std::time::Duration;
 use tiebeam_actor::{Ctx, Handler};
 use tiebeam_world::lock;
 
-use super::{InstanceSupervisor, SWEEP, queued_id};
+use super::{InstanceSupervisor, SWEEP, Slot, queued_id};
 use crate::command::{Append, Command, Message, Reply};
 use crate::dispatcher::{Backlogs, WaitReason};
 use crate::event::Event;
 use crate::partition::{Inbox, Partition};
+use crate::permits::{InstancePermit, Turn};
 use crate::replica::Replica;
 use crate::waiting::{BacklogView, EngineView};
 
@@ -36,6 +37,14 @@ pub(super) struct Sweep {
 /// Signals that a late record of an earlier run has come before the one that was to end an instance.
 struct NotCancelled {
     queue_number: u64,
+}
+
+/// How a queued instance that was cancelled comes to its end.
+enum Cancellation {
+    /// This record ends it.
+    Record(Append),
+    /// It has to run, since it may have something to undo.
+    Run,
 }
 
 impl Sweep {
@@ -78,6 +87,13 @@ impl<R: Replica> InstanceSupervisor<R> {
         }
     }
 
+    /// Runs the cancelled instances that a sweep has found, without permits.
+    pub(super) async fn start_cancelled(&mut self, ctx: &Ctx<Self>) {
+        while let Some((key, queue_number)) = self.backlog.pop_cancelled() {
+            self.launch(Slot::new(queue_number, key, Turn::Resume, InstancePermit::default()), ctx).await;
+        }
+    }
+
     pub(super) fn sweep(&mut self, ctx: &mut Ctx<Self>) {
         self.sweep.is_scheduled = false;
         self.sweep.publish(self.backlog.counts());
@@ -100,7 +116,12 @@ impl<R: Replica> InstanceSupervisor<R> {
             page.into_iter().filter_map(|number| Some((number, cancellation(partition, number)?))).collect()
         });
         let mut proposals = Vec::new();
-        for (queue_number, append) in cancelled {
+        for (queue_number, cancellation) in cancelled {
+            let Cancellation::Record(append) = cancellation else {
+                self.backlog.mark_cancelled(queue_number);
+                self.recheck.notify_one();
+                continue;
+            };
             self.backlog.remove(queue_number);
             let reply = self.proposer.propose(Command::Append(Append { term, node, at_ms, ..append }));
             let addr = ctx.addr();
@@ -117,8 +138,8 @@ impl<R: Replica> InstanceSupervisor<R> {
     }
 }
 
-/// Returns the record that ends a queued instance, if it was cancelled and needn't run for that.
-fn cancellation(partition: &Partition, queue_number: u64) -> Option<Append> {
+/// Returns how to end a queued instance, if it was cancelled.
+fn cancellation(partition: &Partition, queue_number: u64) -> Option<Cancellation> {
     let id = queued_id(partition, queue_number)?;
     let (number, reason) = cancel_request(&*partition.inbox(&id)?)?;
     let load = partition.load(&id)?;
@@ -126,11 +147,14 @@ fn cancellation(partition: &Partition, queue_number: u64) -> Option<Append> {
     let is_compensable = |event: &Event| matches!(event, Event::StepStarted { compensable: true, .. });
     // Only the interpreter knows what a deployed definition has to undo.
     let must_run = if load.source.is_some() { position > 0 } else { load.journal.events().iter().any(is_compensable) };
+    if must_run {
+        return Some(Cancellation::Run);
+    }
     let (events, received) = (vec![Event::Cancelled { reason }], vec![number]);
-    (!must_run).then_some(Append { id, position, term: 0, node: 0, at_ms: 0, events, received, sleep: None })
+    Some(Cancellation::Record(Append { id, position, term: 0, node: 0, at_ms: 0, events, received, sleep: None }))
 }
 
-fn cancel_request(inbox: &Inbox) -> Option<(u64, String)> {
+pub(super) fn cancel_request(inbox: &Inbox) -> Option<(u64, String)> {
     inbox.messages().iter().find_map(|received| match &received.message {
         Message::Cancel { reason } => Some((received.number, reason.clone())),
         _ => None,

@@ -153,3 +153,36 @@ async fn hanging_requests_are_bounded_and_leave_room_for_other_definitions_at_th
     log.start_definition("other", other, "1");
     log.until(|p| p.status("other") == Some(Status::Completed)).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn cancelled_instances_do_not_wait_for_a_limit_and_compensate_a_few_at_a_time() {
+    let log = MemoryLog::new();
+    let (mut registry, dispatcher) = limited(&Endpoint::default());
+    registry.register("hold", |wf: Wf, _| async move {
+        let undo = |_| async {
+            tiebeam_world::sleep(Duration::from_secs(10)).await;
+            Ok(())
+        };
+        wf.step("hold").compensate(undo).run(|_| ok(())).await?;
+        Ok(wf.signal("go").await)
+    });
+    (0..20).for_each(|n| log.start(&format!("h{n}"), "hold", b""));
+    log.start_definition(
+        "d",
+        r#"{"StartAt":"A","States":{"A":{"Type":"Task","Resource":"signal:go","End":true}}}"#,
+        "",
+    );
+    log.lead(1);
+    let _engine = engine(&log, registry, Config::default()).await;
+    tiebeam_world::sleep(MINUTE).await;
+    let mut limits = Limits::default();
+    limits.definitions.others = Limit::new(Some(0), None);
+    dispatcher.set_limits(limits);
+    (0..20).for_each(|n| log.cancel(&format!("h{n}")));
+    log.cancel("d");
+    tiebeam_world::sleep(Duration::from_secs(5)).await;
+    assert_eq!(log.read(|p| p.status("d")), Some(Status::Cancelled));
+    assert_eq!(backlogs(&dispatcher), [("hold".to_owned(), WaitReason::Limit, 4)]);
+    tiebeam_world::sleep(MINUTE).await;
+    assert_eq!(log.read(Partition::counts).compensated, 20);
+}
