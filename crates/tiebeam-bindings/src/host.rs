@@ -92,7 +92,7 @@ impl BindingHost {
                 requests::call_service(task, &self.gateway, &task.fill(service)?, (&self.credentials, connection)).await
             }
             BindingTarget::Topic(topic) => topics::publish(task, &self.topics, &task.fill(topic)?).await,
-            BindingTarget::Key(key) => keys::run(task, &self.context.kv, &task.fill(key)?).await,
+            BindingTarget::Key(key) => keys::run(task, &self.context, &task.fill(key)?).await,
             #[cfg(feature = "object-store")]
             BindingTarget::Storage(storage) => {
                 let key = self.credentials.access_key(connection).await?;

@@ -4,12 +4,15 @@ mod attributes;
 mod decimal;
 mod expressions;
 
+use serde_json::json;
 use tiebeam_api::RESERVED_PREFIXES;
-use tiebeam_kv::{Compare, Keys, Kv, Op, Txn, TxnReply, VALUE_BYTES_MAX};
+use tiebeam_kv::{Compare, Keys, Op, Txn, TxnReply, VALUE_BYTES_MAX};
 use tiebeam_states::definition::Resource;
 use tiebeam_states::limits::NESTING_MAX;
 use tiebeam_states::value::{Fields, Value};
+use tiebeam_subsystem::{Context, Occurrence};
 use tiebeam_workflow::TaskError;
+use tiebeam_workflow::binding::incomplete_key;
 
 use self::attributes::{normalized, spelled_for_sdk};
 use self::expressions::Expressions;
@@ -47,7 +50,8 @@ fn dynamo_error(task: &BoundTask, name: Option<&str>, cause: String) -> TaskErro
 }
 
 /// Reads or changes an item. `key` still has its placeholders for attributes.
-pub(crate) async fn run(task: &BoundTask, kv: &Kv, key: &str) -> Result<Value, TaskError> {
+pub(crate) async fn run(task: &BoundTask, context: &Context, key: &str) -> Result<Value, TaskError> {
+    let kv = &context.kv;
     let invalid = |cause| dynamo_error(task, None, cause);
     let given = task.parameter(if task.name.action == "putItem" { "Item" } else { "Key" }).and_then(Value::as_object);
     let given = given.ok_or_else(|| invalid("the task needs the object Item or Key".to_owned()))?;
@@ -55,6 +59,7 @@ pub(crate) async fn run(task: &BoundTask, kv: &Kv, key: &str) -> Result<Value, T
     if task.name.action != "putItem" {
         check_complete(key, given).map_err(binding_failed)?;
     }
+    let is_ambiguous = may_mistake_item(task, key);
     let key = fill(key, |name| key_part(given, name)).map_err(invalid)?;
     check_writable(&key).map_err(binding_failed)?;
     loop {
@@ -80,7 +85,14 @@ pub(crate) async fn run(task: &BoundTask, kv: &Kv, key: &str) -> Result<Value, T
         };
         let compare = vec![Compare::changed(&key, pair.map(|pair| pair.revision).unwrap_or_default())];
         match kv.txn(&Txn { compare, ..Txn::of(vec![op]) }).await.map_err(|error| failed(&error))? {
-            TxnReply::Done(_) => return Ok(result(task, "Attributes", returned)),
+            TxnReply::Done(_) => {
+                if is_ambiguous && before.is_some_and(|before| before != *given) {
+                    let table = &task.name.name;
+                    let occurrence = Occurrence::new("cluster.item-replaced", "tables", table).in_series(table);
+                    context.aggregator.add(occurrence, json!({ "task": task.call.key }));
+                }
+                return Ok(result(task, "Attributes", returned));
+            }
             TxnReply::Conflict(_) => {}
             TxnReply::Invalid(reason) => return Err(invalid(reason)),
         }
@@ -89,10 +101,14 @@ pub(crate) async fn run(task: &BoundTask, kv: &Kv, key: &str) -> Result<Value, T
 
 /// Refuses the key of a binding that leaves out a part of an item's key, since other items would share it.
 fn check_complete(key: &str, item_key: &Fields) -> Result<(), String> {
-    match item_key.keys().find(|name| !key.contains(&format!("{{Key.{name}}}"))) {
-        Some(name) => Err(format!("the key of the binding lacks {{Key.{name}}}, so different items would be one")),
-        None => Ok(()),
-    }
+    let attributes: Vec<&str> = item_key.keys().map(|name| &**name).collect();
+    incomplete_key(key, &attributes).map_or(Ok(()), Err)
+}
+
+/// Returns whether a task may take another item for its own. A `putItem` doesn't say which attributes are the table's
+/// key, and a key has at most two, so a binding that names one may lack the sort key.
+fn may_mistake_item(task: &BoundTask, key: &str) -> bool {
+    task.name.action == "putItem" && task.text("ConditionExpression").is_none() && key.matches("{Key.").count() < 2
 }
 
 /// Returns the value of an attribute as one part of a key, so that different items never share a key.

@@ -23,6 +23,7 @@ const CLUSTER_KINDS: &[&str] = &[
     "chaos.actor-killed",
     "chaos.connection-closed",
     "chaos.engine-killed",
+    "cluster.item-replaced",
     "core.added",
     "deployment.applied",
     "deployment.assigned",

@@ -204,6 +204,11 @@ fn items_are_keys_messages_are_records_and_a_function_is_a_service() {
     let get = json!({ "TableName": "seats", "Key": { "id": { "N": "7" } } });
     node.deploy("sdk", &[task("dynamodb:putItem", &put), task("aws-sdk:dynamodb:getItem", &get)]);
     assert_eq!(node.run("sdk:1", &json!({})).unwrap()["Item"], json!({ "id": { "N": "7" }, "free": { "Bool": true } }));
+    let other = json!({ "TableName": "seats", "Item": { "id": { "N": "7" }, "row": { "S": "B" } } });
+    node.deploy("replace", &[task("dynamodb:putItem", &other)]);
+    node.run("replace:1", &json!({})).unwrap();
+    let events = || node.node.tiebeam(&["events", "--kind", "cluster.item-replaced", "--output", "json"]).1;
+    crate::deployments::until(events, |events| events.contains("replace:1/1"));
     node.deploy("drop", &[task("dynamodb:deleteItem", &json!({ "TableName": "seats", "Key": key }))]);
     node.run("drop:1", &json!({})).unwrap();
     node.run("sell:3", &json!({})).unwrap();
