@@ -1,3 +1,5 @@
+use std::sync::{Arc, OnceLock};
+
 use axum::http::HeaderValue;
 use tiebeam_rights::{Action, Permissions, ResourceType};
 use tokio::sync::OwnedSemaphorePermit;
@@ -16,16 +18,25 @@ pub struct Call {
     /// The caller's permissions, if only ACLs admit it to the operation.
     pub(crate) by_acls: Option<Permissions>,
     idempotency_key: Option<HeaderValue>,
+    /// The header `Tiebeam-Warning` of the answer.
+    pub(crate) warning: Arc<OnceLock<HeaderValue>>,
 }
 
 impl Call {
-    pub(crate) const fn new(
+    pub(crate) fn new(
         server: ServerState,
         caller: Caller,
         by_acls: Option<Permissions>,
         idempotency_key: Option<HeaderValue>,
     ) -> Self {
-        Self { server, caller, by_acls, idempotency_key }
+        Self { server, caller, by_acls, idempotency_key, warning: Arc::default() }
+    }
+
+    /// Points out a possible mistake in a header, for an answer whose body has no place for it. `text` is one line.
+    pub(crate) fn warn(&self, text: &str) {
+        if let Ok(value) = HeaderValue::from_str(text) {
+            self.warning.get_or_init(|| value);
+        }
     }
 
     /// Returns the header `Idempotency-Key`, without the quotation marks that its specification asks for.

@@ -30,9 +30,10 @@ use tiebeam_metrics::Scrape;
 use tiebeam_world::lock;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, watch};
 use tower::ServiceExt as _;
 
+use crate::drain::{DRAIN_TIME_MAX, Drain, STOPPING};
 use crate::problem::refused;
 use crate::response_counts::ResponseCounts;
 use crate::tls::{Accepted, Encrypted, Tls};
@@ -81,6 +82,7 @@ struct Inner {
     tls: Option<Tls>,
     failed_handshakes: AtomicU64,
     responses: ResponseCounts,
+    drain: Drain,
 }
 
 #[derive(Debug, Default)]
@@ -113,12 +115,16 @@ enum Transport {
 impl Connections {
     pub(crate) fn new(max: usize, tls: Option<Tls>) -> Self {
         let refusals = Arc::new(Semaphore::new(REFUSALS_MAX));
-        let (open, refused, failed_handshakes, responses) = Default::default();
-        Self(Arc::new(Inner { max: max.max(1), open, refused, refusals, tls, failed_handshakes, responses }))
+        let (open, refused, failed_handshakes, responses, drain) = Default::default();
+        Self(Arc::new(Inner { max: max.max(1), open, refused, refusals, tls, failed_handshakes, responses, drain }))
     }
 
     pub(crate) fn responses(&self) -> &ResponseCounts {
         &self.0.responses
+    }
+
+    pub(crate) fn drain(&self) -> &Drain {
+        &self.0.drain
     }
 
     /// Returns `http` or `https`.
@@ -174,6 +180,9 @@ impl Connections {
         // The connection also works without these options.
         let _ = setsockopt(&stream, sockopt::TcpUserTimeout, &unacknowledged_ms);
         let _ = stream.set_nodelay(true);
+        if self.drain().has_begun() {
+            return self.turn_away(stream, from, STOPPING.to_owned());
+        }
         if let Some(slot) = self.acquire_slot() {
             drop(tiebeam_world::spawn("admin.connection", serve(stream, from, router.clone(), slot)));
             return;
@@ -181,11 +190,14 @@ impl Connections {
         if self.0.refused.fetch_add(1, Ordering::Relaxed) == 0 {
             tracing::warn!(max = self.0.max, "HTTP connection refused: all others are busy with requests");
         }
+        let reason =
+            format!("all {} HTTP connections of this node are busy; hint: close some, or try again later", self.0.max);
+        self.turn_away(stream, from, reason);
+    }
+
+    /// Answers a new connection with 503, or closes it if too many get that answer.
+    fn turn_away(&self, stream: TcpStream, from: SocketAddr, reason: String) {
         if let Ok(permit) = Arc::clone(&self.0.refusals).try_acquire_owned() {
-            let reason = format!(
-                "all {} HTTP connections of this node are busy; hint: close some, or try again later",
-                self.0.max
-            );
             let connections = self.clone();
             drop(tiebeam_world::spawn("admin.refusal", async move {
                 let _permit = permit;
@@ -223,7 +235,7 @@ impl Connections {
         open.last += 1;
         let (number, close) = (open.last, Arc::new(Notify::new()));
         open.connections.insert(number, Connection { idle: Some(number), close: Arc::clone(&close) });
-        Some(ConnectionSlot { connections: self.clone(), number, close })
+        Some(ConnectionSlot { connections: self.clone(), number, close, _tracked: self.drain().track() })
     }
 
     fn open(&self) -> MutexGuard<'_, OpenConnections> {
@@ -249,6 +261,7 @@ struct ConnectionSlot {
     connections: Connections,
     number: u64,
     close: Arc<Notify>,
+    _tracked: watch::Receiver<bool>,
 }
 
 impl Drop for ConnectionSlot {
@@ -290,6 +303,7 @@ async fn serve(stream: TcpStream, from: SocketAddr, router: Router, slot: Connec
         biased;
         opened = slot.connections.handshake(stream, from) => opened,
         () = slot.close.notified() => None,
+        () = slot.connections.drain().begun() => None,
     };
     let Some((stream, transport)) = opened else { return };
     let answer = service_fn(|request: Request<Incoming>| {
@@ -315,13 +329,14 @@ async fn serve(stream: TcpStream, from: SocketAddr, router: Router, slot: Connec
     builder.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT);
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), answer));
     // Errors are the client's fault: it disconnected or sent invalid HTTP.
-    tokio::select! {
-        _ = connection.as_mut() => {}
-        () = slot.close.notified() => {
-            connection.as_mut().graceful_shutdown();
-            let _ = tiebeam_world::timeout(CLOSE_TIMEOUT, connection).await;
-        }
-    }
+    let time_left = tokio::select! {
+        _ = connection.as_mut() => return,
+        () = slot.close.notified() => CLOSE_TIMEOUT,
+        // The server gives up first, so that it reports the unanswered request.
+        () = slot.connections.drain().begun() => DRAIN_TIME_MAX + CLOSE_TIMEOUT,
+    };
+    connection.as_mut().graceful_shutdown();
+    let _ = tiebeam_world::timeout(time_left, connection).await;
 }
 
 /// Answers the first request with 503.
@@ -441,6 +456,30 @@ mod tests {
         let mut scrape = Scrape::default();
         connections.measure(&mut scrape);
         assert!(scrape.into_text().contains("tiebeam_admin_refused_connections_total 1"));
+    }
+
+    #[tokio::test]
+    async fn stop_closes_idle_connections_refuses_new_ones_and_waits_for_a_begun_request() {
+        let (connections, address, _serve) = start(9, None).await;
+        let connect = async || TcpStream::connect(address).await.unwrap();
+        let mut busy = connect().await;
+        let head = "PUT /put HTTP/1.1\r\nHost: here\r\nExpect: 100-continue\r\nContent-Length: 4\r\n\r\n";
+        busy.write_all(head.as_bytes()).await.unwrap();
+        busy.read_u8().await.unwrap();
+        let mut idle = connect().await;
+        assert!(send_get(&mut idle, "/").await.ends_with("here"));
+
+        let mut stop = pin!(connections.drain().finish_answers());
+        assert!(futures::poll!(&mut stop).is_pending());
+        assert_eq!(idle.read(&mut [0]).await.unwrap(), 0);
+        assert!(send_get(&mut connect().await, "/").await.contains(STOPPING));
+        assert!(futures::poll!(&mut stop).is_pending());
+        busy.write_all(b"late").await.unwrap();
+        stop.await;
+        assert!(connections.open().connections.is_empty());
+        let mut answer = String::new();
+        busy.read_to_string(&mut answer).await.unwrap();
+        assert!(answer.ends_with("late"), "{answer}");
     }
 
     /// Fails if a restart of the accept loop closes connections, or refuses the clients that come meanwhile.

@@ -19,6 +19,7 @@ mod chain;
 pub mod chaos;
 mod cluster;
 mod connections;
+mod drain;
 pub mod event_stream;
 mod explain;
 mod health;
@@ -56,6 +57,7 @@ pub use access::{
 };
 pub use call::Call;
 pub use connections::CONNECTIONS_MAX;
+pub use drain::Drain;
 pub use keys::guarded::GuardedKeys;
 pub use operation_set::Operations;
 pub use problem::Problem;

@@ -209,7 +209,11 @@ async fn handle(
         acl_check::check(&call, permissions, (declaration, needs), &request).await?;
     }
     throttle.pace(Direction::Produce, body_bytes).await;
-    let answer = handler(call, &request).map_err(Problem::invalid)?.await;
+    let warning = Arc::clone(&call.warning);
+    let mut answer = handler(call, &request).map_err(Problem::invalid)?.await;
+    if let Some(warning) = warning.get().filter(|_| answer.status().is_success()) {
+        answer.headers_mut().insert("tiebeam-warning", warning.clone());
+    }
     throttle.pace(Direction::Fetch, answer.body().size_hint().lower() as usize).await;
     Ok(answer)
 }

@@ -26,6 +26,7 @@ use tower::ServiceExt;
 
 pub use self::proxy::Proxy;
 use crate::access::{Admin, CertifiedUser};
+use crate::drain::Drain;
 
 /// The maximum number of bytes of one piece.
 const PIECE_BYTES_MAX: usize = 1024 * 1024;
@@ -44,6 +45,7 @@ type PieceSender = oneshot::Sender<Result<(Bytes, bool), String>>;
 pub struct Remote {
     router: Router,
     open: Arc<Mutex<OpenAnswers>>,
+    drain: Drain,
 }
 
 #[derive(Debug, Default)]
@@ -61,8 +63,8 @@ enum Bearer {
 }
 
 impl Remote {
-    pub(crate) fn new(router: Router) -> Self {
-        Self { router, open: Arc::default() }
+    pub(crate) fn new(router: Router, drain: Drain) -> Self {
+        Self { router, open: Arc::default(), drain }
     }
 
     /// Answers a message of an [`AdminClient`]. `administrator` is the name in the certificate; the caller has checked
@@ -86,6 +88,7 @@ impl Remote {
 
     fn answer_bearer<'a>(&'a self, bearer: Bearer, message: &'a [u8]) -> BoxFuture<'a, Result<Bytes, String>> {
         Box::pin(async move {
+            let _tracked = self.drain.track();
             match codec::decode(VERSION, message).map_err(|error| format!("request can't be read: {error}"))? {
                 ClientMessage::Request { method, path, headers, body } => {
                     let request = Request::builder().method(&*method).uri(path);
@@ -144,7 +147,9 @@ impl Remote {
         open.by_number.insert(number, (bearer, sender));
         drop(open);
         let remote = self.clone();
+        let tracked = self.drain.track();
         drop(tiebeam_world::spawn("admin.rest", async move {
+            let _tracked = tracked;
             reader.serve(requests).await;
             remote.open().by_number.remove(&number);
         }));
@@ -230,7 +235,7 @@ mod tests {
             .route("/large", get(async move || page))
             .route("/stream", get(async move || stream()))
             .route("/echo", post(async |body: Bytes| body));
-        let remote = Remote::new(router);
+        let remote = Remote::new(router, Drain::default());
         assert_eq!(ask(&remote, "GET", "/large", b"").await, (200, large.to_vec()));
         assert_eq!(ask(&remote, "GET", "/stream", b"").await, (200, vec![0, 0, 1, 1, 2, 2, 3, 3, 4, 4]));
         assert_eq!(ask(&remote, "POST", "/echo", b"text").await, (200, b"text".to_vec()));
@@ -243,7 +248,7 @@ mod tests {
     /// Fails if an answer that nobody reads stays for ever.
     #[tokio::test(start_paused = true)]
     async fn unread_answer_is_closed_after_the_idle_timeout() {
-        let remote = Remote::new(Router::new());
+        let remote = Remote::new(Router::new(), Drain::default());
         let endless = Body::from_stream(futures::stream::pending::<Result<Bytes, std::convert::Infallible>>());
         let reader = AnswerReader { read: Bytes::new(), body: endless.into_data_stream() };
         let ada = Bearer::Administrator("ada".into());
@@ -256,7 +261,7 @@ mod tests {
 
     #[tokio::test]
     async fn malformed_requests_are_refused() {
-        let remote = Remote::new(Router::new());
+        let remote = Remote::new(Router::new(), Drain::default());
         assert!(remote.answer("ada", &[1, 9]).await.is_err_and(|error| error.contains("can't be read")));
         let bad =
             ClientMessage::Request { method: "G T".into(), path: "/".into(), headers: Vec::new(), body: Bytes::new() };

@@ -13,6 +13,7 @@ use tiebeam_world::TaskGuard;
 use tokio::net::TcpListener;
 
 use crate::connections::{CONNECTIONS_MAX, Connections};
+use crate::drain::Drain;
 use crate::operation_set::{BODY_BYTES_MAX, Operations};
 use crate::routes::Routes;
 use crate::server_state::ServerState;
@@ -107,7 +108,7 @@ impl Bound {
         let operations = operations::own().merge(operations);
         let state = ServerState::new(source, connections.clone(), operations.declarations().collect());
         let router = router(state.clone(), operations, routes);
-        let remote = Remote::new(router.clone());
+        let remote = Remote::new(router.clone(), connections.drain().clone());
         Server { address, listener: Arc::new(listener), connections, router, remote, state, task: None }
     }
 }
@@ -124,6 +125,8 @@ pub(crate) fn router(shared: ServerState, operations: Operations, routes: Routes
 async fn around_all(State(server): State<Arc<ServerState>>, mut request: Request, next: Next) -> Response {
     DefaultBodyLimit::max(BODY_BYTES_MAX).apply(&mut request);
     let next = |request| spans::record(request, next);
+    let drain = server.connections.drain();
+    let next = |request| drain.limit(request, next);
     let next = |request| access::adapt_to_sdks(&server.gate, request, next);
     let next = |request| access::schema_registry::adapt(request, next);
     let next = |request| problem::describe(request, next);
@@ -145,8 +148,15 @@ impl Server {
         self
     }
 
-    /// Stops like dropping the server, and waits until the task of [`Server::spawn`] has freed the port.
+    /// Returns the handle that finishes the answers of this server and of its [`Remote`].
+    #[must_use]
+    pub fn drain(&self) -> Drain {
+        self.connections.drain().clone()
+    }
+
+    /// Finishes the begun answers, stops, and waits until the task of [`Server::spawn`] has freed the port.
     pub async fn stop(self) {
+        self.drain().finish_answers().await;
         if let Some(task) = self.task {
             task.stop().await;
         }

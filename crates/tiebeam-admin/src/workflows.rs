@@ -13,7 +13,7 @@ use tiebeam_api::operations::{
 use tiebeam_api::{AnswerView, AttributeFilter, DryRunView, Role, StartedView, WorkflowEvent, WorkflowView};
 use tiebeam_workflow::{
     Attributes, DryRunError, HistoryEntry, HistoryError, InstanceDetails, InstanceFilter, Search, StartDeployedError,
-    StartError, Started, Status, TaskOutcome,
+    StartError, Started, Status, TaskOutcome, WaitCause, WaitReason,
 };
 
 pub use self::step_functions::StoredVersions;
@@ -45,7 +45,12 @@ async fn show(call: Call, GetWorkflow { id, wait_ms, .. }: GetWorkflow) -> Resul
     let instance = workflows.wait(&id, wait(wait_ms)).await.map_err(Problem::unavailable)?;
     let instance = instance.ok_or_else(|| Problem::not_found(format!("there is no workflow {id:?}")))?;
     let attributes = workflows.attributes(&id).await.map_err(Problem::unavailable)?.unwrap_or_default();
-    let waiting = workflows.waiting(&instance.view).await.map_err(Problem::unavailable)?;
+    let mut waiting = workflows.waiting(&instance.view).await.map_err(Problem::unavailable)?;
+    let is_new_code = instance.version == 0 && instance.view.position == 0 && instance.view.status == Status::Running;
+    if is_new_code && workflows.missing_code(&instance.view.definition).is_some() {
+        // The engine says so only a moment after the start.
+        waiting.cause.get_or_insert(WaitCause::Backlog(WaitReason::Code));
+    }
     let (waits_for, is_cancel_pending) = (waiting.cause.map(|cause| cause.to_string()), waiting.is_cancel_pending);
     Ok(WorkflowView { waits_for, is_cancel_pending, ..view(instance, attributes) })
 }
@@ -87,6 +92,9 @@ async fn search(
 async fn start(call: Call, request: StartWorkflow) -> Result<StartedView, Problem> {
     let StartWorkflow { id, definition, version, code, wait_ms, input, .. } = request;
     let workflows = call.source().workflows();
+    if let Some(warning) = code.as_ref().and_then(|name| workflows.missing_code(name)) {
+        call.warn(&warning);
+    }
     let (started, version) = match (definition, version, code) {
         (Some(name), version, None) => {
             workflows.start_deployed(&id, &name, version, input).await.map_err(|error| match error {

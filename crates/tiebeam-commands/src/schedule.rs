@@ -12,7 +12,7 @@ use tiebeam_api::operations::{
 use tiebeam_api::schedule::{ScheduleRun, ScheduleSpec, ScheduleView};
 
 use crate::http::{self, Node};
-use crate::output::{Output, cells, printable, show, stdout, table, time};
+use crate::output::{Output, cells, printable, show, stdout, table, time, warn};
 use crate::spec_file;
 
 /// The arguments of `tiebeam schedule`.
@@ -87,6 +87,7 @@ fn execute(node: &Node, command: ScheduleCommand, output: Output) -> Result<()> 
         ScheduleCommand::Apply { file } => {
             let parse = |bytes: &[u8]| Ok(ScheduleSpec::from_json(&spec_file::json(bytes)?)?);
             let applied = node.send(ApplySchedule::new(spec_file::read(&file, "schedule", parse)?))?;
+            applied.warnings.iter().for_each(|warning| warn(warning));
             let (schedule, done) = (&applied.schedule, if applied.changed { "stored" } else { "unchanged" });
             (serde_json::to_string(&applied)?, format!("version {} is {done}; {}", schedule.version, summary(schedule)))
         }

@@ -9,7 +9,7 @@ use tiebeam_kv_client::Kv;
 use tiebeam_rights::{AuditSink, Rights};
 use tiebeam_topics::{Topics, transaction};
 use tiebeam_world::ClusterClock;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 use crate::broker_settings::BrokerSettings;
 use crate::brokers::{Advertised, Brokers};
@@ -74,6 +74,8 @@ pub(crate) struct Broker {
     pub(crate) transactions: transaction::Coordinator,
     /// Whether an id may have transactions of the kind before cluster version 3.
     pub(crate) has_staged: AtomicBool,
+    /// Whether the listener stops. Each connection has a receiver.
+    pub(crate) is_stopping: watch::Sender<bool>,
 }
 
 impl Broker {
@@ -97,6 +99,7 @@ impl Broker {
             replica_admin: OnceLock::new(),
             transactions: topics.transaction_coordinator(Some(cluster.node())),
             has_staged: AtomicBool::new(true),
+            is_stopping: watch::Sender::new(false),
             failed_batches: FailedBatches::default(),
             topics,
             kv,

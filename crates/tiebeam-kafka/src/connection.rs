@@ -14,6 +14,7 @@ use kafka_protocol::messages::ApiKey;
 use tiebeam_rights::{Policy, Principal};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 
 use crate::api::{ApiError, Outcome, Request};
 use crate::broker::Broker;
@@ -68,6 +69,8 @@ struct Connection<R> {
     queue: VecDeque<Frame>,
     /// Set when the client has closed the connection, or broken the protocol.
     ended: Option<Result<(), FrameError>>,
+    /// A listener that stops waits until this is dropped.
+    is_stopping: watch::Receiver<bool>,
 }
 
 /// Serves a client until it disconnects.
@@ -118,7 +121,8 @@ async fn run(
     broker: &Broker,
 ) -> Result<(), ConnectionError> {
     let frames = Frames::new(reader, broker.request_memory.clone(), REQUEST_BYTES_MAX);
-    let mut connection = Connection { frames, queue: VecDeque::new(), ended: None };
+    let mut connection =
+        Connection { frames, queue: VecDeque::new(), ended: None, is_stopping: broker.is_stopping.subscribe() };
     while let Some(frame) = connection.next(&session).await? {
         if session.has_failed() {
             return Err(Failed::default().into());
@@ -167,6 +171,11 @@ fn principal(policy: &Policy, (from, session): (IpAddr, &Session), broker: &Brok
     session.principal(policy, from).filter(|_| !is_revoked)
 }
 
+async fn stopped(is_stopping: &mut watch::Receiver<bool>) {
+    // The broker has the sender, and outlives its connections.
+    let _ = is_stopping.wait_for(|is_stopping| *is_stopping).await;
+}
+
 async fn write(writer: &mut (impl AsyncWrite + Unpin), answer: &[u8]) -> Result<(), ConnectionError> {
     let write = async {
         writer.write_all(answer).await?;
@@ -178,7 +187,7 @@ async fn write(writer: &mut (impl AsyncWrite + Unpin), answer: &[u8]) -> Result<
 }
 
 impl<R: AsyncRead + Unpin> Connection<R> {
-    /// Returns the next request; `None` when the client is gone, or was idle for too long.
+    /// Returns the next request; `None` when the client is gone or was idle for too long, or the listener stops.
     async fn next(&mut self, session: &Session) -> Result<Option<Frame>, FrameError> {
         self.frames.set_bytes_max(if session.identity().is_some() { REQUEST_BYTES_MAX } else { SIGN_IN_BYTES_MAX });
         if let Some(frame) = self.queue.pop_front() {
@@ -187,7 +196,15 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         if let Some(ended) = self.ended.take() {
             return ended.map(|()| None);
         }
-        tiebeam_world::timeout(IDLE_TIMEOUT, self.frames.next()).await.unwrap_or(Ok(None))
+        tokio::select! {
+            biased;
+            () = stopped(&mut self.is_stopping) => Ok(None),
+            read = tiebeam_world::timeout(IDLE_TIMEOUT, self.frames.next()) => read.unwrap_or(Ok(None)),
+        }
+    }
+
+    fn may_read_ahead(&self) -> bool {
+        self.ended.is_none() && self.queue.len() < QUEUE_MAX && !*self.is_stopping.borrow()
     }
 
     /// Queues a request that was read ahead, or notes why none follows.
@@ -220,7 +237,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         let answer = match meter.is_some() && request.key == ApiKey::Produce {
             // Requests that are read ahead would keep their memory from other clients during the pause.
             true => Some(answer.await),
-            false => self.read_ahead_during(answer, request.ends_with_client()).await,
+            false => self.read_ahead_during(answer, &request).await,
         };
         let Some(answer) = answer.transpose()? else { return Ok(None) };
         match meter {
@@ -245,17 +262,20 @@ impl<R: AsyncRead + Unpin> Connection<R> {
     }
 
     /// Reads further requests during `work`, which also detects when the client disconnects. Returns nothing if it did
-    /// and `ends_with_client`.
-    async fn read_ahead_during<T>(&mut self, work: impl Future<Output = T>, ends_with_client: bool) -> Option<T> {
+    /// and `request` ends with its client, or if the listener stops during a long poll.
+    async fn read_ahead_during<T>(&mut self, work: impl Future<Output = T>, request: &Request) -> Option<T> {
+        let ends_with_client = request.ends_with_client();
         if ends_with_client && self.ended.is_some() {
             return None;
         }
         let mut work = pin!(work);
         loop {
+            let may_read = self.may_read_ahead();
             tokio::select! {
                 biased;
                 done = &mut work => return Some(done),
-                read = self.frames.next(), if self.ended.is_none() && self.queue.len() < QUEUE_MAX => {
+                () = stopped(&mut self.is_stopping), if request.is_long_poll() => return None,
+                read = self.frames.next(), if may_read => {
                     self.accept(read);
                     if ends_with_client && self.ended.is_some() {
                         return None;

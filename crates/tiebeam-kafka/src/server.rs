@@ -31,6 +31,9 @@ pub const CONNECTIONS_MAX: usize = 1_000;
 /// The pause after a connection could not be accepted, mostly because no file descriptor was free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+/// How long a listener that stops waits for the answers that it has begun.
+const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
+
 /// The address can't be used.
 #[derive(Debug, thiserror::Error)]
 #[error("address {address} for Kafka's clients can't be used")]
@@ -152,8 +155,19 @@ impl Server {
         self.broker.replica_admin.get_or_init(|| admin);
     }
 
-    /// Stops like dropping the server, and waits until its port is free.
+    /// Reads no further request, and waits up to 5 s until those that were read are answered. A connection whose client
+    /// only waits for records or for its group is closed at once.
+    pub async fn finish_answers(&self) {
+        let is_stopping = &self.broker.is_stopping;
+        is_stopping.send_replace(true);
+        if tiebeam_world::timeout(DRAIN_TIME_MAX, is_stopping.closed()).await.is_err() {
+            tracing::warn!(waited = ?DRAIN_TIME_MAX, "Kafka requests are still unanswered; stopping without them");
+        }
+    }
+
+    /// Finishes the begun answers, stops, and waits until its port is free.
     pub async fn stop(self) {
+        self.finish_answers().await;
         for task in self.tasks {
             task.stop().await;
         }

@@ -68,9 +68,12 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         let listener =
             TcpListener::bind(args.listen).await.with_context(|| format!("{} can't be used", args.listen))?;
         writeln!(std::io::stdout(), "http://{}/ is {node}; Ctrl-C ends it", listener.local_addr()?)?;
+        let drain = proxy.drain();
         tokio::select! {
-            served = proxy.serve(listener) => Ok(served?),
-            signal = tokio::signal::ctrl_c() => Ok(signal?),
+            served = proxy.serve(listener) => served?,
+            signal = tokio::signal::ctrl_c() => signal?,
         }
+        drain.finish_answers().await;
+        Ok(())
     })
 }

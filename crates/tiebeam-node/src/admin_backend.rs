@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use tiebeam_actor::System;
-use tiebeam_admin::{AccessControl, AccessRules, Caller, KeyAccess, Problem, Remote, Source};
+use tiebeam_admin::{AccessControl, AccessRules, Caller, Drain, KeyAccess, Problem, Remote, Source};
 use tiebeam_api::operation::Audit;
 use tiebeam_api::{
     AuditEntry, ClusterHealth, ClusterView, CoreChange, ExpectedGroup, GroupStatus, Health, MemberView, NodeStatus,
@@ -25,7 +25,7 @@ use tiebeam_net::Identity;
 use tiebeam_resources::{Alarm, Level};
 use tiebeam_rights::{RecentAudit, Rights};
 use tiebeam_storage::disk::{Disk, RealDisk};
-use tiebeam_subsystem::{Replicas, Unready};
+use tiebeam_subsystem::{Replicas, Subsystem, Unready};
 use tiebeam_topics::{HealthSource, ReplicaSets, Topics};
 use tiebeam_wire::{GroupId, Instant, NodeId, Role};
 use tiebeam_workflow::{Registry, Workflows};
@@ -70,6 +70,8 @@ pub(crate) struct AdminBackend {
     faults: Arc<Faults>,
     handle: Handle,
     is_stopping: AtomicBool,
+    /// Empty on a simulated node, which serves no HTTP.
+    http_drain: OnceLock<Drain>,
     probes: Arc<Probes>,
     subsystems: Subsystems,
     health_cache: HealthCache,
@@ -90,6 +92,7 @@ impl AdminBackend {
             faults: Arc::default(),
             handle,
             is_stopping: AtomicBool::new(false),
+            http_drain: OnceLock::new(),
             probes,
             subsystems,
             health_cache: HealthCache::default(),
@@ -114,6 +117,17 @@ impl AdminBackend {
     /// Reports from now on that the node isn't ready, so that load balancers stop using it while it drains.
     pub(crate) fn set_stopping(&self) {
         self.is_stopping.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_http_drain(&self, drain: Drain) {
+        self.http_drain.get_or_init(|| drain);
+    }
+
+    /// Makes all listeners refuse new requests, and waits a few seconds at most until they have answered the others.
+    pub(crate) async fn finish_answers(&self) {
+        let mut listeners: Vec<_> = self.subsystems.iter().map(Subsystem::finish_answers).collect();
+        listeners.extend(self.http_drain.get().map(|drain| drain.finish_answers().boxed()));
+        join_all(listeners).await;
     }
 
     /// Applies the section `[access]`.
@@ -265,7 +279,7 @@ impl AdminBackend {
     }
 
     async fn view_of(&self, members: Vec<Member>) -> ClusterView {
-        let members = futures::future::join_all(members.into_iter().map(|m| self.member_view(m))).await;
+        let members = join_all(members.into_iter().map(|m| self.member_view(m))).await;
         ClusterView { cluster: self.cluster_name.clone(), seen_by: self.node().0, members }
     }
 
@@ -532,7 +546,7 @@ impl Source for AdminBackend {
             group.removed = group.replicas.iter().copied().filter(|id| layout.removed.contains(&NodeId(*id))).collect();
             group
         };
-        futures::future::join_all(of_each).map(|all| all.into_iter().flatten().map(mark_removed).collect()).boxed()
+        join_all(of_each).map(|all| all.into_iter().flatten().map(mark_removed).collect()).boxed()
     }
 
     fn health_for_metrics(&self) -> BoxFuture<'_, Option<Arc<ClusterHealth>>> {

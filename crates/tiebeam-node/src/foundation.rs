@@ -95,6 +95,7 @@ impl Foundation<'_> {
         let http = http.operations(operations.fold(Operations::default(), Operations::merge));
         let server = http.into_server(self.status.clone(), dashboard.routes());
         self.status.serve_on(self.handle.cluster(), Some(server.remote()));
+        self.status.set_http_drain(server.drain());
         let addresses = (server.address(), server.url());
         let (telemetry, state) = (self.handle.telemetry().clone(), server.state().clone());
         self.branch().child(task("metrics", move || telemetry.sample(state.clone())));

@@ -83,6 +83,9 @@ impl Handle {
         let topics = NodeTopics::new(&context);
         #[cfg(feature = "schemas")]
         topics.topics().schemas().install(tiebeam_schema_registry::SchemaCache::new(context.kv.clone()));
+        // The client finds the replicas through the layout.
+        let workflows =
+            workflows(context.client.clone(), &[], context.kv.clone()).with_cluster(context.cluster.clone());
         Self {
             models: Models::new(context.cluster.clone(), context.kv.clone(), topics.topics().clone()),
             events: Events::new(&context, topics.topics().clone()),
@@ -92,10 +95,9 @@ impl Handle {
             rights: Rights::new(context.kv.clone(), context.cluster.clone()),
             #[cfg(feature = "graph")]
             graphs: tiebeam_graph::Graphs::new(Settings::new(context.kv.clone(), &*context.name)),
-            // The client finds the replicas through the layout.
-            workflows: workflows(context.client.clone(), &[], context.kv.clone()),
+            workflows: workflows.clone(),
             durable_actors: DurableActors::new(context.client.clone(), partition_routes(&[])),
-            schedules: Schedules::new(&context, workflows(context.client.clone(), &[], context.kv.clone())),
+            schedules: Schedules::new(&context, workflows),
             gateway: Gateway::new(
                 context.cluster.clone(),
                 context.system.clone(),

@@ -327,7 +327,7 @@ impl Node {
     /// Stops the node gracefully. It first hands the instances of deployments over to other nodes.
     /// It leaves groups, names, presence and services, and continues to serve for
     /// [`NodeSection::drain_ms`](crate::config::NodeSection::drain_ms). Then it drains its
-    /// [tasks](crate::tasks), and stops its supervision tree in reverse
+    /// [tasks](crate::tasks), lets its listeners finish their answers, and stops its supervision tree in reverse
     /// order of the start, the replicated groups, and the connections. The other nodes are informed. Afterwards the
     /// ports and the data directory are free, even if handles of the node still exist.
     ///
@@ -353,6 +353,7 @@ impl Node {
         tiebeam_world::sleep(drain).await;
         // Before the tree stops, since tasks may need any part of it.
         self.handle.tasks().drain().await;
+        self.status.finish_answers().await;
         let last_export = self.status.subsystems().export.last();
         self.tree.0.stop().await;
         self.settings.flush().await;

@@ -76,7 +76,13 @@ impl Schedules {
                     self.workflows.definition(definition, version).await?.ok_or_else(missing)?;
                 }
             }
-            self.repeat(&spec.name, |now_ms| self.try_apply(&spec, &timetable, paused, now_ms).boxed()).await
+            let mut applied =
+                self.repeat(&spec.name, |now_ms| self.try_apply(&spec, &timetable, paused, now_ms).boxed()).await?;
+            if let Some(warning) = spec.workflow_code.as_ref().and_then(|name| self.workflows.missing_code(name)) {
+                tracing::warn!(schedule = spec.name, "{warning}");
+                applied.warnings.push(warning);
+            }
+            Ok(applied)
         })
     }
 

@@ -27,6 +27,12 @@ pub trait Subsystem: Send + Sync + 'static {
     /// Adds everything that runs in the background to `tree`.
     fn supervise(&mut self, tree: &Tree);
 
+    /// Makes the subsystem's own listener take no further request, and waits a limited time until it has sent its answers.
+    /// The node calls this before it stops the tree. Default: it has no listener.
+    fn finish_answers(&self) -> BoxFuture<'_, ()> {
+        async {}.boxed()
+    }
+
     /// Returns the reasons why the subsystem isn't ready. The node adds those of failing children and of replicas.
     /// Default: none.
     fn health(&self) -> Vec<Unready> {

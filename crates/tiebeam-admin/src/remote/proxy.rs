@@ -13,6 +13,7 @@ use tokio::net::TcpListener;
 use super::{AdminClient, ProxyError};
 use crate::access::{self, HostNames};
 use crate::connections::{CONNECTIONS_MAX, Connections};
+use crate::drain::Drain;
 use crate::problem::refused;
 
 /// The maximum number of bytes of a request.
@@ -24,13 +25,20 @@ const REQUEST_BYTES_MAX: usize = 8 * 1024 * 1024;
 #[derive(Debug)]
 pub struct Proxy {
     client: AdminClient,
+    connections: Connections,
 }
 
 impl Proxy {
     /// Makes a proxy to the node behind `connector`. The credentials are an administrator's.
     #[must_use]
     pub fn new(connector: AdminConnector) -> Self {
-        Self { client: AdminClient::new(connector) }
+        Self { client: AdminClient::new(connector), connections: Connections::new(CONNECTIONS_MAX, None) }
+    }
+
+    /// Returns the handle that finishes the answers of this proxy.
+    #[must_use]
+    pub fn drain(&self) -> Drain {
+        self.connections.drain().clone()
     }
 
     /// Connects to the node unless there is a connection.
@@ -49,14 +57,19 @@ impl Proxy {
     pub fn serve(self, listener: TcpListener) -> BoxFuture<'static, io::Result<()>> {
         Box::pin(async move {
             let check = middleware::from_fn_with_state(HostNames::new(Vec::new()), access::check_trusted);
-            let router = Router::new().fallback(forward).layer(check).with_state(self.client);
-            Connections::new(CONNECTIONS_MAX, None).serve(listener.into(), router).await;
+            let drain = self.drain();
+            let router = Router::new().fallback(answer).layer(check).with_state((self.client, drain));
+            self.connections.serve(listener.into(), router).await;
             Ok(())
         })
     }
 }
 
-async fn forward(State(client): State<AdminClient>, request: Request) -> Response {
+async fn answer(State((client, drain)): State<(AdminClient, Drain)>, request: Request) -> Response {
+    drain.limit(request, |request| forward(client, request)).await
+}
+
+async fn forward(client: AdminClient, request: Request) -> Response {
     let (head, body) = request.into_parts();
     let Ok(body) = axum::body::to_bytes(body, REQUEST_BYTES_MAX).await else {
         let reason = format!("request has more than {REQUEST_BYTES_MAX} bytes, or is incomplete");

@@ -58,6 +58,9 @@ async fn handle(
     let target = headers.get("x-amz-target").and_then(|target| target.to_str().ok()).unwrap_or_default();
     let action = target.strip_prefix(TARGET_PREFIX).unwrap_or(target);
     let body = body.map_err(|error| Fault::new("RequestEntityTooLarge", error.body_text()))?;
+    if action == "GetActivityTask" {
+        return Box::pin(activity::task(&Api::new(shared.source()), shared.connections.drain(), read(&body)?)).await;
+    }
     let answer = Box::pin(dispatch(shared.source(), action, &body)).await?;
     Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], answer.to_string()).into_response())
 }
@@ -69,7 +72,6 @@ async fn dispatch(source: &dyn Source, action: &str, body: &[u8]) -> Answer {
         "DescribeActivity" => activity::describe(api, read(body)?).await,
         "ListActivities" => activity::list(api, read(body)?).await,
         "DeleteActivity" => activity::delete(api, read(body)?).await,
-        "GetActivityTask" => activity::task(api, read(body)?).await,
         "SendTaskSuccess" => activity::succeeded(api, read(body)?).await,
         "SendTaskFailure" => activity::failed(api, read(body)?).await,
         "SendTaskHeartbeat" => activity::alive(api, read(body)?).await,

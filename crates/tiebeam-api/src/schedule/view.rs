@@ -128,6 +128,9 @@ pub struct AppliedSchedule {
     pub changed: bool,
     /// The schedule.
     pub schedule: ScheduleView,
+    /// Possible mistakes that didn't prevent the change, such as a `workflow_code` that no node has.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 impl fmt::Display for ScheduleState {

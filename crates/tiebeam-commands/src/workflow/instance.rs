@@ -96,6 +96,9 @@ fn start_and_show(node: &Node, output: Output, args: StartArgs) -> Result<bool> 
     let input = if code { text_or_file(&input) } else { workflow_input(&input) }?;
     let start = StartWorkflow::new(&id, input).version(version);
     let started = node.send(if code { start.code(definition) } else { start.definition(definition) })?;
+    if code {
+        warn_of_missing_code(node, &id);
+    }
     if wait {
         let instance = until_ended(node, &id)?;
         let is_failed = instance.status != "completed";
@@ -103,6 +106,16 @@ fn start_and_show(node: &Node, output: Output, args: StartArgs) -> Result<bool> 
     }
     show_started(output, started)?;
     Ok(false)
+}
+
+fn warn_of_missing_code(node: &Node, id: &str) {
+    // The start has succeeded, also if its caller may not read the instance.
+    if let Ok(instance) = node.send(GetWorkflow::new(id))
+        && instance.waits_for.as_deref() == Some("code")
+    {
+        let name = instance.definition;
+        output::warn(&format!("no node has the code of workflow {name:?}, so {id} waits; hint: check the name"));
+    }
 }
 
 pub(super) fn show_started(output: Output, started: StartedView) -> Result<()> {

@@ -12,7 +12,7 @@ use futures::stream::FuturesOrdered;
 use kafka_protocol::messages::ApiKey;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::{Connection, ConnectionError, QUEUE_MAX, principal, write};
+use super::{Connection, ConnectionError, principal, write};
 use crate::api::{ApiError, Request};
 use crate::broker::Broker;
 use crate::frames::Frame;
@@ -49,7 +49,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
                 next = self.queue.pop_front();
                 continue;
             }
-            let may_read = self.ended.is_none() && self.queue.len() < QUEUE_MAX;
+            let may_read = self.may_read_ahead();
             tokio::select! {
                 biased;
                 answer = running.next() => match answer {

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tiebeam_actor::Strategy;
 use tiebeam_kafka::{Access, Advertised, Bound, GroupsConfig, KafkaConfig, Part, ReplicaAdmin, Server, Tls};
@@ -211,6 +212,10 @@ impl Subsystem for Kafka {
             kafka.child(task(name, run));
         }
         tree.branch(Branch::Messaging).subtree(&kafka);
+    }
+
+    fn finish_answers(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.server.finish_answers())
     }
 
     fn measure(&self, scrape: &mut Scrape) {

@@ -20,6 +20,7 @@ mod replicas;
 mod rights;
 mod settings;
 mod staged_transactions;
+mod stops;
 mod topic_ids;
 mod transaction_client;
 mod transactions;

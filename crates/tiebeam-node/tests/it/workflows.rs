@@ -3,4 +3,5 @@
 mod cluster;
 mod edges;
 mod limits;
+mod step_functions;
 mod stops;

@@ -1,7 +1,11 @@
 //! Activities: tasks that workers ask for, and reports about tasks by their token.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
+use axum::body::Body;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tiebeam_kv_client::{Compare, Keys, Op, Pair, Revision, Txn};
@@ -11,10 +15,11 @@ use tiebeam_workflow::{TakenTask, TaskReport};
 use super::api::{Api, encode};
 use super::arn;
 use super::catalog::Tags;
-use super::fault::{Answer, Fault, time};
+use super::fault::{Answer, CONTENT_TYPE, Fault, time};
 use super::parameters::{Cause, ErrorName, Page, Payload, Text, check_name};
 use super::settings::{self, Encryption};
 use super::tags::{self, ACTIVITIES, ACTIVITY_TAGS, Tag};
+use crate::drain::Drain;
 
 /// How long a worker waits for a task. AWS has 60 s, after which the SDKs give up by default.
 const TASK_WAIT: Duration = Duration::from_secs(55);
@@ -90,13 +95,24 @@ pub(super) struct GetTask {
     worker_name: Option<Text<0, 80>>,
 }
 
-pub(super) async fn task(api: &Api, request: GetTask) -> Answer {
+/// Answers with a task, or without one after [`TASK_WAIT`] and when the node stops.
+pub(super) async fn task(api: &Api, drain: &Drain, request: GetTask) -> Result<Response, Fault> {
     let name = arn::parse_activity(&request.activity_arn)?;
     find(api, name).await?;
-    Ok(match api.workflows.take_task(name, request.worker_name.as_deref().unwrap_or_default(), TASK_WAIT).await? {
-        Some(TakenTask { token, input }) => json!({ "taskToken": token, "input": String::from_utf8_lossy(&input) }),
-        None => json!({}),
-    })
+    let worker = request.worker_name.as_deref().unwrap_or_default();
+    let content_type = [(header::CONTENT_TYPE, CONTENT_TYPE)];
+    let Some(claimed) = api.workflows.claim_task(name, worker, TASK_WAIT, drain.track()).await? else {
+        return Ok((content_type, "{}").into_response());
+    };
+    let TakenTask { token, input } = claimed.task();
+    let text = json!({ "taskToken": token, "input": String::from_utf8_lossy(input) }).to_string();
+    let length = [(header::CONTENT_LENGTH, text.len())];
+    // If the connection ends before it asks for the body, the claim is dropped, and another worker gets the task.
+    let body = Body::from_stream(futures::stream::once(async move {
+        drop(claimed.confirm());
+        Ok::<_, Infallible>(text)
+    }));
+    Ok((content_type, length, body).into_response())
 }
 
 async fn report(api: &Api, token: &str, report: TaskReport) -> Answer {

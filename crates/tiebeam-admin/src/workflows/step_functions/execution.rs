@@ -3,6 +3,7 @@
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tiebeam_states::execution::RunStatus;
+use tiebeam_states::failure::names;
 use tiebeam_workflow::{Attributes, Failure, HistoryError, InstanceDetails, InstanceView, OperateError, Status};
 use tiebeam_world::wall_clock_ms;
 
@@ -29,12 +30,20 @@ const TIMED_OUT: &str = "States.Timeout: the workflow took longer";
 pub(super) fn status(view: &InstanceView) -> &'static str {
     match view.status {
         Status::Failed | Status::Compensated if view.error.starts_with(TIMED_OUT) => "TIMED_OUT",
-        // A stuck instance can continue once its problem is solved.
-        Status::Running | Status::Compensating | Status::Stuck => "RUNNING",
+        Status::Running | Status::Compensating => "RUNNING",
         Status::Completed => "SUCCEEDED",
         _ if view.was_cancelled() => "ABORTED",
+        // That includes a stuck instance. Like a failed execution, it does nothing until it is redriven.
         _ => "FAILED",
     }
+}
+
+/// Returns when an execution has ended or got stuck.
+pub(super) async fn stopped_ms(api: &Api, details: &InstanceDetails) -> Result<Option<i64>, Fault> {
+    if details.view.status == Status::Stuck {
+        return Ok(api.workflows.last_event_ms(&details.view).await?);
+    }
+    Ok(details.view.status.is_finished().then_some(details.finished_ms))
 }
 
 /// Returns the members with the version and the alias through which an execution was started.
@@ -64,13 +73,14 @@ pub(super) fn merged(mut first: Value, second: Value) -> Value {
 pub(super) async fn summary(api: &Api, details: &InstanceDetails, attributes: &Attributes) -> Answer {
     let view = &details.view;
     let redrives = api.workflows.redrive_times(&view.id, attributes).await?;
+    let stopped_ms = stopped_ms(api, details).await?;
     let summary = json!({
         "executionArn": arn::execution(&view.id),
         "stateMachineArn": arn::machine(&view.definition),
         "name": view.id.rsplit(':').next().unwrap_or_default(),
         "status": status(view),
         "startDate": time(details.started_ms),
-        "stopDate": view.status.is_finished().then(|| time(details.finished_ms)),
+        "stopDate": stopped_ms.map(time),
         "redriveCount": redrives.len(),
         "redriveDate": redrives.last().copied().map(time),
     });
@@ -80,7 +90,10 @@ pub(super) async fn summary(api: &Api, details: &InstanceDetails, attributes: &A
 /// Describes an execution with its input and its outcome.
 pub(super) async fn with_outcome(api: &Api, details: &InstanceDetails, included: Included) -> Answer {
     let (view, attributes) = (&details.view, attributes(api, &details.view.id).await?);
-    let Failure { error, cause } = api.workflows.failure(details).await?.unwrap_or_default();
+    let Failure { error, cause } = match view.status {
+        Status::Stuck => Failure::new(Some(names::RUNTIME), Some(&view.error)),
+        _ => api.workflows.failure(details).await?.unwrap_or_default(),
+    };
     let data = json!({
         "input": String::from_utf8_lossy(&details.input),
         "output": (view.status == Status::Completed).then(|| String::from_utf8_lossy(&view.result)),

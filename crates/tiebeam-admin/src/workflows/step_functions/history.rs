@@ -2,11 +2,13 @@
 
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tiebeam_states::failure::names;
 use tiebeam_states::history::{HistoryEvent, HistoryKind};
+use tiebeam_workflow::Status;
 
 use super::api::Api;
-use super::execution::{attributes, merged, published, qualifiers};
-use super::fault::{Answer, time};
+use super::execution::{attributes, merged, published, qualifiers, stopped_ms};
+use super::fault::{Answer, Fault, time};
 use super::parameters::Page;
 use super::{arn, map_run};
 
@@ -29,7 +31,7 @@ pub(super) async fn get(api: &Api, request: Get) -> Answer {
         (map_run::find_iteration(api, run, index).await?.history, json!({}))
     } else {
         let id = arn::parse_execution(&request.execution_arn)?;
-        (api.workflows.execution_history(id).await?, start_details(api, id).await?)
+        (history(api, id).await?, start_details(api, id).await?)
     };
     if request.reverse_order {
         events.reverse();
@@ -49,6 +51,20 @@ pub(super) async fn get(api: &Api, request: Get) -> Answer {
     let key = |event: &HistoryEvent| event.id.cast_signed() * if request.reverse_order { -1 } else { 1 };
     let page = Page { max_results: request.max_results, next_token: request.next_token.clone() };
     page.of("events", events.iter().map(|event| (key(event), event)), show)
+}
+
+/// Returns the events of an execution. While it is stuck, the last one says why.
+async fn history(api: &Api, id: &str) -> Result<Vec<HistoryEvent>, Fault> {
+    let mut events = api.workflows.execution_history(id).await?;
+    let details = api.instance(id).await?;
+    if details.view.status == Status::Stuck {
+        let previous = events.last().map_or(0, |event| event.id);
+        let at_ms = stopped_ms(api, &details).await?.unwrap_or(details.started_ms);
+        let kind =
+            HistoryKind::ExecutionFailed { error: Some(names::RUNTIME.into()), cause: Some(details.view.error.into()) };
+        events.push(HistoryEvent { id: previous + 1, previous, at_ms, kind });
+    }
+    Ok(events)
 }
 
 /// Returns the details of an execution's start that the interpreter doesn't know.

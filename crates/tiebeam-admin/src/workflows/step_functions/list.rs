@@ -125,10 +125,10 @@ async fn of_machine(api: &Api, machine: &str, wanted: Option<&str>, page: &Page)
 async fn search_statuses(api: &Api, search: &Search, wanted: Option<&str>) -> Result<Vec<Found>, Fault> {
     let statuses: &[Status] = match wanted {
         None => return Ok(api.workflows.search(search).await?),
-        Some("RUNNING") => &[Status::Running, Status::Compensating, Status::Stuck],
+        Some("RUNNING") => &[Status::Running, Status::Compensating],
         Some("SUCCEEDED") => &[Status::Completed],
         Some("ABORTED") => &[Status::Cancelled, Status::Compensated],
-        Some(_) => &[Status::Failed, Status::Compensated],
+        Some(_) => &[Status::Failed, Status::Compensated, Status::Stuck],
     };
     let searches: Vec<Search> = statuses.iter().map(|status| search.clone().status(*status)).collect();
     let each = try_join_all(searches.iter().map(|search| api.workflows.search(search))).await?;

@@ -208,7 +208,7 @@ fn items_are_keys_messages_are_records_and_a_function_is_a_service() {
     node.deploy("replace", &[task("dynamodb:putItem", &other)]);
     node.run("replace:1", &json!({})).unwrap();
     let events = || node.node.tiebeam(&["events", "--kind", "cluster.item-replaced", "--output", "json"]).1;
-    crate::deployments::until(events, |events| events.contains("replace:1/1"));
+    until(events, |events| events.contains("replace:1/1"));
     node.deploy("drop", &[task("dynamodb:deleteItem", &json!({ "TableName": "seats", "Key": key }))]);
     node.run("drop:1", &json!({})).unwrap();
     node.run("sell:3", &json!({})).unwrap();

@@ -23,7 +23,11 @@ fn instance_shows_the_limit_or_the_code_that_it_waits_for() {
         until(|| lines(&node, &["show", id]).remove(0), |shown| shown["waits_for"] == cause);
     };
     let limit = |path: &str, value| node.node.run_ok(&["config", "set", &format!("workflows/{path}"), value]);
-    node.node.run_ok(&["workflow", "start", "mistyped", "--code", "--id", "m"]);
+    let warning = r#"warning: no node has the code of workflow "mistyped""#;
+    node.expect(&["workflow", "start", "mistyped", "--code", "--id", "m"], 0, warning);
+    assert!(http_request(node.node.http, "PUT /api/workflows/m?code=mistyped", "", "").contains(warning));
+    let schedule = node.file("daily.toml", "name = 'daily'\nevery = '24h'\nworkflow_code = 'mistyped'");
+    node.expect(&["schedule", "apply", &schedule], 0, warning);
     until_waits_for("m", "code");
     assert!(page(&node, "m").contains("a node that has its code"));
 
@@ -49,9 +53,8 @@ fn instance_shows_the_limit_or_the_code_that_it_waits_for() {
     until(probe, |shown| shown["waits_for"] == "limit");
     node.node.run_ok(&["workflow", "signal", "mail:sent", "go"]);
     node.node.run_ok(&["workflow", "cancel", "mail:cancelled"]);
-    until_waits_for("mail:cancelled", "limit");
-    node.expect(&["workflow", "show", "mail:cancelled"], 0, "limit, to be cancelled");
-    assert!(page(&node, "mail:cancelled").contains("<dt>Cancellation</dt>"));
+    until(|| lines(&node, &["show", "mail:cancelled"]).remove(0), |shown| shown["status"] == "cancelled");
+    until_waits_for("mail:sent", "limit");
 
     limit("limits/mail", "{}");
     until_waits_for("mail:sent", &format!("endpoint:{name}"));

@@ -1,6 +1,7 @@
 //! Nodes with a runtime each, so that a test can kill them.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -64,6 +65,10 @@ impl Cluster {
     /// Returns the first core, which no test ends.
     pub(super) fn handle(&self) -> &Handle {
         self.nodes["core-1"].0.handle()
+    }
+
+    pub(super) fn http(&self, name: &str) -> SocketAddr {
+        self.nodes[name].0.http()
     }
 
     pub(super) fn workflows(&self) -> &Workflows {
