@@ -81,7 +81,7 @@ pub(crate) fn needs(operation: &Declaration) -> Option<&'static [Need]> {
         StartWorkflow => [Start, NewId("id")],
         ForkWorkflow => [Instance(Write), NewId("to")],
         GetWorkflow | GetWorkflowHistory | GetWorkflowAnswer | DryRunWorkflow => [Instance(Read)],
-        ListMapRuns | ListMapItems => [Instance(Read)],
+        ListMapRuns | ListMapItems | ListWorkflowSignals => [Instance(Read)],
         SignalWorkflow | CancelWorkflow | RetryWorkflow | ResolveWorkflow => [Instance(Write)],
     }
     None

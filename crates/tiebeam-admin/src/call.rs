@@ -49,6 +49,19 @@ impl Call {
         Ok(Some(text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(text)))
     }
 
+    /// Returns the idempotency key of an operation that also takes it as a `parameter`.
+    ///
+    /// # Errors
+    /// Returns a [`Problem`] if the header isn't UTF-8, or differs from the parameter.
+    pub fn idempotency_key_or<'a>(&'a self, parameter: Option<&'a str>) -> Result<Option<&'a str>, Problem> {
+        match (self.idempotency_key()?, parameter) {
+            (Some(header), Some(parameter)) if header != parameter => {
+                Err(Problem::invalid("the header Idempotency-Key and the parameter idempotency_key differ"))
+            }
+            (header, parameter) => Ok(header.or(parameter)),
+        }
+    }
+
     /// Returns the node.
     #[must_use]
     pub fn source(&self) -> &dyn Source {

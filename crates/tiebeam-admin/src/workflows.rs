@@ -12,8 +12,8 @@ use tiebeam_api::operations::{
 };
 use tiebeam_api::{AnswerView, AttributeFilter, DryRunView, Role, StartedView, WorkflowEvent, WorkflowView};
 use tiebeam_workflow::{
-    Attributes, DryRunError, HistoryEntry, HistoryError, InstanceDetails, InstanceFilter, Search, StartDeployedError,
-    StartError, Started, Status, TaskOutcome, WaitCause, WaitReason,
+    Attributes, DryRunError, HistoryEntry, HistoryError, InstanceDetails, InstanceFilter, Refusal, Search,
+    StartDeployedError, StartError, Started, Status, TaskOutcome, WaitCause, WaitReason,
 };
 
 pub use self::step_functions::StoredVersions;
@@ -104,11 +104,15 @@ async fn start(call: Call, request: StartWorkflow) -> Result<StartedView, Proble
                 )),
                 _ if error.is_retryable() => Problem::unavailable(tiebeam_world::error_chain(&error)),
                 StartDeployedError::NotDeployed { .. } => Problem::not_found(error),
+                StartDeployedError::Refused { refusal: Refusal::IdTaken { .. }, .. } => Problem::conflict(error),
                 _ => Problem::invalid(error),
             })?
         }
         (None, None, Some(name)) => match workflows.start(&id, &name, input).await {
             Ok(started) => (started, 0),
+            Err(error @ StartError::Refused { refusal: Refusal::IdTaken { .. }, .. }) => {
+                return Err(Problem::conflict(tiebeam_world::error_chain(&error)));
+            }
             Err(StartError::Refused { refusal, .. }) if !refusal.is_retryable() => {
                 return Err(Problem::invalid(format!("start of instance {id} is refused: {refusal}")));
             }

@@ -99,7 +99,7 @@ pub use self::topic_transaction::{TopicTransactionState, TopicTransactionView};
 pub use self::upgrade::{NodeVersionView, StateChecksum, UpgradeView};
 pub use self::workflow::{
     AnswerView, AttributeFilter, BulkAction, BulkView, DefinitionView, DeployedView, DryRunView, MapItemView,
-    MapRunView, PlaceView, RefusedInstanceView, StartedView, WorkflowEvent, WorkflowView,
+    MapRunView, PlaceView, RefusedInstanceView, SignalView, StartedView, WorkflowEvent, WorkflowView,
 };
 
 /// One replica of a group, as its node sees it.

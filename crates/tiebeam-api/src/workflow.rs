@@ -245,6 +245,20 @@ pub struct PlaceView {
     pub before: String,
 }
 
+/// A signal that a workflow instance hasn't read.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct SignalView {
+    /// The name by which the instance would wait for it.
+    pub name: String,
+    /// The payload if it is UTF-8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub payload: Option<String>,
+    /// Otherwise the payload as hexadecimal digits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hex: Option<String>,
+}
+
 /// An answer that a workflow's code has set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AnswerView {

@@ -104,7 +104,13 @@ enum WorkflowCommand {
         /// What comes with it: JSON, or @FILE for a file with it, or @- for standard input.
         #[arg(long, default_value = "{}")]
         payload: String,
+        /// Signals of this name with the same key count once, so the command can be repeated.
+        #[arg(long)]
+        idempotency_key: Option<String>,
     },
+    /// Print the signals that an instance hasn't read, the oldest first.
+    #[command(after_help = "Example: tiebeam workflow signals order-17")]
+    Signals { id: String },
     /// Print an answer that the code of an instance has set, such as its progress.
     #[command(after_help = "Example: tiebeam workflow query order-17 progress")]
     Query {
@@ -178,7 +184,10 @@ pub fn run(command: WorkflowCommands) -> Result<ExitCode> {
         WorkflowCommand::MapRuns { id } => map_runs::runs(&node, output, &id),
         WorkflowCommand::MapItems(args) => map_runs::items(&node, output, &args),
         WorkflowCommand::DryRun(args) => instance::dry_run(&node, output, &args),
-        WorkflowCommand::Signal { id, name, payload } => operation::signal(&node, &id, &name, &payload),
+        WorkflowCommand::Signal { id, name, payload, idempotency_key } => {
+            operation::signal(&node, &id, &name, &payload, idempotency_key)
+        }
+        WorkflowCommand::Signals { id } => operation::signals(&node, output, &id),
         WorkflowCommand::Query { id, name } => operation::query(&node, &id, &name),
         WorkflowCommand::Cancel { selection, reason } => selection.act(&node, output, &Action::Cancel { reason }),
         WorkflowCommand::Retry { selection } => selection.act(&node, output, &Action::Retry),

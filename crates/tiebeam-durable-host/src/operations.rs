@@ -59,12 +59,9 @@ async fn call(actors: DurableActors, from: Call, request: CallDurableActor) -> R
         return Err(Problem::invalid(format!("timeout_ms is {timeout_ms}, expected 1 to {TIMEOUT_MS_MAX}")));
     }
     let call = actors.call(&kind, &key, &method, &arguments).timeout(Duration::from_millis(timeout_ms));
-    let call = match (from.idempotency_key()?, idempotency_key.as_deref()) {
-        (Some(header), Some(parameter)) if header != parameter => {
-            return Err(Problem::invalid("the header Idempotency-Key and the parameter idempotency_key differ"));
-        }
-        (Some(key), _) | (_, Some(key)) => call.idempotency_key(key),
-        (None, None) => call,
+    let call = match from.idempotency_key_or(idempotency_key.as_deref())? {
+        Some(key) => call.idempotency_key(key),
+        None => call,
     };
     call.await.map_err(|error| match error {
         DurableError::Refused(error) => {

@@ -50,6 +50,9 @@ pub enum StartError {
     /// Two applications have durable actors of this kind.
     #[error("two applications have durable actors of the kind {0}; hint: #[durable(kind = \"other\")]")]
     DuplicateKind(&'static str),
+    /// The applications register two workflows with this name.
+    #[error("two workflows have the name {0}; hint: register each once, or write #[workflow(name = \"other\")]")]
+    DuplicateWorkflow(String),
     /// The certificate belongs to another node.
     #[error("certificate is for {named}, but the configuration is for {configured}")]
     Identity {

@@ -133,10 +133,30 @@ async fn start(
         None => Ok(()),
         Some((true, reason)) => Err(StartFailure::Retryable(reason)),
         // An earlier attempt may have succeeded, before the definition was removed.
-        Some((false, reason)) => match workflows.status(&id).await {
-            Ok(Some(_)) => Ok(()),
-            Ok(None) => Err(StartFailure::Refused(reason)),
+        Some((false, reason)) => match workflows.details(&id).await {
+            Ok(Some(existing)) if existing.version > 0 && spec.workflow.as_ref() == Some(&existing.view.definition) => {
+                Ok(())
+            }
+            Ok(_) => Err(StartFailure::Refused(reason)),
             Err(error) => Err(StartFailure::Retryable(error_chain(&error))),
         },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tiebeam_workflow::{Registry, TestKit};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn run_whose_id_another_workflow_has_is_refused() {
+        let kit = TestKit::start(Registry::new()).await;
+        let mut spec = ScheduleSpec::every("a", Duration::from_hours(1));
+        spec.workflow_code = Some("report".to_owned());
+        let run = DueRun { due_ms: 0, trigger: None };
+        kit.workflows().start(&run.id(&spec), "other", "").await.unwrap();
+        let outcome = start(kit.workflows(), &spec, &Timetable::new(&spec).unwrap(), &run).await;
+        assert!(matches!(outcome, Err(StartFailure::Refused(reason)) if reason.contains(r#"workflow code "other""#)));
     }
 }

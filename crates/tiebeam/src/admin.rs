@@ -18,6 +18,8 @@ pub mod operations {
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::GetEpoch;
     #[doc(inline)]
+    pub use tiebeam_admin_client::api::operations::ListWorkflowSignals;
+    #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{AbortTopicTransaction, ListTopicTransactions};
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{
@@ -74,6 +76,8 @@ pub mod operations {
 pub mod api {
     #[doc(inline)]
     pub use tiebeam_admin_client::api::EpochView;
+    #[doc(inline)]
+    pub use tiebeam_admin_client::api::SignalView;
     #[doc(inline)]
     pub use tiebeam_admin_client::api::bridge;
     #[doc(inline)]

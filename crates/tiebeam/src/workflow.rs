@@ -53,7 +53,7 @@ pub use tiebeam_node::workflow::{
     Attributes, BulkAction, BulkOutcome, Counts, Definition, DefinitionProblem, DefinitionSummary, DeployError,
     Deployed, DryRun, DryRunError, Failure, ForkError, Found, HistoryEntry, HistoryError, InstanceDetails,
     InstanceFilter, InstanceView, NewInstance, OperateError, Refusal, Search, StartDeployedError, StartError, Started,
-    Status, TakenTask, TaskOutcome, TaskReport, Workflows, WorkflowsError,
+    Status, TakenTask, TaskOutcome, TaskReport, UnreadSignal, Workflows, WorkflowsError,
 };
 
 /// The JSON values in histories, and the places in a definition that a [`DefinitionProblem`] names.

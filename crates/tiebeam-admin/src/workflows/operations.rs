@@ -1,10 +1,14 @@
 //! Changes running and failed instances.
 
+use axum::http::StatusCode;
 use tiebeam_api::operations::{
-    CancelWorkflow, ChangeDeadLetters, ChangeWorkflows, ForkWorkflow, ResolveWorkflow, RetryWorkflow, SignalWorkflow,
+    CancelWorkflow, ChangeDeadLetters, ChangeWorkflows, ForkWorkflow, ListWorkflowSignals, ResolveWorkflow,
+    RetryWorkflow, SignalWorkflow,
 };
-use tiebeam_api::{BulkAction as Action, BulkView, PlaceView, RefusedInstanceView, StartedView};
-use tiebeam_workflow::{BulkAction, BulkOutcome, ForkError, HistoryError, InstanceFilter, OperateError};
+use tiebeam_api::{BulkAction as Action, BulkView, PlaceView, RefusedInstanceView, SignalView, StartedView};
+use tiebeam_workflow::{
+    BulkAction, BulkOutcome, ForkError, HistoryError, InstanceFilter, OperateError, Refusal, UnreadSignal,
+};
 
 use super::{filter, started_view};
 use crate::call::Call;
@@ -13,11 +17,31 @@ use crate::problem::Problem;
 
 pub(super) fn operations() -> Operations {
     let single = Operations::default().with(signal).with(cancel).with(retry).with(resolve).with(fork);
-    single.with(change_instances).with(change_dead_letters)
+    single.with(unread_signals).with(change_instances).with(change_dead_letters)
 }
 
 async fn signal(call: Call, request: SignalWorkflow) -> Result<(), Problem> {
-    Ok(call.source().workflows().signal(&request.id, &request.name, request.payload).await?)
+    let SignalWorkflow { id, name, idempotency_key, payload, .. } = request;
+    let workflows = call.source().workflows();
+    // Clients send an empty header for a key that isn't set.
+    match call.idempotency_key_or(idempotency_key.as_deref())?.filter(|key| !key.is_empty()) {
+        Some(key) => Ok(workflows.signal_once(&id, &name, payload, key).await?),
+        None => Ok(workflows.signal(&id, &name, payload).await?),
+    }
+}
+
+async fn unread_signals(call: Call, request: ListWorkflowSignals) -> Result<Vec<SignalView>, Problem> {
+    Ok(call.source().workflows().unread_signals(&request.id).await?.into_iter().map(signal_view).collect())
+}
+
+fn signal_view(signal: UnreadSignal) -> SignalView {
+    let mut view = SignalView::default();
+    view.name = signal.name;
+    match str::from_utf8(&signal.payload) {
+        Ok(text) => view.payload = Some(text.to_owned()),
+        Err(_) => view.hex = Some(hex::encode(&signal.payload)),
+    }
+    view
 }
 
 async fn cancel(call: Call, request: CancelWorkflow) -> Result<(), Problem> {
@@ -43,6 +67,7 @@ async fn fork(call: Call, ForkWorkflow { id, to, event, input, .. }: ForkWorkflo
         Err(error @ ForkError::History(HistoryError::Unknown(_) | HistoryError::Removed(_))) => {
             Err(Problem::not_found(error))
         }
+        Err(error @ ForkError::Refused { refusal: Refusal::IdTaken { .. }, .. }) => Err(Problem::conflict(error)),
         Err(error) => Err(Problem::invalid(error)),
     }
 }
@@ -84,6 +109,9 @@ impl From<OperateError> for Problem {
         match error {
             OperateError::Workflows(error) => Self::unavailable(error),
             OperateError::Unknown(_) => Self::not_found(error),
+            OperateError::Refused { refusal: Refusal::KeyReused, .. } => {
+                Self::new(StatusCode::UNPROCESSABLE_ENTITY, error)
+            }
             OperateError::Refused { .. } => Self::invalid(error),
             _ => Self::conflict(error),
         }

@@ -3,7 +3,7 @@ use bytes::Bytes;
 use crate::operation::format::{Json, NoContent};
 use crate::{
     AnswerView, AttributeFilter, BulkAction, BulkView, DefinitionView, DeployedView, DryRunView, MapItemView,
-    MapRunView, StartedView, WorkflowEvent, WorkflowView,
+    MapRunView, SignalView, StartedView, WorkflowEvent, WorkflowView,
 };
 
 crate::operations! {
@@ -278,7 +278,19 @@ crate::operations! {
         }
     }
 
+    /// Lists the signals that an instance hasn't read, the oldest first. Needs cluster version 4.
+    ListWorkflowSignals: GET "/api/workflows/{id}/signals" -> Json<Vec<SignalView>> {
+        role: Viewer,
+        path {
+            /// The id of the instance.
+            id: String,
+        }
+    }
+
     /// Sends a signal to an instance.
+    ///
+    /// Signals of one name with the same header `Idempotency-Key` count once, for as long as the instance is kept. One
+    /// with that key and another payload gets the status 422.
     SignalWorkflow: POST "/api/workflows/{id}/signals/{name}" -> NoContent {
         role: Operator,
         audit: Remote,
@@ -287,6 +299,10 @@ crate::operations! {
             id: String,
             /// The name by which the instance waits.
             name: String,
+        }
+        optional {
+            /// The same as the header `Idempotency-Key`.
+            idempotency_key: String,
         }
         body {
             /// What comes with the signal.

@@ -7,6 +7,7 @@ pub(crate) mod endpoint;
 mod progress;
 mod samples;
 mod search;
+mod signals;
 mod step_functions;
 
 use std::sync::Arc;

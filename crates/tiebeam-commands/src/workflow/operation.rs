@@ -4,13 +4,15 @@ use std::io::Write as _;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use tiebeam_api::operations::{ForkWorkflow, GetWorkflowAnswer, ListDeadLetters, ResolveWorkflow, SignalWorkflow};
+use tiebeam_api::operations::{
+    ForkWorkflow, GetWorkflowAnswer, ListDeadLetters, ListWorkflowSignals, ResolveWorkflow, SignalWorkflow,
+};
 
 use super::instance::{print_instances, show, show_started};
 use super::selection::{Action, Selection};
 use crate::arguments::{text_or_file, workflow_input};
 use crate::http::{self, Node};
-use crate::output::{Output, stdout};
+use crate::output::{self, Output, stdout};
 
 /// Stuck and failed instances that aren't resolved.
 #[derive(Debug, Args)]
@@ -93,6 +95,12 @@ pub(super) fn query(node: &Node, id: &str, name: &str) -> Result<()> {
     Ok(writeln!(stdout(), "{}", answer.value.or(answer.hex).unwrap_or_default())?)
 }
 
-pub(super) fn signal(node: &Node, id: &str, name: &str, payload: &str) -> Result<()> {
-    node.send(SignalWorkflow::new(id, name, text_or_file(payload)?))
+pub(super) fn signal(node: &Node, id: &str, name: &str, payload: &str, key: Option<String>) -> Result<()> {
+    node.send(SignalWorkflow::new(id, name, text_or_file(payload)?).idempotency_key(key))
+}
+
+pub(super) fn signals(node: &Node, output: Output, id: &str) -> Result<()> {
+    output::show(output, &["signal", "payload"], &node.send(ListWorkflowSignals::new(id))?, |signal| {
+        [signal.name.clone(), signal.payload.as_ref().or(signal.hex.as_ref()).cloned().unwrap_or_default()]
+    })
 }

@@ -14,7 +14,7 @@ use tiebeam_actor::{ChildError, Strategy};
 use tiebeam_admin::{Operations, operations};
 use tiebeam_api::{ExpectedGroup, NodeStatus, WorkflowCounts, WorkflowPartition};
 use tiebeam_dashboard::Pages;
-use tiebeam_http::{AllowedHosts, HttpTasks, InvalidHost};
+use tiebeam_http::{AllowedHosts, HttpTasks};
 use tiebeam_kv::KvState;
 use tiebeam_layout::{GroupSource, GroupSpec, Layout, LayoutManager, workflow_group};
 use tiebeam_log::{Group, GroupConfig};
@@ -30,6 +30,7 @@ use tiebeam_workflow::{Dispatcher, EngineArgs, Partition, Registry, Workflows};
 
 pub(super) use self::backup::WorkflowBackup;
 use self::retention::RetentionSettings;
+use crate::error::StartError;
 
 /// The pause before the latest layout is read again, while `meta` has no leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -114,7 +115,7 @@ impl WorkflowHost {
         replicas: Option<Replicas>,
         workflows: Workflows,
         register: impl FnOnce(&mut Registry),
-    ) -> Result<Self, InvalidHost> {
+    ) -> Result<Self, StartError> {
         let (layout, dispatcher) = (context.layout.clone(), Dispatcher::new(context.cluster.clone()));
         limits::add_checks(&context.settings);
         retention::add_check(&context.settings);
@@ -126,6 +127,9 @@ impl WorkflowHost {
         registry.set_retention(Arc::new(RetentionSettings { kv: context.kv.clone() }));
         registry.set_published_versions(Arc::new(tiebeam_admin::StoredVersions(context.kv.clone())));
         register(&mut registry);
+        if let Some(name) = registry.duplicate() {
+            return Err(StartError::DuplicateWorkflow(name.to_owned()));
+        }
         let registry = Arc::new(registry);
         let host = Self { layout, workflows, registry: Arc::clone(&registry), dispatcher, partitions: None };
         let Some(replicas) = replicas else { return Ok(host) };
@@ -142,6 +146,15 @@ impl WorkflowHost {
 
     pub(crate) fn dispatcher(&self) -> Dispatcher {
         self.dispatcher.clone()
+    }
+
+    /// Returns the partitions that this node leads, with their numbers.
+    fn led_partitions(&self) -> impl Iterator<Item = (u32, Group<Partition>)> {
+        (0..PARTITIONS).filter_map(|number| {
+            let Partitions { context, replicas, .. } = self.partitions.as_ref()?;
+            let group: Group<Partition> = replicas.get(workflow_group(number))?;
+            (group.leader() == Some(context.cluster.node())).then_some((number, group))
+        })
     }
 }
 
@@ -181,16 +194,18 @@ impl Subsystem for WorkflowHost {
 
     fn measure(&self, scrape: &mut Scrape) {
         limits::measure(&self.dispatcher, scrape);
+        let unread: Vec<_> = self.led_partitions().map(|(_, group)| group.read(Partition::unread_counts)).collect();
+        let finished: u64 = unread.iter().map(|counts| counts.finished).sum();
+        let dropped: u64 = unread.iter().map(|counts| counts.dropped).sum();
+        let help = "Signals that were accepted and never read, in the groups that this node leads.";
+        let reasons = [(["finished"], finished), (["dropped"], dropped)];
+        scrape.gauges("tiebeam_workflow_unread_signals", help, ["reason"], reasons);
     }
 
     fn describe(&self, status: &mut NodeStatus) {
-        let Some(Partitions { context, replicas, .. }) = &self.partitions else { return };
-        let led = |partition| {
-            let group: Group<Partition> = replicas.get(workflow_group(partition))?;
-            let is_leader = group.leader() == Some(context.cluster.node());
-            is_leader.then(|| WorkflowPartition { partition, counts: group.read(counts_of) })
-        };
-        status.workflows = (0..PARTITIONS).filter_map(led).collect();
+        let led = self.led_partitions();
+        status.workflows =
+            led.map(|(partition, group)| WorkflowPartition { partition, counts: group.read(counts_of) }).collect();
     }
 
     fn expected_groups(&self) -> BoxFuture<'_, Vec<ExpectedGroup>> {

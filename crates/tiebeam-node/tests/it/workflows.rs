@@ -3,5 +3,6 @@
 mod cluster;
 mod edges;
 mod limits;
+mod signals;
 mod step_functions;
 mod stops;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::json;
 use tiebeam_states::failure::names;
-use tiebeam_workflow::{Backoff, Failure, InstanceDetails, InstanceView, StartDeployedError, Started, Status};
+use tiebeam_workflow::{Backoff, Failure, InstanceDetails, InstanceView, Refusal, StartDeployedError, Started, Status};
 
 use super::api::Api;
 use super::arn::{self, Qualifier};
@@ -66,6 +66,9 @@ async fn begin(api: &Api, machine: &Machine, request: Start) -> Result<InstanceD
             Err(error) if error.is_retryable() => return Err(Fault::unavailable(tiebeam_world::error_chain(&error))),
             Err(error @ (StartDeployedError::Input { .. } | StartDeployedError::Attribute { .. })) => {
                 return Err(Fault::new("InvalidExecutionInput", error));
+            }
+            Err(error @ StartDeployedError::Refused { refusal: Refusal::IdTaken { .. }, .. }) => {
+                return Err(Fault::new("ExecutionAlreadyExists", error));
             }
             Err(error) => return Err(Fault::invalid(error)),
         };

@@ -41,10 +41,13 @@ impl Cluster {
     }
 
     pub(super) async fn start_node(&mut self, name: &str, apps: Vec<WorkflowApp>) {
+        self.start_program(name, apps.into_iter().map(|app| Arc::new(app) as Arc<dyn Application>).collect()).await;
+    }
+
+    pub(super) async fn start_program(&mut self, name: &str, apps: Vec<Arc<dyn Application>>) {
         let mut config = Config::load(&self.dir.path().join(format!("{name}.toml")), []).unwrap();
         config.node.drain_ms = 0;
         config.apps = apps.iter().map(|app| (app.name().to_owned(), toml::Table::new())).collect();
-        let apps = apps.into_iter().map(|app| Arc::new(app) as Arc<dyn Application>).collect();
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let (started, process) = (runtime.spawn(Node::start(config, apps)), Process(Some(runtime)));
         self.nodes.insert(name.to_owned(), (started.await.unwrap().unwrap(), process));
