@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use tiebeam_pipeline::{BatchConsumer, Batching, BoxError, Stage};
+use tiebeam_pipeline::{BatchConsumer, Batching, BoxError, RejectedEvents, Stage};
 
 use crate::error::BridgeError;
 use crate::sink::{Outbound, Sink};
@@ -12,7 +12,7 @@ use crate::sink::{Outbound, Sink};
 /// Describes a stage that writes its events to the sink which `open` returns, each at least once.
 ///
 /// After an error the stage opens the sink again and repeats the batch. `on_rejected` gets each event that the other
-/// system will never take, with the reason.
+/// system will never take, with the reason. The stage then gives the event up.
 pub fn sink_stage<E, S, F>(
     name: impl Into<String>,
     batching: Batching<E>,
@@ -55,10 +55,12 @@ where
             None => open().await?,
         };
         let records: Vec<_> = events.iter().cloned().map(Into::into).collect();
+        let mut rejected = RejectedEvents::default();
         for rejection in sink.write(&records).await? {
             on_rejected(&events[rejection.index], &rejection.reason);
+            rejected.add(rejection.index, rejection.reason);
         }
         self.sink = Some(sink);
-        Ok(())
+        rejected.into_result()
     }
 }

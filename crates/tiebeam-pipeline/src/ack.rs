@@ -1,6 +1,6 @@
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 /// Notifies a producer when the events that it emitted, and all events that were made from them, have been handled.
 ///
@@ -11,26 +11,58 @@ pub struct Ack {
     is_done: bool,
 }
 
-type Notify = Box<dyn FnMut(bool) + Send + Sync>;
+/// What has become of the events of an [`Ack`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum AckOutcome {
+    /// All of them were handled.
+    Handled,
+    /// A stage has given up at least one, the first with this error. The others were handled.
+    Failed(String),
+    /// The pipeline stopped before it was done with them.
+    Dropped,
+}
+
+type Notify = Box<dyn FnMut(AckOutcome) + Send + Sync>;
 
 struct Shared {
     /// Set if any event was dropped before it was handled.
     is_lost: AtomicBool,
+    /// The error of the first event that was given up.
+    failure: OnceLock<String>,
     notify: Notify,
 }
 
 impl Ack {
     /// Calls `notify` once, when the last event is handled or dropped: with `true` if all of them were handled, with
-    /// `false` if the pipeline stopped before that.
+    /// `false` if the pipeline stopped before that. An event that a stage has given up counts as handled.
     #[must_use]
     pub fn new(notify: impl FnOnce(bool) + Send + Sync + 'static) -> Self {
+        Self::with_outcome(move |outcome| notify(outcome != AckOutcome::Dropped))
+    }
+
+    /// As [`Ack::new`], but `notify` also learns whether a stage has given an event up. To know which one, emit a
+    /// single event in each call of [`produce`](crate::Producer::produce).
+    #[must_use]
+    pub fn with_outcome(notify: impl FnOnce(AckOutcome) + Send + Sync + 'static) -> Self {
         let mut notify = Some(notify);
-        let notify: Notify = Box::new(move |all_handled| {
+        let notify: Notify = Box::new(move |outcome| {
             if let Some(notify) = notify.take() {
-                notify(all_handled);
+                notify(outcome);
             }
         });
-        Self { shared: Arc::new(Shared { is_lost: AtomicBool::new(false), notify }), is_done: false }
+        let shared = Shared { is_lost: AtomicBool::new(false), failure: OnceLock::new(), notify };
+        Self { shared: Arc::new(shared), is_done: false }
+    }
+
+    /// Returns whether both notify the same function.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.shared, &other.shared)
+    }
+
+    /// Records that one of the events was given up.
+    pub(crate) fn fail(&self, error: &str) {
+        self.shared.failure.get_or_init(|| error.to_owned());
     }
 
     /// Marks the events of this part as handled. Without this call they count as lost.
@@ -56,8 +88,12 @@ impl Drop for Ack {
 
 impl Drop for Shared {
     fn drop(&mut self) {
-        let all_handled = !*self.is_lost.get_mut();
-        (self.notify)(all_handled);
+        let outcome = match self.failure.take() {
+            _ if *self.is_lost.get_mut() => AckOutcome::Dropped,
+            Some(error) => AckOutcome::Failed(error),
+            None => AckOutcome::Handled,
+        };
+        (self.notify)(outcome);
     }
 }
 

@@ -1,3 +1,7 @@
+use std::collections::BTreeMap;
+
+use crate::BoxError;
+
 /// Explains why a pipeline did not start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -87,5 +91,28 @@ impl PipelineEnded {
     #[must_use]
     pub const fn may_have_been_done(&self) -> bool {
         true
+    }
+}
+
+/// The error of a [`BatchConsumer`](crate::BatchConsumer) that has handled its batch, except for some events that it
+/// will never take. These are given up at once, and the batch isn't tried again.
+#[derive(Clone, Debug, Default, PartialEq, Eq, thiserror::Error)]
+#[error("{} events of the batch are rejected", .reasons.len())]
+pub struct RejectedEvents {
+    pub(crate) reasons: BTreeMap<usize, String>,
+}
+
+impl RejectedEvents {
+    /// Rejects the event at `index` of the batch.
+    pub fn add(&mut self, index: usize, reason: impl Into<String>) {
+        self.reasons.insert(index, reason.into());
+    }
+
+    /// Returns the result for [`BatchConsumer::handle`](crate::BatchConsumer::handle).
+    ///
+    /// # Errors
+    /// If any event was rejected.
+    pub fn into_result(self) -> Result<(), BoxError> {
+        if self.reasons.is_empty() { Ok(()) } else { Err(self.into()) }
     }
 }

@@ -11,8 +11,8 @@ use std::time::Duration;
 use tiebeam_metrics::Histogram;
 use tiebeam_world::lock;
 
-use crate::Ack;
 use crate::batch::Batch;
+use crate::{Ack, AckOutcome};
 
 /// The least time between two samples of a stage.
 const INTERVAL: Duration = Duration::from_millis(1);
@@ -46,11 +46,16 @@ impl Latency {
         }
         self.next_nanos.store((emitted + INTERVAL).nanos, Ordering::Relaxed);
         let (latency, of_producer) = (Arc::clone(self), batch.ack.take());
-        batch.ack = Some(Ack::new(move |all_handled| {
-            if all_handled {
-                latency.record(tiebeam_world::now().since(emitted));
-                of_producer.into_iter().for_each(Ack::done);
+        batch.ack = Some(Ack::with_outcome(move |outcome| {
+            if outcome == AckOutcome::Dropped {
+                return;
             }
+            latency.record(tiebeam_world::now().since(emitted));
+            let Some(ack) = of_producer else { return };
+            if let AckOutcome::Failed(error) = outcome {
+                ack.fail(&error);
+            }
+            ack.done();
         }));
     }
 

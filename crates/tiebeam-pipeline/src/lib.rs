@@ -41,11 +41,11 @@ mod subscription;
 mod wake;
 mod worker;
 
-pub use ack::Ack;
+pub use ack::{Ack, AckOutcome};
 pub use batching::Batching;
 pub use description::{Stage, StageRef};
 pub use dispatcher::{Dispatcher, DispatcherKind};
-pub use error::{PipelineEnded, PipelineError};
+pub use error::{PipelineEnded, PipelineError, RejectedEvents};
 pub use flow::Flow;
 pub use input::{Input, InputClosed, Overflow, input, input_with_spill};
 pub use output::Output;

@@ -178,7 +178,7 @@ pub trait BatchConsumer: Send + 'static {
     /// Handles a batch, which has at least one event.
     ///
     /// # Errors
-    /// After an error the whole batch is tried again.
+    /// After an error the whole batch is tried again, unless it is [`RejectedEvents`](crate::RejectedEvents).
     fn handle(&mut self, events: &[Self::Event]) -> impl Future<Output = Result<(), BoxError>> + Send;
 
     /// Called when there will be no more events. The default does nothing.

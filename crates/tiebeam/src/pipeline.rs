@@ -28,7 +28,8 @@ pub use tiebeam_node::pipelines::{TopicFlow, TopicSpill, WindowedTopicFlow, from
 pub use tiebeam_pipeline::measure;
 #[doc(inline)]
 pub use tiebeam_pipeline::{
-    Ack, BatchConsumer, Batching, BoxError, Consumer, Dispatcher, DispatcherKind, Flow, Input, InputClosed, Output,
-    Overflow, Pipeline, PipelineEnded, PipelineError, PipelineInfo, Processor, Producer, RunningPipeline, Spill, Stage,
-    StageInfo, StageKind, StageRef, Subscription, flow, input, input_with_spill, remote, running, source,
+    Ack, AckOutcome, BatchConsumer, Batching, BoxError, Consumer, Dispatcher, DispatcherKind, Flow, Input, InputClosed,
+    Output, Overflow, Pipeline, PipelineEnded, PipelineError, PipelineInfo, Processor, Producer, RejectedEvents,
+    RunningPipeline, Spill, Stage, StageInfo, StageKind, StageRef, Subscription, flow, input, input_with_spill, remote,
+    running, source,
 };

@@ -1,5 +1,6 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 use tiebeam_wire::Instant;
@@ -11,7 +12,7 @@ use crate::delivery_queue::Delivery;
 use crate::dispatcher::SubscriptionId;
 use crate::inlet::Next;
 use crate::stats::Counters;
-use crate::{Ack, BatchConsumer, Batching, BoxError};
+use crate::{Ack, BatchConsumer, Batching, BoxError, RejectedEvents};
 
 /// Collects events, and gives them to a consumer together.
 pub(crate) struct BatchConsumerWork<C: BatchConsumer> {
@@ -34,7 +35,8 @@ struct State<T> {
 
 struct Batch<T> {
     events: Vec<T>,
-    acks: Vec<Ack>,
+    /// Each with the indexes of its events, in their order.
+    acks: Vec<(Range<usize>, Ack)>,
     /// Where the events came from, and how many.
     sources: Vec<(SubscriptionId, usize)>,
     since: Instant,
@@ -60,19 +62,16 @@ impl<T> Collected<T> {
         for event in delivery.events.into_iter().skip(delivery.done) {
             let key = self.batching.key.as_ref().map_or(0, |key| key(&event));
             let batch = open.entry(key).or_insert_with(|| Batch::new(now));
-            batch.events.push(event);
+            batch.push(event, delivery.ack.as_ref());
             match batch.sources.last_mut() {
                 Some((last, count)) if *last == id => *count += 1,
                 _ => batch.sources.push((id, 1)),
             }
             if batch.events.len() == size {
-                batch.acks.extend(delivery.ack.clone());
                 full.extend(open.remove(&key));
             }
         }
         if let Some(ack) = delivery.ack {
-            // Open batches without events of this delivery hold the acknowledgement too. That only delays it a little.
-            open.values_mut().for_each(|batch| batch.acks.push(ack.clone()));
             ack.done();
         }
     }
@@ -98,6 +97,26 @@ impl<T> Collected<T> {
 impl<T> Batch<T> {
     const fn new(since: Instant) -> Self {
         Self { events: Vec::new(), acks: Vec::new(), sources: Vec::new(), since, attempts: 0 }
+    }
+
+    fn push(&mut self, event: T, ack: Option<&Ack>) {
+        let index = self.events.len();
+        self.events.push(event);
+        let Some(ack) = ack else { return };
+        match self.acks.last_mut() {
+            Some((indexes, last)) if indexes.end == index && last.is_same(ack) => indexes.end += 1,
+            _ => self.acks.push((index..index + 1, ack.clone())),
+        }
+    }
+
+    /// Gives up each event for whose index `error` returns one.
+    fn give_up<'e>(&self, ports: &Ports<T, Infallible>, error: impl Fn(usize) -> Option<&'e str>) {
+        for (index, event) in self.events.iter().enumerate() {
+            let Some(error) = error(index) else { continue };
+            let at = self.acks.partition_point(|(indexes, _)| indexes.end <= index);
+            let found = self.acks.get(at).filter(|(indexes, _)| indexes.contains(&index));
+            give_up(ports, event, found.map(|(_, ack)| ack), error);
+        }
     }
 }
 
@@ -132,25 +151,31 @@ impl<C: BatchConsumer> Work for BatchConsumerWork<C> {
 
 impl<C: BatchConsumer> BatchConsumerWork<C> {
     async fn handle(&mut self, mut current: BatchInProgress<'_, C::Event>) {
-        let Some(Batch { events, attempts, .. }) = &mut current.batch else { return };
+        let Some(batch) = &mut current.batch else { return };
         let policy = &self.ports.failure_policy;
-        *attempts += 1;
-        if *attempts > policy.attempts_max {
-            events.iter().for_each(|event| give_up(&self.ports, event, "worker crashed while it handled the batch"));
+        batch.attempts += 1;
+        if batch.attempts > policy.attempts_max {
+            batch.give_up(&self.ports, |_| Some("worker crashed while it handled the batch"));
         } else {
-            while let Err(error) = self.consumer.handle(events).await {
-                if *attempts >= policy.attempts_max {
-                    let error = error.to_string();
-                    events.iter().for_each(|event| give_up(&self.ports, event, &error));
+            while let Err(error) = self.consumer.handle(&batch.events).await {
+                if let Some(RejectedEvents { reasons }) = error.downcast_ref() {
+                    batch.give_up(&self.ports, |index| reasons.get(&index).map(String::as_str));
                     break;
                 }
-                tiebeam_world::sleep(policy.pause_after(*attempts)).await;
-                *attempts += 1;
+                if batch.attempts >= policy.attempts_max {
+                    let error = error.to_string();
+                    batch.give_up(&self.ports, |_| Some(error.as_str()));
+                    break;
+                }
+                tiebeam_world::sleep(policy.pause_after(batch.attempts)).await;
+                batch.attempts += 1;
             }
         }
         let Some(batch) = current.batch.take() else { return };
         Counters::add(&self.ports.counters.handled, batch.events.len());
-        batch.acks.into_iter().for_each(Ack::done);
+        for (_, ack) in batch.acks {
+            ack.done();
+        }
         for (id, events) in batch.sources {
             self.ports.inlet.handled(id, events);
         }

@@ -86,7 +86,7 @@ impl<'a, I: Send + Sync + 'static, O: Send + Sync + 'static> DeliveryInProgress<
         if let Some(delivery) = &mut self.delivery
             && let Some(event) = delivery.events.get(delivery.done)
         {
-            give_up(self.ports, event, error);
+            give_up(self.ports, event, delivery.ack.as_ref(), error);
             (delivery.done, delivery.attempts) = (delivery.done + 1, 0);
         }
     }

@@ -7,7 +7,7 @@ use super::{FailurePolicy, Ports, ROUNDS_PER_TURN, Turn, TurnDuration, Work};
 use crate::delivery_queue::Delivery;
 use crate::inlet::Next;
 use crate::stats::Counters;
-use crate::{BoxError, Output, Processor};
+use crate::{Ack, BoxError, Output, Processor};
 
 /// Runs a processor while there are events for it, and others ask for its own.
 pub(crate) struct ProcessorWork<P: Processor> {
@@ -137,7 +137,10 @@ impl<P: Processor> ProcessorWork<P> {
 }
 
 /// Reports an event that can't be handled. Afterwards it counts as handled.
-pub(super) fn give_up<I, O>(ports: &Ports<I, O>, event: &I, error: &str) {
+pub(super) fn give_up<I, O>(ports: &Ports<I, O>, event: &I, ack: Option<&Ack>, error: &str) {
+    if let Some(ack) = ack {
+        ack.fail(error);
+    }
     let failed = ports.counters.failed.fetch_add(1, std::sync::atomic::Ordering::Relaxed) + 1;
     // A stage that always fails must not fill the log.
     if failed.is_power_of_two() {

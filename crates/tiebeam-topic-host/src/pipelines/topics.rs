@@ -2,11 +2,11 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tiebeam_pipeline::{Ack, BatchConsumer, Batching, BoxError, Output, Producer, Stage};
-use tiebeam_topics::Topics;
+use tiebeam_pipeline::{Ack, AckOutcome, BatchConsumer, Batching, BoxError, Output, Producer, RejectedEvents, Stage};
 use tiebeam_topics::batch::Record;
-use tiebeam_topics::group::{ConsumeError, ConsumeOptions, Consumption, Delivery};
-use tiebeam_world::lock;
+use tiebeam_topics::group::{ConsumeError, ConsumeOptions, Consumption, Delivery, PermanentError};
+use tiebeam_topics::{PublishError, Topics};
+use tiebeam_world::{error_chain, lock};
 use tokio::sync::{mpsc, oneshot};
 
 /// How many received records may wait for the pipeline.
@@ -20,8 +20,7 @@ const PUBLISH_WAIT: Duration = Duration::from_millis(5);
 ///
 /// The offset of a record is committed when the pipeline has handled the record and all events that follow from it.
 /// After a crash, records without a committed offset are emitted again, so each record is handled at least once. A
-/// record that a stage gives up counts as handled and becomes no dead letter, whatever its error; see
-/// [`Stage::on_failed`].
+/// record becomes a dead letter of the group if a stage gives up the record or an event that follows from it.
 ///
 /// The pipeline handles up to [`ConsumeOptions::concurrency`] records of a partition at once, but never two with the
 /// same key. Set a high value, since with the default of 1 it handles one record after the other.
@@ -40,11 +39,16 @@ pub async fn from_topic(
         async move {
             let (handled, is_handled) = oneshot::channel();
             sender.send((delivery, handled)).await.map_err(|_| "pipeline has ended")?;
-            if is_handled.await == Ok(true) { Ok(()) } else { Err("pipeline has dropped the record".into()) }
+            match is_handled.await {
+                Ok(AckOutcome::Handled) => Ok(()),
+                // The stage has used its own attempts.
+                Ok(AckOutcome::Failed(error)) => Err(PermanentError::new(error).into()),
+                _ => Err("pipeline has dropped the record".into()),
+            }
         }
     };
     let consumption = topics.consume_with(topic, group, options, handler).await?;
-    let member = Arc::new(Mutex::new(Some(GroupMember { consumption, receiver })));
+    let member = Arc::new(Mutex::new(Some(GroupMember { consumption: Some(consumption), receiver })));
     let name = format!("{topic}.{group}");
     Ok(Stage::producer(name, move || {
         let former = lock(&member).take();
@@ -53,15 +57,15 @@ pub async fn from_topic(
 }
 
 /// A record, and the channel that reports whether the pipeline has handled it.
-type Received = (Delivery, oneshot::Sender<bool>);
+type Received = (Delivery, oneshot::Sender<AckOutcome>);
 
 struct GroupMember {
-    consumption: Consumption,
+    /// `None` once the pipeline is drained.
+    consumption: Option<Consumption>,
     receiver: mpsc::Receiver<Received>,
 }
 
 struct FromTopic {
-    /// `None` once the pipeline is drained.
     member: Option<GroupMember>,
     /// Receives the membership when this worker is dropped, so that the next worker continues with it.
     kept: Arc<Mutex<Option<GroupMember>>>,
@@ -70,36 +74,26 @@ struct FromTopic {
 impl Producer for FromTopic {
     type Event = Delivery;
 
-    async fn produce(&mut self, demand: usize, output: &mut Output<Delivery>) -> Result<(), BoxError> {
+    /// Emits a single record, so that each has an acknowledgement of its own, and fails alone.
+    async fn produce(&mut self, _: usize, output: &mut Output<Delivery>) -> Result<(), BoxError> {
         let Some(GroupMember { receiver, .. }) = &mut self.member else { return Ok(()) };
-        let mut received = Vec::new();
-        receiver.recv_many(&mut received, demand).await;
-        emit(received, output);
+        let Some((delivery, handled)) = receiver.recv().await else { return Ok(()) };
+        output.emit(delivery);
+        // An error means that the member has lost the partition meanwhile.
+        output.acknowledge_to(Ack::with_outcome(move |outcome| drop(handled.send(outcome))));
         Ok(())
     }
 
     async fn drain(&mut self, output: &mut Output<Delivery>) -> Result<(), BoxError> {
-        let Some(GroupMember { consumption, mut receiver }) = self.member.take() else { return Ok(()) };
-        let mut received = Vec::new();
-        while let Ok(next) = receiver.try_recv() {
-            received.push(next);
+        let Some(GroupMember { consumption, receiver }) = &mut self.member else { return Ok(()) };
+        receiver.close();
+        output.keep_producing();
+        if let Some(consumption) = consumption.take() {
+            // This waits until the pipeline has handled the received records and their offsets are committed.
+            tiebeam_world::spawn("pipeline.leave_group", consumption.stop());
         }
-        emit(received, output);
-        // This waits until the pipeline has handled these records and their offsets are committed.
-        tiebeam_world::spawn("pipeline.leave_group", consumption.stop());
         Ok(())
     }
-}
-
-fn emit(received: Vec<Received>, output: &mut Output<Delivery>) {
-    let (deliveries, waiting): (Vec<Delivery>, Vec<_>) = received.into_iter().unzip();
-    output.extend(deliveries);
-    output.acknowledge_to(Ack::new(move |all_handled| {
-        // An error means that the member has lost the partition meanwhile.
-        for handled in waiting {
-            let _ = handled.send(all_handled);
-        }
-    }));
 }
 
 impl Drop for FromTopic {
@@ -109,6 +103,8 @@ impl Drop for FromTopic {
 }
 
 /// Creates a stage that publishes records to a topic. They count as handled once a majority of their replicas has them.
+///
+/// It gives up a record that the topic refuses, such as one that is too large, and publishes the others.
 pub fn to_topic(topics: &Topics, topic: &str) -> Stage<Record, Infallible> {
     let (topics, topic) = (topics.clone(), topic.to_owned());
     Stage::batch_consumer(topic.clone(), Batching::new(PUBLISH_RECORDS_MAX, PUBLISH_WAIT), move || ToTopic {
@@ -126,8 +122,20 @@ impl BatchConsumer for ToTopic {
     type Event = Record;
 
     async fn handle(&mut self, records: &[Record]) -> Result<(), BoxError> {
-        let records = records.iter().map(|record| (None, record.clone())).collect();
-        self.topics.publish_all(&self.topic, records).await?;
-        Ok(())
+        let mut rejected = RejectedEvents::default();
+        let mut indexes: Vec<usize> = (0..records.len()).collect();
+        loop {
+            let left = indexes.iter().map(|index| (None, records[*index].clone())).collect();
+            match self.topics.publish_all(&self.topic, left).await {
+                Ok(_) => return rejected.into_result(),
+                // Nothing was published.
+                Err(error @ (PublishError::Record { number, .. } | PublishError::Schema { number, .. }))
+                    if !error.is_retryable() =>
+                {
+                    rejected.add(indexes.remove(number), error_chain(&error));
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
     }
 }
