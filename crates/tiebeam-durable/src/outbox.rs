@@ -112,7 +112,6 @@ impl Task {
     async fn send_chunk(&mut self) -> Result<(), String> {
         let rows = self.read(self.outbox.first..self.outbox.end)?;
         let (first, mut rejected) = (self.outbox.first + rows.len() as u64, Vec::new());
-        let mut written = Vec::new();
         match self.to.clone() {
             Destination::Partition(partition) => {
                 let each =
@@ -121,7 +120,7 @@ impl Task {
                     Request::Deliver { source: self.partition, first: self.outbox.first, messages: each.collect() };
                 self.shared.client.deliver(partition, &request).await.map_err(|error| error.to_string())?;
             }
-            Destination::Topic(topic) => written = self.write_records(&topic, rows).await?,
+            Destination::Topic(topic) => return self.write_records(&topic, rows).await,
             Destination::Workflow(_) => {
                 for (refusal, row) in
                     join_all(rows.iter().map(|row| self.start_workflow(row))).await.into_iter().zip(rows)
@@ -130,7 +129,7 @@ impl Task {
                 }
             }
         }
-        self.report(first, written, rejected).await;
+        self.report(first, Vec::new(), rejected).await;
         Ok(())
     }
 

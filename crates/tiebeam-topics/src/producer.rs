@@ -216,6 +216,12 @@ impl SendError {
     pub const fn is_retryable(&self) -> bool {
         matches!(self, Self::Schema(error) if error.is_retryable())
     }
+
+    /// Returns whether the record itself is at fault, so that the topic refuses it until its settings or schemas change.
+    #[must_use]
+    pub const fn is_refusal(&self) -> bool {
+        matches!(self, Self::Record(_) | Self::Schema(_)) && !self.is_retryable()
+    }
 }
 
 /// The counters of a producer since it was opened.
@@ -389,6 +395,19 @@ impl Producer {
             self.enqueue(partition, record, size, None).await
         };
         tiebeam_world::consume_budget_on_error(sent.await).await
+    }
+
+    /// As [`Producer::send_to`], but a record whose timestamp the topic refuses gets the present time.
+    ///
+    /// # Errors
+    /// [`SendError`]; the record was not accepted then.
+    #[doc(hidden)]
+    pub async fn send_or_restamp(&self, partition: u32, mut record: Record) -> Result<(), SendError> {
+        let rules = &self.inner.context.rules;
+        if let Err(PushError::TooOld { .. } | PushError::TooNew { .. }) = rules.check(&record) {
+            record.timestamp_ms = rules.clock.now_ms();
+        }
+        self.send_to(partition, record).await
     }
 
     /// As [`Producer::send`], and returns a receipt by which to wait for the record's offset. `partition` overrides the

@@ -2,10 +2,13 @@
 //!
 //! Each partition of actors has a named producer. The outbox stores how many of its records each partition of the topic
 //! had before the outbox's first row. A partition that has more has got the next rows for it.
+//!
+//! A row that the topic refuses becomes a dead letter. That is committed before any later row is sent, since the next
+//! attempt would otherwise take the later row's record for that of the refused one.
 
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::partition_of;
-use tiebeam_topics::producer::Producer;
+use tiebeam_topics::producer::{OpenError, Producer};
 use tiebeam_world::error_chain;
 
 use super::Task;
@@ -22,39 +25,53 @@ pub(super) struct TopicWriter {
 }
 
 impl Task {
-    /// Writes the first rows of the outbox. Returns the new [`Outbox::written`](crate::tables::Outbox::written).
-    pub(super) async fn write_records(&mut self, topic: &str, rows: Vec<Outgoing>) -> Result<Vec<u64>, String> {
+    /// Writes the first rows of the outbox, up to one that the topic refuses, and commits the progress.
+    pub(super) async fn write_records(&mut self, topic: &str, rows: Vec<Outgoing>) -> Result<(), String> {
         let is_fresh = |writer: &TopicWriter| tiebeam_world::now().since(writer.opened) < PRODUCER_LIFETIME;
         let mut writer = match self.writer.take().filter(is_fresh) {
             Some(writer) => writer,
-            None => self.open(topic).await?,
+            None => match (self.shared.open_producer)(topic.to_owned(), self.producer_name()).await {
+                Ok(producer) => self.take_over(producer).await?,
+                Err(error @ OpenError::Internal(_)) => {
+                    let first = self.outbox.first + rows.len() as u64;
+                    let rejected = rows.into_iter().map(|row| (row, error.to_string())).collect();
+                    self.report(first, Vec::new(), rejected).await;
+                    return Ok(());
+                }
+                Err(error) => return Err(error_chain(&error)),
+            },
         };
         self.attempted_end = self.attempted_end.max(self.outbox.first + rows.len() as u64);
         let mut written = self.outbox.written.clone();
+        let mut first = self.outbox.first;
+        let mut rejected = Vec::new();
         for row in rows {
+            first += 1;
             let to = partition(&row, written.len());
-            let Outgoing::Record { kind, at_ms, record } = row else { continue };
-            written[to] += 1;
+            let Some(record) = to_record(&row) else { continue };
             if writer.surplus[to] > 0 && !tiebeam_world::mutation("publish-twice") {
                 writer.surplus[to] -= 1;
-                continue;
+            } else if let Err(error) = writer.producer.send_or_restamp(to as u32, record).await {
+                if !error.is_refusal() {
+                    return Err(error_chain(&error));
+                }
+                rejected.push((row, error_chain(&error)));
+                break;
             }
-            let mut sent = Record::new(record.value).with_key(record.key).with_header("actor-kind", kind);
-            sent.timestamp_ms = at_ms;
-            if let Some(number) = record.event {
-                sent = sent.with_header("event-number", number.to_string());
-            }
-            writer.producer.send_to(to as u32, sent).await.map_err(|error| error_chain(&error))?;
+            written[to] += 1;
         }
         writer.producer.flush().await.map_err(|error| error_chain(&error))?;
         self.writer = Some(writer);
-        Ok(written)
+        self.report(first, written, rejected).await;
+        Ok(())
     }
 
-    async fn open(&mut self, topic: &str) -> Result<TopicWriter, String> {
-        let name = format!("tiebeam-durable-{}", self.partition);
-        let producer =
-            (self.shared.open_producer)(topic.to_owned(), name).await.map_err(|error| error_chain(&error))?;
+    fn producer_name(&self) -> String {
+        format!("tiebeam-durable-{}", self.partition)
+    }
+
+    /// Fences earlier producers, and finds the rows that they have written.
+    async fn take_over(&mut self, producer: Producer) -> Result<TopicWriter, String> {
         let each = (0..producer.partitions()).map(|partition| producer.appended(partition));
         let appended = futures::future::try_join_all(each).await.map_err(|error| error_chain(&error))?;
         // Earlier producers are fenced now. If this node still leads, any later one will fence this one.
@@ -87,6 +104,17 @@ impl Task {
         }
         Ok(surplus)
     }
+}
+
+fn to_record(row: &Outgoing) -> Option<Record> {
+    let Outgoing::Record { kind, at_ms, record } = row else { return None };
+    let mut sent =
+        Record::new(record.value.clone()).with_key(record.key.clone()).with_header("actor-kind", kind.clone());
+    sent.timestamp_ms = *at_ms;
+    if let Some(number) = record.event {
+        sent = sent.with_header("event-number", number.to_string());
+    }
+    Some(sent)
 }
 
 fn partition(row: &Outgoing, partitions: usize) -> usize {

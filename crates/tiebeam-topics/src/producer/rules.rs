@@ -18,7 +18,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// Decides which records a producer takes, and how it sends them. It refuses a record before that has a sequence, so
 /// the records after it are not affected.
 pub(super) struct Rules {
-    clock: ClusterClock,
+    pub(super) clock: ClusterClock,
     /// The producer's own limit of a batch.
     configured_bytes_max: usize,
     /// The lower of that and the topic's limit. This and the next fields spare most records the lock.
