@@ -20,6 +20,7 @@ pub const RESERVED_PREFIXES: &[&str] = &[
     "tiebeam/bridges/",
     "tiebeam/caches/",
     "tiebeam/deployments/",
+    "tiebeam/flows/",
     "tiebeam/kafka/groups/",
     crate::model::MODELS_PREFIX,
     "tiebeam/rights/",

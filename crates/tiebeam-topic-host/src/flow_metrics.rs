@@ -15,12 +15,13 @@ pub(crate) struct FlowMetrics(Arc<Mutex<BTreeMap<String, Arc<FlowCounters>>>>);
 #[derive(Debug)]
 pub(crate) struct FlowCounters {
     pub(crate) late: AtomicU64,
+    pub(crate) dead_letters: AtomicU64,
     pub(crate) latency: Histogram,
 }
 
 impl FlowMetrics {
     pub(crate) fn of(&self, flow: &str) -> Arc<FlowCounters> {
-        let new = || Arc::new(FlowCounters { late: AtomicU64::new(0), latency: Histogram::seconds() });
+        let new = || Arc::new(FlowCounters { late: 0.into(), dead_letters: 0.into(), latency: Histogram::seconds() });
         Arc::clone(lock(&self.0).entry(flow.to_owned()).or_insert_with(new))
     }
 
@@ -29,6 +30,9 @@ impl FlowMetrics {
         let late = flows.iter().map(|(flow, counters)| ([flow], counters.late.load(Ordering::Relaxed)));
         let help = "Events of a flow from topic to topic that came after their window had closed.";
         scrape.counters("tiebeam_pipeline_flow_late_total", help, ["flow"], late);
+        let letters = flows.iter().map(|(flow, counters)| ([flow], counters.dead_letters.load(Ordering::Relaxed)));
+        let help = "Results of a flow from topic to topic that their topic has refused.";
+        scrape.counters("tiebeam_pipeline_flow_dead_letters_total", help, ["flow"], letters);
         let latency = flows.iter().map(|(flow, counters)| ([flow], &counters.latency));
         let help = "Time from a record's timestamp until a flow has written its results; sampled.";
         scrape.histograms("tiebeam_pipeline_flow_latency_seconds", help, ["flow"], latency);

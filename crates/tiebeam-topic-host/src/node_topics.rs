@@ -32,6 +32,7 @@ const FETCH_BYTES: u32 = 1024 * 1024;
 pub struct NodeTopics {
     pub(crate) cluster: Cluster,
     pub(crate) client: Client,
+    pub(crate) kv: Kv,
     pub(crate) consumers: Consumers,
     pub(crate) flows: FlowMetrics,
     catalog: Catalog,
@@ -61,8 +62,8 @@ impl NodeTopics {
         let coordinator = Arc::new(KvCoordinator::new(kv.clone(), &name));
         let producer = format!("node/{name}");
         let topics = Topics::new(client.clone(), transport, Arc::new(catalog.clone()), coordinator, producer);
-        topics.set_transaction_store(Arc::new(KvTransactions(kv)));
-        Self { cluster, client, consumers: Consumers::new(), flows: FlowMetrics::default(), catalog, topics }
+        topics.set_transaction_store(Arc::new(KvTransactions(kv.clone())));
+        Self { cluster, client, kv, consumers: Consumers::new(), flows: FlowMetrics::default(), catalog, topics }
     }
 
     /// Returns the topics, which are created, published, read and consumed by name.

@@ -5,8 +5,10 @@
 //! results, and skips those that the target already has. A pause that closes windows is committed before they are
 //! written, so it is repeated between the same two records.
 
+mod letters;
 mod operators;
 mod output;
+mod refusal;
 mod windowed;
 mod writer;
 
@@ -79,6 +81,9 @@ impl TopicFlow<Record> {
     /// the same number as their source's. A record without a timestamp gets that of its source record, or the
     /// present time if an idle time has caused it.
     ///
+    /// A record that the topic refuses becomes a dead letter of the group with the flow's name. Before cluster version
+    /// 4, its partition waits instead.
+    ///
     /// Return the result from `Application::consumers` on all core nodes, or pass it
     /// to `Handle::run_consumer` on each of them. The topic must exist before the first record.
     #[must_use]
@@ -86,8 +91,9 @@ impl TopicFlow<Record> {
         let Self { topic: source, plan, create } = self;
         let (name, target) = (plan.name.clone(), Arc::<str>::from(topic.into()));
         let node = handle.node_topics().clone();
-        let processor =
-            move |_: &_| BoxProcessor::new(ExactlyOnce::new(node.clone(), plan.clone(), Arc::clone(&target), create()));
+        let processor = move |source: &_| {
+            BoxProcessor::new(ExactlyOnce::new(node.clone(), source, plan.clone(), Arc::clone(&target), create()))
+        };
         ConsumerSpec { name, topic: source, processor: Arc::new(processor) }
     }
 }

@@ -6,13 +6,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use tiebeam_log::Group;
+use tiebeam_topics::Offset;
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::consumer::{ProcessError, Processor, TopicPartition};
-use tiebeam_topics::partition::STATE_BYTES_MAX;
+use tiebeam_topics::partition::{Partition, STATE_BYTES_MAX};
 use tiebeam_wire::{ClusterVersion, GroupId, codec};
+use tiebeam_world::TaskGuard;
 
+use super::letters::FlowLetters;
 use super::operators::{BoxOperator, Input, Late, Operator};
 use super::output::{Contents, Output, Written};
+use super::refusal::{Cause, ResultId};
 use crate::flow_metrics::FlowCounters;
 use crate::node_topics::NodeTopics;
 use crate::pipelines::state_format::StateFormat;
@@ -50,6 +55,8 @@ pub(super) struct ExactlyOnce {
     outputs: BTreeMap<Arc<str>, Output>,
     /// The encoded [`Committed`] after the last records. Encoding can fail, which [`Processor::state`] can't report.
     state: Bytes,
+    /// Sends the dead letters of all partitions again. Only the first partition has it.
+    _redrive: Option<TaskGuard>,
 }
 
 /// The consumer's state, which is committed together with its offset.
@@ -65,9 +72,13 @@ impl Naming {
             return Ok(format!("flow/{flow}/{source}"));
         }
         // Not from the catalog, whose cache may still have the deleted topic.
-        let hosted = node.consumers.partitions().into_iter().find(|hosted| hosted.name == *source);
-        Ok(flow_producer(flow, hosted.ok_or("partition was removed from this node")?.group.id()))
+        Ok(flow_producer(flow, local_replica(node, source)?.id()))
     }
+}
+
+fn local_replica(node: &NodeTopics, source: &TopicPartition) -> Result<Group<Partition>, ProcessError> {
+    let hosted = node.consumers.partitions().into_iter().find(|hosted| hosted.name == *source);
+    Ok(hosted.ok_or("partition was removed from this node")?.group)
 }
 
 /// Returns the name of the producers of a flow for the partition `source`.
@@ -85,27 +96,53 @@ pub(crate) fn with_groups_replaced(state: &Bytes, new: &BTreeMap<GroupId, GroupI
 }
 
 impl ExactlyOnce {
-    pub(super) fn new(node: NodeTopics, plan: Plan, target: Arc<str>, operator: BoxOperator<Record>) -> Self {
+    pub(super) fn new(
+        node: NodeTopics,
+        source: &TopicPartition,
+        plan: Plan,
+        target: Arc<str>,
+        operator: BoxOperator<Record>,
+    ) -> Self {
         let (counters, written, outputs) = (node.flows.of(&plan.name), Written::default(), BTreeMap::new());
         let naming = if node.cluster.version() >= ClusterVersion::V3 { Naming::Group } else { Naming::Partition };
-        Self { node, plan, target, operator, counters, naming, written, outputs, state: Bytes::new() }
+        let redrive = (source.partition == 0).then(|| {
+            let letters = FlowLetters::new(&node, &source.topic, &plan.name);
+            let task = letters.redrive(Arc::clone(&target), plan.late_topics.clone());
+            tiebeam_world::spawn("flow.redrive", task).into_guard()
+        });
+        Self {
+            node,
+            plan,
+            target,
+            operator,
+            counters,
+            naming,
+            written,
+            outputs,
+            state: Bytes::new(),
+            _redrive: redrive,
+        }
     }
 
     /// Applies the functions to `inputs`, and writes the results and the late events.
     async fn write_results(&mut self, partition: &TopicPartition, inputs: Vec<Input>) -> Result<(), ProcessError> {
         self.node.cluster.clock().wait_while_pending().await;
         // Topics for late events are opened at once, so that a wrong name doesn't stop the flow weeks later.
-        let mut made: BTreeMap<Arc<str>, Vec<Record>> =
+        let mut made: BTreeMap<Arc<str>, Vec<(ResultId, Record)>> =
             self.plan.late_topics.iter().map(|topic| (Arc::clone(topic), Vec::new())).collect();
         let mut late = Late::default();
         for input in inputs {
-            let timestamp_ms = match &input {
-                Input::Record(record) => record.timestamp_ms,
-                Input::Idle => self.node.cluster.clock().now_ms(),
+            let (timestamp_ms, offset, cause) = match &input {
+                Input::Record(record) => (record.timestamp_ms, record.offset, Cause::Record),
+                Input::Idle => (self.node.cluster.clock().now_ms(), self.committed_offset(partition)?, Cause::Idle),
             };
+            let mut id = ResultId { offset, cause, number: 0 };
             let stamped =
                 |record: Record| if record.timestamp_ms > 0 { record } else { Record { timestamp_ms, ..record } };
-            let mut add = |topic, record| made.entry(topic).or_default().push(stamped(record));
+            let mut add = |topic, record| {
+                made.entry(topic).or_default().push((id, stamped(record)));
+                id.number += 1;
+            };
             self.operator.apply(input, &mut late, &mut |record| add(Arc::clone(&self.target), record));
             late.records.drain(..).for_each(|(topic, record)| add(topic, record));
         }
@@ -119,7 +156,8 @@ impl ExactlyOnce {
                 Entry::Vacant(entry) => {
                     let contents = if *entry.key() == self.target { Contents::Results } else { Contents::LateEvents };
                     let name = self.naming.producer(&self.node, &self.plan.name, partition)?;
-                    let output = Output::open(&self.node, &name, partition, entry.key(), contents).await?;
+                    let output =
+                        Output::open(&self.node, &self.plan.name, name, partition, entry.key(), contents).await?;
                     entry.insert(output)
                 }
             };
@@ -127,6 +165,11 @@ impl ExactlyOnce {
         }
         self.counters.late.fetch_add(late.count, Ordering::Relaxed);
         Ok(())
+    }
+
+    fn committed_offset(&self, source: &TopicPartition) -> Result<Offset, ProcessError> {
+        let offset = |partition: &Partition| partition.consumer(&self.plan.name).map(|consumer| consumer.offset);
+        Ok(local_replica(&self.node, source)?.read(offset).unwrap_or_default())
     }
 
     fn save(&mut self) -> Result<(), ProcessError> {
