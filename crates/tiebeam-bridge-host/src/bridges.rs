@@ -7,7 +7,7 @@ use futures::future::try_join_all;
 use tiebeam_admin::Problem;
 use tiebeam_api::bridge::{AppliedBridge, BridgeSpec, DECLARED_PREFIX, STATE_PREFIX};
 use tiebeam_api::route::RouteStart;
-use tiebeam_bridge::{dead_letter_topic, group, is_internal};
+use tiebeam_bridge::{dead_letter_topic, ensure_position, group, is_internal};
 use tiebeam_kv::{Compare, Keys, Op, Revision, Txn, TxnReply};
 use tiebeam_topics::catalog::{TopicError, is_event_topic};
 use tiebeam_topics::{GroupError, ReadError, Start};
@@ -153,7 +153,7 @@ impl Bridges {
                 commits.map(|(partition, end)| topics.commit_offset(partition, &group, None, end, STOP_TIMEOUT));
             try_join_all(commits.collect::<Vec<_>>()).await.map_err(|error| not_stored(error_chain(&error)))?;
         }
-        Ok(())
+        ensure_position(&self.0.topics, &spec.name, topic).await.map_err(|error| not_stored(error.0))
     }
 
     /// Lets a node with the connector check `spec`.

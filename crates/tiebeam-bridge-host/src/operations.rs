@@ -1,10 +1,12 @@
 //! The admin operations of bridges.
 
 use tiebeam_admin::{Call, Operations, Problem};
+use tiebeam_api::RecordCount;
 use tiebeam_api::bridge::{AppliedBridge, BridgeSpec, BridgeView};
 use tiebeam_api::operations::{
-    ApplyBridge, DeleteBridge, GetBridge, GetBridgeSpec, ListBridges, PauseBridge, ResumeBridge,
+    ApplyBridge, DeleteBridge, GetBridge, GetBridgeSpec, ListBridges, PauseBridge, RedriveBridge, ResumeBridge,
 };
+use tiebeam_bridge::dead_letters;
 
 use crate::bridges::Bridges;
 use crate::{status, stored};
@@ -17,6 +19,7 @@ pub(crate) fn operations(bridges: &Bridges) -> Operations {
         .with_state(bridges, spec)
         .with_state(bridges, pause)
         .with_state(bridges, resume)
+        .with_state(bridges, redrive)
         .with_state(bridges, delete)
 }
 
@@ -43,6 +46,11 @@ async fn pause(bridges: Bridges, _: Call, request: PauseBridge) -> Result<(), Pr
 
 async fn resume(bridges: Bridges, _: Call, request: ResumeBridge) -> Result<(), Problem> {
     bridges.resume(&request.name).await
+}
+
+async fn redrive(Bridges(runner): Bridges, _: Call, request: RedriveBridge) -> Result<RecordCount, Problem> {
+    stored::get(&runner.context.kv, &request.name).await?;
+    Ok(RecordCount { records: dead_letters(&runner.topics, &request.name).redrive().await? })
 }
 
 async fn delete(bridges: Bridges, _: Call, request: DeleteBridge) -> Result<(), Problem> {

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use serde_json::Value;
-use tiebeam_bridge::{Bridge, BridgeContext, BridgeError, DRAIN_TIMEOUT, Secrets, group};
+use tiebeam_bridge::{
+    Bridge, BridgeContext, BridgeError, DRAIN_TIMEOUT, Direction, Secrets, ensure_position, group, redrive,
+};
 use tiebeam_kv::settings::Settings;
 use tiebeam_kv::{Compare, Lease, Op, Revision, Txn, TxnReply};
 use tiebeam_resilience::Backoff;
@@ -104,6 +106,9 @@ impl Runner {
         activity: &Activity,
         stop: watch::Receiver<bool>,
     ) -> Result<(), BridgeError> {
+        if let Some(topic) = stored::topic(&stored.spec.from) {
+            ensure_position(&self.topics, &stored.spec.name, topic).await?;
+        }
         let context = BridgeContext {
             name: stored.spec.name.clone(),
             id: stored.id,
@@ -115,13 +120,16 @@ impl Runner {
             stop,
         };
         // In a task of its own, a bridge that is busy or panics affects no other.
-        let run = bridge.run(context.clone());
+        let run = Arc::clone(&bridge).run(context.clone());
         let (sender, result) = tokio::sync::oneshot::channel();
         let _task = tiebeam_world::spawn("bridge.run", async move { drop(sender.send(run.await)) }).into_guard();
+        let direction = if stored.spec.from.is_local() { Direction::Outbound } else { Direction::Inbound };
+        let topic = stored::topic(stored::ends(&stored.spec).0);
         let drained = async {
             tokio::select! {
                 () = context.stopped() => sleep(DRAIN_TIMEOUT).await,
                 () = self.measure_lag(stored, activity) => {}
+                () = Box::pin(redrive(&context, &*bridge, direction, topic)) => {}
             }
         };
         let error = tokio::select! {

@@ -3,7 +3,7 @@
 use futures::{StreamExt as _, stream};
 use tiebeam_admin::Problem;
 use tiebeam_api::bridge::{BridgeEnd, BridgeState, BridgeView};
-use tiebeam_bridge::{dead_letter_topic, group};
+use tiebeam_bridge::{dead_letter_topic, dead_letters, group};
 use tiebeam_cluster::Member;
 use tiebeam_topics::Topics;
 use tiebeam_topics::loss::Reader;
@@ -50,7 +50,6 @@ async fn view(topics: &Topics, bridge: &StoredBridge, runs: &Runs, reports: &[(M
         view.lag = lag.ok().flatten();
         view.lost = lost;
     }
-    // The bridge's group has no offsets there, so all records count.
-    view.dead_letters = topics.backlog(&view.dead_letter_topic, &view.group).await.ok().map(Option::unwrap_or_default);
+    view.dead_letters = dead_letters(topics, name).count().await.ok();
     view
 }

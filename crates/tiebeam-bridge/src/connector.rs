@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use serde::de::DeserializeOwned;
+use tiebeam_topics::batch::Record;
 
 use crate::context::BridgeContext;
 use crate::error::{BridgeError, InvalidBridge};
@@ -97,4 +98,14 @@ pub trait Bridge: Send + Sync + 'static {
     /// Returns `Ok` only after [`BridgeContext::stopped`], when the records in progress are done. Every wait for the
     /// other system has a timeout, so that a silent peer becomes an error.
     fn run(self: Arc<Self>, context: BridgeContext) -> BoxFuture<'static, Result<(), BridgeError>>;
+
+    /// Prepares a dead letter of an inbound bridge for its topic, after a redrive. Gets what the bridge gave to
+    /// [`BridgeContext::dead_letter`]. Returns the record's partition, or by default `None` for that of its key.
+    ///
+    /// # Errors
+    /// If the record must stay a dead letter.
+    fn prepare_redrive(&self, partition: u32, record: &mut Record) -> Result<Option<u32>, BridgeError> {
+        let _ = (partition, record);
+        Ok(None)
+    }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tiebeam_kv_client::Kv;
 use tiebeam_topics::Topics;
 use tiebeam_topics::batch::Record;
-use tiebeam_topics::group::Delivery;
+use tiebeam_topics::group::{DeadLetters, Delivery};
 use tokio::sync::watch;
 
 use crate::progress::Progress;
@@ -54,8 +54,7 @@ impl BridgeContext {
     /// until that succeeds.
     pub async fn dead_letter(&self, topic: &str, partition: u32, record: Record, reason: &str) {
         let (failed, reason) = (Delivery { record, partition, attempt: 1 }, self.secrets.redact(reason));
-        let (group, dead_letters) = (group(&self.name), dead_letter_topic(&self.name));
-        self.topics.publish_dead_letter((topic, &group), &dead_letters, &failed, &reason).await;
+        dead_letters(&self.topics, &self.name).publish(topic, &failed, &reason).await;
         self.progress.dead_letter();
     }
 }
@@ -70,6 +69,12 @@ impl fmt::Debug for BridgeContext {
 #[must_use]
 pub fn group(name: &str) -> String {
     format!("tiebeam.bridge.{name}")
+}
+
+/// Returns the dead letters of the bridge `name`.
+#[must_use]
+pub fn dead_letters(topics: &Topics, name: &str) -> DeadLetters {
+    topics.dead_letters(&dead_letter_topic(name), &group(name))
 }
 
 /// Returns the topic with the records that the bridge `name` could not copy.

@@ -7,10 +7,12 @@ use futures::future::try_join_all;
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::catalog::{PartitionMeta, TopicMeta};
 use tiebeam_topics::{Cursor, Offset, Page, ReadOptions};
+use tiebeam_wire::ClusterVersion;
 use tokio::sync::{mpsc, watch};
 
 use crate::context::{BridgeContext, group};
 use crate::error::BridgeError;
+use crate::exports::Resend;
 use crate::sink::{Origin, Outbound, Rejection, Sink};
 
 /// The records of one read. The number is high because records that were fetched beyond it are fetched again.
@@ -26,7 +28,8 @@ const COMMIT_DELAY: Duration = Duration::from_millis(200);
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Writes the committed records of `topic` to `sink` until the bridge is stopped, each at least once and in the order
-/// of its partition. Rejected records become dead letters. The bridge's [`group`] holds the position.
+/// of its partition. Rejected records become dead letters, which a redrive writes to `sink` too.
+/// The bridge's [`group`] holds the position.
 ///
 /// # Errors
 /// If the sink or the topic fails, or the topic was deleted.
@@ -136,13 +139,17 @@ impl Export<'_> {
         self.report_deleted(&partitions, cursor, &page).await.map(|()| page)
     }
 
-    /// Leaves a dead letter without a value for each partition in which `page` has skipped deleted records.
+    /// Leaves a dead letter without a value for each partition in which `page` has skipped deleted records. From
+    /// cluster version 4 on, the partition reports them itself, as for all its readers.
     async fn report_deleted(
         &self,
         partitions: &[PartitionMeta],
         from: &Cursor,
         page: &Page,
     ) -> Result<(), BridgeError> {
+        if self.context.topics.cluster_version(COMMIT_TIMEOUT).await.map_err(BridgeError)? >= ClusterVersion::V4 {
+            return Ok(());
+        }
         let mut firsts = page.next.0.clone();
         firsts.extend(page.records.iter().rev().map(|(number, record)| (*number, record.offset)));
         // Compaction and transactions leave gaps too.
@@ -168,11 +175,20 @@ impl Export<'_> {
         written: mpsc::Sender<Span>,
     ) -> Result<(), BridgeError> {
         let mut broken = sink.broken();
+        let mut resends = self.context.progress.exports.register(&self.topic);
         loop {
             let page = tokio::select! {
                 biased;
                 () = self.context.stopped() => None,
                 error = &mut broken => return Err(error),
+                Some(Resend { records, done }) = resends.recv() => {
+                    for records in records.chunks(WRITE_RECORDS_MAX) {
+                        self.write(sink, records).await?;
+                    }
+                    // An error means that the run is ending.
+                    let _ = done.send(());
+                    continue;
+                }
                 page = pages.recv() => page,
             };
             let Some((from, Page { records, next })) = page else { return Ok(()) };

@@ -5,6 +5,8 @@ use std::sync::{Arc, Mutex};
 
 use tiebeam_world::lock;
 
+use crate::exports::Exports;
+
 /// The counts of a bridge on this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
@@ -22,36 +24,39 @@ pub struct Counts {
 
 /// Collects the [`Counts`] of a bridge. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Progress(Arc<Mutex<Counts>>);
+pub struct Progress {
+    counts: Arc<Mutex<Counts>>,
+    pub(crate) exports: Exports,
+}
 
 impl Progress {
     /// Reports that the other system has accepted the connection, and has the queue, topic or database.
     pub fn connected(&self) {
-        lock(&self.0).is_connected = true;
+        lock(&self.counts).is_connected = true;
     }
 
     /// Reports that a run has ended. The last lags stay until another run reports them.
     pub fn disconnected(&self) {
-        lock(&self.0).is_connected = false;
+        lock(&self.counts).is_connected = false;
     }
 
     /// Counts records that are durable on the other side.
     pub fn copied(&self, records: u64) {
-        lock(&self.0).copied += records;
+        lock(&self.counts).copied += records;
     }
 
     /// Counts records that were left out on purpose.
     pub fn skipped(&self, records: u64) {
-        lock(&self.0).skipped += records;
+        lock(&self.counts).skipped += records;
     }
 
     pub(crate) fn dead_letter(&self) {
-        lock(&self.0).dead_letters += 1;
+        lock(&self.counts).dead_letters += 1;
     }
 
     /// Sets how many records wait in `source`, or forgets that source. The bridge's lag is the sum.
     pub fn set_lag(&self, source: &str, records: Option<u64>) {
-        let lags = &mut lock(&self.0).lags;
+        let lags = &mut lock(&self.counts).lags;
         match records {
             Some(records) => lags.insert(source.to_owned(), records),
             None => lags.remove(source),
@@ -61,6 +66,6 @@ impl Progress {
     /// Returns the counts so far.
     #[must_use]
     pub fn counts(&self) -> Counts {
-        lock(&self.0).clone()
+        lock(&self.counts).clone()
     }
 }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tiebeam_bridge::{Bridge, BridgeContext, BridgeError, Connector, Declaration, Direction, InvalidBridge};
+use tiebeam_topics::batch::{Header, Record};
 
+use crate::provenance::REDRIVEN_HEADER;
 use crate::settings::Settings;
 use crate::{inbound, outbound};
 
@@ -41,5 +43,10 @@ impl Bridge for Settings {
             Direction::Inbound => Box::pin(inbound::run(self, context)),
             Direction::Outbound => Box::pin(outbound::run(self, context)),
         }
+    }
+
+    fn prepare_redrive(&self, partition: u32, record: &mut Record) -> Result<Option<u32>, BridgeError> {
+        record.headers.push(Header { key: REDRIVEN_HEADER.to_owned(), value: Some("true".into()) });
+        Ok(Some(partition))
     }
 }

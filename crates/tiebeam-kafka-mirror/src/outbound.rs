@@ -11,7 +11,7 @@ use futures::stream::FuturesUnordered;
 use rdkafka::admin::{AdminClient, AdminOptions, NewPartitions, NewTopic, TopicReplication};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::producer::Producer as _;
-use tiebeam_bridge::{BridgeContext, BridgeError, Outbound, Rejection, Sink, export, group};
+use tiebeam_bridge::{BridgeContext, BridgeError, Outbound, Rejection, Sink, ensure_position, export, group};
 use tiebeam_topics::catalog::TopicError;
 use tiebeam_world::TaskGuard;
 
@@ -45,6 +45,10 @@ struct Target {
 }
 
 pub(crate) async fn run(settings: Arc<Settings>, context: BridgeContext) -> Result<(), BridgeError> {
+    // This comes first, since the brokers may be down for longer than the topics keep their records.
+    for topic in local_topics(&settings, &context).await?.into_keys() {
+        ensure_position(&context.topics, &context.name, &topic).await?;
+    }
     let writer = Writer::open(&settings.brokers(&context.secrets)?).await?;
     let producer = writer.producer().await?;
     let cluster = tokio::select! {
@@ -86,6 +90,23 @@ pub(crate) async fn run(settings: Arc<Settings>, context: BridgeContext) -> Resu
     exports.fold(Ok(()), async |all, (_, result)| all.and(result)).await
 }
 
+/// Returns the topics to copy, with the numbers of their partitions.
+async fn local_topics(settings: &Settings, context: &BridgeContext) -> Result<BTreeMap<String, u32>, BridgeError> {
+    let Settings { selection, template, .. } = settings;
+    let local = match selection.name() {
+        Some(topic) => context.topics.find(topic).await.map(|topic| vec![topic]),
+        None => context.topics.list().await,
+    };
+    let local = local.map_err(|error| BridgeError::new("topics of this cluster can't be looked up", &error))?;
+    let mut local: BTreeMap<_, _> = local.into_iter().map(|of| (of.name, of.partitions.len() as u32)).collect();
+    selection.retain(&mut local, template);
+    if local.len() > TOPICS_MAX {
+        let count = local.len();
+        return Err(BridgeError(format!("{count} topics match, limit {TOPICS_MAX}; hint: use several bridges")));
+    }
+    Ok(local)
+}
+
 impl Run {
     /// Checks that the brokers answer and have all topics and partitions, and reports the lags. Returns the topics that
     /// are new.
@@ -94,17 +115,7 @@ impl Run {
         known: &BTreeMap<String, (Arc<Target>, TaskGuard)>,
     ) -> Result<Vec<(String, Arc<Target>)>, BridgeError> {
         let Settings { selection, template, .. } = &*self.settings;
-        let local = match selection.name() {
-            Some(topic) => self.context.topics.find(topic).await.map(|topic| vec![topic]),
-            None => self.context.topics.list().await,
-        };
-        let local = local.map_err(|error| BridgeError::new("topics of this cluster can't be looked up", &error))?;
-        let mut local: BTreeMap<_, _> = local.into_iter().map(|of| (of.name, of.partitions.len() as u32)).collect();
-        selection.retain(&mut local, template);
-        if local.len() > TOPICS_MAX {
-            let count = local.len();
-            return Err(BridgeError(format!("{count} topics match, limit {TOPICS_MAX}; hint: use several bridges")));
-        }
+        let local = local_topics(&self.settings, &self.context).await?;
         let lags = self.context.progress.counts().lags.into_keys();
         lags.filter(|topic| !local.contains_key(topic)).for_each(|topic| self.context.progress.set_lag(&topic, None));
         let (producer, only) = (self.writer.producer().await?, selection.name().map(|topic| template.render(topic)));

@@ -9,6 +9,10 @@ use tiebeam_topics::batch::{Header, Record};
 /// the offsets begin again, so two records with equal values are copies of the same one.
 pub const SOURCE_HEADER: &str = "tiebeam-source";
 
+/// Follows the [`SOURCE_HEADER`] of a dead letter that was sent again. It may have overtaken earlier records, so it says
+/// nothing about the bridge's position.
+pub(crate) const REDRIVEN_HEADER: &str = "tiebeam-redriven";
+
 /// The value of a [`SOURCE_HEADER`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Provenance<'a> {

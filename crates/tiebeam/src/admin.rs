@@ -58,7 +58,7 @@ pub mod operations {
     };
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{
-        ApplyBridge, DeleteBridge, GetBridge, GetBridgeSpec, ListBridges, PauseBridge, ResumeBridge,
+        ApplyBridge, DeleteBridge, GetBridge, GetBridgeSpec, ListBridges, PauseBridge, RedriveBridge, ResumeBridge,
     };
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{

@@ -44,10 +44,9 @@ async fn reset(call: Call, ResetGroup { topic, group, position, .. }: ResetGroup
 
 async fn redrive(call: Call, request: RedriveGroup) -> Result<RecordCount, Problem> {
     let RedriveGroup { topic, group, dead_letter_topic, .. } = request;
-    if group.starts_with(GROUP_PREFIX) {
-        return Err(Problem::conflict(
-            "a bridge has no redrive; hint: apply another bridge from its dead-letter topic",
-        ));
+    if let Some(bridge) = group.strip_prefix(GROUP_PREFIX) {
+        let hint = format!("tiebeam bridge redrive {bridge}");
+        return Err(Problem::conflict(format!("the group of a bridge has no redrive; hint: {hint}")));
     }
     Ok(RecordCount { records: call.source().topics().redrive(&topic, &group, dead_letter_topic.as_deref()).await? })
 }

@@ -38,7 +38,7 @@ pub struct BridgeView {
     pub skipped: u64,
     /// The topic that gets the records which can't be copied.
     pub dead_letter_topic: String,
-    /// The records in that topic; none if it doesn't answer.
+    /// The letters in that topic that weren't sent again; none if it doesn't answer.
     pub dead_letters: Option<u64>,
     /// The last failure on its present node.
     pub last_error: Option<BridgeFailure>,

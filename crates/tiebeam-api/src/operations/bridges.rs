@@ -1,3 +1,4 @@
+use crate::RecordCount;
 use crate::bridge::{AppliedBridge, BridgeSpec, BridgeView};
 use crate::operation::format::{Json, NoContent};
 
@@ -50,6 +51,15 @@ crate::operations! {
 
     /// Lets a paused bridge continue where it has stopped.
     ResumeBridge: POST "/api/bridges/{name}/resume" -> NoContent {
+        role: Operator,
+        path {
+            /// The name of the bridge.
+            name: String,
+        }
+    }
+
+    /// Lets a bridge send its dead letters again, and returns their number.
+    RedriveBridge: POST "/api/bridges/{name}/redrive" -> Json<RecordCount> {
         role: Operator,
         path {
             /// The name of the bridge.

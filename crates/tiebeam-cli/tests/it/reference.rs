@@ -76,6 +76,7 @@ const BRIDGES: [&Declaration; 7] = [
     tiebeam_api::operations::GetBridgeSpec::DECLARATION,
     tiebeam_api::operations::PauseBridge::DECLARATION,
     tiebeam_api::operations::ResumeBridge::DECLARATION,
+    tiebeam_api::operations::RedriveBridge::DECLARATION,
     tiebeam_api::operations::DeleteBridge::DECLARATION,
 ];
 

@@ -17,7 +17,7 @@ use tiebeam_wire::checksum;
 use super::checkpoint::Checkpoint;
 use super::reader::SourcePartition;
 use crate::client::blocking;
-use crate::provenance::Provenance;
+use crate::provenance::{Provenance, REDRIVEN_HEADER};
 
 /// How long the local partition may take to answer. Longer than a failover takes.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -104,6 +104,9 @@ impl Appender {
         while from < end {
             let batches = reader.fetch_next(from, TIMEOUT).await.map_err(|why| self.failure("can't be read", why))?;
             for record in batches.iter().flat_map(RecordBatch::records) {
+                if record.headers.last().is_some_and(|header| header.key == REDRIVEN_HEADER) {
+                    continue;
+                }
                 let source = Provenance::of(&record).next().filter(|source| source.generation == generation);
                 last = last.max(source.map(|source| source.offset));
             }
