@@ -1,9 +1,9 @@
 //! A connection to a broker, on which every request has a timeout.
 
-use std::future::ready;
+use std::io;
 use std::net::{Shutdown, TcpStream};
 use std::os::fd::AsFd;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -14,9 +14,13 @@ use lapin::types::{AMQPValue, FieldTable, ShortString};
 use lapin::uri::{AMQPScheme, AMQPUri, SASLMechanism};
 use lapin::{AsyncTcpStream, Channel, ConnectionProperties, Consumer, ErrorKind, Event, Queue};
 use tiebeam_bridge::BridgeError;
+use tiebeam_topics::batch::Record;
+use tiebeam_world::lock;
 
 use crate::broker::Broker;
-use crate::message::short_string;
+use crate::message::{short_string, to_record};
+use crate::relay::Relay;
+use crate::repair::{Removed, Repair};
 
 /// How long the broker may take to agree that the connection is closed.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -28,6 +32,7 @@ const HEARTBEATS_PER_TIMEOUT: u64 = 3;
 pub(crate) struct Connection {
     inner: Arc<Inner>,
     pub(crate) broker: Broker,
+    removed: Removed,
 }
 
 struct Inner {
@@ -37,31 +42,54 @@ struct Inner {
 
 /// Shuts the socket down when it is dropped. The client's thread would otherwise wait for a silent broker forever.
 #[derive(Default)]
-struct Socket(Arc<OnceLock<TcpStream>>);
+struct Socket(OnceLock<TcpStream>);
 
 impl Connection {
     /// Connects under a `name` that the broker shows to its operators.
     pub(crate) async fn open(broker: &Broker, name: &str) -> Result<Self, BridgeError> {
+        Self::connect(broker, name, None).await
+    }
+
+    /// As [`Connection::open`], for a connection with one consumer.
+    pub(crate) async fn open_to_consume(broker: &Broker, name: &str) -> Result<Self, BridgeError> {
+        Self::connect(broker, name, Some(Repair::default())).await
+    }
+
+    async fn connect(broker: &Broker, name: &str, repair: Option<Repair>) -> Result<Self, BridgeError> {
+        let removed = repair.as_ref().map(|repair| repair.removed.clone()).unwrap_or_default();
         let (tls, socket) = (tls_connector(broker).await?, Socket::default());
-        let (slot, options) =
-            (Arc::clone(&socket.0), ConnectionProperties::default().with_connection_name(name.into()));
-        let connect = Box::pin(async move {
+        let relay_failure = Arc::<OnceLock<io::Error>>::default();
+        let connect = Box::pin(async {
             let runtime = lapin::runtime::default_runtime()?;
-            let dialer = runtime.clone();
-            let dial = async move |uri: AMQPUri, _| {
-                let plain = AMQPUri { scheme: AMQPScheme::AMQP, ..uri };
-                let stream = plain.connect_async(&dialer).await?;
-                if let AsyncTcpStream::Plain(socket) = &stream {
-                    let socket = socket.get_ref().as_fd().try_clone_to_owned()?;
-                    slot.get_or_init(|| socket.into());
-                }
-                let Some(tls) = &tls else { return Ok(stream) };
-                Ok(stream.into_rustls(tls, &plain.authority.host).await?)
-            };
-            lapin::Connection::connector(uri(broker), runtime, dial, options).await
+            let plain = AMQPUri { scheme: AMQPScheme::AMQP, ..uri(broker) };
+            let mut stream = plain.connect_async(&runtime).await?;
+            if let AsyncTcpStream::Plain(connected) = &stream {
+                let connected = connected.get_ref().as_fd().try_clone_to_owned()?;
+                socket.0.get_or_init(|| connected.into());
+            }
+            if let Some(tls) = &tls {
+                stream = stream.into_rustls(tls, &plain.authority.host).await?;
+            }
+            if let Some(repair) = repair {
+                let (relay, address) = Relay::listen().await?;
+                let to_broker = std::mem::replace(&mut stream, address.connect_async(&runtime).await?);
+                let AsyncTcpStream::Plain(client) = &stream else { unreachable!("the relay has no TLS") };
+                let client = client.get_ref().local_addr()?;
+                relay.start(client, to_broker, repair, Arc::clone(&relay_failure)).await?;
+            }
+            // The client doesn't reconnect, so it dials once.
+            let stream = Mutex::new(Some(stream));
+            let dial =
+                async move |_, _| Ok(lock(&stream).take().ok_or(io::Error::from(io::ErrorKind::NotConnected))?);
+            let options = ConnectionProperties::default().with_connection_name(name.into());
+            let connected = lapin::Connection::connector(uri(broker), runtime, dial, options).await;
+            connected.map_err(|error| match (error.kind(), relay_failure.get()) {
+                (ErrorKind::IOError(_), Some(cause)) => io::Error::other(cause.to_string()).into(),
+                _ => error,
+            })
         });
         let amqp = within_timeout(broker, "can't connect", connect).await?;
-        Ok(Self { inner: Arc::new(Inner { amqp, _socket: socket }), broker: broker.clone() })
+        Ok(Self { inner: Arc::new(Inner { amqp, _socket: socket }), broker: broker.clone(), removed })
     }
 
     /// Waits for the answer to a request. `failure` describes the error, such as "can't read queue orders".
@@ -99,10 +127,14 @@ impl Connection {
         Ok((channel, consumer))
     }
 
-    /// Waits for the next message. Cancel safe.
-    pub(crate) async fn receive(&self, consumer: &mut Consumer) -> Result<lapin::message::Delivery, BridgeError> {
+    /// Waits for the next message. Returns its delivery tag and its record, whose key is the header `key`. Cancel safe.
+    pub(crate) async fn receive(&self, consumer: &mut Consumer, key: &str) -> Result<(u64, Record), BridgeError> {
         match consumer.next().await {
-            Some(delivery) => delivery.map_err(|error| failed(&self.broker, "can't receive", &error)),
+            Some(Ok(delivery)) => {
+                let tag = delivery.delivery_tag;
+                Ok((tag, to_record(delivery, self.removed.take(tag), key)))
+            }
+            Some(Err(error)) => Err(failed(&self.broker, "can't receive", &error)),
             None => Err(BridgeError(format!(
                 "broker {} has cancelled the consumer of queue {}; the queue is deleted, or its node is down",
                 self.broker,
@@ -136,13 +168,6 @@ impl Connection {
             }
         }
         BridgeError(format!("broker {}: connection is lost", self.broker))
-    }
-
-    /// Completes with true if a frame can't be decoded from now on, which ends the connection.
-    pub(crate) fn undecodable(&self) -> impl Future<Output = bool> {
-        self.inner.amqp.events_listener().any(|event| {
-            ready(matches!(event, Event::Error(error) if matches!(error.kind(), ErrorKind::ParsingError(_))))
-        })
     }
 
     /// Closes the connection, after the broker has read all that was sent.
@@ -179,10 +204,9 @@ pub(crate) fn failed(broker: &Broker, failure: &str, error: &lapin::Error) -> Br
     BridgeError(match error.kind() {
         ErrorKind::ProtocolError(refusal) => format!("broker {broker}: {failure}: {}", refusal.get_message()),
         ErrorKind::IOError(error) => format!("broker {broker}: {failure}: {error}"),
-        ErrorKind::ParsingError(_) => format!(
-            "broker {broker}: {failure}: a frame can't be decoded; hint: check the port, and that routing keys, \
-             properties and the names of headers are UTF-8, and that no header has more than 63 levels"
-        ),
+        ErrorKind::ParsingError(_) => {
+            format!("broker {broker}: {failure}: a frame can't be decoded; hint: check the port")
+        }
         _ => format!("broker {broker}: {failure}: {error}"),
     })
 }

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tiebeam_bridge::{Bridge, BridgeContext, BridgeError, Connector, Declaration, Direction, InvalidBridge, export};
+use tiebeam_topics::batch::Record;
 
 use crate::broker::Broker;
 use crate::destination::Destination;
-use crate::import::Import;
+use crate::import::{Import, PART};
 use crate::settings::Settings;
 
 /// Copies queues to topics, and topics to exchanges.
@@ -73,5 +74,12 @@ impl Bridge for RabbitBridge {
                 }
             }
         })
+    }
+
+    fn prepare_redrive(&self, _: u32, record: &mut Record) -> Result<Option<u32>, BridgeError> {
+        match record.header(PART) {
+            Some(_) => Err(BridgeError("it is only a part of a message that is too large for one record".to_owned())),
+            None => Ok(None),
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! Copies a queue to a topic.
 
 use std::convert::Infallible;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use crate::broker::Broker;
 use crate::connection::Connection;
 use crate::loops::{self, ExchangePlaces, Exporters};
-use crate::message::{self, BRIDGE, MESSAGE_ID};
+use crate::message::{BRIDGE, EXCHANGE, MESSAGE_ID, ROUTING_KEY};
 use crate::window::{self, Window};
 
 /// How often the queue's depth and the topic's partitions are looked up.
@@ -37,7 +37,7 @@ const ACK_MESSAGES_MAX: usize = 256;
 const LETTER_BYTES_MAX: usize = 15 * 1024 * 1024;
 
 /// Numbers the dead letters of such a body, such as `1/2`.
-const PART: &str = "amqp-part";
+pub(crate) const PART: &str = "amqp-part";
 
 /// The settings of an inbound bridge.
 pub(crate) struct Import {
@@ -47,10 +47,6 @@ pub(crate) struct Import {
     pub(crate) key: String,
     pub(crate) prefetch: u16,
     pub(crate) window: usize,
-    /// Whether the client has failed to decode a message, which ends the connection each time. The bridge then takes one
-    /// message at a time until it has passed that one. Otherwise it would repeat those before it without end, and a
-    /// quorum queue would drop them with it. A key keeps this for the bridge's next node.
-    pub(crate) is_probing: AtomicBool,
 }
 
 /// The time of one connection and one producer.
@@ -71,11 +67,7 @@ impl Import {
     pub(crate) async fn run(&self, context: &BridgeContext, broker: &Broker) -> Result<(), BridgeError> {
         // A producer has a fixed number of partitions, so the bridge begins again when the topic grows.
         while context.stopped().now_or_never().is_none() {
-            let (key, unstored) =
-                (context.key_prefix() + "probing", |error| BridgeError::new("state can't be kept", &error));
-            let was_probing = context.kv.get(&key).await.map_err(unstored)?.is_some();
-            self.is_probing.fetch_or(was_probing, Ordering::Relaxed);
-            let connection = Connection::open(broker, &format!("tiebeam bridge {}", context.name)).await?;
+            let connection = Connection::open_to_consume(broker, &format!("tiebeam bridge {}", context.name)).await?;
             // The topic's limit is the only one.
             let config = ProducerConfig { batch_bytes_max: LARGE_BATCH_BYTES_MAX, ..ProducerConfig::default() };
             let producer =
@@ -85,18 +77,10 @@ impl Import {
             let run = Run { import: self, context, connection, producer, in_flight: AtomicU64::new(0) };
             let channel = run.connection.channel().await?;
             run.connection.find_queue(&channel, &self.queue).await?;
-            let undecodable = run.connection.undecodable();
-            let copied = tokio::select! {
-                copied = run.copy(&channel) => copied,
-                Err(error) = run.report_lag(&channel) => Err(error),
-            };
-            self.is_probing.fetch_or(undecodable.now_or_never() == Some(true), Ordering::Relaxed);
-            match (was_probing, self.is_probing.load(Ordering::Relaxed)) {
-                (false, true) => _ = context.kv.put(&key, Vec::new()).await.map_err(unstored)?,
-                (true, false) => _ = context.kv.delete(key).await.map_err(unstored)?,
-                _ => {}
+            tokio::select! {
+                copied = run.copy(&channel) => copied?,
+                Err(error) = run.report_lag(&channel) => return Err(error),
             }
-            copied?;
             run.connection.close().await;
         }
         Ok(())
@@ -111,10 +95,8 @@ impl Run<'_> {
             window = self.take_over(status) => window?,
             () = self.context.stopped() => return Ok(()),
         };
-        let Import { queue, prefetch, is_probing, .. } = self.import;
-        let (prefetch, count) =
-            if is_probing.load(Ordering::Relaxed) { (1, u64::from(*prefetch)) } else { (*prefetch, u64::MAX) };
-        let (channel, consumer) = self.connection.consume(queue, prefetch).await?;
+        let Import { queue, prefetch, .. } = self.import;
+        let (channel, consumer) = self.connection.consume(queue, *prefetch).await?;
         self.context.progress.connected();
         // The producer is flushed after each half of the prefetch, so lingering never stalls the broker.
         let wave = usize::from(prefetch / 2).max(1);
@@ -122,9 +104,7 @@ impl Run<'_> {
         let (sender, pending) = mpsc::unbounded_channel();
         let receive = async move {
             tokio::select! {
-                received = self.receive(count, wave, consumer, window, &sender) => {
-                    received.map(|()| is_probing.store(false, Ordering::Relaxed))
-                }
+                received = self.receive(wave, consumer, window, &sender) => received,
                 () = sender.closed() => Ok(()),
                 () = self.context.stopped() => Ok(()),
                 () = self.topic_has_grown() => Ok(()),
@@ -153,10 +133,9 @@ impl Run<'_> {
         Window::recover(self.context, self.producer.topic(), &appended, *window).await
     }
 
-    /// Receives `count` messages, and sends their records. Flushes the producer after each `wave` of them.
+    /// Receives messages, and sends their records. Flushes the producer after each `wave` of them.
     async fn receive(
         &self,
-        count: u64,
         wave: usize,
         mut consumer: Consumer,
         mut window: Window,
@@ -164,12 +143,11 @@ impl Run<'_> {
     ) -> Result<(), BridgeError> {
         let mut places = ExchangePlaces::new(self.connection.broker.to_string());
         let mut exporters = Exporters::new(self.context, &self.import.topic);
-        for number in 1..=count {
-            let delivery = self.connection.receive(&mut consumer).await?;
+        for number in 1..=u64::MAX {
+            let (tag, mut record) = self.connection.receive(&mut consumer, &self.import.key).await?;
             self.in_flight.fetch_add(1, Ordering::Relaxed);
-            let (exchange, routing_key) = (delivery.exchange.as_str(), delivery.routing_key.as_str());
-            let place = places.get(exchange.as_bytes(), routing_key.as_bytes());
-            let (tag, mut record) = (delivery.delivery_tag, message::to_record(delivery, &self.import.key));
+            let header = |name| record.header(name).map(|value| &value[..]).unwrap_or_default();
+            let place = places.get(header(EXCHANGE), header(ROUTING_KEY));
             let identity = window::identity(&record);
             let mut receipt = None;
             let is_duplicate = identity.is_some_and(|identity| window.contains(identity));

@@ -27,6 +27,8 @@ mod import;
 mod loops;
 mod message;
 mod publisher;
+mod relay;
+mod repair;
 mod settings;
 mod source;
 mod tls;

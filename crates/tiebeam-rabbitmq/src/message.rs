@@ -54,6 +54,9 @@ const TEXT_PROPERTIES: [TextProperty; 10] = [
     ("amqp-cluster-id", Properties::cluster_id, Properties::with_cluster_id),
 ];
 
+/// The parts of a message that the client can't decode, as headers of its record.
+pub(crate) type Undecoded = Vec<(&'static str, Bytes)>;
+
 /// A message that the client can send.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Message {
@@ -71,7 +74,7 @@ pub(crate) struct Route<'a> {
 }
 
 /// Returns the record of a message, with the value of the header `key` as its key unless that is empty.
-pub(crate) fn to_record(delivery: Delivery, key: &str) -> Record {
+pub(crate) fn to_record(delivery: Delivery, undecoded: Undecoded, key: &str) -> Record {
     let Delivery { exchange, routing_key, properties, data, .. } = delivery;
     let record = Record { headers: Vec::with_capacity(USUAL_HEADERS), ..Record::new(data) };
     let record = record.with_header(EXCHANGE, String::from(exchange));
@@ -94,6 +97,10 @@ pub(crate) fn to_record(delivery: Delivery, key: &str) -> Record {
     }
     if !types.is_empty() {
         record = record.with_header(TYPES, Value::from(types).to_string());
+    }
+    for (name, value) in undecoded {
+        record.headers.retain(|header| header.key != name);
+        record = record.with_header(name, value);
     }
     record.key = record.header(key).filter(|key| !key.is_empty()).cloned();
     record

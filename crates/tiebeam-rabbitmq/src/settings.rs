@@ -117,7 +117,7 @@ impl Settings {
             return Err(declaration.invalid("duplicate_window", reason));
         }
         let key = self.key.as_deref().unwrap_or(ROUTING_KEY).to_owned();
-        Ok(Import { queue, topic: declaration.topic()?.to_owned(), key, prefetch, window, is_probing: false.into() })
+        Ok(Import { queue, topic: declaration.topic()?.to_owned(), key, prefetch, window })
     }
 
     /// Returns the destination and its description.

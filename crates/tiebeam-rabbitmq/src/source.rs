@@ -6,29 +6,33 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
+use futures::{StreamExt, stream};
 use lapin::options::{BasicAckOptions, BasicNackOptions};
 use lapin::{Channel, Consumer};
 use tiebeam_bridge::BridgeError;
-use tiebeam_pipeline::{Ack, BoxError, Output, Producer, Stage};
+use tiebeam_pipeline::{Ack, AckOutcome, BoxError, Output, Producer, Stage};
 use tiebeam_topics::batch::Record;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::broker::Broker;
 use crate::connection::Connection;
-use crate::message::{ROUTING_KEY, to_record};
+use crate::message::ROUTING_KEY;
 
 /// The pause before a worker reports an error. It keeps an outage below the restart intensity of the pipeline.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long the batches of a worker may still be acknowledged after it was stopped or has failed.
+/// How long the messages of a worker may still be acknowledged after it was stopped or has failed.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The most messages of one answer.
+const SETTLE_MESSAGES_MAX: usize = 256;
 
 /// Creates a stage that emits the messages of `queue` as records, each at least once. Each worker is one consumer, and
 /// holds at most `prefetch` messages that are not handled.
 ///
-/// A message is acknowledged when all stages have handled it or have given it up. It returns to the queue if the
-/// pipeline stops before that. A worker that loses its connection is restarted after a second.
+/// A message is acknowledged when all stages have handled it. It returns to the queue if the pipeline stops before that.
+/// If a stage gives it up, it is rejected, and the broker passes it to the queue's dead-letter exchange, if there is one.
+/// A worker that loses its connection is restarted after a second.
 pub fn source(
     name: impl Into<String>,
     broker: Broker,
@@ -51,18 +55,18 @@ struct Subscription {
     consumer: Consumer,
     /// The prefetch limits its length.
     emitted: mpsc::UnboundedSender<Emitted>,
-    /// Dropping it without a message gives up the batches that are not handled.
+    /// Dropping it without a message gives up the messages that are not handled.
     drained: oneshot::Sender<()>,
 }
 
-/// The last delivery tag of a batch, and whether the batch was handled.
-type Emitted = (u64, oneshot::Receiver<bool>);
+/// The delivery tag of a message, and what becomes of it.
+type Emitted = (u64, oneshot::Receiver<AckOutcome>);
 
 impl Producer for Source {
     type Event = Record;
 
-    async fn produce(&mut self, demand: usize, output: &mut Output<Record>) -> Result<(), BoxError> {
-        let Err(error) = Box::pin(self.emit(demand, output)).await else { return Ok(()) };
+    async fn produce(&mut self, _: usize, output: &mut Output<Record>) -> Result<(), BoxError> {
+        let Err(error) = Box::pin(self.emit(output)).await else { return Ok(()) };
         tiebeam_world::sleep(RETRY_PAUSE).await;
         Err(error.into())
     }
@@ -75,37 +79,30 @@ impl Producer for Source {
 }
 
 impl Source {
-    async fn emit(&mut self, demand: usize, output: &mut Output<Record>) -> Result<(), BridgeError> {
+    /// Emits a single message, so that it fails alone.
+    async fn emit(&mut self, output: &mut Output<Record>) -> Result<(), BridgeError> {
         let Subscription { connection, consumer, emitted, .. } = match &mut self.open {
             Some(open) => open,
             closed @ None => closed.insert(subscribe(&self.broker, &self.queue, self.prefetch).await?),
         };
-        let mut delivery = connection.receive(consumer).await?;
-        let (last, received) = loop {
-            let tag = delivery.delivery_tag;
-            output.emit(to_record(delivery, ROUTING_KEY));
-            match (output.len() < demand).then(|| connection.receive(consumer).now_or_never()).flatten() {
-                Some(Ok(next)) => delivery = next,
-                Some(Err(error)) => break (tag, Err(error)),
-                None => break (tag, Ok(())),
-            }
-        };
-        let (notify, is_handled) = oneshot::channel();
-        output.acknowledge_to(Ack::new(move |all_handled| _ = notify.send(all_handled)));
-        let lost = |_| BridgeError(format!("broker {} takes no acknowledgements", self.broker));
-        let sent = emitted.send((last, is_handled)).map_err(lost);
-        received.and(sent)
+        let (tag, record) = connection.receive(consumer, ROUTING_KEY).await?;
+        output.emit(record);
+        let (notify, outcome) = oneshot::channel();
+        output.acknowledge_to(Ack::with_outcome(move |outcome| drop(notify.send(outcome))));
+        emitted
+            .send((tag, outcome))
+            .map_err(|_| BridgeError(format!("broker {} takes no acknowledgements", self.broker)))
     }
 }
 
 async fn subscribe(broker: &Broker, queue: &str, prefetch: NonZeroU16) -> Result<Subscription, BridgeError> {
-    let connection = Arc::new(Connection::open(broker, "tiebeam source").await?);
+    let connection = Arc::new(Connection::open_to_consume(broker, "tiebeam source").await?);
     let (channel, consumer) = connection.consume(queue, prefetch.get()).await?;
-    let ((emitted, batches), (drained, is_drained)) = (mpsc::unbounded_channel(), oneshot::channel());
+    let ((emitted, messages), (drained, is_drained)) = (mpsc::unbounded_channel(), oneshot::channel());
     let of_task = Arc::clone(&connection);
     // It outlives the worker, which a drain ends before its last events are handled.
     tiebeam_world::spawn("rabbitmq.source.acks", async move {
-        let mut settle = pin!(settle_all(&of_task, &channel, batches));
+        let mut settle = pin!(settle_all(&of_task, &channel, messages));
         tokio::select! {
             _ = &mut settle => {}
             Err(_) = is_drained => drop(tiebeam_world::timeout(SETTLE_TIMEOUT, settle).await),
@@ -116,22 +113,31 @@ async fn subscribe(broker: &Broker, queue: &str, prefetch: NonZeroU16) -> Result
     Ok(Subscription { connection, consumer, emitted, drained })
 }
 
-/// Settles the batches in their order, since each answer covers all earlier messages. It ends at an error, of which the
+/// Settles the messages in their order, since each answer covers all earlier messages. It ends at an error, of which the
 /// worker learns from its consumer.
 async fn settle_all(
     connection: &Connection,
     channel: &Channel,
-    mut batches: mpsc::UnboundedReceiver<Emitted>,
+    mut messages: mpsc::UnboundedReceiver<Emitted>,
 ) -> Result<(), BridgeError> {
-    while let Some((last, is_handled)) = batches.recv().await {
-        let all_handled = is_handled.await.unwrap_or(false);
-        let answer = async {
-            match all_handled {
-                true => channel.basic_ack(last, BasicAckOptions { multiple: true }).await,
-                false => channel.basic_nack(last, BasicNackOptions { multiple: true, requeue: true }).await,
+    let outcomes = stream::poll_fn(|context| messages.poll_recv(context))
+        .then(|(tag, outcome)| async move { (tag, outcome.await.unwrap_or(AckOutcome::Dropped)) });
+    let mut outcomes = pin!(outcomes.ready_chunks(SETTLE_MESSAGES_MAX));
+    while let Some(ready) = outcomes.next().await {
+        for (index, (tag, outcome)) in ready.iter().enumerate() {
+            if ready.get(index + 1).is_some_and(|(_, next)| next == outcome) {
+                continue;
             }
-        };
-        connection.call("can't acknowledge", answer).await?;
+            let reject = |requeue| channel.basic_nack(*tag, BasicNackOptions { multiple: true, requeue });
+            let answer = async {
+                match outcome {
+                    AckOutcome::Handled => channel.basic_ack(*tag, BasicAckOptions { multiple: true }).await,
+                    AckOutcome::Failed(_) => reject(false).await,
+                    _ => reject(true).await,
+                }
+            };
+            connection.call("can't acknowledge", answer).await?;
+        }
     }
     Ok(())
 }

@@ -9,11 +9,11 @@ use tokio::net::TcpListener;
 use crate::outbound::write;
 use crate::rabbit::{PASSWORD, Rabbit, USER, broker, control, table, variable, within_a_minute};
 
-fn pem(name: &str) -> String {
+pub(crate) fn pem(name: &str) -> String {
     std::fs::read_to_string(format!("{}/{name}", variable("RABBITMQ_CERTIFICATES"))).unwrap()
 }
 
-fn with_tls(host: &str) -> Broker {
+pub(crate) fn with_tls(host: &str) -> Broker {
     Broker::new(&format!("amqps://{host}:{}", variable("RABBITMQ_TLS_PORT"))).unwrap()
 }
 

@@ -3,12 +3,10 @@ use std::ops::Range;
 use lapin::BasicProperties;
 use lapin::types::AMQPValue;
 use serde_json::json;
-use tiebeam_bridge::Connector;
 use tiebeam_bridge::Direction::Inbound;
-use tiebeam_rabbitmq::RabbitMq;
 use tiebeam_topics::batch::Record;
 
-use crate::node::{Node, TOPIC, declaration, text, until};
+use crate::node::{Node, TOPIC, text, until};
 use crate::rabbit::{PASSWORD, Rabbit, USER, address, settings, string, table, variable, with_id};
 
 async fn publish_numbers(rabbit: &Rabbit, exchange: &str, numbers: Range<u64>) {
@@ -149,7 +147,7 @@ async fn queue_that_is_missing_or_deleted_or_a_stream_ends_the_run() {
 }
 
 #[tokio::test]
-async fn message_that_the_client_cannot_decode_takes_no_others_with_it() {
+async fn message_that_the_client_cannot_decode_arrives_with_its_bytes_and_in_its_turn() {
     skip_without_broker!();
     let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
     let limits = table([("x-queue-type", string("quorum")), ("x-delivery-limit", AMQPValue::LongInt(4))]);
@@ -162,16 +160,11 @@ async fn message_that_the_client_cannot_decode_takes_no_others_with_it() {
     assert!(python.current_dir("../../scripts").args(["-c", &script]).status().await.unwrap().success());
     publish_numbers(&rabbit, "binary", 10..100).await;
 
-    let settings = settings(json!({"queue": "binary", "prefetch": 50}));
-    // Each run is on another node.
-    let bridge = || RabbitMq.prepare(&declaration(Inbound, settings.clone())).unwrap();
-    for _ in 0..5 {
-        let error = node.spawn("in", bridge()).error().await;
-        assert!(error.contains("a frame can't be decoded; hint"), "{error}");
-    }
-    let before = node.read(TOPIC).await.len() as u64;
-    let run = node.spawn("in", bridge());
-    until(|| before + run.counts().copied >= 100).await;
-    let values: Vec<_> = node.read(TOPIC).await.into_iter().filter_map(|record| record.value).collect();
+    let mut run = node.run(Inbound, settings(json!({"queue": "binary", "prefetch": 50}))).await;
+    assert_eq!(run.handled(101).await, [101, 0, 0]);
+    let mut records = node.read(TOPIC).await;
+    let binary = records.remove(10);
+    assert_eq!((binary.key.as_deref(), text(binary.value.as_ref())), (Some(&b"to.\xff"[..]), "binary"));
+    let values: Vec<_> = records.into_iter().filter_map(|record| record.value).collect();
     assert_eq!(values, (0..100).map(|number| number.to_string()).collect::<Vec<_>>());
 }
