@@ -233,7 +233,7 @@ fn events_reach_a_topic_and_from_there_a_workflow_and_a_service() {
     assert!(instances.lines().count() == 2 && instances.contains("\"ship.0.1."), "{instances}");
 
     batches_keep_their_order_around_records_that_fail(&cluster);
-    dead_letters_stay_with_their_source_and_their_route(&cluster);
+    dead_letters_outlive_their_source_and_their_route(&cluster);
     change_waits_for_the_record_in_progress(&cluster);
 }
 
@@ -253,17 +253,50 @@ fn batches_keep_their_order_around_records_that_fail(cluster: &Cluster) {
     assert!(found.iter().map(|record| record["value"].as_str().unwrap()).eq(expected), "{found:?}");
 }
 
-fn dead_letters_stay_with_their_source_and_their_route(cluster: &Cluster) {
+fn dead_letters_outlive_their_source_and_their_route(cluster: &Cluster) {
     cluster.expect(&["topic", "create", "other"], 0, "");
     let sieve = route("sieve", "topic = 'other'", "topic = 'out'") + "filter = 'total > 0'";
-    cluster.apply(&sieve, 0, "no redrive sends them: 2");
-    cluster.expect(&["route", "redrive", "sieve"], 0, "sends again: 0");
+    cluster.apply(&sieve, 0, "version 2 is stored");
+    cluster.expect(&["route", "redrive", "sieve"], 0, "sends again: 2");
+    until(|| cluster.records("route.sieve.dead-letter"), |letters| letters.len() == 4);
     cluster.publish("other", &[json!({ "total": "no number" })]);
-    cluster.until_route("sieve", RouteState::Running, 0, 1);
+    cluster.until_route("sieve", RouteState::Running, 0, 3);
     cluster.expect(&["route", "delete", "sieve"], 0, "is deleted");
-    cluster.apply(&sieve, 0, "version 1 is stored");
-    cluster.expect(&["route", "redrive", "sieve"], 0, "sends again: 0");
+    cluster.expect(&["topic", "delete", "in"], 0, "");
+    cluster.expect(&["topic", "create", "origins"], 0, "");
+    let anew = route("sieve", "topic = 'paid'", "topic = 'origins'") + "transform = '$record.topic'";
+    cluster.apply(&anew, 0, "version 1 is stored");
+    cluster.expect(&["route", "redrive", "sieve"], 0, "sends again: 3");
     cluster.until_route("sieve", RouteState::Running, 0, 0);
+    let found = cluster.records("origins");
+    assert!(found.iter().map(|record| &record["value"]).eq(["\"in\"", "\"in\"", "\"other\""]), "{found:?}");
+}
+
+#[test]
+fn records_without_a_key_keep_their_order_in_a_topic_with_more_partitions() {
+    let cluster = Cluster::start("");
+    cluster.expect(&["topic", "create", "in", "--partitions", "1"], 0, "");
+    cluster.expect(&["topic", "create", "out", "--partitions", "4"], 0, "");
+    cluster.apply(&route("copy", "topic = 'in'", "topic = 'out'"), 0, "is stored");
+    let values: Vec<_> = (0..600).map(|number| format!("{number:200}")).collect();
+    let body = json!({ "records": values.iter().map(|value| json!({ "value": value })).collect::<Vec<_>>() });
+    crate::dashboard::http_request(cluster.edge.http, "POST /api/topics/in/records", "", &body.to_string());
+    let found = until(|| cluster.records("out"), |records| records.len() == values.len());
+    assert!(found.iter().zip(&values).all(|(record, value)| record["partition"] == 0 && record["value"] == *value));
+}
+
+/// Fails if records that the filter leaves out count as a sign that the target works.
+#[test]
+fn outage_makes_no_dead_letters_while_other_records_are_filtered() {
+    let endpoint = Endpoint::start(|_, _| (500, String::new()));
+    let cluster = Cluster::start("");
+    cluster.expect(&["topic", "create", "in", "--partitions", "1"], 0, "");
+    let hook = route("hook", "topic = 'in'", &format!("webhook = 'http://{}/'", endpoint.address()));
+    cluster.apply(&(hook + "filter = '$ > 0'\nretries = []"), 0, "is stored");
+    let body = json!({ "records": [{ "value": "1" }, { "value": "0" }] }).to_string();
+    crate::dashboard::http_request(cluster.edge.http, "POST /api/topics/in/records", "", &body);
+    until(|| endpoint.requests(), |requests| requests.len() > 2);
+    cluster.until_route("hook", RouteState::Failing, 2, 0);
 }
 
 /// The former version is in the group for as long as its webhook delays the answer.

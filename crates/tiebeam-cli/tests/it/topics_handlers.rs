@@ -38,7 +38,8 @@ pub(crate) async fn poll<T>(what: &str, attempt: impl AsyncFn() -> Option<T>) ->
 pub(crate) async fn records(topics: &Topics, topic: &str, count: usize) -> Vec<(u32, Record)> {
     let read = async || {
         let cursor = topics.cursor(topic, Start::Beginning, None).await.ok()?;
-        let page = topics.read(topic, &cursor, &ReadOptions::default()).await.ok()?;
+        let options = ReadOptions { bytes_max: 4 * BATCH_BYTES_MAX, ..ReadOptions::default() };
+        let page = topics.read(topic, &cursor, &options).await.ok()?;
         Some(page.records).filter(|records| records.len() >= count)
     };
     poll(topic, read).await
@@ -150,7 +151,7 @@ async fn dead_letters_are_sent_again_to_their_group_alone() {
     topics.publish_all("orders", orders.map(|order| (Some(1), order)).into()).await.unwrap();
     let (billing, mut received) = member(&topics, "billing", |_| true).await;
     let first = [next(&mut received).await, next(&mut received).await, next(&mut received).await];
-    assert!(records(&topics, "failed", 3).await[1].1.header(VALUE_OMITTED_HEADER).is_some());
+    assert!(records(&topics, "failed", 3).await[1].1.value == first[1].value);
     billing.stop().await;
     let (audit, _audited) = member(&topics, "audit", |order| text(order) == "bad").await;
     records(&topics, "failed", 4).await;
@@ -224,31 +225,77 @@ async fn dead_letters_are_sent_again_after_their_topic_was_deleted_during_a_redr
     node.stop().await;
 }
 
-/// Fails if a lone bad record blocks its key forever, or if it becomes a dead letter before the breaker opens.
+/// A record that fails alone looks like an outage, which must make no dead letter however long it lasts.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn breaker_spares_a_record_only_100_times_and_never_after_a_panic() {
+async fn breaker_spares_a_record_until_another_succeeds_but_never_after_a_panic() {
     let node = Node::in_memory().await.unwrap();
     let topics = node.handle().topics();
     topics.create("orders", 1).await.unwrap();
-    let orders = ["error", "panic", "good"].map(|value| (None, Record::new(value).with_key("ada")));
+    let orders = ["panic", "error", "behind"].map(|value| (None, Record::new(value).with_key("ada")));
     topics.publish_all("orders", orders.into()).await.unwrap();
-    let (sender, mut calls) = channel(1_000);
+    let (sender, mut calls) = channel(1);
     let handler = move |order: Delivery| {
-        sender.try_send(text(&order).to_owned()).unwrap();
-        assert_ne!(text(&order), "panic");
-        std::future::ready(if text(&order) == "good" { Ok(()) } else { Err("no".into()) })
+        let sender = sender.clone();
+        async move {
+            sender.send(text(&order).to_owned()).await.unwrap();
+            assert_ne!(text(&order), "panic");
+            if text(&order) == "error" { Err("no".into()) } else { Ok(()) }
+        }
     };
-    let open = Duration::from_millis(1);
-    let config = BreakerConfig { failures_in_row: 90, failure_percent: 101, open, ..BreakerConfig::default() };
+    let config = BreakerConfig { open: Duration::from_millis(1), ..BreakerConfig::default() };
     let options = ConsumeOptions { retries: vec![Duration::ZERO; 3], ..ConsumeOptions::default() };
     let billing = topics.with_breaker(config).consume_with("orders", "billing", options, handler).await.unwrap();
-    for (value, count) in [("error", 104), ("panic", 4), ("good", 1)] {
+    for (value, count) in [("panic", 4), ("error", 200)] {
         for _ in 0..count {
             assert_eq!(next(&mut calls).await, value);
         }
     }
-    records(topics, &dead_letter_topic("orders", "billing"), 2).await;
+    topics.publish_all("orders", vec![(None, Record::new("good")); 2]).await.unwrap();
+    tiebeam_world::timeout(TIMEOUT, async { while next(&mut calls).await != "behind" {} }).await.unwrap();
+    let letters = records(topics, &dead_letter_topic("orders", "billing"), 2).await;
+    assert!(letters.iter().map(|(_, letter)| text(letter)).eq(["panic", "error"]));
     billing.stop().await;
+    node.stop().await;
+}
+
+/// Fails if each bad record costs a pause of the breaker.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn good_records_pass_a_run_of_bad_ones() {
+    let node = Node::in_memory().await.unwrap();
+    let topics = node.handle().topics();
+    topics.create("orders", 1).await.unwrap();
+    let order = |n: u32| (None, Record::new(if n < 200 { "bad" } else { "good" }).with_key(n.to_string()));
+    topics.publish_all("orders", (0..300).map(order).collect()).await.unwrap();
+    let handler = |order: Delivery| async move { if text(&order) == "bad" { Err("no".into()) } else { Ok(()) } };
+    let config = BreakerConfig { open: Duration::from_secs(1), ..BreakerConfig::default() };
+    let billing = topics.with_breaker(config).consume("orders", "billing", handler).await.unwrap();
+    wait_for_metric(&node, r#"tiebeam_topics_handled_records_total{topic="orders",group="billing"} 100"#).await;
+    billing.stop().await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn letter_ages_from_its_own_time_and_comes_back_whole_without_its_topic() {
+    let node = Node::in_memory().await.unwrap();
+    let topics = node.handle().topics();
+    let mut record = Record { timestamp_ms: 1_000, ..Record::new("old") };
+    for number in 0..256 {
+        record = record.with_header(format!("h{number}"), "");
+    }
+    let failed = Delivery { record, partition: 3, attempt: 1 };
+    let letters = topics.dead_letters("failed", "mirror");
+    letters.publish("gone", &failed, "no").await;
+    assert!(records(topics, "failed", 1).await[0].1.timestamp_ms > failed.timestamp_ms);
+    assert!(letters.requested().await.unwrap().is_none());
+    assert_eq!(letters.redrive().await.unwrap(), 1);
+    letters.publish("gone", &failed, "after the request").await;
+
+    let page = letters.requested().await.unwrap().unwrap();
+    let [letter] = &page.letters[..] else { panic!("{page:?}") };
+    assert_eq!((&*letter.topic, letter.partition, &letter.record), ("gone", 3, &failed.record));
+    letters.finish(&page).await.unwrap();
+    assert!(letters.requested().await.unwrap().is_none());
+    assert_eq!(letters.count().await.unwrap(), 1);
     node.stop().await;
 }
 
@@ -288,26 +335,25 @@ async fn default_dead_letter_topic_gets_room_for_a_large_record() {
     node.stop().await;
 }
 
-/// Fails if a letter without a value gets that of another record at its offset.
+/// Earlier releases omitted large values. Fails if such a letter gets that of another record at its offset.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn letter_without_a_value_is_skipped_after_its_topic_was_created_again() {
+async fn letter_without_a_value_gets_that_of_its_own_record_or_is_skipped() {
     let node = Node::in_memory().await.unwrap();
     let topics = node.handle().topics();
     topics.create("orders", 1).await.unwrap();
-    for order in [Record::new(vec![b'x'; BATCH_BYTES_MAX - 150]), Record::new("small")] {
-        topics.publish("orders", order).await.unwrap();
+    for value in ["another", "own"] {
+        topics.publish("orders", value).await.unwrap();
     }
-    let (billing, _received) = member(topics, "billing", |_| true).await;
-    records(topics, "failed", 2).await;
-    billing.stop().await;
-    topics.delete("orders").await.unwrap();
-    topics.create("orders", 1).await.unwrap();
-    topics.publish("orders", "another").await.unwrap();
-
     let (billing, mut received) = member(topics, "billing", |_| false).await;
-    assert_eq!(text(&*next(&mut received).await), "another");
+    let mut replaced = next(&mut received).await;
+    replaced.record.timestamp_ms -= 1;
+    let own = next(&mut received).await;
+    for mut failed in [replaced, own.clone()] {
+        failed.record = Record { value: None, ..failed.record }.with_header(VALUE_OMITTED_HEADER, "true");
+        topics.dead_letters("failed", "billing").publish("orders", &failed, "no").await;
+    }
     poll("letters are sent", async || topics.redrive("orders", "billing", Some("failed")).await.ok()).await;
-    assert_eq!(text(&*next(&mut received).await), "small");
+    assert_eq!(next(&mut received).await, own);
     billing.stop().await;
     node.stop().await;
 }

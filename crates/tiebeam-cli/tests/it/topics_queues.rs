@@ -84,7 +84,7 @@ async fn job_is_delivered_until_it_is_a_dead_letter_and_comes_back_without_its_r
     assert_eq!([queue.redrive().await.unwrap(), queue.redrive().await.unwrap()], [1, 0]);
     queue.acknowledge(wait_for_job(&queue).await.receipt).await.unwrap();
 
-    // Neither the letters of a deleted queue nor a second `create` give a new queue dead letters.
+    // Neither the finished letters of a deleted queue nor a second `create` give a new queue dead letters.
     queue.delete().await.unwrap();
     for _ in 0..2 {
         queue.create(QueueOptions::default()).await.unwrap();
@@ -93,6 +93,10 @@ async fn job_is_delivered_until_it_is_a_dead_letter_and_comes_back_without_its_r
     topics.publish("jobs", "b").await.unwrap();
     queue.reject(wait_for_job(&queue).await.receipt, "no").await.unwrap();
     records(topics, &queue.dead_letter_topic(), 3).await;
+    // A new queue inherits the unfinished ones.
+    queue.delete().await.unwrap();
+    assert!(matches!(queue.delete().await, Err(QueueError::NotFound { .. })));
+    queue.create(QueueOptions::default().start(GroupStart::End)).await.unwrap();
     assert_eq!((queue.redrive().await.unwrap(), text(&wait_for_job(&queue).await.record)), (1, "b"));
 
     topics.delete("jobs").await.unwrap();
