@@ -48,6 +48,11 @@ impl Disks {
         Self::open_disk(node_ctx, disk.clone(), false)
     }
 
+    /// Gives a node that isn't running an empty disk.
+    pub(crate) fn erase(&self, node: NodeId) {
+        lock(&self.0).remove(&node);
+    }
+
     fn open_disk(node_ctx: &NodeContext, disk: MemDisk, will_fail: bool) -> anyhow::Result<Storage> {
         let (due, disk) = (Arc::new(Notify::new()), Arc::new(disk));
         let notify = Arc::clone(&due);

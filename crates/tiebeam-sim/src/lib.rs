@@ -4,6 +4,7 @@
 //!   [`network::Network`]. Tests start, crash and pause nodes, cut and degrade links, and change clocks.
 //! - [`run`] runs one seed: random [`faults`], and a set of [`workload`]s that check invariants. The set
 //!   [`workload::Nodes`] starts each node as `tiebeam-node` does, with keys, topics and workflows on simulated disks.
+//! - [`chains`] runs one seed of features in combination, and follows each accepted item to its end.
 //! - [`interpose`] replaces the clocks and the entropy of the simulating thread, so that the same seed yields the same
 //!   run, byte for byte.
 //!
@@ -20,6 +21,7 @@ extern crate tiebeam_node as tiebeam;
 
 pub mod interpose;
 
+pub mod chains;
 mod clock;
 mod disks;
 mod environment;

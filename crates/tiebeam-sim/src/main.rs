@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::{Parser, Subcommand, ValueEnum as _};
+use tiebeam_sim::chains::{self, LinkKind, Script, Step};
 use tiebeam_sim::log::Log;
 use tiebeam_sim::membership;
 use tiebeam_sim::run::{Outcome, Plan, run};
@@ -58,6 +59,15 @@ struct Cli {
     /// Short for `--workloads keys`.
     #[arg(long, conflicts_with = "workloads")]
     keys: bool,
+    /// Instead of workloads, run a chain of features between faults and operations, and follow each item to its end.
+    #[arg(long, conflicts_with_all = ["workloads", "keys", "nodes", "faults"])]
+    chains: bool,
+    /// The links of the chain, separated by commas. By default the seed draws them.
+    #[arg(long, requires = "chains", value_delimiter = ',')]
+    links: Option<Vec<LinkKind>>,
+    /// The faults and operations of the chain, such as `pause:0,crash:1,restore`. By default the seed draws them.
+    #[arg(long, requires = "chains", value_delimiter = ',')]
+    steps: Option<Vec<Step>>,
     /// Log events of this level and above.
     #[arg(long, default_value = "info")]
     level: Level,
@@ -71,6 +81,27 @@ impl Cli {
     /// Returns the workloads that the arguments select.
     fn workloads(&self) -> Option<WorkloadSet> {
         self.workloads.or_else(|| self.keys.then_some(WorkloadSet::Keys))
+    }
+
+    /// Returns the script of a seed, with the parts that the arguments replace.
+    fn script(&self, seed: u64) -> Script {
+        let mut script = Script::draw(seed);
+        script.cores = self.cores.unwrap_or(script.cores);
+        script.links = self.links.clone().unwrap_or(script.links);
+        script.steps = self.steps.clone().unwrap_or(script.steps);
+        script
+    }
+
+    /// Returns the arguments of each run that `--seeds` makes with a seed.
+    fn runs(&self, seed: u64) -> Vec<String> {
+        if self.chains {
+            return vec![format!("--chains {}", self.script(seed))];
+        }
+        let sets = match self.workloads() {
+            Some(set) => vec![set],
+            None => vec![WorkloadSet::Cluster, WorkloadSet::Nodes, WorkloadSet::Durable],
+        };
+        sets.into_iter().map(|set| arguments(self, set)).collect()
     }
 }
 
@@ -103,6 +134,7 @@ fn main() -> anyhow::Result<ExitCode> {
         return members(membership::Plan { seed, nodes, cores, rounds, bad_s: bad });
     }
     match (cli.seed, cli.seeds) {
+        (Some(seed), _) if cli.chains => run_chain(&cli, seed),
         (Some(seed), _) => run_seed(&cli, seed),
         (None, Some(count)) => run_seeds(&cli, count),
         (None, None) => anyhow::bail!("pass --seed N or --seeds COUNT"),
@@ -121,7 +153,8 @@ fn members(plan: membership::Plan) -> anyhow::Result<ExitCode> {
 fn run_seed(cli: &Cli, seed: u64) -> anyhow::Result<ExitCode> {
     let set = cli.workloads().unwrap_or(WorkloadSet::Cluster);
     watch_panics();
-    start_watchdog(repro_command(cli, set, seed));
+    let command = repro_command(seed, &arguments(cli, set));
+    start_watchdog(command.clone());
     let default = plan(set, seed);
     let nodes = cli.nodes.unwrap_or(default.nodes);
     let cores = cli.cores.or(cli.nodes).unwrap_or(default.cores);
@@ -146,13 +179,32 @@ fn run_seed(cli: &Cli, seed: u64) -> anyhow::Result<ExitCode> {
     };
     let path = cli.log.clone().unwrap_or_else(|| std::env::temp_dir().join(format!("sim-{}-{seed}.log", name(set))));
     write_log(&log, &path)?;
-    writeln!(out, "{}   # {failure} (log: {})", repro_command(cli, set, seed), path.display())?;
+    writeln!(out, "{command}   # {failure} (log: {})", path.display())?;
     Ok(ExitCode::FAILURE)
 }
 
+/// Runs the chain of one seed in this process.
+fn run_chain(cli: &Cli, seed: u64) -> anyhow::Result<ExitCode> {
+    let script = cli.script(seed);
+    let command = repro_command(seed, &format!("--chains {script}"));
+    watch_panics();
+    start_watchdog(command.clone());
+    let chains::Outcome { result, log, .. } = chains::run(seed, script, cli.level)?;
+    let result = PANIC.get().cloned().map_or(result, Err);
+    let path = cli.log.clone().unwrap_or_else(|| std::env::temp_dir().join(format!("sim-chains-{seed}.log")));
+    if result.is_err() || cli.log.is_some() {
+        write_log(&log, &path)?;
+    }
+    let mut out = std::io::stdout().lock();
+    match &result {
+        Ok(summary) => writeln!(out, "seed {seed}: {:016x}, {summary}", log.hash())?,
+        Err(failure) => writeln!(out, "seed {seed}: {failure}\n{command}   # log: {}", path.display())?,
+    }
+    Ok(if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
 /// Returns the command that repeats the run.
-fn repro_command(cli: &Cli, set: WorkloadSet, seed: u64) -> String {
-    let arguments = arguments(cli, set);
+fn repro_command(seed: u64, arguments: &str) -> String {
     if arguments.is_empty() {
         format!("make sim SEED={seed}")
     } else {
@@ -197,9 +249,6 @@ fn start_watchdog(repro_command: String) {
 fn run_seeds(cli: &Cli, count: u64) -> anyhow::Result<ExitCode> {
     let executable = std::env::current_exe().context("can't determine the path of this program")?;
     let (next, failed) = (AtomicU64::new(0), AtomicU64::new(0));
-    let sets = cli
-        .workloads()
-        .map_or_else(|| vec![WorkloadSet::Cluster, WorkloadSet::Nodes, WorkloadSet::Durable], |set| vec![set]);
     let work = || loop {
         let at = next.fetch_add(1, Ordering::Relaxed);
         if at >= count {
@@ -207,8 +256,8 @@ fn run_seeds(cli: &Cli, count: u64) -> anyhow::Result<ExitCode> {
         }
         let seed = cli.from + at;
         let mut fails = 0;
-        for set in &sets {
-            fails |= u64::from(!succeeds(cli, &executable, *set, seed)?);
+        for arguments in cli.runs(seed) {
+            fails |= u64::from(!succeeds(cli, &executable, &arguments, seed)?);
         }
         let failures = failed.fetch_add(fails, Ordering::Relaxed) + fails;
         if (at + 1).is_multiple_of(SEEDS_PER_REPORT) {
@@ -225,10 +274,10 @@ fn run_seeds(cli: &Cli, count: u64) -> anyhow::Result<ExitCode> {
 }
 
 /// Runs a seed. Prints its output if it fails. Returns whether it succeeded.
-fn succeeds(cli: &Cli, executable: &Path, set: WorkloadSet, seed: u64) -> anyhow::Result<bool> {
+fn succeeds(cli: &Cli, executable: &Path, arguments: &str, seed: u64) -> anyhow::Result<bool> {
     let mut command = Command::new(executable);
     command.args(["--seed", &seed.to_string(), "--level", &cli.level.to_string()]);
-    command.args(arguments(cli, set).split_whitespace());
+    command.args(arguments.split_whitespace());
     let output = command.output().context("seed can't be run")?;
     if output.status.success() {
         return Ok(true);
@@ -236,7 +285,7 @@ fn succeeds(cli: &Cli, executable: &Path, set: WorkloadSet, seed: u64) -> anyhow
     let mut out = std::io::stdout().lock();
     out.write_all(&output.stdout)?;
     if output.stdout.is_empty() {
-        writeln!(out, "{}   # exited with {}", repro_command(cli, set, seed), output.status)?;
+        writeln!(out, "{}   # exited with {}", repro_command(seed, arguments), output.status)?;
     }
     Ok(false)
 }

@@ -129,6 +129,14 @@ impl SimNode {
         self.due = self.clock.when(idle_until).max(now + 1);
     }
 
+    /// Starts a task on the node, if it is running.
+    pub(crate) fn spawn(&mut self, now: u64, task: futures::future::BoxFuture<'static, ()>) {
+        let Some(running) = &self.running else { return };
+        let _entered = running.runtime.enter();
+        drop(tiebeam_world::spawn("sim.task", task));
+        self.due = now;
+    }
+
     /// Recomputes the next wake-up after the clock has changed.
     pub(crate) fn clock_changed(&mut self, now: u64) {
         if self.is_up() {

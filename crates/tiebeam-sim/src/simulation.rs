@@ -140,6 +140,14 @@ impl Simulation {
         self.env.state().current_node = NodeId(0);
     }
 
+    /// Starts a task on a node. Does nothing if the node isn't running.
+    pub(crate) fn spawn(&mut self, node: NodeId, task: BoxFuture<'static, ()>) {
+        let now = self.now();
+        if let Some(host) = self.hosts.get_mut(&node) {
+            host.spawn(now, task);
+        }
+    }
+
     /// Crashes a node.
     pub fn crash(&mut self, node: NodeId) {
         let now = self.now();

@@ -78,6 +78,36 @@ fn failed_seed_prints_how_to_repeat_it() {
     assert!(written.contains("BROKEN: no link or monitor has ever reported the end of a child"), "{written}");
 }
 
+/// Runs one chain, which must hold. Returns what became of its items.
+fn chain(arguments: &str) -> String {
+    let arguments: Vec<_> = ["--chains"].into_iter().chain(arguments.split(' ')).collect();
+    let output = sim(&arguments);
+    assert!(output.status.success(), "{}", output_text(&output));
+    output_text(&output)
+}
+
+/// The seed has a backup and a restore, which must use no thread and no real file.
+#[test]
+fn random_chain_accounts_for_its_items_and_runs_the_same_way_again() {
+    assert_eq!(chain("--seed 1"), chain("--seed 1"));
+}
+
+#[test]
+fn chain_keeps_what_an_edge_publishes_after_a_recovery() {
+    chain("--seed 1 --cores 3 --links group --steps recover");
+}
+
+#[test]
+fn chain_reports_the_items_that_are_deleted_unread() {
+    let summary = chain("--seed 1 --cores 1 --links route,queue --steps expire,trim:1");
+    assert!(!summary.contains(" 0 reported as lost"), "{summary}");
+}
+
+#[test]
+fn chain_keeps_the_signals_of_workflows_that_are_retried() {
+    chain("--seed 1 --cores 1 --links workflow,definition --steps redrive:0,crash:0");
+}
+
 #[test]
 fn many_nodes_are_measured() {
     let output = output_text(&sim(&["members", "--nodes", "3", "--rounds", "1", "--bad", "10"]));

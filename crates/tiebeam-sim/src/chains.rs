@@ -1,0 +1,70 @@
+//! Tests features in combination: each accepted item is delivered, or somebody is told.
+//!
+//! A seed draws a [`Script`]: a chain of topics with a link between each two, and a list of steps.
+//!
+//! ```text
+//! items ─▶ topic-0 ─ queue ─▶ topic-1 ─ workflow ─▶ topic-2 ─ route ─▶ topic-3
+//! ```
+//!
+//! All nodes publish numbered items to the first topic. One edge runs the consumers and workers, and links refuse some
+//! items at first. Meanwhile the steps cause faults and do what operators do. At the end the operator resumes all links,
+//! and sends again the dead letters that the cluster shows. Each acknowledged item must then
+//!
+//! - be in the last topic, or
+//! - have an offset that an event reports as lost, or
+//! - have been given up by the operator: with a deleted topic, or by going back to a backup or to an outdated core.
+//!
+//! So an item that waits where nobody sees it counts as missing. Items may arrive twice and in any order.
+
+// Files in a later line build on those in earlier lines:
+//
+// - `link`, `script`, `ledger`: what a run does, and what must come of it; no IO
+// - `client`, then `actor`, `workflows`, `relays`, `operator`, `audit`, `process`: what runs on the nodes
+// - `driver`, `disasters`, `steps`: what runs outside of them, and lets the time pass
+mod actor;
+mod audit;
+mod client;
+mod disasters;
+mod driver;
+mod ledger;
+mod link;
+mod operator;
+mod process;
+mod relays;
+mod script;
+mod steps;
+mod workflows;
+
+use tracing::Level;
+
+use self::driver::Driver;
+pub use self::link::LinkKind;
+pub use self::script::{Script, Step};
+use crate::log::Log;
+use crate::simulation::run_simulated;
+
+/// The result of a run.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Outcome {
+    /// What became of the items. An error has the steps with their times, and the trails of missing items.
+    pub result: Result<String, String>,
+    /// The log.
+    pub log: Log,
+}
+
+/// Runs a script on a thread of its own, and logs events of `level` and above.
+///
+/// # Errors
+/// The reason why the script can't be run.
+pub fn run(seed: u64, script: Script, level: Level) -> anyhow::Result<Outcome> {
+    script.check()?;
+    run_simulated(seed, move || {
+        let mut driver = Driver::new(seed, &script, level)?;
+        let result = match driver.run(&script.steps) {
+            Ok(()) => Ok(format!("{} after {}", driver.ledger(), driver.now())),
+            Err(error) => Err(format!("{error:#}\n{}", driver.report())),
+        };
+        Ok(Outcome { result, log: driver.simulation.env().take_log() })
+    })
+}

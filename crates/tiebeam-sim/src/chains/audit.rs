@@ -1,0 +1,128 @@
+//! Reads topics and events into the ledger, and describes what the cluster shows of a link.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Error, ensure};
+use tiebeam_admin_client::api::LossView;
+use tiebeam_admin_client::operations::{GetRoute, ListEvents};
+use tiebeam_topics::partition::Extent;
+use tiebeam_topics::{Cursor, ReadOptions, Start};
+use tiebeam_workflow::{InstanceFilter, Status};
+use tiebeam_world::lock;
+
+use super::ledger::{Item, Location};
+use super::link::{Link, LinkKind, Reader, topic_name};
+use super::operator::Operator;
+
+const TRIM_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The committed records of a topic.
+pub(super) struct Contents {
+    pub(super) items: BTreeSet<Item>,
+    end: Cursor,
+}
+
+impl Operator {
+    /// Reads a whole topic, and tells the ledger where its items are.
+    pub(super) async fn scan(self, topic: usize) -> anyhow::Result<Contents> {
+        let name = topic_name(topic);
+        self.topics().find_latest(&name).await?;
+        let mut cursor = self.topics().cursor(&name, Start::Beginning, None).await?;
+        let mut items = BTreeSet::new();
+        loop {
+            let page = self.topics().read(&name, &cursor, &ReadOptions::default()).await?;
+            for (partition, record) in &page.records {
+                let item = self.client.item(record)?;
+                let location = Location { topic, partition: *partition, offset: record.offset.get() };
+                self.client.ledger().locate(self.client.now(), item, location);
+                items.insert(item);
+            }
+            if page.next == cursor {
+                return Ok(Contents { items, end: cursor });
+            }
+            cursor = page.next;
+        }
+    }
+
+    /// Deletes the records of a link's source, once the ledger knows their offsets.
+    pub(super) async fn trim(self, link: Link) -> anyhow::Result<()> {
+        let Contents { end, .. } = self.clone().scan(link.index).await?;
+        let topic = self.topics().find_latest(&link.source()).await?;
+        let readers = self.topics().readers(&topic).await;
+        for (partition, before) in topic.partitions.iter().zip(end.0.into_values()) {
+            self.topics()
+                .delete_and_note_losses(partition, before, &readers, TRIM_TIMEOUT)
+                .await
+                .map_err(Error::msg)?;
+        }
+        Ok(())
+    }
+
+    /// Tells the ledger what events report as lost for a link. Fails while the status has a loss that no event has.
+    pub(super) async fn read_losses(self, link: Link) -> anyhow::Result<()> {
+        let at = |partition, offset| Location { topic: link.index, partition, offset };
+        let query = ListEvents::new().kind("topic.records-lost").correlation(link.source());
+        for event in self.admin.send(query).await?.events {
+            let is_new = lock(&self.client.shared.events).insert((event.at_ms, event.data.to_string()));
+            let loss: LossView = serde_json::from_value(event.data)?;
+            if is_new && loss.reader.ends_with(&link.name()) {
+                for offset in loss.offsets.iter().flat_map(|range| range.first..=range.last) {
+                    self.client.ledger().report_lost(at(loss.partition, offset));
+                }
+            }
+        }
+        for loss in self.topics().losses(&link.source()).await? {
+            for offset in loss.offsets.iter().flat_map(|range| range.start.get()..range.end.get()) {
+                let location = at(loss.partition, offset);
+                ensure!(self.client.ledger().is_reported(location), "no event reports {location}, of {loss:?}");
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails until the link's group has an offset. Without one, a group that has no members doesn't exist.
+    pub(super) async fn expect_offset(self, link: Link) -> anyhow::Result<()> {
+        let extents = self.extents(link).await?;
+        let mut consumers = extents.iter().flat_map(|extent| &extent.consumers);
+        ensure!(consumers.any(|(name, _)| *name == link.name()), "{} has committed nothing", link.name());
+        Ok(())
+    }
+
+    /// Fails while the link's source has records.
+    pub(super) async fn expect_empty(self, link: Link) -> anyhow::Result<()> {
+        let extents = self.extents(link).await?;
+        ensure!(extents.iter().all(|extent| extent.start == extent.end), "records are left: {extents:?}");
+        Ok(())
+    }
+
+    async fn extents(&self, link: Link) -> anyhow::Result<Vec<Extent>> {
+        let mut extents = Vec::new();
+        for partition in &self.topics().find_latest(&link.source()).await?.partitions {
+            extents.push(self.topics().extent(partition).await.map_err(Error::msg)?);
+        }
+        Ok(extents)
+    }
+
+    /// Returns what an operator can see of a link, in lines.
+    pub(super) async fn describe(self, link: Link) -> anyhow::Result<Vec<String>> {
+        let handle = &self.client.handle;
+        let mut lines = vec![format!("{:?}", self.extents(link).await?)];
+        lines.push(format!("dead letters: {:?}", self.count_dead_letters(link).await));
+        lines.push(match link.reader() {
+            Reader::Group => format!("{:?}", self.topics().group(&link.source(), &link.name()).await),
+            Reader::Queue => format!("{:?}", self.queue(link).status().await.map(|status| status.partitions)),
+            Reader::Route => format!("{:?}", self.admin.send(GetRoute::new(link.name())).await),
+        });
+        if link.kind == LinkKind::Actor {
+            lines.push(format!("{:?}", handle.durable_actors().overview().await));
+        }
+        let filter = InstanceFilter { definition: Some(link.name()), ..InstanceFilter::default() };
+        for instance in handle.workflows().list(&filter, 1_000).await? {
+            if instance.view.status != Status::Completed {
+                lines.push(format!("{:?}", instance.view));
+            }
+        }
+        Ok(lines)
+    }
+}

@@ -1,0 +1,71 @@
+//! The links of a chain, and the names of their parts.
+
+use serde::{Deserialize, Serialize};
+
+/// How items get from one topic to the next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[non_exhaustive]
+pub enum LinkKind {
+    /// A consumer group publishes them.
+    Group,
+    /// A consumer group publishes them with a delay.
+    Delay,
+    /// The worker of a queue publishes them.
+    Queue,
+    /// Transactions publish them and move an offset. Others abort.
+    Transaction,
+    /// A route publishes them.
+    Route,
+    /// A route calls a durable actor, whose message or timer publishes them.
+    Actor,
+    /// A consumer group starts a workflow in Rust for each, and sends it the item as a signal.
+    Workflow,
+    /// The same with a deployed definition.
+    Definition,
+}
+
+/// The kind of reader that a link has in its source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reader {
+    Group,
+    Queue,
+    Route,
+}
+
+/// Carries items from the topic with its index to the next one.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Link {
+    pub(super) index: usize,
+    pub(super) kind: LinkKind,
+}
+
+impl Link {
+    /// Returns the name of its group, queue or route.
+    pub(super) fn name(self) -> String {
+        format!("link-{}", self.index)
+    }
+
+    pub(super) fn source(self) -> String {
+        topic_name(self.index)
+    }
+
+    pub(super) fn target(self) -> String {
+        topic_name(self.index + 1)
+    }
+
+    pub(super) const fn reader(self) -> Reader {
+        match self.kind {
+            LinkKind::Queue => Reader::Queue,
+            LinkKind::Route | LinkKind::Actor => Reader::Route,
+            _ => Reader::Group,
+        }
+    }
+
+    pub(super) const fn has_workflows(self) -> bool {
+        matches!(self.kind, LinkKind::Workflow | LinkKind::Definition)
+    }
+}
+
+pub(super) fn topic_name(index: usize) -> String {
+    format!("topic-{index}")
+}

@@ -1,0 +1,199 @@
+//! The requests of an operator. Each may be sent again after an error.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, bail, ensure};
+use serde_json::json;
+use tiebeam_admin_client::ErrorKind;
+use tiebeam_admin_client::api::route::RouteSpec;
+use tiebeam_admin_client::api::{BackupJobStatus, RecoveryRequest};
+use tiebeam_admin_client::operations::{
+    ApplyRoute, CreateBackup, DeleteRoute, GetRoute, ListBackupJobs, RecoverCluster, RedriveRoute, RestoreBackup,
+};
+use tiebeam_topics::catalog::TopicError;
+use tiebeam_topics::queue::{Queue, QueueError, QueueOptions};
+use tiebeam_topics::settings::SettingChanges;
+use tiebeam_topics::{GroupError, Topics};
+use tiebeam_wire::NodeId;
+use tiebeam_workflow::InstanceFilter;
+use tiebeam_world::lock;
+
+use super::client::{Client, REFUSED_ONE_IN};
+use super::link::{Link, LinkKind, Reader, topic_name};
+use super::{actor, workflows};
+use crate::node_context::random_in;
+
+const JOB_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Operates the cluster through one node.
+#[derive(Clone)]
+pub(super) struct Operator {
+    pub(super) client: Client,
+    pub(super) admin: tiebeam_admin_client::Client,
+}
+
+impl Operator {
+    pub(super) const fn topics(&self) -> &Topics {
+        self.client.topics()
+    }
+
+    pub(super) fn queue(&self, link: Link) -> Queue {
+        self.topics().queue(&link.source(), &link.name())
+    }
+
+    pub(super) async fn create_topic(self, topic: usize) -> anyhow::Result<()> {
+        self.topics().create(&topic_name(topic), 1).await?;
+        Ok(())
+    }
+
+    pub(super) async fn delete_source(self, link: Link) -> anyhow::Result<()> {
+        match self.topics().delete(&link.source()).await {
+            Err(TopicError::NotFound(_)) => Ok(()),
+            deleted => Ok(deleted?),
+        }
+    }
+
+    pub(super) async fn alter_source(self, link: Link, changes: SettingChanges) -> anyhow::Result<()> {
+        self.topics().alter_settings(&link.source(), changes).await?;
+        Ok(())
+    }
+
+    pub(super) async fn add_partition(self, link: Link) -> anyhow::Result<()> {
+        let count = self.topics().find_latest(&link.source()).await?.partitions.len();
+        self.topics().add_partitions(&link.source(), u32::try_from(count)? + 1).await?;
+        Ok(())
+    }
+
+    /// Creates what the cluster stores of a link, or gives it other options.
+    pub(super) async fn apply(self, link: Link) -> anyhow::Result<()> {
+        match link.kind {
+            LinkKind::Queue => {
+                let lease = Duration::from_millis(random_in(2_000..4_000));
+                self.queue(link).create(QueueOptions::default().lease(lease).deliveries_max(2)).await?;
+            }
+            LinkKind::Route | LinkKind::Actor => {
+                self.admin.send(ApplyRoute::new(self.route(link)?)).await?;
+            }
+            LinkKind::Definition => {
+                self.client.handle.workflows().deploy(&link.name(), workflows::DEFINITION).await?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn route(&self, link: Link) -> serde_json::Result<RouteSpec> {
+        let mut transform = format!(r#"{{"number": number, "topic": "{}"}}"#, link.target());
+        if !lock(&self.client.shared.repaired).contains(&link.index) {
+            transform = format!("number % {REFUSED_ONE_IN} = {} ? $error('refused') : {transform}", link.index);
+        }
+        let to = match link.kind {
+            LinkKind::Actor => json!({"actor": actor::METHOD}),
+            _ => json!({"topic": link.target()}),
+        };
+        serde_json::from_value(json!({
+            "name": link.name(),
+            "from": {"topic": link.source()},
+            "to": to,
+            "transform": transform,
+            "start": "beginning",
+            "paused": !self.client.is_running(link),
+            "retries": [format!("{}ms", random_in(100..500))],
+            "timeout": "5s",
+        }))
+    }
+
+    pub(super) async fn delete_reader(self, link: Link) -> anyhow::Result<()> {
+        match link.reader() {
+            Reader::Group => match self.topics().delete_group(&link.source(), &link.name()).await {
+                Err(GroupError::NotFound { .. }) => Ok(()),
+                deleted => Ok(deleted?),
+            },
+            Reader::Queue => match self.queue(link).delete().await {
+                Err(QueueError::NotFound { .. }) => Ok(()),
+                deleted => Ok(deleted?),
+            },
+            Reader::Route => match self.admin.send(DeleteRoute::new(link.name())).await {
+                Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+                deleted => Ok(deleted?),
+            },
+        }
+    }
+
+    /// Sends a link's dead letters again, but only if the cluster shows any.
+    pub(super) async fn redrive(self, link: Link) -> anyhow::Result<()> {
+        if link.has_workflows() {
+            self.retry_workflows(link).await?;
+        }
+        if self.count_dead_letters(link).await? == 0 {
+            return Ok(());
+        }
+        match link.reader() {
+            Reader::Group => drop(self.topics().redrive(&link.source(), &link.name(), None).await?),
+            Reader::Queue => drop(self.queue(link).redrive().await?),
+            Reader::Route => drop(self.admin.send(RedriveRoute::new(link.name())).await?),
+        }
+        Ok(())
+    }
+
+    pub(super) async fn count_dead_letters(&self, link: Link) -> anyhow::Result<u64> {
+        Ok(match link.reader() {
+            Reader::Group => {
+                let topic = format!("{}.{}.dead-letter", link.source(), link.name());
+                self.topics().dead_letters(&topic, &link.name()).count().await?
+            }
+            Reader::Queue => self.queue(link).status().await?.counts.dead_letters,
+            Reader::Route => self.admin.send(GetRoute::new(link.name())).await?.dead_letters.unwrap_or(0),
+        })
+    }
+
+    async fn retry_workflows(&self, link: Link) -> anyhow::Result<()> {
+        let workflows = self.client.handle.workflows();
+        let filter = InstanceFilter { definition: Some(link.name()), dead_letters: true, ..InstanceFilter::default() };
+        for failed in workflows.list(&filter, 100).await? {
+            let id = &failed.view.id;
+            if random_in(0..2) == 0 {
+                tracing::info!(id, "the operator retries a workflow");
+                workflows.retry(id).await?;
+            } else {
+                tracing::info!(id, "the operator redrives a workflow");
+                workflows.redrive(id, &tiebeam_world::random().to_string()).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes a backup, and returns its id.
+    pub(super) async fn back_up(self) -> anyhow::Result<String> {
+        let job = self.admin.send(CreateBackup::new()).await?;
+        self.wait_for_job(job.id).await?;
+        Ok(job.backup)
+    }
+
+    pub(super) async fn restore(self, request: RestoreBackup) -> anyhow::Result<()> {
+        let job = self.admin.send(request).await?;
+        self.wait_for_job(job.id).await
+    }
+
+    async fn wait_for_job(&self, id: u64) -> anyhow::Result<()> {
+        loop {
+            tiebeam_world::sleep(JOB_POLL_INTERVAL).await;
+            let Ok(jobs) = self.admin.send(ListBackupJobs::new()).await else { continue };
+            let job = jobs.iter().find(|job| job.id == id).with_context(|| format!("job {id} isn't listed"))?;
+            match job.status {
+                BackupJobStatus::Running => {}
+                BackupJobStatus::Succeeded => return Ok(()),
+                status => bail!("{} {status}: {}", job.kind, job.error),
+            }
+        }
+    }
+
+    pub(super) async fn recover(self, lost: [NodeId; 2]) -> anyhow::Result<()> {
+        let mut request = RecoveryRequest::default();
+        request.lost = lost.iter().map(|core| core.0).collect();
+        request.confirm = true;
+        let view = self.admin.send(RecoverCluster::new(request)).await?;
+        ensure!(view.is_complete, "the recovery waits for {}", view.waits_for.unwrap_or_default());
+        Ok(())
+    }
+}
