@@ -143,6 +143,9 @@ impl Partition {
     }
 
     fn note_losses(&mut self, before: Offset, others: BTreeSet<Reader>, gaps: &[Range<Offset>]) {
+        if tiebeam_world::mutation("skip-silently") {
+            return;
+        }
         let Positions { start, mut readers } = self.positions();
         for reader in others.into_iter().filter(|reader| is_name(&reader.name)) {
             readers.entry(reader).or_insert(start);
