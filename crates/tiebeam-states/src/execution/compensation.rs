@@ -187,6 +187,7 @@ impl Execution {
         let Some(undoing) = &mut self.undoing else { return };
         undoing.step = Step::Task(task, timer);
         let attempt = 1 + undoing.retries.iter().sum::<u64>();
+        let token = self.next_token();
         self.outputs.push(Output::StartTask(Box::new(TaskRequest {
             id: task,
             state,
@@ -194,7 +195,7 @@ impl Execution {
             attempt,
             resource: compensation.resource,
             input,
-            token: format!("{}/{}", self.identity.id, self.random.uuid()).into(),
+            token,
             credentials: None,
             timeout_seconds: compensation.timeout_seconds,
             is_compensation: true,

@@ -21,6 +21,7 @@ pub enum Revision {
     /// - A CSV file without headers fails its map.
     Second,
     /// Differs from the second in that a CSV file fails its map if it has an open quote, or a row with stray fields.
+    /// Also, a task's token depends on the time at which the task is scheduled.
     #[default]
     Third,
 }

@@ -10,6 +10,7 @@ use crate::evaluation::unexpected;
 use crate::failure::{Failure, names};
 use crate::history::{HistoryKind, TaskEvent, TaskTarget};
 use crate::limits::{BRANCH_INPUT_BYTES_MAX, PAYLOAD_BYTES_MAX};
+use crate::random::Random;
 use crate::value::Value;
 
 /// Returns the target of a task as it appears in histories.
@@ -27,9 +28,20 @@ fn target(resource: &Resource) -> TaskTarget {
 }
 
 impl Execution {
+    /// Returns the token of a new task. It contains the execution's id, so that a report with it finds its execution.
+    pub(super) fn next_token(&mut self) -> Arc<str> {
+        let uuid = if self.revision < Revision::Third {
+            self.random.uuid()
+        } else {
+            // After a recovery or a restore, the execution may take another course, while a worker still has a token
+            // from the lost one.
+            Random::new([self.random.next(), self.random.next() ^ self.now_ms.cast_unsigned()]).uuid()
+        };
+        format!("{}/{uuid}", self.identity.id).into()
+    }
+
     pub(super) fn start_task(&mut self, id: BranchId, state: &State, task: &Task) -> Result<(), Failure> {
-        // The token contains the execution's id, so that a report with the token finds its execution.
-        let token: Arc<str> = format!("{}/{}", self.identity.id, self.random.uuid()).into();
+        let token = self.next_token();
         let visible_token = Some(&*token).filter(|_| task.resource.waits_for_token() || task.resource.waits_for_job());
         let input = self.effective_input(id, state, visible_token)?;
         if input.is_longer_than(PAYLOAD_BYTES_MAX) {

@@ -54,6 +54,21 @@ fn timeouts_of_an_activity_begin_when_a_worker_takes_it() {
 }
 
 #[test]
+fn task_that_is_scheduled_at_another_time_has_another_token() {
+    let token = |revision, at_ms| {
+        let state = r#""Type":"Task","Resource":"do","Retry":[{"ErrorEquals":["E"]}]"#;
+        let (mut execution, outputs) = start(revision, "e", state, "{}");
+        let failed = Event::TaskFailed { task: task(&outputs).unwrap().id, error: Some("E".into()), cause: None };
+        let timer_of = |output| if let Output::SetTimer { timer, .. } = output { Some(timer) } else { None };
+        let timer = execution.handle(0, failed).into_iter().find_map(timer_of).unwrap();
+        task(&execution.handle(at_ms, Event::TimerFired { timer })).unwrap().token.to_string()
+    };
+    assert_eq!(token(Revision::Second, 1_000), token(Revision::Second, 2_000));
+    assert_eq!(token(Revision::Third, 1_000), token(Revision::Third, 1_000));
+    assert_ne!(token(Revision::Third, 1_000), token(Revision::Third, 2_000));
+}
+
+#[test]
 fn function_without_an_answer_is_compensated() {
     let is_undone = |revision, error: &str| {
         let (mut execution, outputs) =
