@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use tiebeam_api::bridge::{BridgeSpec, BridgeView};
 use tiebeam_api::operations::{
-    ApplyBridge, DeleteBridge, GetBridge, GetBridgeSpec, ListBridges, PauseBridge, ResumeBridge,
+    ApplyBridge, DeleteBridge, GetBridge, GetBridgeSpec, ListBridges, PauseBridge, RedriveBridge, ResumeBridge,
 };
 
 use crate::http::{self, Node};
@@ -63,6 +63,12 @@ enum BridgeCommand {
         /// The bridge.
         name: String,
     },
+    /// Let a bridge send its dead letters again.
+    #[command(after_help = "Example: tiebeam bridge redrive orders-in")]
+    Redrive {
+        /// The bridge.
+        name: String,
+    },
     /// Delete a bridge with its position, and wait until it has stopped. Its dead letters stay.
     #[command(after_help = "Example: tiebeam bridge delete orders-in")]
     Delete {
@@ -99,6 +105,10 @@ fn execute(node: &Node, command: BridgeCommand, output: Output) -> Result<()> {
         }
         BridgeCommand::Pause { name } => node.send(PauseBridge::new(&name)).map(|()| done(&name, "paused"))?,
         BridgeCommand::Resume { name } => node.send(ResumeBridge::new(&name)).map(|()| done(&name, "resumed"))?,
+        BridgeCommand::Redrive { name } => {
+            let count = node.send(RedriveBridge::new(&name))?;
+            (serde_json::to_string(&count)?, format!("dead letters that {name} sends again: {}", count.records))
+        }
         BridgeCommand::Delete { name } => node.send(DeleteBridge::new(&name)).map(|()| done(&name, "deleted"))?,
     };
     Ok(writeln!(stdout(), "{}", if output == Output::Json { json } else { text })?)

@@ -360,7 +360,7 @@ pub(super) fn bridge(bridge: &BridgeView) -> Vec<Finding> {
     };
     if let Some(letters @ 1..) = bridge.dead_letters {
         let hint =
-            format!("tiebeam topic consume {} shows why; delete it when they are handled", bridge.dead_letter_topic);
+            format!("tiebeam topic consume {} shows why; then tiebeam bridge redrive {name}", bridge.dead_letter_topic);
         findings.push(Finding::warning(format!("bridge {name} has dead letters: {letters}"), hint));
     }
     findings

@@ -1,5 +1,7 @@
 //! Tests the host of bridges with a connector that writes to memory.
 
+mod letters;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -8,8 +10,8 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use serde_json::{Value, json};
 use tiebeam_bridge::{
-    Bridge, BridgeContext, BridgeError, Connector, Declaration, InvalidBridge, Outbound, Rejection, Sink, export,
-    sink_stage,
+    Bridge, BridgeContext, BridgeError, Connector, Declaration, Direction, InvalidBridge, Outbound, Rejection, Sink,
+    export, sink_stage,
 };
 use tiebeam_node::topics::Offset;
 use tiebeam_node::topics::batch::Record;
@@ -25,6 +27,9 @@ use crate::site;
 struct Memory {
     values: Arc<Mutex<Vec<String>>>,
     is_down: Arc<AtomicBool>,
+    takes_poison: Arc<AtomicBool>,
+    /// The incarnations of the values.
+    incarnations: Arc<Mutex<Vec<Option<u64>>>>,
     /// Lets the next write wait for a while after it has stored its records.
     is_slow: Arc<AtomicBool>,
 }
@@ -57,6 +62,9 @@ impl Connector for Memory {
     }
 
     fn prepare(&self, declaration: &Declaration) -> Result<Arc<dyn Bridge>, InvalidBridge> {
+        if declaration.direction == Direction::Inbound {
+            return Ok(Arc::new(letters::Refusing));
+        }
         Ok(Arc::new(MemoryBridge(self.clone(), declaration.topic()?.to_owned(), declaration.settings()?)))
     }
 }
@@ -91,8 +99,13 @@ impl Sink for Memory {
             let mut rejections = Vec::new();
             for (index, outbound) in records.iter().enumerate() {
                 match str::from_utf8(outbound.record.value.as_ref().unwrap()).unwrap() {
-                    "poison" => rejections.push(Rejection { index, reason: "it is poison".to_owned() }),
-                    value => lock(&self.values).push(value.to_owned()),
+                    "poison" if !self.takes_poison.load(Ordering::Relaxed) => {
+                        rejections.push(Rejection { index, reason: "it is poison".to_owned() })
+                    }
+                    value => {
+                        lock(&self.incarnations).push(outbound.origin.as_ref().map(|origin| origin.incarnation));
+                        lock(&self.values).push(value.to_owned());
+                    }
                 }
             }
             if self.is_slow.swap(false, Ordering::Relaxed) {
@@ -154,6 +167,17 @@ async fn until<F: Future<Output = Value>>(read: impl Fn() -> F, holds: impl Fn(&
 
 async fn until_status(node: &Node, holds: impl Fn(&Value) -> bool) -> Value {
     until(|| async { serde_json::from_str(&http(node, "GET /api/bridges/out", "").await.1).unwrap() }, holds).await
+}
+
+/// Deletes the first orders, as retention does.
+async fn delete_before(node: &Node, offset: u64) {
+    let topics = node.handle().topics();
+    let topic = topics.find("orders").await.unwrap();
+    let readers = topics.readers(&topic).await;
+    topics
+        .delete_and_note_losses(&topic.partitions[0], Offset::ZERO.advance(offset), &readers, Duration::from_mins(1))
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -263,12 +287,11 @@ async fn position_begins_at_the_start_changes_only_in_a_pause_and_skips_nothing_
     expect(&node, "POST /api/bridges/out/pause", "", 204, "").await;
     expect(&node, &format!("PUT {group}"), r#"{"to":"1"}"#, 200, "").await;
     topics.publish("orders", "last").await.unwrap();
-    let partition = &topics.find("orders").await.unwrap().partitions[0];
-    topics.delete_records(partition, Offset::ZERO.advance(2), Duration::from_mins(1)).await.unwrap();
+    delete_before(&node, 2).await;
     expect(&node, "POST /api/bridges/out/resume", "", 204, "").await;
     memory.until_it_has(&["new", "last"]).await;
-    expect(&node, "GET /api/topics/bridge.out.dead-letter/records", "", 200, "1 records from here on were deleted")
-        .await;
+    let status = until_status(&node, |of| of["lost"][0]["records"] == 1).await;
+    assert_eq!(status["dead_letters"], 0);
     node.stop().await;
 }
 

@@ -1,3 +1,5 @@
+mod letters;
+
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 

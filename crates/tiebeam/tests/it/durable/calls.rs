@@ -6,6 +6,7 @@ use futures::future::join_all;
 use serde_json::json;
 use tiebeam::durable::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use tiebeam::durable::{DurableError, Tx};
+use tiebeam::topics::SettingChanges;
 
 use super::cluster::{Cluster, until};
 use super::{Account, RECEIPT, Refusal};
@@ -180,4 +181,37 @@ async fn saturated_core_limits_commits_only_for_many_callers() {
         waits() >= 100
     })
     .await;
+}
+
+#[tokio::test]
+async fn record_that_its_topic_refuses_is_a_dead_letter_and_holds_up_no_other() {
+    let cluster = Cluster::start(1, &[Account::APP]).await;
+    let topics = cluster.handle().topics();
+    let limit = |bytes: usize| SettingChanges::new().set("max.message.bytes", bytes);
+    topics.create("payments", 1).await.unwrap();
+    topics.alter_settings("payments", limit(128)).await.unwrap();
+    // With this key, a record has room for only a few digits.
+    let account = cluster.of::<Account>().get("a".repeat(32));
+    account.credit(u64::MAX).await.unwrap();
+    for cents in [1, 1_000_000_000_000_000_000, 2] {
+        account.pay("bob", cents).await.unwrap();
+    }
+    let values = async || {
+        cluster.until_idle().await;
+        cluster.records("payments").await.into_iter().filter_map(|record| record.value).collect::<Vec<_>>()
+    };
+    assert_eq!(values().await, ["1", "2"]);
+    let letters = async || cluster.actors().dead_letters("account", 0, 10).await.unwrap();
+    let [letter] = &letters().await[..] else { panic!("there is one dead letter") };
+    assert!(letter.error.ends_with("more than a batch of at most 128 has room for"), "{}", letter.error);
+
+    topics.alter_settings("payments", limit(1_024)).await.unwrap();
+    let is_sent = async || {
+        for letter in letters().await {
+            cluster.actors().retry_dead_letter("account", letter.id).await.unwrap();
+        }
+        values().await.len() == 3
+    };
+    until("the outbox has seen the new limit", is_sent).await;
+    assert_eq!(values().await, ["1", "2", "1000000000000000000"]);
 }
