@@ -9,7 +9,8 @@ use tiebeam_api::bridge::{AppliedBridge, BridgeSpec, DECLARED_PREFIX, STATE_PREF
 use tiebeam_api::route::RouteStart;
 use tiebeam_bridge::{dead_letter_topic, ensure_position, group, is_internal};
 use tiebeam_kv::{Compare, Keys, Op, Revision, Txn, TxnReply};
-use tiebeam_topics::catalog::{TopicError, is_event_topic};
+use tiebeam_topics::catalog::TopicError;
+use tiebeam_topics::internal::check_writable;
 use tiebeam_topics::{GroupError, ReadError, Start};
 use tiebeam_wire::ClusterVersion;
 use tiebeam_world::error_chain;
@@ -123,8 +124,8 @@ impl Bridges {
         let invalid = |reason: String| Problem::invalid(format!("the bridge is not valid: {reason}"));
         spec.check().map_err(|error| invalid(error.to_string()))?;
         let Checked { remote, secrets } = self.ask_connector(spec).await?.map_err(invalid)?;
-        if let Some(topic) = stored::topic(&spec.to).filter(|to| is_event_topic(to)) {
-            return Err(invalid(format!("to.topic: only the cluster writes to {topic}")));
+        if let Some(topic) = stored::topic(&spec.to) {
+            check_writable(topic).map_err(|error| invalid(format!("to.topic: {error}")))?;
         }
         if let Some(topic) = stored::topic(ends(spec).0) {
             if is_internal(topic) {

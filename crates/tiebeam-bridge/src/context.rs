@@ -7,6 +7,7 @@ use tiebeam_kv_client::Kv;
 use tiebeam_topics::Topics;
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::group::{DeadLetters, Delivery};
+use tiebeam_topics::internal::{InternalGroup, InternalTopic};
 use tokio::sync::watch;
 
 use crate::progress::Progress;
@@ -68,7 +69,7 @@ impl fmt::Debug for BridgeContext {
 /// Returns the group that holds the offsets of the bridge `name`. They are deleted with the bridge.
 #[must_use]
 pub fn group(name: &str) -> String {
-    format!("tiebeam.bridge.{name}")
+    format!("{}{name}", InternalGroup::BRIDGE_PREFIX)
 }
 
 /// Returns the dead letters of the bridge `name`.
@@ -87,5 +88,5 @@ pub fn dead_letter_topic(name: &str) -> String {
 /// reads or writes such a topic.
 #[must_use]
 pub fn is_internal(topic: &str) -> bool {
-    topic == "kafka.transactions" || tiebeam_topics::delay::target_of(topic).is_some()
+    InternalTopic::of(topic).is_some_and(InternalTopic::holds_waiting_records)
 }

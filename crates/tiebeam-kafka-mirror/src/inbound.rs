@@ -24,6 +24,7 @@ use rdkafka::error::KafkaResult;
 use tiebeam_bridge::{BridgeContext, BridgeError};
 use tiebeam_topics::Offset;
 use tiebeam_topics::catalog::{PartitionMeta, TopicError, TopicMeta};
+use tiebeam_topics::internal::InternalTopic;
 use tiebeam_world::TaskGuard;
 use tokio::sync::{mpsc, watch};
 
@@ -142,7 +143,7 @@ impl Mirror {
     /// Returns the copy of `source`, which gets at least `count` partitions.
     async fn local_topic(&self, source: &str, count: u32) -> Result<TopicMeta, BridgeError> {
         let (topics, name) = (&self.run.context.topics, self.run.settings.template.render(source));
-        if tiebeam_bridge::is_internal(&name) {
+        if InternalTopic::of(&name).is_some() {
             return Err(BridgeError(format!("the topic {name} belongs to the cluster")));
         }
         let found = match topics.find(&name).await {

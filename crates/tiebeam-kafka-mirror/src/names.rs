@@ -5,6 +5,7 @@ use std::fmt;
 
 use regex_lite::{Regex, RegexBuilder};
 use tiebeam_topics::catalog::TOPIC_NAME_BYTES_MAX;
+use tiebeam_topics::internal::InternalTopic;
 
 /// The longest pattern, in bytes.
 const PATTERN_BYTES_MAX: usize = 16 * 1024;
@@ -77,7 +78,7 @@ impl Selection {
     pub(crate) fn retain<T>(&self, topics: &mut BTreeMap<String, T>, template: &Template) {
         let Self::Matching(pattern) = self else { return topics.retain(|name, _| self.name() == Some(name)) };
         let is_dead_letters = |name: &str| name.starts_with("bridge.") && name.ends_with(".dead-letter");
-        let is_internal = |name: &str| name.starts_with("__") || tiebeam_bridge::is_internal(name);
+        let is_internal = |name: &str| name.starts_with("__") || InternalTopic::of(name).is_some();
         topics.retain(|name, _| pattern.matches(name) && !is_internal(name) && !is_dead_letters(name));
         let Template::Around { prefix, suffix } = template else { return };
         if prefix.is_empty() && suffix.is_empty() {

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use tiebeam_actor::{ChildError, Strategy};
 use tiebeam_subsystem::{Subtree, uninterrupted};
 use tiebeam_topics::consumer::{ConsumerConfig, ConsumerHostArgs, ConsumerSpec};
+use tiebeam_topics::internal::InternalGroup;
 use tiebeam_wire::GroupId;
 use tiebeam_world::lock;
 
@@ -58,6 +59,10 @@ impl Consumers {
     /// Starts a consumer beside the partitions of its topic. [`add_partition`](Self::add_partition) starts it beside
     /// later ones.
     pub(crate) async fn add(&self, spec: ConsumerSpec) -> Result<(), ChildError> {
+        if let Some(internal) = InternalGroup::of(&spec.name) {
+            let reason = format!("{internal} uses the name {}; hint: give the consumer another", spec.name);
+            return Err(ChildError::Start { reason: tiebeam_actor::ExitReason::Other(reason) });
+        }
         let partitions: Vec<HostedPartition> = {
             let mut state = self.state();
             if state.specs.iter().any(|other| (&other.name, &other.topic) == (&spec.name, &spec.topic)) {

@@ -38,6 +38,7 @@ pub use tiebeam_node::topics::group::{
     BreakerConfig, ConsumeError, ConsumeOptions, Consumption, Delivery, GroupStart, JoinError, PermanentError,
     dead_letter_topic,
 };
+#[doc(inline)]
 pub use tiebeam_node::topics::internal::InternalError;
 #[doc(inline)]
 pub use tiebeam_node::topics::loss::{Loss, Reader, ReaderKind};

@@ -2,10 +2,10 @@
 
 use axum::http::StatusCode;
 use futures::future::try_join_all;
-use tiebeam_api::bridge::GROUP_PREFIX;
 use tiebeam_api::operations::{DeleteGroup, GetGroup, ListGroups, ListTopicGroups, RedriveGroup, ResetGroup};
 use tiebeam_api::{Deleted, GroupPartitionView, GroupView, RecordCount};
 use tiebeam_rights::ResourceType::{Group, Topic};
+use tiebeam_topics::internal::InternalGroup;
 use tiebeam_topics::{GroupError, GroupStatus, ReadError, Start};
 use tiebeam_world::error_chain;
 
@@ -44,7 +44,7 @@ async fn reset(call: Call, ResetGroup { topic, group, position, .. }: ResetGroup
 
 async fn redrive(call: Call, request: RedriveGroup) -> Result<RecordCount, Problem> {
     let RedriveGroup { topic, group, dead_letter_topic, .. } = request;
-    if let Some(bridge) = group.strip_prefix(GROUP_PREFIX) {
+    if let Some(InternalGroup::Bridge(bridge)) = InternalGroup::of(&group) {
         let hint = format!("tiebeam bridge redrive {bridge}");
         return Err(Problem::conflict(format!("the group of a bridge has no redrive; hint: {hint}")));
     }

@@ -65,6 +65,7 @@ async fn offsets_of_a_paused_route_can_only_be_reset() {
         producer.begin().await.unwrap().commit_offsets(GROUP, "orders", &beginning).await.unwrap_err().to_string(),
     ];
     assert!(refusals.iter().all(|refusal| refusal.contains("route copy uses this group")), "{refusals:?}");
+    node.handle().run_consumer(TopicFlow::read("orders", GROUP).write_to(node.handle(), "copies")).await.unwrap_err();
     assert_eq!(topics.group("orders", GROUP).await.unwrap().partitions[&0].lag, 0);
     assert_eq!(topics.reset_group("orders", GROUP, Start::Beginning, None).await.unwrap().partitions[&0].lag, 1);
 
