@@ -516,6 +516,11 @@ impl Producer {
         self.inner.context.stops_when_full.store(true, Ordering::Relaxed);
     }
 
+    /// Lets the producer continue after a recovery, for callers that don't rely on the count of its records.
+    pub(crate) fn outlast_recovery(&self) {
+        self.inner.context.outlasts_recovery.store(true, Ordering::Relaxed);
+    }
+
     /// Makes this handle open the partitions again that were full. It goes on sharing all others with its clones,
     /// because opening them would fence the records that are in flight.
     pub(crate) fn resume(&mut self) {

@@ -372,6 +372,7 @@ impl Topics {
         if !self.inner.is_patient {
             producer.stop_when_full();
         }
+        producer.outlast_recovery();
         producers.insert(topic.name.clone(), producer.clone());
         Ok(producer)
     }

@@ -39,6 +39,8 @@ pub(super) struct Context {
     pub(super) stops_when_full: AtomicBool,
     /// Whether a sender has ended so, and wasn't replaced yet.
     pub(super) may_resume: AtomicBool,
+    /// Whether a sender continues under a new id after a recovery, instead of ending.
+    pub(super) outlasts_recovery: AtomicBool,
     /// The least time between two batches of a partition, unless the second one is due.
     pub(super) linger: Mutex<Duration>,
     /// When a repetition was last logged.
@@ -56,6 +58,7 @@ impl Context {
         let (stops_when_full, may_resume) = (AtomicBool::new(false), AtomicBool::new(false));
         Self {
             client,
+            outlasts_recovery: AtomicBool::new(name.starts_with(TEMPORARY_PREFIX)),
             name,
             config,
             rules,
@@ -262,10 +265,7 @@ impl Worker {
         }
     }
 
-    /// Appends `batch`, which has the next stamp of `opened`.
-    ///
-    /// A temporary producer continues after a recovery, under its new id. Its callers only rely on single records,
-    /// whereas the owner of a name counts them.
+    /// Appends `batch`, which has the next stamp of `opened`. After a recovery, `opened` may get a new id.
     async fn store(
         &self,
         mut batch: RecordBatch,
@@ -282,8 +282,9 @@ impl Worker {
                     _ => append(&batch),
                 },
             };
+            let may_continue = self.context.outlasts_recovery.load(Ordering::Relaxed);
             let expired = match self.append_when_room(&command, next_stamp(*opened), records, publish).await {
-                Err(error @ ProducerError::Expired { .. }) if self.context.name.starts_with(TEMPORARY_PREFIX) => error,
+                Err(error @ ProducerError::Expired { .. }) if may_continue => error,
                 outcome => return outcome,
             };
             let mut again = self.open().await?;
