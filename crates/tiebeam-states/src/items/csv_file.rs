@@ -49,13 +49,13 @@ pub(super) fn rows(text: &str, config: &ReaderConfig, revision: Revision) -> Res
 /// The number of fields in a row.
 struct Width {
     all: usize,
-    /// Without the empty fields at its end.
+    /// Without the blank fields at its end.
     filled: usize,
 }
 
 impl Width {
     fn of(row: &StringRecord) -> Self {
-        let empty = row.iter().rev().take_while(|field| field.is_empty()).count();
+        let empty = row.iter().rev().take_while(|field| field.trim().is_empty()).count();
         Self { all: row.len(), filled: row.len() - empty }
     }
 }
@@ -63,11 +63,11 @@ impl Width {
 /// Refuses a row with data beyond the columns of the file, as a delimiter in an unquoted field causes it.
 ///
 /// AWS lets the headers select the first columns of a wider file. So a file has as many columns as it has headers, or as
-/// most of its lines have fields.
+/// all of its rows have fields.
 fn check_widths(rows: &[Width], headers: usize) -> Result<(), String> {
-    let mut lines: Vec<usize> = rows.iter().map(|row| row.all).chain([headers]).collect();
-    let (_, median, _) = lines.select_nth_unstable(rows.len() / 2);
-    let columns = headers.max(*median);
+    let narrowest = rows.iter().filter(|row| row.filled > 0).map(|row| row.all).min();
+    // A single row doesn't show how wide the file is.
+    let columns = headers.max(narrowest.filter(|_| rows.len() > 1).unwrap_or_default());
     let Some(index) = rows.iter().position(|row| row.filled > columns) else { return Ok(()) };
     Err(format!(
         "Data row {} of the CSV file has {} fields, but the file has {columns} columns. Quote each field that contains \
@@ -128,6 +128,7 @@ mod tests {
             ("a,b\r\n1,x\r\n\"2,y\r\n3,\"z\"\r\n", "quotation mark in line 3"),
             ("a,b\n1,\"x\"\"", "quotation mark in line 2"),
             ("a,b\n1,x\n2,y,z\n3,x", "row 2 of the CSV file has 3 fields, but the file has 2 columns"),
+            ("a,b\n1,x,y\n2,x,y\n3,x,y\n4,x", "row 1 of the CSV file has 3 fields"),
             ("a,b\n1,x,y", "row 1 of the CSV file has 3 fields"),
             ("a\n1,x\n2,y\n3,y,z", "row 3 of the CSV file has 3 fields, but the file has 2 columns"),
         ] {
