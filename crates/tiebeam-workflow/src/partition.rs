@@ -259,6 +259,7 @@ impl Partition {
         }
         let Append { id, term, node, at_ms, events, received, sleep, .. } = append;
         self.count_dropped_signals(&id, &events);
+        self.keep_last_signal(&id, &events, &received);
         let (has_slept, is_stored) = (self.instances.wake(&id), self.instances.is_stored());
         let Some(instance) = self.instances.get_mut(&id) else { return Reply::Unknown };
         if has_slept {

@@ -105,6 +105,13 @@ impl Inbox {
         self.messages.push(Received { number: self.last_number, message });
     }
 
+    /// Returns a message that was removed to its place.
+    pub(super) fn put_back(&mut self, received: Received) {
+        self.last_number = self.last_number.max(received.number);
+        let at = self.messages.partition_point(|other| other.number < received.number);
+        self.messages.insert(at, received);
+    }
+
     fn has(&self, matches: impl Fn(&Message) -> bool) -> bool {
         self.messages.iter().any(|received| matches(&received.message))
     }

@@ -116,7 +116,7 @@ impl Partition {
             (Start { definition, version, input: history.input, at_ms: started_ms }, undone_from(&history.journal));
         let mut instance = Instance::restore(self.enqueue(id), start, history.journal);
         instance.attributes = attributes;
-        self.return_signals(id, &mut instance);
+        self.return_signals(id, &mut instance, from);
         instance.stamp(at_ms, 0, self.term);
         instance.push(Event::Retried { from }, &mut self.counts);
         self.instances.insert(id.to_owned(), instance);

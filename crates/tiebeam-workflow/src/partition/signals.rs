@@ -9,7 +9,7 @@ use super::inbox::Inbox;
 use super::instance::Instance;
 use super::keys::{self, Key};
 use super::{Partition, rows};
-use crate::command::{Message, Refusal, Reply};
+use crate::command::{Message, Refusal, Reply, TaskReport};
 use crate::event::Event;
 use crate::execution::UPDATE_MAP_RUN;
 use crate::limits::SIGNAL_KEY_BYTES_MAX;
@@ -69,13 +69,40 @@ impl Partition {
         rows::put(&mut self.instances.store, Key::of(keys::UNREAD, id), &inbox);
     }
 
-    /// Gives an instance that runs again the signals with which it had finished.
-    pub(super) fn return_signals(&mut self, id: &str, instance: &mut Instance) {
-        let Some(inbox) = self.kept_inbox(id) else { return };
-        self.instances.store.delete(Key::of(keys::UNREAD, id).0);
-        self.unread.finished = self.unread.finished.saturating_sub(inbox.messages().len() as u64);
-        instance.attributes.remove(UNREAD_ATTRIBUTE);
-        instance.inbox = inbox;
+    /// Keeps the signal that makes a definition fail with this record, because a retry undoes the event that has read it.
+    pub(super) fn keep_last_signal(&mut self, id: &str, events: &[Event], received: &[u64]) {
+        if !self.has_version_4 || !matches!(events, [.., Event::TaskSucceeded { .. }, Event::Failed { .. }]) {
+            return;
+        }
+        let Some(inbox) = self.inbox(id) else { return };
+        // In a record, the outcomes of calls precede the events of messages. Only heartbeats are discarded afterwards.
+        let last = received
+            .iter()
+            .rev()
+            .filter_map(|number| inbox.messages().iter().find(|message| message.number == *number))
+            .find(|last| !matches!(last.message, Message::ReportTask { report: TaskReport::Alive, .. }))
+            .cloned();
+        if let Some(last) = last.filter(|last| matches!(last.message, Message::Signal { .. })) {
+            rows::put(&mut self.instances.store, Key::of(keys::LAST_SIGNAL, id), &last);
+        }
+    }
+
+    /// Gives an instance that runs again the signals that it hasn't read before the position `undone_from`.
+    pub(super) fn return_signals(&mut self, id: &str, instance: &mut Instance, undone_from: u32) {
+        if let Some(inbox) = self.kept_inbox(id) {
+            self.instances.store.delete(Key::of(keys::UNREAD, id).0);
+            self.unread.finished = self.unread.finished.saturating_sub(inbox.messages().len() as u64);
+            instance.attributes.remove(UNREAD_ATTRIBUTE);
+            instance.inbox = inbox;
+        }
+        let row = Key::of(keys::LAST_SIGNAL, id);
+        if let Some(last) = rows::get(&self.instances.store, &row) {
+            self.instances.store.delete(row.0);
+            // A redrive undoes nothing.
+            if undone_from < instance.position() {
+                instance.inbox.put_back(last);
+            }
+        }
     }
 
     /// Counts the signals that the code of an instance drops with `events`.
@@ -96,11 +123,13 @@ impl Partition {
             return;
         }
         let store = &mut self.instances.store;
-        let Key(unread) = Key::of(keys::UNREAD, id);
         let Key(prefix) = Key::signal_keys(id);
         let mut found = Vec::new();
-        if let Some(inbox) = store.get(&unread) {
-            found.push((Bytes::from(unread), inbox));
+        for table in [keys::UNREAD, keys::LAST_SIGNAL] {
+            let Key(key) = Key::of(table, id);
+            if let Some(value) = store.get(&key) {
+                found.push((Bytes::from(key), value));
+            }
         }
         if store.get(&prefix).is_some() {
             found.extend(store.scan(&prefix));

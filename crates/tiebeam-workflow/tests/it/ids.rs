@@ -5,7 +5,7 @@ use serde_json::Value;
 use tiebeam_workflow::typed::Workflow;
 use tiebeam_workflow::{ForkError, NewInstance, Refusal, Registry, StartDeployedError, StartError, Started, TestKit};
 
-const PASS: &str = "{StartAt: Do, States: {Do: {Type: Pass, End: true}}}";
+const PASS: &str = "StartAt: Do\nStates: {Do: {Type: Pass, End: true}}";
 
 const PARENT: &str = "
 StartAt: Refund

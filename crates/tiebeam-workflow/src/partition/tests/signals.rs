@@ -79,6 +79,24 @@ fn unread_signals_are_shown_after_the_end_and_return_with_a_retry_or_a_redrive()
     }
 }
 
+#[test]
+fn signal_that_led_to_the_failure_returns_only_if_its_event_is_undone() {
+    let redrive = Operation::Redrive { id: "i".to_owned(), token: "t".to_owned(), at_ms: 3 };
+    for (again, expected) in [(retry(), vec!["1", "2"]), (redrive, vec!["2"])] {
+        let mut partition = upgraded();
+        partition.operate(keyed("first", "1"));
+        partition.operate(keyed("second", "2"));
+        let events = vec![Event::TaskSucceeded { task: 1, output: "1".into() }, Event::Failed { error: "no".into() }];
+        partition.execute(Command::Append(Append { received: vec![1], ..append("i", 0, 2, events) }));
+        assert_eq!(partition.store().get(b"\x07i").unwrap(), b"\x01\x01\x01\x04paid\x011"[..], "the bytes are golden");
+
+        assert_eq!(partition.operate(again), Reply::Resumed);
+        let payloads: Vec<Bytes> = partition.unread_signals("i").unwrap().into_iter().map(|of| of.payload).collect();
+        assert_eq!(payloads, expected);
+        assert_eq!(partition.store().get(b"\x07i"), None);
+    }
+}
+
 /// Replicas of an earlier release must reach the same state.
 #[test]
 fn rules_of_version_3_hold_until_the_first_entry_of_version_4() {
