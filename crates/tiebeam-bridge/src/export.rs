@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use tiebeam_kv_client::{Epoch, EpochCause};
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::catalog::{PartitionMeta, TopicMeta};
 use tiebeam_topics::{Cursor, Offset, Page, ReadOptions};
@@ -36,7 +37,9 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(20);
 pub async fn export(context: &BridgeContext, topic: &str, sink: &dyn Sink) -> Result<(), BridgeError> {
     let found = context.topics.find_latest(topic).await;
     let incarnation = incarnation(&found.map_err(|error| BridgeError::new("topic can't be read", &error))?);
-    let export = Export { context, topic: topic.into(), group: group(&context.name), incarnation };
+    let epoch = context.kv.epoch().await.map_err(|error| BridgeError::new("epoch can't be read", &error))?;
+    let recovery = last_recovery(epoch);
+    let export = Export { context, topic: topic.into(), group: group(&context.name), incarnation, recovery };
     let (pages, read) = mpsc::channel(1);
     let (written, to_commit) = mpsc::channel(1);
     let (end, ended) = watch::channel(());
@@ -56,11 +59,23 @@ fn incarnation(topic: &TopicMeta) -> u64 {
     topic.partitions.first().map_or(0, |partition| partition.group.0)
 }
 
+fn last_recovery(epoch: Option<Epoch>) -> u64 {
+    epoch.filter(|epoch| epoch.cause == EpochCause::Recovery).map_or(0, |epoch| epoch.number)
+}
+
+/// Returns the [`Origin::incarnation`]. After a recovery, new records may have the offsets of lost ones, which a sink
+/// has written.
+const fn for_sink(incarnation: u64, recovery: u64) -> u64 {
+    incarnation ^ recovery.rotate_left(32)
+}
+
 struct Export<'a> {
     context: &'a BridgeContext,
     topic: Arc<str>,
     group: String,
     incarnation: u64,
+    /// The epoch of the last recovery, or 0.
+    recovery: u64,
 }
 
 /// Records that were written.
@@ -136,6 +151,9 @@ impl Export<'_> {
         cursor.0.extend(try_join_all(new).await?);
         let page = topics.read(&self.topic, cursor, &PAGE).await;
         let page = page.map_err(|error| BridgeError::new("topic can't be read", &error))?;
+        if last_recovery(self.context.kv.known_epoch()) > self.recovery {
+            return Err(BridgeError("the cluster was recovered, so the position is read again".to_owned()));
+        }
         self.report_deleted(&partitions, cursor, &page).await.map(|()| page)
     }
 
@@ -193,8 +211,9 @@ impl Export<'_> {
             };
             let Some((from, Page { records, next })) = page else { return Ok(()) };
             let span = Span { from, to: next, records: records.len() };
+            let incarnation = for_sink(self.incarnation, self.recovery);
             let outbound = records.into_iter().map(|(partition, record)| {
-                let origin = Origin { topic: Arc::clone(&self.topic), incarnation: self.incarnation, partition };
+                let origin = Origin { topic: Arc::clone(&self.topic), incarnation, partition };
                 Outbound { origin: Some(origin), record }
             });
             self.write(sink, &outbound.collect::<Vec<_>>()).await?;
@@ -272,6 +291,11 @@ mod tests {
 
     fn cursor(offsets: &[u64]) -> Cursor {
         Cursor((0..).zip(offsets.iter().map(|offset| Offset::ZERO.advance(*offset))).collect())
+    }
+
+    #[test]
+    fn sinks_keep_their_positions_until_a_recovery() {
+        assert_eq!([0, 1, 2].map(|recovery| for_sink(40, recovery)), [40, 0x1_0000_0028, 0x2_0000_0028]);
     }
 
     #[test]

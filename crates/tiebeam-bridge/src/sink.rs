@@ -12,8 +12,8 @@ use crate::error::BridgeError;
 pub struct Origin {
     /// The topic.
     pub topic: Arc<str>,
-    /// A number that differs for a topic which was deleted and created again. A dead letter that is sent again has a
-    /// number of its own.
+    /// A number that differs for a topic which was deleted and created again, and after a recovery of the cluster. A dead
+    /// letter that is sent again has a number of its own.
     pub incarnation: u64,
     /// The partition.
     pub partition: u32,

@@ -5,10 +5,10 @@
 //! results, and skips those that the target already has. A pause that closes windows is committed before they are
 //! written, so it is repeated between the same two records.
 
+mod checkpoint;
 mod letters;
 mod operators;
 mod output;
-mod refusal;
 mod windowed;
 mod writer;
 

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use serde_json::json;
 use tiebeam_bridge::{Bridge, BridgeContext, BridgeError};
+use tiebeam_kv::EpochCause;
 use tiebeam_node::BoxFuture;
 use tiebeam_node::topics::batch::Record;
 use tiebeam_node::world::lock;
@@ -77,5 +78,20 @@ async fn bridge_that_has_never_copied_reports_deleted_records() {
     node.handle().topics().publish("orders", "lost").await.unwrap();
     delete_before(&node, 1).await;
     until_status(&node, |of| of["lost"][0]["offsets"] == json!([{ "first": 0, "last": 0 }])).await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_after_a_recovery_are_new_to_the_sink() {
+    let (memory, node, _dir) = start().await;
+    node.handle().topics().publish("orders", "before").await.unwrap();
+    expect(&node, "POST /api/bridges", &spec("orders", "tiebeam/secrets/a"), 200, "").await;
+    until_status(&node, |of| of["lag"] == 0).await;
+    node.handle().kv().begin_epoch(EpochCause::Recovery, 0).await.unwrap();
+    node.handle().kv().epoch().await.unwrap();
+    node.handle().topics().publish("orders", "after").await.unwrap();
+    memory.until_it_has(&["before", "after"]).await;
+    let incarnations = lock(&memory.incarnations).clone();
+    assert_ne!(incarnations[0], incarnations[1]);
     node.stop().await;
 }

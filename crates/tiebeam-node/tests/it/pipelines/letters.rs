@@ -1,5 +1,6 @@
 //! Tests the dead letters of stages and flows.
 
+use tiebeam_kv::EpochCause;
 use tiebeam_node::Node;
 use tiebeam_node::pipelines::{TopicFlow, from_topic, to_topic};
 use tiebeam_node::topics::batch::Record;
@@ -96,5 +97,18 @@ async fn flow_repeats_nothing_after_a_refusal_even_if_the_limit_has_changed() {
     }
     assert_eq!(values(topics, "invoices").await, ["a", "b", "large", "c"]);
     assert_eq!(values(topics, LETTERS).await, ["large"]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn record_at_an_offset_that_a_recovery_has_lost_gets_its_result_once() {
+    let node = start(&["lost"]).await;
+    let source = TopicPartition { topic: "orders".into(), partition: 0 };
+    (flow(&node).processor)(&source).process(&source, &[Record::new("lost")]).await.unwrap();
+    node.handle().kv().begin_epoch(EpochCause::Recovery, 0).await.unwrap();
+    for _ in 0..2 {
+        (flow(&node).processor)(&source).process(&source, &[Record::new("new")]).await.unwrap();
+    }
+    assert_eq!(values(node.handle().topics(), "invoices").await, ["lost", "new"]);
     node.stop().await;
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use serde::{Deserialize, Serialize};
+use tiebeam_kv::EpochCause;
 use tiebeam_topics::batch::{LARGE_BATCH_BYTES_MAX, Record};
 use tiebeam_topics::consumer::{ProcessError, TopicPartition};
 use tiebeam_topics::partition_of;
@@ -11,8 +12,8 @@ use tiebeam_topics::producer::{Producer, ProducerConfig, SendError};
 use tiebeam_wire::{ClusterVersion, GroupId};
 use tiebeam_world::error_chain;
 
+use super::checkpoint::{Checkpoint, CheckpointKey, EarlierWork, ResultId};
 use super::letters::FlowLetters;
-use super::refusal::{Refusal, RefusalKey, ResultId};
 use crate::node_topics::NodeTopics;
 
 /// How many records the flow has written for this partition of its source. After a crash it skips as many.
@@ -41,16 +42,16 @@ pub(super) struct Output {
     contents: Contents,
     source_partition: u32,
     letters: FlowLetters,
-    /// The keys of the refusals, without the number of the topic's partition.
+    /// The keys of the checkpoints, without the number of the topic's partition.
     key_prefix: String,
+    /// The epoch of the last recovery, or 0.
+    recovery: u64,
     opened: BTreeMap<u32, OpenPartition>,
 }
 
-/// What earlier attempts had done in a partition when the producer was opened. They can't add any records.
 struct OpenPartition {
-    appended: u64,
-    refusal: Option<Refusal>,
-    key: RefusalKey,
+    earlier: EarlierWork,
+    key: CheckpointKey,
 }
 
 impl Output {
@@ -65,6 +66,7 @@ impl Output {
         // The topic's limit is the only one.
         let config = ProducerConfig { batch_bytes_max: LARGE_BATCH_BYTES_MAX, ..ProducerConfig::default() };
         let producer = node.producer(topic, &producer_name, config).await?;
+        let recovery = node.kv.epoch().await?.filter(|epoch| epoch.cause == EpochCause::Recovery);
         Ok(Self {
             producer,
             producer_name,
@@ -73,6 +75,7 @@ impl Output {
             source_partition: from.partition,
             letters: FlowLetters::new(node, &from.topic, flow),
             key_prefix: format!("tiebeam/flows/{flow}/{from}/{topic}"),
+            recovery: recovery.map_or(0, |epoch| epoch.number),
             opened: BTreeMap::new(),
         })
     }
@@ -93,17 +96,13 @@ impl Output {
                 None => self.source_partition % partitions,
             };
             let before = written.records.entry(self.group(to)).or_default();
-            let earlier = self.open_partition(to).await?;
-            if let Some(refusal) = &earlier.refusal {
-                if id >= refusal.result {
-                    *before = refusal.written.max(*before);
-                }
-                if id <= refusal.result {
-                    continue;
-                }
-            }
-            if *before < earlier.appended {
-                *before += 1;
+            let recovery = self.recovery;
+            let earlier = &self.open_partition(to).await?.earlier;
+            if earlier.predates(recovery) {
+                // A result may be repeated now, which is better than to skip a new one.
+                *before = earlier.appended;
+                self.store_checkpoint(to, id, *before).await?;
+            } else if earlier.skip(id, before) {
                 continue;
             }
             match self.producer.send_or_restamp(to, record.clone()).await {
@@ -123,7 +122,7 @@ impl Output {
             return Ok(());
         }
         for partition in 0..in_use {
-            if self.open_partition(partition).await?.appended
+            if self.open_partition(partition).await?.earlier.appended
                 > written.records.get(&self.group(partition)).copied().unwrap_or(0)
             {
                 return Ok(());
@@ -148,9 +147,17 @@ impl Output {
         self.producer.flush().await?;
         let record = Record { offset: result.offset, ..record };
         self.letters.publish(self.source_partition, &self.producer.topic().name, record, &error).await;
-        let refusal = Refusal { producer: self.producer_name.clone(), group: self.group(partition), result, written };
+        self.store_checkpoint(partition, result.successor(), written).await
+    }
+
+    async fn store_checkpoint(&mut self, partition: u32, next: ResultId, written: u64) -> Result<(), ProcessError> {
+        let producer = self.producer_name.clone();
+        let checkpoint = Checkpoint { producer, group: self.group(partition), recovery: self.recovery, next, written };
         let kv = self.node.kv.clone();
-        self.open_partition(partition).await?.key.write(&kv, &refusal).await
+        let open = self.open_partition(partition).await?;
+        open.key.write(&kv, &checkpoint).await?;
+        open.earlier.checkpoint = Some(checkpoint);
+        Ok(())
     }
 
     async fn open_partition(&mut self, partition: u32) -> Result<&mut OpenPartition, ProcessError> {
@@ -159,13 +166,13 @@ impl Output {
             Entry::Occupied(entry) => return Ok(entry.into_mut()),
             Entry::Vacant(entry) => entry,
         };
-        // In this order, no record that is counted follows a refusal that is unknown.
+        // In this order, no record that is counted follows a checkpoint that is unknown.
         let appended = self.producer.appended(partition).await?;
-        let (key, refusal) = RefusalKey::read(&self.node.kv, format!("{}-{partition}", self.key_prefix)).await?;
-        let refusal = refusal.filter(|refusal| {
-            refusal.producer == self.producer_name && refusal.group == group && refusal.written <= appended
+        let (key, checkpoint) = CheckpointKey::read(&self.node.kv, format!("{}-{partition}", self.key_prefix)).await?;
+        let checkpoint = checkpoint.filter(|checkpoint| {
+            checkpoint.producer == self.producer_name && checkpoint.group == group && checkpoint.written <= appended
         });
-        Ok(vacant.insert(OpenPartition { appended, refusal, key }))
+        Ok(vacant.insert(OpenPartition { earlier: EarlierWork { appended, checkpoint }, key }))
     }
 
     fn group(&self, partition: u32) -> GroupId {

@@ -14,10 +14,10 @@ use tiebeam_topics::partition::{Partition, STATE_BYTES_MAX};
 use tiebeam_wire::{ClusterVersion, GroupId, codec};
 use tiebeam_world::TaskGuard;
 
+use super::checkpoint::{Cause, ResultId};
 use super::letters::FlowLetters;
 use super::operators::{BoxOperator, Input, Late, Operator};
 use super::output::{Contents, Output, Written};
-use super::refusal::{Cause, ResultId};
 use crate::flow_metrics::FlowCounters;
 use crate::node_topics::NodeTopics;
 use crate::pipelines::state_format::StateFormat;
