@@ -19,6 +19,8 @@ pub(crate) struct Rule {
     pub(crate) spec: RouteSpec,
     id: u64,
     filter: Option<Expression>,
+    /// Whether the filter reads the value, so that it can't judge a deletion on its way to a topic.
+    passes_deletions: bool,
     transform: Option<Expression>,
     /// Converts the result of the filter as JSONata converts a condition.
     to_boolean: Expression,
@@ -66,7 +68,8 @@ impl Rule {
         let parse = |key, text: &str| Expression::parse(text).map_err(|error| RuleError::Expression { key, error });
         let filter = spec.filter.as_deref().map(|text| parse("filter", text)).transpose()?;
         let transform = spec.transform.as_deref().map(|text| parse("transform", text)).transpose()?;
-        Ok(Self { spec, id, filter, transform, to_boolean: parse("filter", "$boolean($result)")? })
+        let passes_deletions = spec.to.topic().is_some() && filter.as_ref().is_some_and(Expression::may_read_input);
+        Ok(Self { spec, id, filter, passes_deletions, transform, to_boolean: parse("filter", "$boolean($result)")? })
     }
 
     /// Returns whether the route needs values as JSON.
@@ -86,9 +89,9 @@ impl Rule {
             input.record.value = input.decoded.take();
         }
         let partition = input.partition;
-        // A record without a value deletes its key. No filter can tell whether it has let an earlier value through.
-        let is_deletion = input.record.value.is_none() && input.record.key.is_some() && self.spec.to.topic().is_some();
-        if is_deletion || self.filter.is_none() && self.transform.is_none() {
+        // The filter may have let an earlier value of the deleted key through.
+        let is_deletion = input.record.value.is_none() && input.record.key.is_some();
+        if is_deletion && self.passes_deletions || self.filter.is_none() && self.transform.is_none() {
             let is_selected = self.has_kind(&input.record);
             return Ok(is_selected.then_some(Message { idempotency_key, partition, record: input.record }));
         }
@@ -284,6 +287,17 @@ mod tests {
         assert!(is_sent(spec.clone()));
         spec.to = RouteTarget::Workflow("ship".into());
         assert!(!is_sent(spec));
+    }
+
+    #[test]
+    fn filter_that_reads_no_value_judges_deletions_too() {
+        let is_sent = |filter| Rule::new(spec(Some(filter), None), 7).unwrap().apply(input(None), 0).unwrap().is_some();
+        for filter in ["$record.key = 'bob'", "$contains($record.key, /^b/)", "$record.headers[shop in ['rome']]"] {
+            assert!(!is_sent(filter), "{filter}");
+        }
+        for filter in ["$record.key = 'ada'", "$ > 1", "$count(items) > 1", "$record[key = $$.owner]", "'a'.b"] {
+            assert!(is_sent(filter), "{filter}");
+        }
     }
 
     #[test]

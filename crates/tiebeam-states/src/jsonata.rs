@@ -16,6 +16,7 @@ mod evaluator;
 mod expressions;
 mod fit;
 mod function;
+mod input;
 mod lexer;
 mod limits;
 mod node;

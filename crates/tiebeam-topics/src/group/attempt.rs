@@ -15,7 +15,7 @@ use super::context::Context;
 use super::delivery::Delivery;
 use super::forward::{Handled, OutageError};
 use super::permanent_error::is_permanent;
-use super::window::{Failure, Window};
+use super::window::{Evidence, Failure, Window};
 use crate::Offset;
 
 /// Work on a record. It returns the record's offset in the window, which differs from the delivery's for a dead letter.
@@ -34,6 +34,7 @@ pub(super) struct Failed {
     delivery: Delivery,
     error: String,
     cause: Cause,
+    took: Duration,
     /// `None` if no circuit breaker protects the record.
     verdict: Option<Verdict>,
 }
@@ -61,6 +62,7 @@ impl Context {
         let (handler, counters) = (Arc::clone(&self.handler), Arc::clone(&self.counters));
         let timeout = self.options.handler_timeout;
         async move {
+            let began = tiebeam_world::now();
             let offered = followers.len();
             let called = AssertUnwindSafe(async { handler(&origin, delivery.clone(), followers).await }).catch_unwind();
             let finish = |health| call?.finish(health, tiebeam_world::now());
@@ -81,7 +83,8 @@ impl Context {
             };
             let verdict = finish(if cause == Cause::Record { Health::Ignored } else { Health::Failure });
             counters.failed.fetch_add(1, Ordering::Relaxed);
-            (offset, Outcome::Failed(Failed { origin, delivery, error, cause, verdict }))
+            let took = tiebeam_world::now().since(began);
+            (offset, Outcome::Failed(Failed { origin, delivery, error, cause, took, verdict }))
         }
         .boxed()
     }
@@ -93,7 +96,7 @@ impl Context {
             Outcome::Handled(handled) => {
                 window.finish_batch(offset, handled.followers);
                 if handled.has_reached_target {
-                    window.note_success(offset);
+                    window.note_success(offset, tiebeam_world::now());
                 }
                 return None;
             }
@@ -126,12 +129,14 @@ impl Context {
 
     /// Returns a pause if an outage may explain the failure, so that it must use up no attempt.
     fn parking_time(&self, window: &mut Window, offset: Offset, failed: &Failed) -> Option<Duration> {
-        let verdict = failed.verdict?;
-        let first_failure = window.note_failure(offset, verdict.failure);
+        let verdict = failed.verdict.filter(|_| failed.cause != Cause::Record)?;
+        // The other records get as much time as this one has taken.
+        let evidence = window.note_failure(offset, verdict, tiebeam_world::now() + failed.took);
         let may_be_good = match failed.cause {
             Cause::Record | Cause::Panic => return None,
             Cause::Target => true,
-            Cause::Unknown => verdict.has_worked_after < first_failure,
+            Cause::Unknown if evidence == Evidence::Strong => return None,
+            Cause::Unknown => evidence == Evidence::None,
         };
         let is_last = failed.delivery.attempt as usize > self.options.retries.len();
         (verdict.is_in_outage || is_last && may_be_good).then_some(self.breaker.as_ref()?.pause)

@@ -42,7 +42,7 @@ struct State {
 
 /// Counts the failures of a member, from 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct FailureNumber(u64);
+pub(super) struct FailureNumber(pub(super) u64);
 
 /// The history of a record, which decides whether its failure counts against the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,13 +7,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use tiebeam_wire::Instant;
 
-use super::breaker::{FailureNumber, Suspicion};
+use super::breaker::{FailureNumber, Suspicion, Verdict};
 use super::forward::Batching;
 use crate::Offset;
 use crate::batch::Record;
 
 /// The number of unfinished records at which no more are read.
 const RECORDS_MAX: usize = 10_000;
+
+/// The most records that are read beyond the first unfinished one. They all come again after a restart.
+const UNCOMMITTED_MAX: u64 = 100_000;
 
 /// The size of unfinished keys and values, in bytes, at which no more records are read.
 const BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -42,6 +45,8 @@ pub(super) struct Window {
     unpark_pause: Duration,
     /// The highest offset that has reached the target.
     last_success: Offset,
+    /// Until the first success after this time, the records beside `last_success` come before older ones.
+    bypass_until: Option<Instant>,
     batching: Batching,
     /// Unfinished records of each key in order. Only the first may be handled.
     by_key: HashMap<Option<Bytes>, VecDeque<Offset>>,
@@ -61,7 +66,20 @@ struct Unfinished {
     /// Attempts that were begun.
     attempts: u32,
     first_failure: Option<FailureNumber>,
+    /// Its first failure that closely followed a success, after a later record had overtaken it.
+    isolated_failure: Option<FailureNumber>,
     was_parked: bool,
+}
+
+/// The evidence that a record is the cause of its failures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Evidence {
+    /// No record has succeeded since it first failed.
+    None,
+    /// Another record has succeeded since.
+    Weak,
+    /// It has failed between the successes of others.
+    Strong,
 }
 
 /// The consequence of a failed attempt.
@@ -86,6 +104,7 @@ impl Window {
             unpark_at: Instant::default(),
             unpark_pause: Duration::ZERO,
             last_success: start,
+            bypass_until: None,
             batching,
             by_key: HashMap::new(),
             bytes: 0,
@@ -105,10 +124,11 @@ impl Window {
         self.unfinished.first_key_value().map_or(self.end, |(offset, _)| *offset)
     }
 
-    /// Returns whether more records may be read. Those that are done don't count, even behind one that waits.
+    /// Returns whether more records may be read.
     pub(super) fn has_room(&self) -> bool {
         let records = self.unfinished.len();
-        records < RECORDS_MIN || records < RECORDS_MAX && self.bytes < BYTES_MAX
+        let fits = records < RECORDS_MIN || records < RECORDS_MAX && self.bytes < BYTES_MAX;
+        fits && self.end.since(self.first_unfinished()) < UNCOMMITTED_MAX
     }
 
     /// Adds the next record. Offsets only grow; gaps are deleted records.
@@ -128,7 +148,10 @@ impl Window {
         if is_first {
             self.ready.insert(offset);
         }
-        self.unfinished.insert(offset, Unfinished { record, attempts: 0, first_failure: None, was_parked: false });
+        self.unfinished.insert(
+            offset,
+            Unfinished { record, attempts: 0, first_failure: None, isolated_failure: None, was_parked: false },
+        );
     }
 
     /// Counts the records before `offset` that were not added as done.
@@ -155,7 +178,11 @@ impl Window {
             return None;
         }
         self.failed_probes = 0;
-        self.begin(0)
+        let offset = match self.bypass_until {
+            Some(_) => *self.ready.range(self.last_success..).next().or_else(|| self.ready.last())?,
+            None => *self.ready.first()?,
+        };
+        Some(self.begin(offset))
     }
 
     /// As [`Window::next`], but each failure moves on to another part of the ready records: the newest, the middle, the
@@ -167,16 +194,17 @@ impl Window {
             1 => u32::MAX,
             failed => (failed - 1).reverse_bits(),
         };
-        self.begin(((self.ready.len() as u64 * u64::from(fraction)) >> u32::BITS) as usize)
+        let index = (self.ready.len() as u64 * u64::from(fraction)) >> u32::BITS;
+        let offset = *self.ready.iter().nth(index as usize)?;
+        Some(self.begin(offset))
     }
 
-    /// Begins an attempt of the ready record with this `index`.
-    fn begin(&mut self, index: usize) -> Option<(Record, u32)> {
-        let offset = *self.ready.iter().nth(index)?;
+    /// Begins an attempt of a ready record.
+    fn begin(&mut self, offset: Offset) -> (Record, u32) {
         self.ready.remove(&offset);
         let next = self.unfinished.get_mut(&offset).expect("a ready record is unfinished");
         next.attempts += 1;
-        Some((next.record.clone(), next.attempts))
+        (next.record.clone(), next.attempts)
     }
 
     /// Returns up to `count` records that may be handled in order behind `first`, whose attempt has just begun. No
@@ -227,15 +255,31 @@ impl Window {
     }
 
     /// Notes that the target has taken the record at `offset`.
-    pub(super) fn note_success(&mut self, offset: Offset) {
+    pub(super) fn note_success(&mut self, offset: Offset, now: Instant) {
+        self.bypass_until = self.bypass_until.filter(|until| now < *until);
         self.last_success = self.last_success.max(offset);
         let count = self.parked.len().min(UNPARKED_PER_SUCCESS);
         self.ready.extend(self.parked.drain(..count));
     }
 
-    /// Notes a failure of a record, and returns its first one.
-    pub(super) fn note_failure(&mut self, offset: Offset, failure: FailureNumber) -> FailureNumber {
-        *self.in_progress(offset).first_failure.get_or_insert(failure)
+    /// Notes a failure of a record. If it was overtaken, its neighbours may be bad too, so the records that are more
+    /// likely to succeed come first until `bypass_until`.
+    pub(super) fn note_failure(&mut self, offset: Offset, verdict: Verdict, bypass_until: Instant) -> Evidence {
+        let is_isolated = offset < self.last_success && !verdict.is_in_outage;
+        // A run of failures shows that the bypass finds no better records.
+        self.bypass_until = is_isolated.then_some(bypass_until);
+        let record = self.in_progress(offset);
+        let first_failure = *record.first_failure.get_or_insert(verdict.failure);
+        if is_isolated {
+            record.isolated_failure.get_or_insert(verdict.failure);
+        }
+        if record.isolated_failure.is_some_and(|failure| failure <= verdict.has_worked_after) {
+            Evidence::Strong
+        } else if first_failure <= verdict.has_worked_after {
+            Evidence::Weak
+        } else {
+            Evidence::None
+        }
     }
 
     pub(super) fn suspicion(&self, offset: Offset) -> Suspicion {
@@ -367,7 +411,7 @@ mod tests {
         assert_eq!((next(&mut window, 0), window.next_due()), (None, Some(second(1))));
         assert_eq!([next(&mut window, 1), next(&mut window, 1)], [Some((0, 1)), None]);
         window.finish(at(0));
-        window.note_success(at(0));
+        window.note_success(at(0), second(1));
         assert_eq!([(); 3].map(|()| next(&mut window, 1)), [Some((1, 1)), Some((2, 1)), None]);
         assert_eq!(next(&mut window, 2), Some((3, 1)));
     }
@@ -379,6 +423,31 @@ mod tests {
         assert_eq!([next(&mut window, 0), next(&mut window, 0)], [Some((0, 1)), Some((1, 1))]);
         window.finish(at(1));
         assert!(window.has_room());
+        window.skip_to(at(UNCOMMITTED_MAX));
+        assert!(!window.has_room());
+    }
+
+    /// Fails if slow bad records take all the time, or if they pass for an outage once the good ones are through.
+    #[test]
+    fn overtaken_record_that_fails_is_bypassed_and_then_known_to_be_bad() {
+        let verdict = |failure, is_in_outage, worked| Verdict {
+            failure: FailureNumber(failure),
+            is_in_outage,
+            has_worked_after: FailureNumber(worked),
+        };
+        let mut window = without_keys(9, Batching::Single);
+        window.note_success(at(9), second(0));
+        assert_eq!(next(&mut window, 0), Some((0, 1)));
+        assert_eq!(window.note_failure(at(0), verdict(1, false, 0), second(8)), Evidence::None);
+        for (offset, now) in [(8, 5), (7, 8)] {
+            assert_eq!(next(&mut window, now), Some((offset, 1)));
+            window.note_success(at(offset), second(now));
+        }
+        assert_eq!(next(&mut window, 8), Some((1, 1)));
+        assert_eq!(window.note_failure(at(0), verdict(8, true, 1), second(9)), Evidence::Strong);
+        // This one fails only in two outages.
+        assert_eq!(window.note_failure(at(1), verdict(9, true, 1), second(9)), Evidence::None);
+        assert_eq!(window.note_failure(at(1), verdict(20, true, 9), second(9)), Evidence::Weak);
     }
 
     #[test]

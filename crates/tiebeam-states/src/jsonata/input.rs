@@ -1,0 +1,42 @@
+//! Finds out from its syntax whether an expression reads its input.
+
+use super::Expression;
+use super::syntax::{self, Term, TermKind};
+use crate::limits::JSONATA_NESTING_MAX;
+
+impl Expression {
+    /// Returns false if the expression refers only to variables and constants.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_read_input(&self) -> bool {
+        let Ok(term) = syntax::parse(self.text(), JSONATA_NESTING_MAX, &mut 0) else { return true };
+        // These two reach the input from any context.
+        self.text().contains("$$") || self.text().contains("$eval") || reads_context(&term)
+    }
+}
+
+fn reads_context(term: &Term) -> bool {
+    match &term.kind {
+        TermKind::Text(_) | TermKind::Literal(_) | TermKind::Pattern(_) => false,
+        TermKind::Variable(name) => name.is_empty(),
+        // The left side is the context of the right one. In a path, a text is a name.
+        TermKind::Binary(".", left, _)
+        | TermKind::Filter(left, _)
+        | TermKind::Group(left, _)
+        | TermKind::Sort(left, _) => matches!(left.kind, TermKind::Text(_)) || reads_context(left),
+        TermKind::Binary(_, left, right) => reads_context(left) || reads_context(right),
+        TermKind::Bind(_, inner) | TermKind::Negate(inner) | TermKind::Lambda(_, _, inner) => reads_context(inner),
+        TermKind::Array(terms) | TermKind::Block(terms) => terms.iter().any(reads_context),
+        TermKind::Object(pairs) => pairs.iter().any(|(key, value)| reads_context(key) || reads_context(value)),
+        // A function may take the context in place of an argument.
+        TermKind::Call(function, arguments) => {
+            arguments.is_empty() || reads_context(function) || arguments.iter().flatten().any(reads_context)
+        }
+        TermKind::Condition(condition, then, otherwise) => {
+            reads_context(condition) || reads_context(then) || otherwise.as_deref().is_some_and(reads_context)
+        }
+        TermKind::Name(_) | TermKind::Wildcard | TermKind::Descendants | TermKind::Parent | TermKind::Transform(..) => {
+            true
+        }
+    }
+}
