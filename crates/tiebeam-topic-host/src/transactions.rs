@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-use futures::future::BoxFuture;
-use tiebeam_kv::{Compare, Keys, Kv, KvError, KvState, OPS_MAX, Op, Pair, Revision, Txn, TxnReply};
+use futures::future::{BoxFuture, join};
+use tiebeam_kv::{Compare, EpochCause, Keys, Kv, KvError, KvState, OPS_MAX, Op, Pair, Revision, Txn, TxnReply};
 use tiebeam_subsystem::Replicas;
 use tiebeam_topics::transaction::store::{Change, Stored, TransactionStore};
 use tiebeam_wire::{ClusterVersion, GroupId};
@@ -22,6 +22,10 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Beyond 20,000 ids it looks less often, since it reads them all.
 const PAUSE_PER_ID: Duration = Duration::from_micros(100);
+
+/// How often the leader of the key store looks for orphans in an epoch that a recovery has begun. One look isn't
+/// enough, because the recovery may still be under way.
+const ORPHAN_SCAN_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub(crate) struct KvTransactions(pub(crate) Kv);
@@ -80,6 +84,31 @@ fn unavailable(error: KvError) -> String {
 
 /// Ends abandoned transactions while this node leads the key store. Never returns.
 pub(crate) async fn end_abandoned(node: NodeTopics, replicas: Replicas) {
+    join(end_expired(&node, &replicas), end_orphans(&node, &replicas)).await;
+}
+
+async fn end_orphans(node: &NodeTopics, replicas: &Replicas) {
+    let coordinator = node.topics().transaction_coordinator(None);
+    // The epoch of the last look that reached all partitions, and the epoch that has had two.
+    let mut scanned = None;
+    let mut finished = None;
+    loop {
+        tiebeam_world::sleep(SCAN_INTERVAL).await;
+        let epoch = node.catalog().kv().known_epoch().filter(|epoch| epoch.cause == EpochCause::Recovery);
+        let leader = replicas.get::<KvState>(GroupId::META).and_then(|meta| meta.leader());
+        if epoch.is_none() || epoch == finished || leader != Some(node.cluster.node()) {
+            continue;
+        }
+        match coordinator.end_orphans().await {
+            Ok(()) if scanned == epoch => finished = epoch,
+            Ok(()) => scanned = epoch,
+            Err(error) => tracing::debug!(%error, "not all partitions can be searched for lost transactions yet"),
+        }
+        tiebeam_world::sleep(ORPHAN_SCAN_INTERVAL).await;
+    }
+}
+
+async fn end_expired(node: &NodeTopics, replicas: &Replicas) {
     let (coordinator, me) = (node.topics().transaction_coordinator(None), node.cluster.node());
     let mut pause = SCAN_INTERVAL;
     loop {

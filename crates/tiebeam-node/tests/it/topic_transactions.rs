@@ -291,3 +291,23 @@ async fn compaction_keeps_the_last_committed_value_and_removes_aborted_ones() {
     assert_eq!(stored, [(0, 1), (600, 1), (1_201, 1), (1_202, 600)], "a value, two markers and the open transaction");
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn transaction_that_a_recovery_has_lost_is_aborted_and_others_continue() {
+    let (node, _dir) = start().await;
+    let topics = node.handle().topics();
+    let mut lost = producer(topics, "lost").await;
+    let mut orphan = lost.begin().await.unwrap();
+    orphan.publish_all("orders", vec![(Some(0), "lost".into())]).await.unwrap();
+    topics.publish_all("orders", vec![(Some(0), "plain".into())]).await.unwrap();
+    let mut kept = producer(topics, "kept").await;
+    let mut transaction = kept.begin().await.unwrap();
+    transaction.publish_all("orders", vec![(Some(0), "kept".into())]).await.unwrap();
+    let kv = node.handle().kv();
+    kv.delete("kafka/transactions/lost").await.unwrap();
+    kv.begin_epoch(tiebeam_node::kv::EpochCause::Recovery, 0).await.unwrap();
+    until("readers pass the lost transaction", async || read(topics, "orders").await.0 == ["1:plain"]).await;
+    transaction.commit().await.unwrap();
+    until("the other one is committed", async || read(topics, "orders").await.0 == ["1:plain", "2:kept"]).await;
+    node.stop().await;
+}

@@ -204,6 +204,47 @@ impl Coordinator {
         results.into_iter().collect()
     }
 
+    /// Ends the transactions that partitions have open although no entry leads to them, as a recovery leaves them.
+    /// They are aborted, unless their outcome is still known.
+    ///
+    /// # Errors
+    /// [`TransactionError`] if a partition is left for the next call.
+    #[doc(hidden)]
+    pub async fn end_orphans(&self) -> Result<(), TransactionError> {
+        let mut ends = Vec::new();
+        for topic in self.topics.list().await? {
+            for (partition, meta) in (0..).zip(topic.partitions) {
+                let member = Member { topic: topic.name.clone(), partition, meta, has_records: true };
+                ends.push(self.end_orphans_in(member).boxed());
+            }
+        }
+        let results: Vec<_> = stream::iter(ends).buffer_unordered(MARKERS_AT_ONCE).collect().await;
+        results.into_iter().collect()
+    }
+
+    async fn end_orphans_in(&self, member: Member) -> Result<(), TransactionError> {
+        let mut producers = self.topics.producers(&member.meta).await.map_err(TransactionError::Unavailable)?;
+        producers.retain(|producer| producer.open.is_some());
+        if producers.is_empty() {
+            return Ok(());
+        }
+        // Read after the partition. A transaction that has ended in between has its marker, and ignores another.
+        let entries = self.list().await?;
+        for producer in producers {
+            let Some((number, _)) = producer.open else { continue };
+            let known = entries.iter().find(|(_, entry)| entry.producer.id == producer.id && entry.number == number);
+            let outcome = match known.map(|(_, entry)| &entry.state) {
+                Some(State::Open(_)) => continue,
+                Some(State::Ending(outcome, _) | State::Ended(Some(outcome))) => *outcome,
+                Some(State::Empty | State::Ended(None)) | None => Outcome::Abort,
+            };
+            let epoch = known.map_or(producer.epoch, |(_, entry)| entry.producer.epoch.max(producer.epoch));
+            self.mark(&member, TransactionId { producer: producer.id, epoch, number }, outcome).await?;
+            tracing::warn!(topic = member.topic, member.partition, ?outcome, "transaction ended after a recovery");
+        }
+        Ok(())
+    }
+
     async fn retire_producer(&self, id: String, current: Current) -> Result<(), TransactionError> {
         let mut entry = current.entry.clone();
         entry.retire_producer();
