@@ -10,6 +10,7 @@
 //! lease, another member may take over its partitions. The partition's log then refuses the offsets that the paused
 //! member commits.
 
+mod declared;
 mod group_use;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,6 +81,10 @@ impl Coordinator for KvCoordinator {
             Ok(pairs.into_iter().filter_map(member).collect())
         }
         .boxed()
+    }
+
+    fn declared_groups<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Result<Vec<String>, JoinError>> {
+        async move { declared::groups(&self.kv, topic).await.map_err(|error| JoinError(Box::new(error))) }.boxed()
     }
 
     fn group_use<'a>(&'a self, topic: &'a str, group: InternalGroup<'a>) -> BoxFuture<'a, Result<GroupUse, JoinError>> {

@@ -14,15 +14,15 @@ fn all_readers_report_their_lost_records_in_the_same_words() {
     let run = |command: &str| file.run_ok(&command.split(' ').collect::<Vec<_>>());
     // The setting needs the same cluster version as the reports.
     until(|| file.tiebeam(&["topic", "create", "copy", "--set", "retention.readers=*"]), |(code, _)| *code == 0);
-    run("topic create orders --partitions 1");
-    run("queue create orders jobs");
-    // Neither route ever runs.
+    // Neither route ever runs, and the first one has no offsets, since it is older than its source.
     for start in ["beginning", "end"] {
         let route =
             format!("name = '{start}'\nstart = '{start}'\nfrom.topic = 'orders'\nto.topic = 'copy'\npaused = true");
         std::fs::write(site.path("route.toml"), route).unwrap();
         file.run_ok(&["route", "apply", site.path("route.toml").to_str().unwrap()]);
+        run("topic create orders --partitions 1");
     }
+    run("queue create orders jobs");
     assert_eq!(topic_with(&file, &["produce", "orders"], b"1\n2\n3\n").0, 0);
     assert_eq!(topic_with(&file, &["consume", "orders", "--from", "0", "--filter", "$ > 2"], b""), (0, "3\n".into()));
     run("topic alter orders --set retention.ms=0");

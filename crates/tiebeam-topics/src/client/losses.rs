@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join, join_all};
+use futures::future::{BoxFuture, join, join_all, try_join};
 use serde::de::DeserializeOwned;
 use tiebeam_wire::ClusterVersion;
 
@@ -48,13 +48,15 @@ impl Topics {
         })
     }
 
-    /// Finds the readers that have a position in any partition of `topic`, and the groups that have members.
+    /// Finds the readers that have a position in any partition of `topic`, the groups that have members, and the routes
+    /// and bridges that name it as their source.
     #[doc(hidden)]
     pub fn readers<'a>(&'a self, topic: &'a TopicMeta) -> BoxFuture<'a, Readers> {
         Box::pin(async move {
             let ask = |partition| self.ask_about_losses::<Positions>(partition, LossQuery::Positions);
-            let members = tiebeam_world::timeout(QUERY_TIMEOUT, self.group_members(&topic.name));
-            let (answers, members) = join(join_all(topic.partitions.iter().map(ask)), members).await;
+            let groups = try_join(self.group_members(&topic.name), self.inner.coordinator.declared_groups(&topic.name));
+            let groups = tiebeam_world::timeout(QUERY_TIMEOUT, groups);
+            let (answers, groups) = join(join_all(topic.partitions.iter().map(ask)), groups).await;
             let mut readers = Readers::default();
             for answer in answers {
                 match answer {
@@ -62,8 +64,11 @@ impl Topics {
                     Err(_) => readers.is_partial = true,
                 }
             }
-            match members {
-                Ok(Ok(members)) => readers.known.extend(members.iter().map(|(group, _)| Reader::group(group))),
+            match groups {
+                Ok(Ok((members, declared))) => {
+                    let groups = members.iter().map(|(group, _)| group).chain(&declared);
+                    readers.known.extend(groups.map(|group| Reader::group(group)));
+                }
                 _ => readers.is_partial = true,
             }
             // Dead letters wait for a redrive, which has no position before it is requested.

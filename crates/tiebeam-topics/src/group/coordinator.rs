@@ -20,6 +20,12 @@ pub trait Coordinator: Send + Sync + 'static {
     /// Returns the members of all groups of `topic`, as pairs of the group's and the member's name.
     fn members<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Result<Vec<(String, String)>, JoinError>>;
 
+    /// Returns the groups of the routes and bridges whose source is `topic`. By default there are none.
+    #[doc(hidden)]
+    fn declared_groups<'a>(&'a self, _topic: &'a str) -> BoxFuture<'a, Result<Vec<String>, JoinError>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
     /// Returns whether the owner of `group` needs its offsets in `topic`. By default it does.
     #[doc(hidden)]
     fn group_use<'a>(
