@@ -23,7 +23,6 @@ impl Driver {
     }
 
     pub(super) fn recreate_topic(&mut self, link: Link) -> anyhow::Result<()> {
-        self.read_losses()?;
         self.delete_source(link, &BTreeSet::new())?;
         self.ask("create the topic", |operator| operator.create_topic(link.index))?;
         if link.reader() == Reader::Queue {
@@ -44,10 +43,13 @@ impl Driver {
     }
 
     fn delete_source(&mut self, link: Link, saved: &BTreeSet<Item>) -> anyhow::Result<()> {
+        // Otherwise the ledger couldn't tell an item that is deleted from one that has vanished on its way.
+        self.drain_into(link.index)?;
         self.ask("delete the topic", |operator| operator.delete_source(link))?;
         self.note("  the topic is deleted");
         self.ask("read the next topic", |operator| operator.scan(link.index + 1))?;
         self.ledger().delete_topic(link.index, saved);
+        self.publishers = self.nodes();
         Ok(())
     }
 

@@ -57,6 +57,12 @@ struct Entry {
     trail: Vec<(Time, String)>,
 }
 
+impl Entry {
+    fn furthest_topic(&self) -> Option<usize> {
+        self.locations.iter().map(|location| location.topic).max()
+    }
+}
+
 impl Ledger {
     /// Returns a new item.
     pub(super) fn offer(&mut self) -> Item {
@@ -115,13 +121,13 @@ impl Ledger {
         }
     }
 
-    /// Gives up the items that a deleted topic may have had: all that weren't seen in a later topic, except `saved`.
+    /// Gives up the items that were last seen in a deleted topic, except `saved`, and those that still await an answer.
     /// The topic's offsets are used again, so what is known about them no longer counts.
     pub(super) fn delete_topic(&mut self, topic: usize, saved: &BTreeSet<Item>) {
         self.reported.retain(|location| location.topic != topic);
         for (item, entry) in &mut self.entries {
-            let has_passed = entry.locations.iter().any(|location| location.topic > topic);
-            entry.is_given_up |= !has_passed && !saved.contains(item);
+            let is_deleted = entry.furthest_topic() == Some(topic) && !saved.contains(item);
+            entry.is_given_up |= is_deleted || entry.accepted_at.is_none();
             entry.locations.retain(|location| location.topic != topic);
         }
     }
@@ -129,6 +135,11 @@ impl Ledger {
     /// Returns the accepted items that nothing accounts for.
     pub(super) fn missing(&self) -> Vec<Item> {
         self.items(Fate::Missing).collect()
+    }
+
+    /// Returns the missing items that were seen neither in `topic` nor in a later one.
+    pub(super) fn missing_before(&self, topic: usize) -> Vec<Item> {
+        self.items(Fate::Missing).filter(|item| self.entries[item].furthest_topic() < Some(topic)).collect()
     }
 
     pub(super) fn trail(&self, item: Item) -> &[(Time, String)] {
@@ -226,6 +237,16 @@ mod tests {
         let [before, _, after] = [1, 2, 3].map(|number| accept(&mut ledger, number));
         ledger.roll_back(Time(2)..Time(3));
         assert_eq!(ledger.missing(), [before, after]);
+    }
+
+    #[test]
+    fn deleted_topic_does_not_excuse_an_item_that_never_reached_it() {
+        let mut ledger = Ledger::default();
+        let [arrived, upstream] = [0, 1].map(|number| accept(&mut ledger, number));
+        ledger.locate(Time(2), arrived, at(1, 0));
+        assert_eq!(ledger.missing_before(1), [upstream]);
+        ledger.delete_topic(1, &[].into());
+        assert_eq!(ledger.missing(), [upstream]);
     }
 
     #[test]

@@ -102,7 +102,7 @@ impl Driver {
             ("compression.type", "lz4"),
             ("max.message.bytes", "2000"),
             ("message.timestamp.type", "LogAppendTime"),
-            ("retention.bytes", "1GB"),
+            ("retention.bytes", "1000000000"),
         ]);
         self.alter_source(link, &SettingChanges::new().set(name, value))?;
         self.apply(link)
@@ -153,33 +153,43 @@ impl Driver {
     }
 
     fn finish(&mut self) -> anyhow::Result<()> {
+        // Nothing excuses these items, so no run passes without a chain that works.
+        for node in self.nodes() {
+            self.publish_through(node)?;
+        }
+        self.drain_into(self.links().len())
+    }
+
+    /// Stops publishing. Resumes and redrives the links before `topic` until all items have reached it.
+    pub(super) fn drain_into(&mut self, topic: usize) -> anyhow::Result<()> {
         self.publishers.clear();
         let links = self.links();
-        for link in &links {
+        for link in &links[..topic] {
             self.resume(*link)?;
             if link.reader() == Reader::Route {
                 lock(&self.shared().repaired).insert(link.index);
                 self.apply(*link)?;
             }
         }
-        // Nothing excuses these items, so no run passes without a chain that works.
-        for node in self.nodes() {
-            self.publish_through(node)?;
-        }
         self.read_losses()?;
         let deadline = self.simulation.now() + WAIT_NANOS_MAX;
         loop {
-            for link in &links {
-                self.ask("redrive", |operator| operator.redrive(*link))?;
-            }
-            self.pass(2 * SECOND)?;
-            let delivered = self.ask("read the last topic", |operator| operator.scan(links.len()))?.items;
-            self.ledger().set_delivered(delivered);
-            let missing: Vec<_> = self.ledger().missing().iter().map(|item| item.number).collect();
+            let items = self.ask("read the topic", |operator| operator.scan(topic))?.items;
+            let missing = if topic == links.len() {
+                self.ledger().set_delivered(items);
+                self.ledger().missing()
+            } else {
+                self.ledger().missing_before(topic)
+            };
             if missing.is_empty() {
                 return Ok(());
             }
-            ensure!(self.simulation.now() < deadline, "accepted items {missing:?} are missing, and nobody was told");
+            let numbers: Vec<_> = missing.iter().map(|item| item.number).collect();
+            ensure!(self.simulation.now() < deadline, "accepted items {numbers:?} are missing, and nobody was told");
+            for link in &links[..topic] {
+                self.ask("redrive", |operator| operator.redrive(*link))?;
+            }
+            self.pass(2 * SECOND)?;
         }
     }
 }
