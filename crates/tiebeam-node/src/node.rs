@@ -40,7 +40,8 @@ const LOG_SEGMENT_BYTES: u64 = 32 * 1024 * 1024;
 /// A running node. Stop it with [`Node::stop`]. If it is only dropped, its supervision tree stops, but its replicas and
 /// connections stay until the runtime ends.
 pub struct Node {
-    handle: Handle,
+    /// Boxed, since it would add kilobytes to each future that holds the node.
+    handle: Box<Handle>,
     http_address: SocketAddr,
     https: Option<Https>,
     pub(crate) status: Arc<AdminBackend>,
@@ -240,7 +241,7 @@ impl Node {
             "node started"
         );
         Ok(Self {
-            handle,
+            handle: Box::new(handle),
             http_address,
             https,
             status,

@@ -79,8 +79,9 @@ impl Connection {
             }
             // The client doesn't reconnect, so it dials once.
             let stream = Mutex::new(Some(stream));
-            let dial =
-                async move |_, _| Ok(lock(&stream).take().ok_or(io::Error::from(io::ErrorKind::NotConnected))?);
+            let dial = async move |_, _| {
+                Ok(lock(&stream).take().ok_or_else(|| io::Error::from(io::ErrorKind::NotConnected))?)
+            };
             let options = ConnectionProperties::default().with_connection_name(name.into());
             let connected = lapin::Connection::connector(uri(broker), runtime, dial, options).await;
             connected.map_err(|error| match (error.kind(), relay_failure.get()) {

@@ -69,7 +69,7 @@ const ROUTES: [&Declaration; 7] = [
 ];
 
 /// The operations of bridges.
-const BRIDGES: [&Declaration; 7] = [
+const BRIDGES: [&Declaration; 8] = [
     tiebeam_api::operations::ListBridges::DECLARATION,
     tiebeam_api::operations::ApplyBridge::DECLARATION,
     tiebeam_api::operations::GetBridge::DECLARATION,

@@ -303,7 +303,7 @@ async fn transaction_that_a_recovery_has_lost_is_aborted_and_others_continue() {
     let mut kept = producer(topics, "kept").await;
     let mut transaction = kept.begin().await.unwrap();
     transaction.publish_all("orders", vec![(Some(0), "kept".into())]).await.unwrap();
-    let kv = node.handle().kv();
+    let kv = node.handle().kv().with_reserved(&[]);
     kv.delete("kafka/transactions/lost").await.unwrap();
     kv.begin_epoch(tiebeam_node::kv::EpochCause::Recovery, 0).await.unwrap();
     until("readers pass the lost transaction", async || read(topics, "orders").await.0 == ["1:plain"]).await;

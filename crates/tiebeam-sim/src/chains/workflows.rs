@@ -36,7 +36,7 @@ struct Input {
 pub(super) fn register(client: &Client, links: &[Link], registry: &mut Registry) {
     for link in links.iter().filter(|link| link.kind == LinkKind::Workflow) {
         let client = client.clone();
-        registry.register(&link.name(), move |wf, input| relay(client.clone(), wf, input));
+        registry.register(link.name(), move |wf, input| relay(client.clone(), wf, input));
     }
     registry.set_task_runner(Arc::new(client.clone()));
 }
