@@ -13,6 +13,9 @@ use super::operator::Operator;
 use crate::node_context::random_in;
 use crate::simulation::SECOND;
 
+/// How many items the edge publishes to cores that are about to be lost.
+const FORGOTTEN_ITEMS: u64 = 3;
+
 impl Driver {
     /// Waits until events have reported all losses so far.
     pub(super) fn read_losses(&mut self) -> anyhow::Result<()> {
@@ -49,7 +52,7 @@ impl Driver {
         self.note("  the topic is deleted");
         self.ask("read the next topic", |operator| operator.scan(link.index + 1))?;
         self.ledger().delete_topic(link.index, saved);
-        self.publishers = self.nodes();
+        self.start_publishing();
         Ok(())
     }
 
@@ -80,6 +83,7 @@ impl Driver {
         self.note("  the survivor is cut off");
         self.lose(&lost, saved_until)?;
         self.cores.truncate(1);
+        self.is_recovery_ahead = false;
         if random_in(0..2) == 0 {
             self.crash(self.cores[0]);
             self.simulation.start(self.cores[0]);
@@ -100,15 +104,16 @@ impl Driver {
 
     /// Lets the edge learn things that the cluster is about to forget, and then ends `cores`.
     fn lose(&mut self, cores: &[NodeId], saved_until: Time) -> anyhow::Result<()> {
-        self.publishers = vec![self.edge];
+        self.publishers.clear();
         if random_in(0..2) == 0 {
-            self.note("  the edge starts again, and gets new ids");
+            self.note("  the edge starts again");
             self.crash(self.edge);
             self.simulation.start(self.edge);
         }
-        self.publish_through(self.edge)?;
+        for _ in 0..FORGOTTEN_ITEMS {
+            self.publish_through(self.edge)?;
+        }
         self.pass(SECOND)?;
-        self.publishers.clear();
         for core in cores {
             self.crash(*core);
         }
@@ -123,11 +128,11 @@ impl Driver {
     /// Lets a core use the ids, sequence numbers and offsets that the edge remembers, and then lets the edge in.
     fn reconnect_edge(&mut self) -> anyhow::Result<()> {
         self.note("  the cluster is back");
-        for _ in 0..random_in(0..16) {
+        for _ in 0..FORGOTTEN_ITEMS + random_in(1..5) {
             self.publish_through(self.cores[0])?;
         }
         self.heal();
-        self.publishers = self.nodes();
+        self.start_publishing();
         self.publish_through(self.edge)
     }
 }

@@ -14,7 +14,7 @@ use super::ledger::{Ledger, Time};
 use super::link::Link;
 use super::operator::Operator;
 use super::process::Processes;
-use super::script::Script;
+use super::script::{Action, Script};
 use crate::node_context::{pick, random_in};
 use crate::simulation::{SECOND, Simulation};
 
@@ -35,6 +35,7 @@ pub(super) struct Driver {
     pub(super) edge: NodeId,
     /// The nodes through which new items are published.
     pub(super) publishers: Vec<NodeId>,
+    pub(super) is_recovery_ahead: bool,
     next_item_at: u64,
     /// What the driver has done.
     history: Vec<(Time, String)>,
@@ -50,7 +51,17 @@ impl Driver {
         let simulation = Simulation::with_roles(seed, edge.0, script.cores, level, work)?;
         simulation.env().stop_logging_datagrams();
         let cores = simulation.cores().collect();
-        Ok(Self { simulation, processes, cores, edge, publishers: Vec::new(), next_item_at: 0, history: Vec::new() })
+        let is_recovery_ahead = script.steps.iter().any(|step| step.action == Action::Recover);
+        Ok(Self {
+            simulation,
+            processes,
+            cores,
+            edge,
+            publishers: Vec::new(),
+            is_recovery_ahead,
+            next_item_at: 0,
+            history: Vec::new(),
+        })
     }
 
     pub(super) fn now(&self) -> Time {
@@ -71,6 +82,12 @@ impl Driver {
 
     pub(super) fn nodes(&self) -> Vec<NodeId> {
         self.cores.iter().copied().chain([self.edge]).collect()
+    }
+
+    /// Publishes through all nodes. Before a recovery, it leaves out the edge and the survivor: a node keeps its
+    /// producer's id through restarts, and only ids that are given out around the recovery can collide.
+    pub(super) fn start_publishing(&mut self) {
+        self.publishers = if self.is_recovery_ahead { self.cores[1..].to_vec() } else { self.nodes() };
     }
 
     /// Adds a line to the history and to the log.

@@ -32,7 +32,7 @@ impl Driver {
             lock(&self.shared().running).insert(link.index);
             self.apply(link)?;
         }
-        self.publishers = self.nodes();
+        self.start_publishing();
         self.pass(2 * SECOND)
     }
 
@@ -131,7 +131,7 @@ impl Driver {
         self.alter_source(link, &SettingChanges::new().set("retention.ms", 1))?;
         self.ask("find the topic empty", |operator| operator.expect_empty(link))?;
         self.alter_source(link, &SettingChanges::new().reset("retention.ms"))?;
-        self.publishers = self.nodes();
+        self.start_publishing();
         self.resume(link)
     }
 
