@@ -241,7 +241,7 @@ fn http_has_every_route_with_its_methods() {
     let jobs = [CreateBackup::DECLARATION, VerifyBackup::DECLARATION, RestoreBackup::DECLARATION];
     let moves = [GetRebalance::DECLARATION, Rebalance::DECLARATION, DrainCore::DECLARATION, CancelDrain::DECLARATION];
     let events = [ListEvents::DECLARATION, FollowEvents::DECLARATION, RecordEvent::DECLARATION];
-    let lists = [ListBackups::DECLARATION, ListBackupJobs::DECLARATION];
+    let lists = [ListBackups::DECLARATION, ListBackupJobs::DECLARATION, tiebeam_api::operations::GetEpoch::DECLARATION];
     for operation in jobs.into_iter().chain(moves).chain(events).chain(lists) {
         routes.entry(operation.path.to_owned()).or_default().insert(operation.method.to_string());
     }

@@ -94,7 +94,7 @@ async fn new_cluster_has_the_newest_version_and_an_old_one_gets_it_only_when_all
     let dir = tempfile::tempdir().unwrap();
     let laid_out = local::lay_out(dir.path(), 3, 1, Ports::Free, |_| String::new()).unwrap();
     let nodes = start(&laid_out).await;
-    until("all nodes have the newest version", || versions(&nodes) == [3; 4]).await;
+    until("all nodes have the newest version", || versions(&nodes) == [ClusterVersion::NEWEST.0; 4]).await;
     nodes[0].handle().kv().put("key", "value").await.unwrap();
     for (node, laid_out) in nodes.into_iter().zip(&laid_out) {
         node.stop().await;
@@ -117,7 +117,7 @@ async fn new_cluster_has_the_newest_version_and_an_old_one_gets_it_only_when_all
     assert!(refused.to_string().contains("needs cluster version 3"), "{refused}");
     let raised = finalize(&nodes[0]).await;
     assert!(raised.starts_with("HTTP/1.1 204"), "{raised}");
-    assert_eq!(versions(&nodes), [3; 4]);
+    assert_eq!(versions(&nodes), [ClusterVersion::NEWEST.0; 4]);
     for node in nodes {
         node.stop().await;
     }
