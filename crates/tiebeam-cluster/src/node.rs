@@ -124,8 +124,7 @@ impl Node {
     /// Closes the connection to a member that would skip commands of the cluster's version. Returns whether it did.
     pub(crate) fn close_if_outdated(&self, peer: &Peer) -> bool {
         let version = ClusterVersion(self.cluster_version.load(Ordering::Acquire));
-        let is_outdated =
-            version >= ClusterVersion::V3 && !peer.agreed().features.contains(Features::CLUSTER_VERSION_3);
+        let is_outdated = supported_version(peer.agreed().features) < version;
         if is_outdated {
             let detail =
                 format!("cluster has version {version}, which the program of {} lacks; hint: upgrade it", peer.node());
@@ -272,5 +271,28 @@ impl MembershipView {
         let absent = self.known.iter().filter(|(node, _)| !self.live.contains_key(node));
         let oldest = absent.min_by_key(|(_, known)| known.last_heard).map(|(node, _)| *node);
         oldest.is_some_and(|node| self.known.remove(&node).is_some())
+    }
+}
+
+/// Returns the newest cluster version of a program with these features.
+const fn supported_version(features: Features) -> ClusterVersion {
+    if features.contains(Features::CLUSTER_VERSION_4) {
+        ClusterVersion::V4
+    } else if features.contains(Features::CLUSTER_VERSION_3) {
+        ClusterVersion::V3
+    } else {
+        ClusterVersion::V2
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_cluster_version_has_a_feature_that_earlier_releases_lack() {
+        assert_eq!(supported_version(Features(0x3f)), ClusterVersion::V2);
+        assert_eq!(supported_version(Features(0xff)), ClusterVersion::V3);
+        assert_eq!(supported_version(Features(u64::MAX)), ClusterVersion::NEWEST);
     }
 }

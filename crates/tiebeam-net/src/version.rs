@@ -68,6 +68,8 @@ impl Features {
     pub const CHECKED_MESSAGES: Self = Self(64);
     /// The node's program supports cluster version 3.
     pub const CLUSTER_VERSION_3: Self = Self(128);
+    /// The node's program supports cluster version 4.
+    pub const CLUSTER_VERSION_4: Self = Self(256);
     /// All features that this build supports.
     pub(crate) const OURS: Self = Self(
         Self::RENEWAL.0
@@ -77,7 +79,8 @@ impl Features {
             | Self::CHAINS.0
             | Self::TRACES.0
             | Self::CHECKED_MESSAGES.0
-            | Self::CLUSTER_VERSION_3.0,
+            | Self::CLUSTER_VERSION_3.0
+            | Self::CLUSTER_VERSION_4.0,
     );
 
     /// Returns whether these features include all of `wanted`.
