@@ -310,7 +310,7 @@ async fn events_that_wait_in_a_topic_arrive_and_free_their_space() {
     const EVENTS: u64 = 20_000;
     let node = Node::in_memory().await.unwrap();
     let spill = TopicSpill::open(node.handle(), "waiting").await.unwrap();
-    let (sender, stage) = input_with_spill::<(u64, Vec<u8>)>("numbers", 100, spill);
+    let (sender, stage) = input_with_spill::<(u64, String)>("numbers", 100, spill);
     let seen = Arc::<Mutex<Vec<u64>>>::default();
     let written = Arc::clone(&seen);
     let mut pipeline = Pipeline::new("numbers");
@@ -319,7 +319,7 @@ async fn events_that_wait_in_a_topic_arrive_and_free_their_space() {
     pipeline.add(record.subscribe(&numbers, Subscription::manual()));
     let pipeline = pipeline.start(node.handle().system()).await.unwrap();
     for number in 0..EVENTS {
-        sender.send((number, vec![7; 1_000])).await.unwrap();
+        sender.send((number, "7".repeat(1_000))).await.unwrap();
     }
     let bytes = async || {
         let status = node.handle().topics().status("waiting").await.unwrap();
@@ -337,9 +337,9 @@ async fn events_that_wait_in_a_topic_arrive_and_free_their_space() {
 struct Numbers(Arc<Mutex<Vec<u64>>>);
 
 impl Consumer for Numbers {
-    type Event = (u64, Vec<u8>);
+    type Event = (u64, String);
 
-    async fn handle(&mut self, event: &(u64, Vec<u8>)) -> Result<(), BoxError> {
+    async fn handle(&mut self, event: &(u64, String)) -> Result<(), BoxError> {
         self.0.lock().unwrap().push(event.0);
         Ok(())
     }
