@@ -46,6 +46,7 @@ pub enum EpochCause {
 /// The command that begins an epoch. With [`EpochCause::First`] it does so only if the store has none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[doc(hidden)]
+#[expect(clippy::exhaustive_structs, reason = "its fields are the format of a log command")]
 pub struct BeginEpoch {
     pub cause: EpochCause,
     /// The lowest number that the epoch may get.

@@ -133,7 +133,7 @@ impl Subsystems {
         };
         let workflows =
             WorkflowHost::new(&config.tasks, context, replicas.clone(), handle.workflows().clone(), register)?;
-        let (dispatcher, registry) = (workflows.dispatcher(), workflows.registry());
+        let (dispatcher, registry) = (workflows.dispatcher(), checked_registry(&workflows)?);
         let replace_after = Duration::from_millis(config.cluster.replace_after_ms);
         let topics = TopicHost::new(context, storage, handle.topics.clone());
         tiebeam_kafka::add_setting_checks(&context.settings);
@@ -197,6 +197,14 @@ fn export(config: &Config, handle: &Handle) -> Export {
     let metrics = collector(Signal::Metrics).map(|to| MetricsClient::new(to, cluster, node, now_ms));
     let spans = collector(Signal::Traces).map(|to| SpanExport::install(to, config.traces.one_in, cluster, node));
     Export::new(&config.metrics, handle.telemetry(), metrics, spans)
+}
+
+fn checked_registry(workflows: &WorkflowHost) -> Result<Arc<Registry>, StartError> {
+    let registry = workflows.registry();
+    if let Some(name) = registry.duplicate() {
+        return Err(StartError::DuplicateWorkflow(name.to_owned()));
+    }
+    Ok(registry)
 }
 
 fn durable_host(handle: &Handle, replicas: Option<Replicas>, apps: &Apps) -> Result<DurableHost, StartError> {

@@ -14,7 +14,7 @@ use tiebeam_actor::{ChildError, Strategy};
 use tiebeam_admin::{Operations, operations};
 use tiebeam_api::{ExpectedGroup, NodeStatus, WorkflowCounts, WorkflowPartition};
 use tiebeam_dashboard::Pages;
-use tiebeam_http::{AllowedHosts, HttpTasks};
+use tiebeam_http::{AllowedHosts, HttpTasks, InvalidHost};
 use tiebeam_kv::KvState;
 use tiebeam_layout::{GroupSource, GroupSpec, Layout, LayoutManager, workflow_group};
 use tiebeam_log::{Group, GroupConfig};
@@ -30,7 +30,6 @@ use tiebeam_workflow::{Dispatcher, EngineArgs, Partition, Registry, Workflows};
 
 pub(super) use self::backup::WorkflowBackup;
 use self::retention::RetentionSettings;
-use crate::error::StartError;
 
 /// The pause before the latest layout is read again, while `meta` has no leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -115,7 +114,7 @@ impl WorkflowHost {
         replicas: Option<Replicas>,
         workflows: Workflows,
         register: impl FnOnce(&mut Registry),
-    ) -> Result<Self, StartError> {
+    ) -> Result<Self, InvalidHost> {
         let (layout, dispatcher) = (context.layout.clone(), Dispatcher::new(context.cluster.clone()));
         limits::add_checks(&context.settings);
         retention::add_check(&context.settings);
@@ -127,9 +126,6 @@ impl WorkflowHost {
         registry.set_retention(Arc::new(RetentionSettings { kv: context.kv.clone() }));
         registry.set_published_versions(Arc::new(tiebeam_admin::StoredVersions(context.kv.clone())));
         register(&mut registry);
-        if let Some(name) = registry.duplicate() {
-            return Err(StartError::DuplicateWorkflow(name.to_owned()));
-        }
         let registry = Arc::new(registry);
         let host = Self { layout, workflows, registry: Arc::clone(&registry), dispatcher, partitions: None };
         let Some(replicas) = replicas else { return Ok(host) };

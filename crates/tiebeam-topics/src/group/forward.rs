@@ -14,6 +14,7 @@ pub type Handler =
 
 /// The handler of a member, with the way in which it gets records and the place for those that fail.
 #[derive(Clone)]
+#[expect(clippy::exhaustive_structs, reason = "further choices belong to the options of the group")]
 pub struct Forwarder {
     /// Gets another topic than the group's only with a dead letter of a former source.
     pub handler: Handler,
@@ -25,6 +26,7 @@ pub struct Forwarder {
 
 /// How a [`Handler`] gets its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Batching {
     /// Each record comes alone.
     Single,
@@ -39,6 +41,7 @@ pub enum Batching {
 
 /// The success of a [`Handler`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_structs, reason = "each handler has to answer all of it")]
 pub struct Handled {
     /// How many of the first followers are done too. The others come again.
     pub followers: usize,
@@ -50,6 +53,7 @@ pub struct Handled {
 /// records succeed meanwhile.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
+#[expect(clippy::exhaustive_structs, reason = "it only marks a message")]
 pub struct OutageError(pub String);
 
 impl std::fmt::Debug for Forwarder {

@@ -82,15 +82,7 @@ pub(super) fn write(partition: &Partition) -> Vec<u8> {
         producers: producers.count(),
         consumers: consumers.parts().len() as u32,
     };
-    let format = if index.segmented_last().is_some() {
-        FORMAT_WITH_SEGMENTS
-    } else if index.chunks().iter().any(|chunk| chunk.arrived_ms.is_some()) {
-        FORMAT_WITH_ARRIVALS
-    } else if *deleted_before > Offset::ZERO {
-        FORMAT_WITH_DELETED
-    } else {
-        FORMAT
-    };
+    let format = inner_format(index, *deleted_before);
     let mut bytes = Vec::new();
     if !losses.is_empty() {
         bytes.push(FORMAT_WITH_LOSSES);
@@ -129,6 +121,19 @@ pub(super) fn write(partition: &Partition) -> Vec<u8> {
     parts.for_each(|producer| put(&mut bytes, &producer));
     consumers.parts().for_each(|consumer| put(&mut bytes, &consumer));
     bytes
+}
+
+/// Returns the oldest format that can hold the index.
+fn inner_format(index: &Index, deleted_before: Offset) -> u8 {
+    if index.segmented_last().is_some() {
+        FORMAT_WITH_SEGMENTS
+    } else if index.chunks().iter().any(|chunk| chunk.arrived_ms.is_some()) {
+        FORMAT_WITH_ARRIVALS
+    } else if deleted_before > Offset::ZERO {
+        FORMAT_WITH_DELETED
+    } else {
+        FORMAT
+    }
 }
 
 pub(super) fn read(bytes: &[u8]) -> Result<Partition, DecodeError> {
