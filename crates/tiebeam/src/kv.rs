@@ -20,7 +20,7 @@
 
 #[doc(inline)]
 pub use tiebeam_node::kv::{
-    Change, Changes, Compare, HeldLock, InvalidTxn, KEY_BYTES_MAX, Keys, Kv, KvError, LEASE_MAX, LEASE_MIN, Lease,
-    LeaseId, OPS_MAX, Op, Page, Pair, Put, PutValue, Revision, Test, Txn, TxnReply, VALUE_BYTES_MAX, Watch, settings,
-    table,
+    Change, Changes, Compare, Epoch, EpochCause, HeldLock, InvalidTxn, KEY_BYTES_MAX, Keys, Kv, KvError, LEASE_MAX,
+    LEASE_MIN, Lease, LeaseId, OPS_MAX, Op, Page, Pair, Put, PutValue, Revision, Test, Txn, TxnReply, VALUE_BYTES_MAX,
+    Watch, settings, table,
 };
