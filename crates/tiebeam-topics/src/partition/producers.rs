@@ -40,7 +40,7 @@ const SKIPPED_IDS_MIN: i64 = 1 << 32;
 /// Gives all producers new ids, because lost entries may have given out ids, epochs and sequences that would be used
 /// again. Only a recovery writes it, from cluster version 4 on; no client can propose it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(clippy::exhaustive_enums, reason = "its fields are the format of a log command")]
+#[expect(clippy::exhaustive_structs, reason = "its fields are the format of a log command")]
 pub struct RenumberProducers {
     /// The lowest new id.
     pub id_min: i64,
