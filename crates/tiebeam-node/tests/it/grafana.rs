@@ -112,9 +112,16 @@ async fn every_panel_of_the_dashboard_shows_what_the_node_reports() {
     let reported: BTreeSet<&str> = text.lines().filter_map(|line| line.split(['{', ' ']).next()).collect();
     let mut shown = 0;
     for query in queries {
-        let result = prometheus.query(&query).unwrap_or_else(|error| panic!("{query}: {error}"));
+        let ask = || prometheus.query(&query).unwrap_or_else(|error| panic!("{query}: {error}"));
+        let mut result = ask();
         if names(&query).all(|name| reported.contains(name)) {
-            assert!(!result.trim().is_empty(), "{query} finds nothing");
+            // A scrape that times out hides all series until the next one.
+            let deadline = tiebeam_world::now() + TIMEOUT;
+            while result.trim().is_empty() {
+                assert!(tiebeam_world::now() < deadline, "{query} finds nothing");
+                tiebeam_world::sleep(Duration::from_millis(100)).await;
+                result = ask();
+            }
             shown += 1;
         }
     }
