@@ -10,6 +10,7 @@ use tiebeam_resilience::{Breaker, BreakerConfig, BreakerState, Outcome, Permit};
 use tiebeam_wire::Instant;
 use tiebeam_world::lock;
 
+use crate::Offset;
 use crate::client::GroupCounters;
 
 /// The most slots of a breaker's window.
@@ -34,11 +35,16 @@ struct State {
     now: Instant,
     /// The failures since the last success.
     failures_in_row: usize,
+    /// The record that caused all of them, if there is one.
+    lone_record: Option<RecordId>,
     /// The number of the latest failure.
     failures: FailureNumber,
     /// The latest failure after which a call has begun and succeeded.
     has_worked_after: FailureNumber,
 }
+
+/// The partition and the offset of a record.
+type RecordId = (u32, Offset);
 
 /// Counts the failures of a member, from 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,6 +77,7 @@ pub(super) struct Verdict {
 pub(super) struct Call {
     breaker: Arc<GroupBreaker>,
     permit: Option<Permit>,
+    pub(super) record: Option<RecordId>,
     pub(super) suspicion: Suspicion,
     /// These two are the values of [`State`] when the call began.
     failures: FailureNumber,
@@ -99,6 +106,7 @@ impl GroupBreaker {
             breaker: Breaker::new(config),
             now: tiebeam_world::now(),
             failures_in_row: 0,
+            lone_record: None,
             failures: FailureNumber(0),
             has_worked_after: FailureNumber(0),
         });
@@ -127,6 +135,7 @@ impl GroupBreaker {
         Some(Call {
             breaker: Arc::clone(self),
             permit: Some(permit),
+            record: None,
             suspicion: Suspicion::None,
             failures: state.failures,
             has_worked_after: state.has_worked_after,
@@ -144,6 +153,8 @@ impl GroupBreaker {
                 state.has_worked_after = state.has_worked_after.max(call.failures);
             }
             Outcome::Failure => {
+                let is_alone = state.failures_in_row == 0 || state.lone_record == call.record;
+                state.lone_record = call.record.filter(|_| is_alone);
                 state.failures_in_row += 1;
                 state.failures.0 += 1;
                 if is_overtaken || call.suspicion == Suspicion::Parked && !was_closed {
@@ -165,7 +176,13 @@ impl GroupBreaker {
             tracing::info!(topic, group, "circuit breaker closed");
             self.counters.breakers_open.fetch_sub(1, Ordering::Relaxed);
         }
-        let is_in_outage = !(was_closed || is_overtaken) || state.failures_in_row >= self.outage_failures_min;
+        let has_many_failures = state.failures_in_row >= self.outage_failures_min;
+        let is_in_outage = if is_overtaken {
+            // Its own failures are no sign, or it would never use up its attempts in a quiet topic.
+            has_many_failures && state.lone_record.is_none()
+        } else {
+            has_many_failures || !was_closed
+        };
         Verdict { failure: state.failures, is_in_outage, has_worked_after: call.has_worked_after }
     }
 }
@@ -230,6 +247,21 @@ mod tests {
         assert!(breaker.try_call(at(8)).is_none());
         probe.finish(Outcome::Success, at(9));
         assert_eq!((breaker.state(at(9)), open()), (BreakerState::Closed, 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn overtaken_record_is_in_an_outage_only_if_another_fails_too() {
+        let breaker = GroupBreaker::new("orders", "billing", BreakerConfig::default(), 4, Arc::default());
+        let breaker = Arc::new(breaker.unwrap());
+        let now = tiebeam_world::now();
+        let is_in_outage = |partition| {
+            let mut call = breaker.try_call(now).unwrap();
+            call.record = Some((partition, Offset::ZERO));
+            call.suspicion = Suspicion::Overtaken;
+            call.finish(Outcome::Failure, now).unwrap().is_in_outage
+        };
+        assert_eq!([0; 6].map(is_in_outage), [false; 6]);
+        assert_eq!([1, 0].map(is_in_outage), [true; 2]);
     }
 
     /// Fails if an answer that was on its way when an outage began could make a dead letter.

@@ -163,10 +163,13 @@ fn begin_attempt(context: &Context, source: &Source, window: &mut Window, now: I
     }
     let followers = followers.into_iter().take_while(|follower| source.origin(follower) == origin);
     let followers = followers.map(|record| source.delivery(record, 1)).collect();
+    let offset = record.offset;
+    let delivery = source.delivery(record, attempt);
     if let Some(call) = &mut call {
-        call.suspicion = if source.is_topic() { window.suspicion(record.offset) } else { Suspicion::DeadLetter };
+        call.record = Some((delivery.partition, offset));
+        call.suspicion = if source.is_topic() { window.suspicion(offset) } else { Suspicion::DeadLetter };
     }
-    Some(context.handle(record.offset, origin, source.delivery(record, attempt), followers, call))
+    Some(context.handle(offset, origin, delivery, followers, call))
 }
 
 /// Decides when a worker commits.
