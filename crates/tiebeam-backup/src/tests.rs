@@ -1,9 +1,8 @@
 //! Repositories in memory, on virtual time.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -11,22 +10,20 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use tiebeam_subsystem::backup::{BackupError, BackupReader, BackupSource, BackupWriter, PIECE_BYTES_MAX, Restore};
 use tiebeam_wire::Instant;
-use tiebeam_world::{ClusterClock, lock};
+use tiebeam_world::ClusterClock;
 
 use crate::lock::{Lock, STALE_AFTER};
 use crate::progress::Progress;
 use crate::reader::SourceReader;
 use crate::repository::{BACKUPS, PACKS, PINS, Repository, is_id, new_id};
 use crate::retention::{PIN_MS, Retention, pin_name};
-use crate::store::{Object, Store};
+use crate::store::{MemoryStore, Object, Store};
 use crate::verify::verify;
 use crate::writer::{self, Mode, NewBackup};
 
-/// The data and the time of each object, by folder and name.
-type Objects = BTreeMap<(String, String), (Bytes, i64)>;
-
+/// Adds virtual time and failures to a [`MemoryStore`].
 struct Memory {
-    objects: Mutex<Objects>,
+    objects: MemoryStore,
     began: Instant,
     /// How many more writes and removals succeed.
     changes_left: AtomicUsize,
@@ -47,28 +44,21 @@ impl Store for Memory {
     async fn put(&self, folder: &str, name: &str, data: Bytes) -> Result<(), BackupError> {
         self.change()?;
         let now_ms = tiebeam_world::now().since(self.began).as_millis() as i64;
-        lock(&self.objects).insert((folder.to_owned(), name.to_owned()), (data, now_ms));
+        self.objects.put_at(folder, name, data, now_ms);
         Ok(())
     }
 
     async fn get(&self, folder: &str, name: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>, BackupError> {
-        let data = lock(&self.objects).get(&(folder.to_owned(), name.to_owned())).map(|(data, _)| data.clone());
-        let Some(Range { start, end }) = range else { return Ok(data) };
-        Ok(data.map(|data| data.slice(start as usize..data.len().min(end as usize))))
+        self.objects.get(folder, name, range).await
     }
 
     async fn list(&self, folder: &str) -> Result<Vec<Object>, BackupError> {
-        let mut listed = Vec::new();
-        for ((_, name), (data, modified_ms)) in lock(&self.objects).iter().filter(|(key, _)| key.0 == folder) {
-            listed.push(Object { name: name.clone(), bytes: data.len() as u64, modified_ms: *modified_ms });
-        }
-        Ok(listed)
+        self.objects.list(folder).await
     }
 
     async fn delete(&self, folder: &str, name: &str) -> Result<(), BackupError> {
         self.change()?;
-        lock(&self.objects).remove(&(folder.to_owned(), name.to_owned()));
-        Ok(())
+        self.objects.delete(folder, name).await
     }
 
     async fn delete_partial(&self, _: &str) -> Result<(), BackupError> {
@@ -132,7 +122,7 @@ struct Fixture {
 impl Fixture {
     fn new() -> Self {
         let changes_left = AtomicUsize::new(usize::MAX);
-        let memory = Arc::new(Memory { objects: Mutex::default(), began: tiebeam_world::now(), changes_left });
+        let memory = Arc::new(Memory { objects: MemoryStore::default(), began: tiebeam_world::now(), changes_left });
         Self { repository: Repository { store: memory.clone() }, memory }
     }
 

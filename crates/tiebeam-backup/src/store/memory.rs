@@ -19,6 +19,13 @@ type Objects = BTreeMap<(String, String), (Bytes, i64)>;
 #[derive(Clone, Debug, Default)]
 pub struct MemoryStore(Arc<Mutex<Objects>>);
 
+impl MemoryStore {
+    /// Stores an object with the time `modified_ms`.
+    pub(crate) fn put_at(&self, folder: &str, name: &str, data: Bytes, modified_ms: i64) {
+        lock(&self.0).insert((folder.to_owned(), name.to_owned()), (data, modified_ms));
+    }
+}
+
 impl PartialEq for MemoryStore {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
@@ -30,7 +37,7 @@ impl Eq for MemoryStore {}
 #[async_trait]
 impl Store for MemoryStore {
     async fn put(&self, folder: &str, name: &str, data: Bytes) -> Result<(), BackupError> {
-        lock(&self.0).insert((folder.to_owned(), name.to_owned()), (data, tiebeam_world::wall_clock_ms()));
+        self.put_at(folder, name, data, tiebeam_world::wall_clock_ms());
         Ok(())
     }
 
