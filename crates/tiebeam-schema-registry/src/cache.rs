@@ -155,7 +155,12 @@ impl SchemaCache {
                 last_id = Some(Key::LastId.get(&self.kv).await?.0.unwrap_or(0));
             }
             if (1..=last_id.unwrap_or(u32::MAX)).contains(&id) {
-                schemas.insert(id, self.get(id).await?);
+                let parsed = match self.get(id).await {
+                    // A recovery or a restore has lost or skipped this id.
+                    Err(Error::NoSchema) => continue,
+                    found => found?,
+                };
+                schemas.insert(id, parsed);
             }
         }
         let convert = move |data: Bytes| schemas.get(&schema_id(&data).ok()?)?.schema.to_json(&data).ok();
@@ -197,4 +202,22 @@ fn insert<K: Ord, V>(cache: &mut BTreeMap<K, V>, key: K, value: V) {
 
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
     tiebeam_world::blocking(work).await.map_err(|error| Error::Unavailable(error_chain(&error)))
+}
+
+#[cfg(test)]
+mod tests {
+    use tiebeam_kv::{KvState, Txn};
+    use tiebeam_log::testkit::{Cluster, quick};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn record_with_a_skipped_id_is_left_unconverted() {
+        let cluster = Cluster::<KvState>::start(quick()).await;
+        let (client, route) = cluster.client();
+        let kv = Kv::new(client, route);
+        kv.txn(&Txn::of(vec![Key::LastId.put(&100_008_u32)])).await.unwrap();
+        let record = Bytes::from_static(&[0, 0, 0, 0, 8, 0]);
+        assert_eq!(SchemaCache::new(kv).convert(vec![Some(record)]).await.unwrap(), [None::<Bytes>]);
+    }
 }

@@ -232,8 +232,16 @@ impl Registry {
 fn next_id(last: u32, revision: Revision, epoch: Option<Epoch>) -> u32 {
     /// The most lost ids that are skipped. An id has too few bits to count from the epoch's number.
     const LOST_IDS_MAX: u32 = 100_000;
-    let may_have_lost = epoch.is_some_and(|epoch| epoch.cause != EpochCause::First && revision.0 < epoch.number);
-    if may_have_lost { last + LOST_IDS_MAX + 1 } else { last + 1 }
+    /// One more id is skipped for each second of the epoch's time, modulo this number, so that two restores of one backup
+    /// continue from different ids. Clients' ids have 31 bits, which last for 1,900 such jumps.
+    const SPREAD_IDS: u64 = 1_000_000;
+    match epoch {
+        Some(epoch) if epoch.cause != EpochCause::First && revision.0 < epoch.number => {
+            let seconds = epoch.number / 1_000_000;
+            last + LOST_IDS_MAX + (seconds % SPREAD_IDS) as u32 + 1
+        }
+        _ => last + 1,
+    }
 }
 
 #[cfg(test)]
@@ -245,5 +253,12 @@ mod tests {
         let next = |revision, cause| next_id(7, Revision(revision), Some(Epoch::after(None, 500, cause)));
         assert_eq!([next(9, EpochCause::Recovery), next(9, EpochCause::Restore)], [100_008; 2]);
         assert_eq!([next(9, EpochCause::First), next(501, EpochCause::Recovery)], [8; 2]);
+    }
+
+    #[test]
+    fn restores_of_one_backup_are_an_id_apart_for_each_second() {
+        let next =
+            |seconds: u64| next_id(7, Revision(9), Some(Epoch::after(None, seconds * 1_000_000, EpochCause::Restore)));
+        assert_eq!([next(1_800_000_000), next(1_800_003_600)], [100_008, 103_608]);
     }
 }
