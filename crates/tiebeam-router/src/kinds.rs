@@ -25,6 +25,7 @@ const CLUSTER_KINDS: &[&str] = &[
     "chaos.engine-killed",
     "cluster.item-replaced",
     "core.added",
+    "core.foreign",
     "deployment.applied",
     "deployment.assigned",
     "deployment.degraded",

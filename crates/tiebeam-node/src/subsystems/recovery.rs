@@ -4,6 +4,7 @@
 //! any core can continue an interrupted recovery.
 
 mod coordinator;
+mod foreign_cores;
 mod message;
 pub(crate) mod only_founder;
 mod plan;
@@ -14,19 +15,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::{BoxFuture, join, join_all};
+use futures::future::{BoxFuture, join_all, join3};
 use tiebeam_admin::Problem;
 use tiebeam_api::{RecoveryRequest, RecoveryView};
-use tiebeam_cluster::{Cluster, RequestError, Service};
+use tiebeam_cluster::{Cluster, QuorumStatus, RequestError, Service};
 use tiebeam_kv::KvState;
-use tiebeam_subsystem::{Branch, Context, Replicas, Subsystem, Tree, task};
+use tiebeam_subsystem::{Branch, Context, Replicas, Subsystem, Tree, Unready, task};
 use tiebeam_topics::Topics;
 use tiebeam_wire::{GroupId, NodeId};
 use tokio::sync::watch;
 
 use self::coordinator::Coordinator;
 use self::message::Request;
-use self::survivor::Survivor;
+use self::survivor::{Survivor, connected_cores};
 use crate::lost_cores::LostCores;
 
 /// How often a core looks for members that it hasn't informed of the lost cores, once there are any.
@@ -54,7 +55,8 @@ impl Recovery {
     async fn run(self, replicas: Replicas) {
         // A spare core may have its list from an earlier cluster.
         replicas.wait_for::<KvState>(GroupId::META).await;
-        join(announce(self.context.cluster.clone(), self.lost.watch()), only_founder::dial(&self.context)).await;
+        let announced = announce(self.context.cluster.clone(), self.lost.watch());
+        join3(announced, only_founder::dial(&self.context), foreign_cores::report(&self.context, &replicas)).await;
     }
 
     /// Plans a recovery, and works on it for a while if the request confirms it.
@@ -73,6 +75,25 @@ impl Subsystem for Recovery {
         let Some(replicas) = self.replicas.clone() else { return };
         let recovery = self.clone();
         tree.branch(Branch::Orchestration).child(task("lost-cores", move || recovery.clone().run(replicas.clone())));
+    }
+
+    /// Names the bans of an edge that reaches no core. It can't lift them itself: a lost core may return with an empty
+    /// disk and found a cluster while the real one is only cut off.
+    fn health(&self) -> Vec<Unready> {
+        if self.context.cluster.quorum_status() == QuorumStatus::Majority || !connected_cores(&self.context).is_empty()
+        {
+            return Vec::new();
+        }
+        let lost = self.lost.watch().borrow().clone();
+        let layout = self.context.layout.layout();
+        let banned: Vec<_> = lost.union(&layout.removed).map(|node| node.0).collect();
+        if banned.is_empty() {
+            return Vec::new();
+        }
+        vec![Unready::new(format!(
+            "no core is reached, and the removed or lost nodes {banned:?} are refused; hint: if the cluster was \
+             founded again with these ids, start this edge with an empty directory"
+        ))]
     }
 }
 

@@ -116,3 +116,35 @@ async fn only_founder_that_has_lost_its_data_rejoins_its_cluster() {
     assert_eq!(founder.handle().kv().get("greeting").await.unwrap().unwrap().value, "hello");
     futures::future::join_all([founder, second, third].map(Node::stop)).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn edge_that_refuses_all_cores_names_its_bans() {
+    let dir = tempfile::tempdir().unwrap();
+    let [.., config] = configs(dir.path());
+    std::fs::create_dir_all(&config.node.dir).unwrap();
+    std::fs::write(config.node.dir.join("lost-cores"), "1\n").unwrap();
+    let edge = start(&config).await;
+    let reasons = edge.health().reasons;
+    assert!(reasons.iter().any(|reason| reason.contains("lost nodes [1] are refused")), "{reasons:?}");
+    edge.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn core_with_the_data_of_another_cluster_is_reported() {
+    let dir = tempfile::tempdir().unwrap();
+    let [one, mut two, ..] = configs(dir.path());
+    two.cluster.cores = [("2".to_owned(), two.listen.quic.to_string())].into();
+    let earlier = start(&two).await;
+    earlier.handle().kv().put("greeting", "hello").await.unwrap();
+    let epoch = earlier.handle().kv().epoch().await.unwrap().unwrap();
+    earlier.stop().await;
+    let founder = start(&one).await;
+    crate::cluster_events::until(&founder, "node.joined", |events| !events.is_empty()).await;
+
+    two.cluster.seeds = vec![one.listen.quic.to_string()];
+    let earlier = start(&two).await;
+    let events = crate::cluster_events::until(&founder, "core.foreign", |events| !events.is_empty()).await;
+    assert_eq!(events[0].data["core"], "core-2");
+    assert_eq!(events[0].data["first_epoch"], epoch.first);
+    futures::future::join_all([founder, earlier].map(Node::stop)).await;
+}

@@ -24,6 +24,8 @@ pub(super) enum Request {
     Refuse(BTreeSet<NodeId>),
     /// Makes a core's replica the only voter of its group. The answer is [`Forced`].
     Force(ForceVoter),
+    /// Asks a core for the first epoch in its replica of `meta`, from cluster version 4 on. The answer is `Option<u64>`.
+    FirstEpoch,
 }
 
 /// What a core has.
@@ -91,6 +93,8 @@ mod tests {
         assert_eq!(codec::encode(VERSION, &Request::Refuse(nodes.clone())), [1, 2, 1, 2]);
         assert_eq!(codec::encode(VERSION, &Request::Force(order)), [1, 3, 7, 1, 2, 1, 4, 1, 9, 0]);
         assert_eq!(codec::encode(VERSION, &Forced::LacksCommitted), [1, 1]);
+        assert_eq!(codec::encode(VERSION, &Request::FirstEpoch), [1, 4]);
+        assert_eq!(codec::encode(VERSION, &Some(9_u64)), [1, 1, 9]);
         let log =
             ReplicaLog { group, last, committed: None, voters: vec![nodes.clone()], state: ReplicaLogState::Closed };
         let report =

@@ -12,6 +12,7 @@ use tiebeam_topics::catalog::TopicMeta;
 use tiebeam_topics::partition::Partition;
 use tiebeam_wire::{GroupId, NodeId, Role, codec};
 
+use super::foreign_cores::first_epoch;
 use super::message::{Forced, Inventory, Report, Request, VERSION};
 use crate::lost_cores::LostCores;
 
@@ -33,6 +34,7 @@ impl Survivor {
         Ok(match request {
             Request::Report => codec::encode(VERSION, &self.report().await?),
             Request::Inventory => codec::encode(VERSION, &self.inventory()?),
+            Request::FirstEpoch => codec::encode(VERSION, &first_epoch(self.replicas()?)),
             Request::Refuse(cores) if cores.contains(&self.context.cluster.node()) => {
                 return Err("a node can't refuse itself".to_owned());
             }
