@@ -69,7 +69,8 @@ pub(crate) fn needs(operation: &Declaration) -> Option<&'static [Need]> {
         ResetGroup => [topic(Read), Named(Read, Group, "group")],
         DeleteGroup => [topic(Read), Named(Delete, Group, "group")],
         GetQueue => [topic(Describe), Named(Describe, Group, "queue")],
-        TakeJobs | AcknowledgeJobs | ExtendJobs | ReleaseJobs | RejectJobs => [topic(Read), Named(Read, Group, "queue")],
+        TakeJobs | AcknowledgeJobs | ExtendJobs => [topic(Read), Named(Read, Group, "queue")],
+        ReleaseJobs | PostponeJobs | RejectJobs => [topic(Read), Named(Read, Group, "queue")],
         DeleteQueue => [topic(Read), Named(Delete, Group, "queue")],
 
         ListDefinitions => [Any(Describe, Definition)],

@@ -23,8 +23,8 @@ pub mod operations {
     pub use tiebeam_admin_client::api::operations::{AbortTopicTransaction, ListTopicTransactions};
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{
-        AcknowledgeJobs, CreateQueue, DeleteQueue, ExtendJobs, GetQueue, ListQueues, RedriveQueue, RejectJobs,
-        ReleaseJobs, TakeJobs,
+        AcknowledgeJobs, CreateQueue, DeleteQueue, ExtendJobs, GetQueue, ListQueues, PostponeJobs, RedriveQueue,
+        RejectJobs, ReleaseJobs, TakeJobs,
     };
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{

@@ -5,8 +5,8 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use tiebeam_api::operations::{
-    AcknowledgeJobs, CreateQueue, DeleteQueue, ExtendJobs, GetQueue, ListQueues, RedriveQueue, RejectJobs, ReleaseJobs,
-    TakeJobs,
+    AcknowledgeJobs, CreateQueue, DeleteQueue, ExtendJobs, GetQueue, ListQueues, PostponeJobs, RedriveQueue,
+    RejectJobs, ReleaseJobs, TakeJobs,
 };
 use tiebeam_api::{Deleted, JobCountsView, JobView, QueuePartitionView, QueueView, Receipts, RecordCount};
 use tiebeam_topics::Topics;
@@ -24,9 +24,12 @@ use crate::problem::Problem;
 /// How many topics are asked for their queues at a time.
 const TOPICS_AT_ONCE: usize = 32;
 
+/// The default delay of a postponed job. Without one, a worker would spin for the whole outage.
+const POSTPONE_DELAY: Duration = Duration::from_secs(1);
+
 pub(super) fn operations() -> Operations {
     let queues = Operations::default().with(list).with(describe).with(create).with(delete).with(redrive);
-    queues.with(take).with(acknowledge).with(extend).with(release).with(reject)
+    queues.with(take).with(acknowledge).with(extend).with(release).with(postpone).with(reject)
 }
 
 async fn list(call: Call, request: ListQueues) -> Result<Vec<QueueView>, Problem> {
@@ -103,6 +106,11 @@ async fn extend(call: Call, request: ExtendJobs) -> Result<RecordCount, Problem>
 async fn release(call: Call, request: ReleaseJobs) -> Result<RecordCount, Problem> {
     let error = request.error.unwrap_or_else(|| "job was released".to_owned());
     let outcome = Outcome::Release { delay: Duration::from_millis(request.delay_ms.unwrap_or(0)), error };
+    settle(&call, &request.topic, &request.queue, request.receipts, outcome).await
+}
+
+async fn postpone(call: Call, request: PostponeJobs) -> Result<RecordCount, Problem> {
+    let outcome = Outcome::Postpone { delay: request.delay_ms.map_or(POSTPONE_DELAY, Duration::from_millis) };
     settle(&call, &request.topic, &request.queue, request.receipts, outcome).await
 }
 

@@ -128,6 +128,26 @@ crate::operations! {
         }
     }
 
+    /// Gives jobs back without using up a delivery, as during an outage of a system that the worker calls.
+    PostponeJobs: POST "/api/topics/{topic}/queues/{queue}/postpone" -> Json<RecordCount> {
+        role: Operator,
+        audit: Remote,
+        path {
+            /// The name of the topic.
+            topic: String,
+            /// The name of the queue.
+            queue: String,
+        }
+        optional {
+            /// How long no worker gets them, in milliseconds; default 1,000.
+            delay_ms: u64,
+        }
+        body {
+            /// The receipts of the jobs.
+            receipts: Receipts as Json,
+        }
+    }
+
     /// Makes jobs dead letters without further deliveries.
     RejectJobs: POST "/api/topics/{topic}/queues/{queue}/reject" -> Json<RecordCount> {
         role: Operator,

@@ -307,3 +307,22 @@ fn commands_refuse_bad_input_and_a_lease_survives_a_kill_and_a_restore() {
     assert!(attempts.any(|_| run("queue redrive tiebeam:events:user work").ends_with(": 1\n")));
     assert_eq!(take("tiebeam:events:user").deliveries, 1);
 }
+
+#[test]
+fn postponed_job_keeps_its_only_delivery() {
+    let site = Site::new();
+    let file = site.node(1, Role::Core);
+    let _node = site.start(&file.text());
+    let run = |line: &str| file.run_ok(&line.split(' ').collect::<Vec<_>>());
+    run("topic create jobs");
+    run("queue create jobs work --lease 1h --max-deliveries 1");
+    let records = r#"{"records": [{"value": "a"}]}"#;
+    ureq::post(format!("http://{}/api/topics/jobs/records", file.http)).send(records).unwrap();
+    for delay in ["", " --delay 1h"] {
+        let job: JobView = serde_json::from_str(&run("queue take jobs work --wait 30s --output json")).unwrap();
+        assert_eq!(job.deliveries, 1);
+        assert_eq!(run(&format!("queue postpone jobs work {}{delay}", job.receipt)), "jobs postponed: 1\n");
+    }
+    let queue: QueueView = serde_json::from_str(&run("queue list --output json")).unwrap();
+    assert_eq!((queue.jobs.delayed, queue.jobs.failed, queue.jobs.dead_letters), (1, 0, 0));
+}

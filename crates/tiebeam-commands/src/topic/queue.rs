@@ -7,8 +7,8 @@ use anyhow::Result;
 use clap::Subcommand;
 use serde::Serialize;
 use tiebeam_api::operations::{
-    AcknowledgeJobs, CreateQueue, DeleteQueue, ExtendJobs, GetQueue, ListQueues, RedriveQueue, RejectJobs, ReleaseJobs,
-    TakeJobs,
+    AcknowledgeJobs, CreateQueue, DeleteQueue, ExtendJobs, GetQueue, ListQueues, PostponeJobs, RedriveQueue,
+    RejectJobs, ReleaseJobs, TakeJobs,
 };
 use tiebeam_api::{Data, JobCountsView, JobView, QueueChange, QueuePartitionView, QueueView, Receipts, RecordCount};
 
@@ -97,6 +97,15 @@ enum QueueCommand {
         #[arg(long)]
         error: Option<String>,
     },
+    /// Give jobs back without using up a delivery, as during an outage.
+    #[command(after_help = "Example: tiebeam queue postpone images resize RECEIPT --delay 1m")]
+    Postpone {
+        #[command(flatten)]
+        jobs: Jobs,
+        /// How long no worker gets them; default: 1s.
+        #[arg(long, value_parser = duration_ms)]
+        delay: Option<u64>,
+    },
     /// Make jobs dead letters without further deliveries.
     #[command(after_help = "Example: tiebeam queue reject images resize RECEIPT --error 'not an image'")]
     Reject {
@@ -147,6 +156,10 @@ pub(super) fn run(args: Args) -> Result<()> {
         QueueCommand::Release { jobs: Jobs { topic, queue, receipts }, delay, error } => {
             let request = ReleaseJobs::new(topic, queue, Receipts { receipts }).delay_ms(delay).error(error);
             counted(node.send(request)?, "jobs released")
+        }
+        QueueCommand::Postpone { jobs: Jobs { topic, queue, receipts }, delay } => {
+            let request = PostponeJobs::new(topic, queue, Receipts { receipts }).delay_ms(delay);
+            counted(node.send(request)?, "jobs postponed")
         }
         QueueCommand::Reject { jobs: Jobs { topic, queue, receipts }, error } => {
             counted(node.send(RejectJobs::new(topic, queue, Receipts { receipts }).error(error))?, "jobs rejected")

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
-use tiebeam_wire::GroupId;
+use tiebeam_wire::{ClusterVersion, GroupId};
 
 use super::Queue;
 use super::error::QueueError;
@@ -38,6 +38,12 @@ pub enum Outcome {
         /// The error for the dead letter, which keeps 512 bytes.
         error: String,
     },
+    /// The job is to be delivered again, and this delivery doesn't count. For an outage of a system that the worker
+    /// calls: a job that is always postponed never becomes a dead letter.
+    Postpone {
+        /// How long no worker gets it, up to [`DELAY_MAX`].
+        delay: Duration,
+    },
 }
 
 impl Outcome {
@@ -49,10 +55,8 @@ impl Outcome {
         Ok(match self {
             Self::Acknowledge => Settlement::Acknowledge,
             Self::Extend { lease } => Settlement::Extend { lease_ms: lease_ms(lease)? },
-            Self::Release { delay, error } => {
-                let delay_ms = within("delay", delay, Duration::ZERO..=DELAY_MAX)?.as_micros().div_ceil(1_000) as u64;
-                Settlement::Release { delay_ms, error: cut(error) }
-            }
+            Self::Release { delay, error } => Settlement::Release { delay_ms: delay_ms(delay)?, error: cut(error) },
+            Self::Postpone { delay } => Settlement::Postpone { delay_ms: delay_ms(delay)? },
             Self::Reject { error } => Settlement::Reject { error: cut(error) },
         })
     }
@@ -104,6 +108,9 @@ impl Queue {
             within("number of receipts", receipts.len(), 1..=JOBS_MAX)?;
             let settlement = outcome.checked()?;
             self.check().await?;
+            if matches!(settlement, Settlement::Postpone { .. }) {
+                self.require(ClusterVersion::V4, "postponing a job").await?;
+            }
             self.settle_as(receipts, &settlement).await
         })
     }
@@ -148,4 +155,8 @@ impl Queue {
         };
         Ok(stale)
     }
+}
+
+fn delay_ms(delay: Duration) -> Result<u64, QueueError> {
+    Ok(within("delay", delay, Duration::ZERO..=DELAY_MAX)?.as_micros().div_ceil(1_000) as u64)
 }
