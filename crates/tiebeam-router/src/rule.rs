@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use tiebeam_api::is_kind_within;
 use tiebeam_api::route::{RouteSource, RouteSpec, RouteTarget};
-use tiebeam_states::jsonata::{self, Environment, Expression};
+use tiebeam_states::jsonata::{self, Environment, Expression, Relaxed};
 use tiebeam_states::random::Random;
 use tiebeam_states::value::{Fields, Value};
 use tiebeam_topics::batch::Record;
@@ -21,6 +21,8 @@ pub(crate) struct Rule {
     filter: Option<Expression>,
     /// Whether the filter reads the value, so that it can't judge a deletion on its way to a topic.
     passes_deletions: bool,
+    /// What the filter demands of the key, which is all that a deletion shares with the values that it deletes.
+    key_filter: Option<Relaxed>,
     transform: Option<Expression>,
     /// Converts the result of the filter as JSONata converts a condition.
     to_boolean: Expression,
@@ -69,7 +71,9 @@ impl Rule {
         let filter = spec.filter.as_deref().map(|text| parse("filter", text)).transpose()?;
         let transform = spec.transform.as_deref().map(|text| parse("transform", text)).transpose()?;
         let passes_deletions = spec.to.topic().is_some() && filter.as_ref().is_some_and(Expression::may_read_input);
-        Ok(Self { spec, id, filter, passes_deletions, transform, to_boolean: parse("filter", "$boolean($result)")? })
+        let key_filter = filter.as_ref().and_then(|filter| filter.relax("record", "key"));
+        let to_boolean = parse("filter", "$boolean($result)")?;
+        Ok(Self { spec, id, filter, passes_deletions, key_filter, transform, to_boolean })
     }
 
     /// Returns whether the route needs values as JSON.
@@ -92,7 +96,7 @@ impl Rule {
         // The filter may have let an earlier value of the deleted key through.
         let is_deletion = input.record.value.is_none() && input.record.key.is_some();
         if is_deletion && self.passes_deletions || self.filter.is_none() && self.transform.is_none() {
-            let is_selected = self.has_kind(&input.record);
+            let is_selected = self.has_kind(&input.record) && self.may_select_key(&input, now_ms);
             return Ok(is_selected.then_some(Message { idempotency_key, partition, record: input.record }));
         }
         if !self.has_kind(&input.record) {
@@ -150,6 +154,13 @@ impl Rule {
         let RouteSource::Events(kinds) = &self.spec.from else { return true };
         let event = serde_json::from_slice::<Event>(record.value.as_deref().unwrap_or_default());
         event.is_ok_and(|event| kinds.iter().any(|prefix| is_kind_within(&event.kind, prefix)))
+    }
+
+    /// Returns false if the filter lets no record with this key through.
+    fn may_select_key(&self, input: &Input, now_ms: i64) -> bool {
+        let Some(key_filter) = &self.key_filter else { return true };
+        let variables = Fields::from_iter([("record".into(), describe(input, ""))]);
+        key_filter.may_hold(&variables, Environment { now_ms, random: &mut Random::new([0, self.id]) })
     }
 
     /// Returns `ROUTE.PARTITION.OFFSET.CHECKSUM`. A receiver drops a record whose key it knows, so the checksum covers
@@ -297,6 +308,27 @@ mod tests {
         }
         for filter in ["$record.key = 'ada'", "$ > 1", "$count(items) > 1", "$record[key = $$.owner]", "'a'.b"] {
             assert!(is_sent(filter), "{filter}");
+        }
+    }
+
+    #[test]
+    fn deletion_is_left_out_only_if_its_key_alone_rules_it_out() {
+        for (filter, is_sent) in [
+            ("$record.key = 'bob' and total > 1", false),
+            ("total > 1 and ($contains($record.key, /^b/) or $record.key in ['eve'] and paid)", false),
+            ("$not(paid or $split($record.key, 'd')[0] = 'a')", false),
+            ("$record.key = 'bob' ? total > 1 : false", false),
+            ("$record.key = 'ada' and total > 1", true),
+            ("$record.key = 'bob' or total > 1", true),
+            ("$not(paid and $record.key = 'ada')", true),
+            ("$record.key = owner", true),
+            ("$record.headers.shop = 'rome' and paid", true),
+            ("$contains($record.key) and $ != ''", true),
+            ("paid and $number($record.key) > 1", true),
+            ("[$record := owner] and $record.key = 'bob'", true),
+        ] {
+            let message = Rule::new(spec(Some(filter), None), 7).unwrap().apply(input(None), 0).unwrap();
+            assert_eq!(message.is_some(), is_sent, "{filter}");
         }
     }
 

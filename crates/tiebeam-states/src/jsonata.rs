@@ -23,6 +23,7 @@ mod node;
 mod operators;
 mod pattern;
 mod ranges;
+mod relax;
 mod resolve;
 mod signature;
 mod steps;
@@ -36,6 +37,8 @@ pub use self::error::Error;
 pub use self::evaluator::Environment;
 use self::evaluator::{Dialect, Evaluator};
 pub use self::limits::Limits;
+#[doc(hidden)]
+pub use self::relax::Relaxed;
 use self::resolve::Resolved;
 use crate::limits::JSONATA_NESTING_MAX;
 use crate::value::{FIELD_BYTES, Fields, Value};
