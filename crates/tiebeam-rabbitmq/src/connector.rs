@@ -8,7 +8,8 @@ use tiebeam_topics::batch::Record;
 
 use crate::broker::Broker;
 use crate::destination::Destination;
-use crate::import::{Import, PART};
+use crate::import::Import;
+use crate::letters;
 use crate::settings::Settings;
 
 /// Copies queues to topics, and topics to exchanges.
@@ -77,9 +78,7 @@ impl Bridge for RabbitBridge {
     }
 
     fn prepare_redrive(&self, _: u32, record: &mut Record) -> Result<Option<u32>, BridgeError> {
-        match record.header(PART) {
-            Some(_) => Err(BridgeError("it is only a part of a message that is too large for one record".to_owned())),
-            None => Ok(None),
-        }
+        letters::check_whole(record)?;
+        Ok(None)
     }
 }

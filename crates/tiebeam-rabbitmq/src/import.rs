@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 
 use crate::broker::Broker;
 use crate::connection::Connection;
+use crate::letters;
 use crate::loops::{self, ExchangePlaces, Exporters};
 use crate::message::{BRIDGE, EXCHANGE, MESSAGE_ID, ROUTING_KEY};
 use crate::window::{self, Window};
@@ -32,12 +33,6 @@ const LINGER: Duration = Duration::from_millis(50);
 
 /// The most messages of one acknowledgement.
 const ACK_MESSAGES_MAX: usize = 256;
-
-/// A larger body is split into several dead letters, since a record has less room than a message.
-const LETTER_BYTES_MAX: usize = 15 * 1024 * 1024;
-
-/// Numbers the dead letters of such a body, such as `1/2`.
-pub(crate) const PART: &str = "amqp-part";
 
 /// The settings of an inbound bridge.
 pub(crate) struct Import {
@@ -187,12 +182,7 @@ impl Run<'_> {
             Err(error) if error.is_retryable() => return Err(BridgeError::new("record can't be checked", &error)),
             Err(refusal) => error_chain(&refusal),
         };
-        let body = record.value.clone().unwrap_or_default();
-        let parts = body.len().div_ceil(LETTER_BYTES_MAX).max(1);
-        for part in 0..parts {
-            let value = body.slice(part * LETTER_BYTES_MAX..body.len().min((part + 1) * LETTER_BYTES_MAX));
-            let letter = Record { value: Some(value), ..record.clone() };
-            let letter = if parts > 1 { letter.with_header(PART, format!("{}/{parts}", part + 1)) } else { letter };
+        for letter in letters::split(record) {
             self.context.dead_letter(&self.import.topic, partition.unwrap_or(0), letter, &reason).await;
         }
         Ok(None)

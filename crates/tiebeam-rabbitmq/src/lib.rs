@@ -24,6 +24,7 @@ mod connector;
 mod destination;
 mod field;
 mod import;
+mod letters;
 mod loops;
 mod message;
 mod publisher;
