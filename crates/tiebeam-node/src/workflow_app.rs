@@ -15,13 +15,14 @@ use tiebeam_workflow::{Registry, Wf, WorkflowError};
 use crate::app::{AppError, Application};
 use crate::handle::Handle;
 
-type Code = dyn Fn(Handle, Wf, Bytes) -> BoxFuture<'static, Result<Bytes, WorkflowError>> + Send + Sync;
+/// Registers a function without erasing its type, by which the registry tells it from others.
+type Register = dyn Fn(Handle, &mut Registry) + Send + Sync;
 
 /// An application that consists of one workflow, written as a function.
 #[derive(Clone)]
 pub struct WorkflowApp {
     name: &'static str,
-    code: Arc<Code>,
+    register: Arc<Register>,
 }
 
 impl WorkflowApp {
@@ -32,7 +33,12 @@ impl WorkflowApp {
         C: Fn(Handle, Wf, Bytes) -> F + Send + Sync + 'static,
         F: Future<Output = Result<Bytes, WorkflowError>> + Send + 'static,
     {
-        Self { name, code: Arc::new(move |node, wf, input| code(node, wf, input).boxed()) }
+        let code = Arc::new(code);
+        let register = move |node: Handle, registry: &mut Registry| {
+            let code = Arc::clone(&code);
+            registry.register(name, move |wf, input| code(node.clone(), wf, input));
+        };
+        Self { name, register: Arc::new(register) }
     }
 }
 
@@ -48,8 +54,7 @@ impl Application for WorkflowApp {
     }
 
     fn workflows(&self, handle: &Handle, registry: &mut Registry) {
-        let (node, code) = (handle.clone(), Arc::clone(&self.code));
-        registry.register(self.name, move |wf, input| code(node.clone(), wf, input));
+        (self.register)(handle.clone(), registry);
     }
 
     fn start(&self, _: Handle, _: toml::Table) -> BoxFuture<'static, Result<(), AppError>> {

@@ -1,3 +1,4 @@
+use std::any::TypeId;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use crate::published::PublishedVersions;
 use crate::retention::RetentionSource;
 use crate::retry::WorkflowError;
 use crate::task::TaskRunner;
-use crate::typed::WorkflowCode;
+use crate::typed::{CodeId, WorkflowCode};
 use crate::wf::{RunFuture, Wf};
 
 type Definition = Arc<dyn Fn(Wf, Bytes) -> RunFuture + Send + Sync>;
@@ -20,8 +21,8 @@ type Definition = Arc<dyn Fn(Wf, Bytes) -> RunFuture + Send + Sync>;
 /// The workflows that this node can run, by name.
 #[derive(Clone, Default)]
 pub struct Registry {
-    definitions: BTreeMap<String, Definition>,
-    /// The first name that was registered twice.
+    definitions: BTreeMap<String, (CodeId, Definition)>,
+    /// The first name that was registered for two different functions.
     duplicate: Option<String>,
     task_runner: Option<Arc<dyn TaskRunner>>,
     bound_runner: Option<Arc<dyn BoundRunner>>,
@@ -48,8 +49,8 @@ impl Registry {
         Self::default()
     }
 
-    /// Registers `code` as `name`. A node refuses to start if a name is registered twice; a
-    /// [`TestKit`](crate::TestKit) runs the later code, which may be a mock.
+    /// Registers `code` as `name`, in place of an earlier one. A node refuses to start if that was another function; a
+    /// [`TestKit`](crate::TestKit) runs the later one, which may be a mock.
     ///
     /// The code may depend only on its input and on the results of its steps: it runs again from its beginning whenever
     /// another node takes over, and must then ask for the same steps. Clocks, random numbers and all effects belong in
@@ -59,23 +60,24 @@ impl Registry {
         C: Fn(Wf, Bytes) -> F + Send + Sync + 'static,
         F: Future<Output = Result<Bytes, WorkflowError>> + Send + 'static,
     {
-        self.insert(name.into(), Arc::new(move |wf, input| Box::pin(code(wf, input))));
+        let id = CodeId::Untyped(TypeId::of::<C>());
+        self.insert(name.into(), id, Arc::new(move |wf, input| Box::pin(code(wf, input))));
     }
 
     /// Registers a function with the attribute `#[workflow]`, as [`Registry::register`] does: `add(PAYMENT)`, or
     /// `add(ORDER.with_context(shop))`.
     pub fn add(&mut self, workflow: impl Into<WorkflowCode>) {
         let workflow = workflow.into();
-        self.insert(workflow.name().to_owned(), workflow.code);
+        self.insert(workflow.name().to_owned(), workflow.id, workflow.code);
     }
 
-    fn insert(&mut self, name: String, code: Definition) {
-        if self.definitions.insert(name.clone(), code).is_some() {
+    fn insert(&mut self, name: String, id: CodeId, code: Definition) {
+        if self.definitions.insert(name.clone(), (id, code)).is_some_and(|(earlier, _)| earlier != id) {
             self.duplicate.get_or_insert(name);
         }
     }
 
-    /// Returns a name that was registered twice, if there is one.
+    /// Returns a name that was registered for two different functions, if there is one.
     #[must_use]
     #[doc(hidden)]
     pub fn duplicate(&self) -> Option<&str> {
@@ -179,6 +181,29 @@ impl Registry {
     }
 
     pub(crate) fn find(&self, name: &str) -> Option<&Definition> {
-        self.definitions.get(name)
+        self.definitions.get(name).map(|(_, code)| code)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+
+    use super::*;
+    use crate::typed::{WorkflowFn, box_workflow};
+
+    const ONE: WorkflowFn<(), u8> = WorkflowFn::new("a", |_, (), ()| box_workflow(ready(Ok::<u8, WorkflowError>(1))));
+    const TWO: WorkflowFn<(), u8> = WorkflowFn::new("a", |_, (), ()| box_workflow(ready(Ok::<u8, WorkflowError>(2))));
+
+    #[test]
+    fn only_different_functions_of_one_name_are_duplicates() {
+        let mut registry = Registry::new().with(ONE).with(ONE);
+        for _ in 0..2 {
+            registry.register("b", |_, input| ready(Ok(input)));
+        }
+        assert_eq!(registry.duplicate(), None);
+        assert_eq!(registry.clone().with(TWO).duplicate(), Some("a"));
+        registry.register("b", |_, _| ready(Ok(Bytes::new())));
+        assert_eq!(registry.duplicate(), Some("b"));
     }
 }

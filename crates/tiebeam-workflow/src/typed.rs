@@ -6,6 +6,7 @@ pub(crate) mod json;
 pub(crate) mod names;
 mod start;
 
+pub(crate) use self::code::CodeId;
 pub use self::code::{WorkflowCode, WorkflowFn, box_workflow};
 pub use self::handle::{ResultError, WorkflowHandle};
 pub use self::names::{Query, Signal, Workflow};

@@ -1,8 +1,10 @@
 //! Typed workflow functions, and their conversion into code that a registry can hold.
 
+use std::any::TypeId;
 use std::error::Error;
 use std::fmt;
 use std::ops::Deref;
+use std::panic::Location;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -21,6 +23,7 @@ type Outcome<O> = BoxFuture<'static, Result<O, Box<dyn Error + Send + Sync>>>;
 pub struct WorkflowFn<I, O, C = ()> {
     workflow: Workflow<I, O>,
     function: fn(Wf, I, C) -> Outcome<O>,
+    declared_at: &'static Location<'static>,
 }
 
 /// A workflow function with its context, ready to be registered.
@@ -28,6 +31,16 @@ pub struct WorkflowFn<I, O, C = ()> {
 pub struct WorkflowCode {
     name: &'static str,
     pub(crate) code: Arc<dyn Fn(Wf, Bytes) -> RunFuture + Send + Sync>,
+    pub(crate) id: CodeId,
+}
+
+/// Tells the functions of workflows apart. Their addresses can't, since the compiler may copy a function.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CodeId {
+    /// The place of `#[workflow]`, and the types of the function.
+    Declared(&'static Location<'static>, TypeId),
+    /// The type of a function or closure.
+    Untyped(TypeId),
 }
 
 /// Erases the type of a call of a workflow function, for the code that `#[workflow]` generates.
@@ -42,8 +55,9 @@ where
 
 impl<I, O, C> WorkflowFn<I, O, C> {
     #[doc(hidden)]
+    #[track_caller]
     pub const fn new(name: &'static str, function: fn(Wf, I, C) -> Outcome<O>) -> Self {
-        Self { workflow: Workflow::registered(name), function }
+        Self { workflow: Workflow::registered(name), function, declared_at: Location::caller() }
     }
 }
 
@@ -68,7 +82,7 @@ where
                 Ok(wf.or_halt(encoded.map_err(|why| format!("result can't be written as JSON: {why}"))).await)
             })
         };
-        WorkflowCode { name, code: Arc::new(code) }
+        WorkflowCode { name, code: Arc::new(code), id: CodeId::Declared(self.declared_at, TypeId::of::<Self>()) }
     }
 }
 
