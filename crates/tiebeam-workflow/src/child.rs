@@ -48,6 +48,10 @@ impl ChildWorkflow {
         Self { origin: Origin::Deployed { version }, attributes, ..self }
     }
 
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
     pub(crate) const fn input(&self) -> &Bytes {
         &self.input
     }

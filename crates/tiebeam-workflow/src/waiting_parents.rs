@@ -11,8 +11,7 @@ use crate::limits::WAITING_PARENTS_MAX;
 use crate::permits::InstancePermit;
 
 /// Counts instances that only wait for workflows that they started. They don't count towards the limit of running
-/// instances, nor towards the `concurrency` of their definition. Otherwise the workflows that they wait for might never
-/// start.
+/// instances. Otherwise the workflows that they wait for might never start.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WaitingParents {
     count: Arc<AtomicUsize>,
@@ -42,9 +41,6 @@ impl WaitingParents {
     }
 
     pub(crate) fn begin(&self) -> WaitingParentGuard {
-        if let Some(permit) = self.permit.upgrade() {
-            permit.release();
-        }
         self.count.fetch_add(1, Ordering::Relaxed);
         self.changed.notify_one();
         WaitingParentGuard(self.clone())
@@ -53,6 +49,17 @@ impl WaitingParents {
     /// Returns how many further instances may run in place of the waiting ones.
     pub(crate) fn extra_instances(&self) -> usize {
         self.count.load(Ordering::Relaxed).min(WAITING_PARENTS_MAX)
+    }
+}
+
+impl WaitingParentGuard {
+    /// Also frees the instance's place in the `concurrency` of its definition, which a child of that definition needs.
+    /// Other parents keep their places, so that the limit bounds the work of their children too.
+    pub(crate) fn release_permit(&self) {
+        if let Some(permit) = self.0.permit.upgrade() {
+            permit.release();
+        }
+        self.0.changed.notify_one();
     }
 }
 

@@ -58,6 +58,7 @@ type TaskOutcome = (TaskId, Result<crate::binding::Dispatched, TaskError>);
 
 struct Runner {
     id: String,
+    definition: String,
     term: u64,
     node: u64,
     registry: Arc<Registry>,
@@ -181,6 +182,7 @@ impl Runner {
         };
         let mut runner = Self {
             id,
+            definition: load.start.definition.clone(),
             term,
             node,
             pacer: Pacer::new(registry.slow_threads().clone(), execution.definition()),

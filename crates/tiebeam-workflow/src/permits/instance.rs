@@ -1,4 +1,4 @@
-//! The permit of a running instance, which it gives up while it only waits for its children.
+//! The permit of a running instance, which it gives up while it only waits for children of its own definition.
 
 use std::sync::Mutex;
 use std::task::{Context, Poll};

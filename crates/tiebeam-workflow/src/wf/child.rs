@@ -54,7 +54,7 @@ impl Wf {
             let failed = |why: String| StepError::Permanent(why);
             let none = || failed("this node has nothing that starts workflows".to_owned());
             let workflows = run.workflows().ok_or_else(none)?;
-            let _waits = run.begin_waiting_for_child();
+            let _waits = run.begin_waiting_for_child(child.name());
             let started = child.start(workflows, &call.key, run.instance_started_ms).await;
             let started = started.map_err(|error| failed(error.to_string()))?;
             // An instance with this id may have existed before, and have been removed earlier than its child. The two

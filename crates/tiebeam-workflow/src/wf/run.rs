@@ -42,6 +42,8 @@ pub(crate) struct Record {
 /// One run of one instance, shared between its code and its driver.
 pub(crate) struct Run {
     id: String,
+    /// The name of the workflow; empty in a run that only replays.
+    definition: String,
     term: u64,
     /// When the instance was started, in milliseconds since 1970; 0 if unknown.
     pub(super) instance_started_ms: i64,
@@ -114,6 +116,7 @@ impl Run {
         let (instance_started_ms, clock) = (load.start.at_ms, InstanceClock::new(clock, load.woken_ms));
         Self {
             id,
+            definition: load.start.definition.clone(),
             term,
             instance_started_ms,
             retried_ms,
@@ -132,6 +135,7 @@ impl Run {
         state.unclaimed = state.steps.len();
         Self {
             id,
+            definition: String::new(),
             term: 0,
             instance_started_ms: 0,
             retried_ms: 0,
@@ -155,9 +159,10 @@ impl Run {
     }
 
     /// Marks the code as waiting for a child workflow until the returned value is dropped.
-    pub(super) fn begin_waiting_for_child(&self) -> WaitingForChild<'_> {
+    pub(super) fn begin_waiting_for_child(&self, definition: &str) -> WaitingForChild<'_> {
         let mut state = self.state();
         state.awaited_children += 1;
+        state.is_recursive |= definition == self.definition;
         self.update_waiting(&mut state);
         WaitingForChild(self)
     }
@@ -165,10 +170,22 @@ impl Run {
     /// Counts the instance as a waiting parent while all its attempts in progress are those of children.
     pub(super) fn update_waiting(&self, state: &mut State) {
         if state.awaited_children > 0 && state.attempts_in_progress <= state.awaited_children {
-            state.waiting_guard.get_or_insert_with(|| lock(&self.waiting).begin());
+            let guard = state.waiting_guard.get_or_insert_with(|| lock(&self.waiting).begin());
+            if state.is_recursive {
+                guard.release_permit();
+            }
         } else {
             state.waiting_guard = None;
         }
+    }
+
+    /// Returns whether this run has started its own workflow as a child.
+    pub(crate) fn is_recursive(&self) -> bool {
+        self.state().is_recursive
+    }
+
+    pub(crate) fn cluster_version(&self) -> ClusterVersion {
+        (self.version)()
     }
 
     pub(crate) fn id(&self) -> &str {

@@ -72,6 +72,8 @@ pub(super) struct State {
     /// instance run in place of this one.
     pub(super) awaited_children: usize,
     pub(super) waiting_guard: Option<waiting_parents::WaitingParentGuard>,
+    /// Whether this run has started its own workflow as a child.
+    pub(super) is_recursive: bool,
 }
 
 /// A step that was started, in this run or before.

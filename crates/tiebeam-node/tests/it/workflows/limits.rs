@@ -160,3 +160,17 @@ async fn workflows_that_start_themselves_end_within_a_limit_of_1() {
     assert_eq!(cluster.finished().await.completed, 36);
     assert_eq!(overlaps.map(|overlap| *overlap.peak.lock().unwrap()), [1, 1, 1]);
 }
+
+#[tokio::test]
+async fn limit_of_a_parent_bounds_its_children_of_another_workflow() {
+    let overlap = Arc::<Overlap>::default();
+    let parent = WorkflowApp::new("parent", |_, wf: Wf, _| async move {
+        wf.child("inner", ChildWorkflow::registered("child", "leaf")).await
+    });
+    let mut cluster = Cluster::start(1, 1).await;
+    cluster.start_node("edge-1", vec![parent, recursive("child", &overlap)]).await;
+    cluster.set("workflows/limits/parent", json!({ "concurrency": 1 })).await;
+    cluster.start_instances("parent", 6).await;
+    assert_eq!(cluster.finished().await.completed, 12);
+    assert_eq!(*overlap.peak.lock().unwrap(), 1);
+}

@@ -44,6 +44,14 @@ impl Runner {
         let awaits_child = |task: &TaskRequest| matches!(Child::of(task), Some(Ok(child)) if child.is_awaited());
         let only_waits = self.calls().next().is_some() && self.calls().all(|(_, task)| awaits_child(task));
         self.waiting_guard = only_waits.then(|| self.waiting_guard.take().unwrap_or_else(|| self.waiting.begin()));
+        if let Some(guard) = &self.waiting_guard
+            && self
+                .calls()
+                .filter_map(|(_, task)| Child::of(task)?.ok())
+                .any(|child| child.definition() == self.definition)
+        {
+            guard.release_permit();
+        }
         let tasks = self.execution.tasks();
         self.running.retain(|task, _| tasks.contains_key(task));
         self.waiting.regain_permit().await;

@@ -81,6 +81,11 @@ impl Child {
         self.end != Completion::Start
     }
 
+    /// Returns the name of the definition that the child runs.
+    pub(super) fn definition(&self) -> &str {
+        self.workflow.name()
+    }
+
     /// Finds the version that the task names. Without `published`, a number is that of a deployment.
     async fn select(&self, published: Option<Arc<dyn PublishedVersions>>) -> Result<Selection, String> {
         let Some((machine, qualifier)) = &self.qualified else { return Ok(Selection::default()) };

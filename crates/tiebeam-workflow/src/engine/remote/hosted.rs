@@ -1,11 +1,12 @@
 //! One instance that runs on a host.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tiebeam_actor::{Actor, Addr, Ctx, ExitReason, Handler, Info, MessageTable};
 use tiebeam_cluster::Cluster;
+use tiebeam_wire::ClusterVersion;
+use tiebeam_world::lock;
 use tokio::sync::{Notify, watch};
 
 use super::message::{InboxChanged, Progress, RunInstance, WriteRecord};
@@ -20,6 +21,9 @@ use crate::wf::{Code, Exit, Record, Run, Write};
 
 /// How long a record may take. The leader proposes it until its term is over, and its loss ends this actor.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// How often a run that has started its own workflow looks whether the cluster version lets it report that.
+const VERSION_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct HostedInstanceArgs {
     pub(super) instance: RunInstance,
@@ -70,8 +74,8 @@ impl Actor for HostedInstance {
                 run.finish_attempts().await;
                 Exit::MustReload("its node stops".to_owned())
             };
-            let waits =
-                Arc::new(WaitReporter { relay: relay.clone(), parents, has_reported_wait: AtomicBool::new(false) });
+            let reported = Mutex::new(Progress::Continues);
+            let waits = Arc::new(WaitReporter { relay: relay.clone(), parents, run: Arc::clone(&run), reported });
             let exit = tokio::select! {
                 biased;
                 exit = handed_back => exit,
@@ -127,21 +131,33 @@ fn write_through(relay: Addr<Relay>, waits: Arc<WaitReporter>) -> Write {
 struct WaitReporter {
     relay: Addr<Relay>,
     parents: WaitingParents,
-    has_reported_wait: AtomicBool,
+    run: Arc<Run>,
+    reported: Mutex<Progress>,
 }
 
 impl WaitReporter {
     async fn report(&self) {
-        let waits = self.parents.extra_instances() > 0;
-        if self.has_reported_wait.swap(waits, Ordering::Relaxed) != waits {
-            self.relay.cast(if waits { Progress::WaitsForChildren } else { Progress::Continues }).await;
+        let progress = if self.parents.extra_instances() == 0 {
+            Progress::Continues
+        } else if self.run.is_recursive() && self.run.cluster_version() >= ClusterVersion::V4 {
+            Progress::WaitsForOwnWorkflow
+        } else {
+            Progress::WaitsForChildren
+        };
+        let before = std::mem::replace(&mut *lock(&self.reported), progress.clone());
+        if before != progress {
+            self.relay.cast(progress).await;
         }
     }
 
     /// Never returns.
     async fn report_changes(&self, changed: &Notify) -> Exit {
         loop {
-            changed.notified().await;
+            if self.run.is_recursive() && self.run.cluster_version() < ClusterVersion::V4 {
+                let _ = tiebeam_world::timeout(VERSION_INTERVAL, changed.notified()).await;
+            } else {
+                changed.notified().await;
+            }
             self.report().await;
         }
     }

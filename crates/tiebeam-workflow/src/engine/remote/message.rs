@@ -37,7 +37,7 @@ pub(super) struct WriteRecord {
 }
 
 /// Tells a relay what its instance does.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Progress {
     /// The code waits for workflows that it has started.
     WaitsForChildren,
@@ -47,6 +47,8 @@ pub(super) enum Progress {
     Ended,
     /// The run has stopped for this reason.
     MustReload(String),
+    /// As `WaitsForChildren`, and the code has started its own workflow. Needs cluster version 4.
+    WaitsForOwnWorkflow,
 }
 
 #[cfg(test)]
@@ -69,5 +71,6 @@ mod tests {
         assert_eq!(codec::encode(1, &write), [1, 7, 0, 1, 8, 1, 2, 9]);
         let all = [Progress::WaitsForChildren, Progress::Continues, Progress::Ended, Progress::MustReload("r".into())];
         assert_eq!(codec::encode(1, &all), [1, 0, 1, 2, 3, 1, b'r']);
+        assert_eq!(codec::encode(1, &Progress::WaitsForOwnWorkflow), [1, 4]);
     }
 }

@@ -120,6 +120,9 @@ impl Handler<Progress> for Relay {
             Progress::WaitsForChildren => {
                 self.waiting_guard.get_or_insert_with(|| self.parents.begin());
             }
+            Progress::WaitsForOwnWorkflow => {
+                self.waiting_guard.get_or_insert_with(|| self.parents.begin()).release_permit();
+            }
             Progress::Continues => self.waiting_guard = None,
             Progress::Ended => ctx.stop(ExitReason::Normal),
             Progress::MustReload(why) => {
