@@ -18,6 +18,7 @@
 
 mod backlog;
 mod code;
+mod dropped_signals;
 mod execution;
 mod instance;
 mod parked;

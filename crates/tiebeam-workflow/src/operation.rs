@@ -47,6 +47,10 @@ pub(crate) enum Operation {
         payload: Bytes,
         key: String,
     },
+    /// Returns the signals that the code of an instance has dropped to its inbox.
+    OfferSignals {
+        id: String,
+    },
 }
 
 impl Operation {
@@ -70,7 +74,7 @@ impl Operation {
 
     /// Returns whether the replicas of cluster version 3 don't know the operation.
     pub(crate) const fn needs_version_4(&self) -> bool {
-        matches!(self, Self::Signal { .. })
+        matches!(self, Self::Signal { .. } | Self::OfferSignals { .. })
     }
 
     /// Returns the id of the instance that this starts, if it starts one.
@@ -78,7 +82,7 @@ impl Operation {
         match self {
             Self::Command(command) => command.started_id(),
             Self::Start { start, .. } | Self::Fork { fork: Fork { start, .. }, .. } => Some(&start.id),
-            Self::SetAttributes { .. } | Self::Redrive { .. } | Self::Signal { .. } => None,
+            Self::SetAttributes { .. } | Self::Redrive { .. } | Self::Signal { .. } | Self::OfferSignals { .. } => None,
         }
     }
 
@@ -95,6 +99,7 @@ impl Operation {
             }
             Self::Redrive { id, token, .. } => id.len() + token.len(),
             Self::Signal { id, name, payload, key, .. } => id.len() + name.len() + payload.len() + key.len(),
+            Self::OfferSignals { id } => id.len(),
         }
     }
 }

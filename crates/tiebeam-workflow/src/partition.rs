@@ -186,6 +186,7 @@ impl Partition {
             Operation::Fork { fork, attributes } => self.fork(fork, attributes),
             Operation::SetAttributes { id, attributes } => self.set_attributes(&id, attributes),
             Operation::Redrive { id, token, at_ms } => self.redrive(&id, token, at_ms),
+            Operation::OfferSignals { id } => self.offer_signals(&id),
             Operation::Signal { id, message_id, name, payload, key } => {
                 self.signal_once(&id, message_id, name, payload, &key)
             }
@@ -258,7 +259,7 @@ impl Partition {
             return reply;
         }
         let Append { id, term, node, at_ms, events, received, sleep, .. } = append;
-        self.count_dropped_signals(&id, &events);
+        self.keep_dropped_signals(&id, &events, &received);
         self.keep_last_signal(&id, &events, &received);
         let (has_slept, is_stored) = (self.instances.wake(&id), self.instances.is_stored());
         let Some(instance) = self.instances.get_mut(&id) else { return Reply::Unknown };

@@ -34,11 +34,20 @@ pub struct UnreadSignal {
 pub struct UnreadCounts {
     /// Signals whose instance has finished without reading them, and wasn't retried.
     pub finished: u64,
-    /// Signals whose payload the code of no node could read.
+    /// Signals whose payload the code of no node could read, while they wait for other code or if there was no room
+    /// to keep them.
     pub dropped: u64,
 }
 
 /// Returns whether code drops a signal with this event.
 pub(crate) fn is_dropped_by(event: &Event) -> bool {
     matches!(event, Event::StepFailed { error, .. } if error.starts_with(DROPPED_PREFIX))
+}
+
+/// Returns the name of the signal that code reads or drops with this event.
+pub(crate) fn name_taken_by(event: &Event) -> Option<&str> {
+    match event {
+        Event::StepCompleted { step, .. } | Event::StepFailed { step, .. } => step.name.strip_prefix(SIGNAL_PREFIX),
+        _ => None,
+    }
 }

@@ -16,6 +16,7 @@ use self::launch::HostsChanged;
 use self::sweep::{Sweep, cancel_request};
 use super::Shared;
 use super::backlog::Backlog;
+use super::dropped_signals::offer_to_new_hosts;
 use super::parked::{PARTITION_BYTES_MAX, ParkedRuns};
 use super::recorder::Mismatch;
 use super::stuck::resume_overdue;
@@ -140,6 +141,10 @@ impl<R: Replica> Actor for InstanceSupervisor<R> {
         let (running, reloading) = (BTreeMap::new(), BTreeMap::new());
         let recheck = Arc::new(Notify::new());
         let dispatcher = shared.registry.dispatcher();
+        if let Some(hosts) = dispatcher.hosts() {
+            let changes = hosts.events().map_err(ExitReason::other)?;
+            ctx.spawn_task(offer_to_new_hosts(shared.replica.clone(), proposer.clone(), changes));
+        }
         let view = shared.replica.read(|partition| partition.engine.attach(dispatcher.permits().clone()));
         let mut supervisor = Self {
             backlog: Backlog::new(shared.config.running_max, Arc::clone(&recheck)),

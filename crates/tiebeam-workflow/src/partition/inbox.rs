@@ -112,6 +112,24 @@ impl Inbox {
         self.messages.insert(at, received);
     }
 
+    /// Adds a message of another inbox, if there is room.
+    pub(super) fn add_copy(&mut self, received: &Received) {
+        if self.check_room(&received.message, |_| true).is_ok() {
+            self.messages.push(received.clone());
+        }
+    }
+
+    /// Puts the messages of `older` before all others. They get new numbers, since a run skips those that it has handled.
+    pub(super) fn prepend(&mut self, older: Self) {
+        let mut messages = older.messages;
+        for received in &mut messages {
+            self.last_number += 1;
+            received.number = self.last_number;
+        }
+        messages.append(&mut self.messages);
+        self.messages = messages;
+    }
+
     fn has(&self, matches: impl Fn(&Message) -> bool) -> bool {
         self.messages.iter().any(|received| matches(&received.message))
     }

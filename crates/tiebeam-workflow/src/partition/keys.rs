@@ -10,6 +10,7 @@
 //! | 6, keys of signals | text of the id, text of the signal's name, idempotency key | CRC-32C of the payload |
 //! | | text of the id, if the instance has any keys | |
 //! | 7, signals that led to a failure | id of a failed instance | `Received` |
+//! | 8, signals that code has dropped | id of an unfinished instance | `Inbox` |
 //! | 128, by state | state, rank | |
 //! | 129, by definition | text of its name, state, rank | |
 //! | 130, by attribute | text of its name, text of its value, rank | |
@@ -29,6 +30,7 @@ const VERSIONS: u8 = 4;
 pub(super) const UNREAD: u8 = 5;
 const SIGNAL_KEYS: u8 = 6;
 pub(super) const LAST_SIGNAL: u8 = 7;
+pub(super) const DROPPED: u8 = 8;
 const BY_STATE: u8 = 128;
 const BY_DEFINITION: u8 = 129;
 const BY_ATTRIBUTE: u8 = 130;

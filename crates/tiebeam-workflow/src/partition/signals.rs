@@ -1,18 +1,18 @@
-//! Keeps the idempotency keys of signals, and the signals that a finished instance hasn't read. Both stay until the
-//! instance is removed, and need cluster version 4.
+//! Keeps the idempotency keys of signals, the signals that code has dropped, and those that a finished instance hasn't
+//! read. All of that needs cluster version 4.
 
 use bytes::Bytes;
 use tiebeam_wire::checksum::crc32c;
 
 use super::checks::check_size;
-use super::inbox::Inbox;
+use super::inbox::{Inbox, Received};
 use super::instance::Instance;
 use super::keys::{self, Key};
 use super::{Partition, rows};
 use crate::command::{Message, Refusal, Reply, TaskReport};
 use crate::event::Event;
 use crate::execution::UPDATE_MAP_RUN;
-use crate::limits::SIGNAL_KEY_BYTES_MAX;
+use crate::limits::{JOURNAL_BYTES_MAX, SIGNAL_KEY_BYTES_MAX};
 use crate::signal::{self, DROPPED_ATTRIBUTE, UNREAD_ATTRIBUTE, UnreadCounts, UnreadSignal};
 
 impl Partition {
@@ -26,7 +26,9 @@ impl Partition {
     /// Returns the unread signals of an instance, finished or not; `None` if there is no such instance.
     pub(super) fn unread_signals(&self, id: &str) -> Option<Vec<UnreadSignal>> {
         if let Some(instance) = self.instances.get(id) {
-            return Some(instance.inbox.signals());
+            let mut signals = self.dropped_signals(id).unwrap_or_default().signals();
+            signals.extend(instance.inbox.signals());
+            return Some(signals);
         }
         self.instances.finished(id)?;
         Some(self.kept_inbox(id).unwrap_or_default().signals())
@@ -58,6 +60,7 @@ impl Partition {
         if !self.has_version_4 || tiebeam_world::mutation("forget-signals") {
             return;
         }
+        self.return_dropped_signals(id);
         let Some(instance) = self.instances.get_mut(id) else { return };
         let mut inbox = std::mem::take(&mut instance.inbox);
         inbox.retain(|message| matches!(message, Message::Signal { name, .. } if name != UPDATE_MAP_RUN));
@@ -105,16 +108,64 @@ impl Partition {
         }
     }
 
-    /// Counts the signals that the code of an instance drops with `events`.
-    pub(super) fn count_dropped_signals(&mut self, id: &str, events: &[Event]) {
-        let dropped = events.iter().filter(|event| signal::is_dropped_by(event)).count();
-        if self.has_version_4
-            && dropped > 0
-            && let Some(instance) = self.instances.get_mut(id)
-        {
-            instance.attributes.insert(DROPPED_ATTRIBUTE.to_owned(), true.to_string());
-            self.unread.dropped += dropped as u64;
+    /// Counts the signals that the code of an instance drops with this record, and copies them to a row. There they take
+    /// no room from signals that the code can read.
+    pub(super) fn keep_dropped_signals(&mut self, id: &str, events: &[Event], received: &[u64]) {
+        if !self.has_version_4 || !events.iter().any(signal::is_dropped_by) {
+            return;
         }
+        let mut dropped = self.dropped_signals(id).unwrap_or_default();
+        let Some(instance) = self.instances.get_mut(id) else { return };
+        instance.attributes.insert(DROPPED_ATTRIBUTE.to_owned(), true.to_string());
+        let messages = instance.inbox.messages();
+        // Both lists of a record have the order in which the code has taken the messages.
+        let mut taken: Vec<&Received> =
+            received.iter().filter_map(|number| messages.iter().find(|message| message.number == *number)).collect();
+        for event in events {
+            let Some(awaited) = signal::name_taken_by(event) else { continue };
+            let has_name = |message: &Message| matches!(message, Message::Signal { name, .. } if name == awaited);
+            let Some(index) = taken.iter().position(|candidate| has_name(&candidate.message)) else { continue };
+            let first = taken.remove(index);
+            if signal::is_dropped_by(event) {
+                dropped.add_copy(first);
+                self.unread.dropped += 1;
+            }
+        }
+        rows::put(&mut self.instances.store, Key::of(keys::DROPPED, id), &dropped);
+    }
+
+    /// Returns up to `limit` ids above `after` of unfinished instances whose code has dropped signals.
+    pub(crate) fn ids_with_dropped_signals(&self, after: &str, limit: usize) -> Vec<String> {
+        let Key(first) = Key::of(keys::DROPPED, after).next();
+        let found = self.instances.store.scan_from(&[keys::DROPPED], &first).take(limit);
+        found.map(|(key, _)| String::from_utf8_lossy(&key[1..]).into_owned()).collect()
+    }
+
+    /// Lets the code of an instance try its dropped signals again.
+    pub(super) fn offer_signals(&mut self, id: &str) -> Reply {
+        let Some((_, bytes)) = self.journal_size(id) else { return Reply::Unknown };
+        // Each attempt is an event, and signals that no code will ever read must not fill the journal.
+        if bytes <= JOURNAL_BYTES_MAX / 2 && self.return_dropped_signals(id) {
+            self.messages += 1;
+            if self.instances.wake(id) {
+                self.requeue(id);
+            }
+        }
+        Reply::Sent
+    }
+
+    /// Moves the dropped signals of an instance to its inbox, and returns whether it had any.
+    fn return_dropped_signals(&mut self, id: &str) -> bool {
+        let Some(dropped) = self.dropped_signals(id) else { return false };
+        let Some(instance) = self.instances.get_mut(id) else { return false };
+        self.unread.dropped = self.unread.dropped.saturating_sub(dropped.messages().len() as u64);
+        instance.inbox.prepend(dropped);
+        self.instances.store.delete(Key::of(keys::DROPPED, id).0);
+        true
+    }
+
+    fn dropped_signals(&self, id: &str) -> Option<Inbox> {
+        rows::get(&self.instances.store, &Key::of(keys::DROPPED, id))
     }
 
     /// Deletes the signals and the keys of an instance if it was removed, so that a new one with its id has none.

@@ -96,7 +96,8 @@ impl Wf {
     /// Waits for `signal` as [`Wf::signal`] does, and returns its payload.
     ///
     /// If a payload isn't the JSON of a `T`, the instance moves to a node whose code can read it. If there is none, the
-    /// signal is dropped and the wait goes on. The history shows that as a failed attempt.
+    /// wait goes on, and the history shows a failed attempt. The signal is kept, and offered again when a node with the
+    /// workflow joins.
     pub async fn receive<T: DeserializeOwned>(&self, signal: &Signal<T>) -> T {
         self.read_signal(signal.name(), |payload| json::decode(payload)).await
     }

@@ -40,9 +40,23 @@ async fn old_edge_gives_up_no_input_or_signal_that_a_new_one_can_read() {
     }
     let counts = cluster.finished().await;
     assert_eq!((counts.completed, counts.failed, counts.stuck), (24, 1, 0));
-    assert_eq!(cluster.metric(r#"tiebeam_workflow_unread_signals{reason="dropped"}"#), 24);
+    assert_eq!(cluster.metric(r#"tiebeam_workflow_unread_signals{reason="finished"}"#), 24);
     let marked = workflows.search(&Search::default().attribute("tiebeam.dropped-signals", "true")).await.unwrap();
     assert_eq!(marked.len(), 24);
+}
+
+#[tokio::test]
+async fn signal_waits_for_an_edge_that_can_read_it() {
+    let mut cluster = Cluster::start(1, 2).await;
+    cluster.start_program("edge-1", echo::<u8>()).await;
+    until("it is started", async || cluster.workflows().start("i", "echo", "1").await.is_ok()).await;
+    until("it is sent", async || cluster.workflows().signal_once("i", "go", "1000", "key").await.is_ok()).await;
+    until("it is dropped", async || cluster.metric(r#"tiebeam_workflow_unread_signals{reason="dropped"}"#) == 1).await;
+    assert_eq!(cluster.workflows().unread_signals("i").await.unwrap()[0].payload, "1000");
+
+    cluster.start_program("edge-2", echo::<Value>()).await;
+    assert_eq!(cluster.finished().await.completed, 1);
+    assert!(cluster.workflows().unread_signals("i").await.unwrap().is_empty());
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use super::*;
 use crate::command::TaskReport;
 use crate::limits::INBOX_MESSAGES_MAX;
 use crate::search::IndexQuery;
-use crate::signal::UNREAD_ATTRIBUTE;
+use crate::signal::{DROPPED_PREFIX, UNREAD_ATTRIBUTE};
 
 /// Returns a partition that has applied `first`, and has the instance `i` of a definition that waits for `paid`.
 fn with_instance(first: &Bytes) -> Partition {
@@ -95,6 +95,64 @@ fn signal_that_led_to_the_failure_returns_only_if_its_event_is_undone() {
         assert_eq!(payloads, expected);
         assert_eq!(partition.store().get(b"\x07i"), None);
     }
+}
+
+/// Returns a partition whose instance has read the signal 1, has dropped 2, hasn't taken 3, and sleeps.
+fn with_dropped_signal() -> Partition {
+    let mut partition = upgraded();
+    for (key, payload) in [("a", "1"), ("bb", "2"), ("ccc", "3")] {
+        partition.operate(keyed(key, payload));
+    }
+    let wait = |occurrence| StepId { name: "signal paid".to_owned(), occurrence };
+    let begin = |step| Event::StepStarted { step, term: 1, compensable: false, args: Bytes::new() };
+    let events = vec![
+        begin(wait(1)),
+        Event::StepCompleted { step: wait(1), attempt: 1, result: Bytes::new() },
+        begin(wait(2)),
+        Event::StepFailed { step: wait(2), attempt: 1, error: DROPPED_PREFIX.into(), transient: false, last: false },
+    ];
+    let sleep = Some(Sleep { until_ms: i64::MAX, seen: 3 });
+    partition.execute(Command::Append(Append { received: vec![1, 2], sleep, ..append("i", 0, 2, events) }));
+    partition
+}
+
+fn unread_payloads(partition: &Partition) -> Vec<Bytes> {
+    partition.unread_signals("i").unwrap().into_iter().map(|unread| unread.payload).collect()
+}
+
+#[test]
+fn dropped_signal_is_shown_and_an_offer_returns_it_once() {
+    let mut partition = with_dropped_signal();
+    partition.restore(&partition.snapshot()).unwrap();
+    assert_eq!(
+        partition.store().get(b"\x08i").unwrap(),
+        b"\x01\x01\x02\x01\x04paid\x012\0\0"[..],
+        "the bytes are golden"
+    );
+    assert_eq!(unread_payloads(&partition), ["2", "3"]);
+    assert_eq!(partition.ids_with_dropped_signals("", 9), ["i"]);
+    assert!(partition.ids_with_dropped_signals("i", 9).is_empty());
+    assert_eq!((partition.unread_counts().dropped, partition.queued(0, 9).len()), (1, 0));
+
+    let offer = Operation::encode_all(&[Operation::OfferSignals { id: "i".to_owned() }]);
+    assert_eq!(offer, b"\x07\x01\x06\x01i"[..]);
+    partition.apply(2, &offer);
+    partition.apply(3, &offer);
+    let numbers: Vec<u64> = partition.inbox("i").unwrap().messages().iter().map(|message| message.number).collect();
+    assert_eq!(numbers, [4, 3]);
+    assert_eq!(unread_payloads(&partition), ["2", "3"]);
+    assert_eq!((partition.unread_counts().dropped, partition.queued(0, 9).len()), (0, 1));
+}
+
+#[test]
+fn dropped_signal_is_unread_after_the_end_and_returns_with_a_retry() {
+    let mut partition = with_dropped_signal();
+    fail(&mut partition);
+    assert_eq!(unread_payloads(&partition), ["2", "3"]);
+    assert_eq!(partition.unread_counts(), UnreadCounts { finished: 2, dropped: 0 });
+    assert!(partition.ids_with_dropped_signals("", 9).is_empty());
+    partition.operate(retry());
+    assert_eq!(partition.inbox("i").unwrap().messages().len(), 2);
 }
 
 /// Replicas of an earlier release must reach the same state.
