@@ -65,6 +65,15 @@ impl Ack {
         self.shared.failure.get_or_init(|| error.to_owned());
     }
 
+    /// Returns a part for events that the producer waits for, but whose failures aren't those of its own events.
+    pub(crate) fn ignoring_failures(self) -> Self {
+        Self::new(move |all_handled| {
+            if all_handled {
+                self.done();
+            }
+        })
+    }
+
     /// Marks the events of this part as handled. Without this call they count as lost.
     pub(crate) fn done(mut self) {
         self.is_done = true;

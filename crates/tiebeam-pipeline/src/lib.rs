@@ -23,6 +23,7 @@ mod description;
 mod direct_source;
 mod dispatcher;
 mod error;
+mod failures;
 pub mod flow;
 mod inlet;
 mod input;
@@ -46,6 +47,8 @@ pub use batching::Batching;
 pub use description::{Stage, StageRef};
 pub use dispatcher::{Dispatcher, DispatcherKind};
 pub use error::{PipelineEnded, PipelineError, RejectedEvents};
+#[doc(hidden)]
+pub use failures::FailureObserver;
 pub use flow::Flow;
 pub use input::{Input, InputClosed, Overflow, input, input_with_spill};
 pub use output::Output;

@@ -8,16 +8,19 @@ pub struct Output<T> {
     ack: Option<Ack>,
     /// The producer isn't at its end, although the pipeline is drained.
     keeps_producing: bool,
+    /// The events are made from earlier input. If one fails, the present input must not become a dead letter: its
+    /// redrive would count it twice.
+    pub(crate) has_aggregates: bool,
 }
 
 impl<T> Output<T> {
     pub(crate) const fn new() -> Self {
-        Self { events: Vec::new(), ack: None, keeps_producing: false }
+        Self { events: Vec::new(), ack: None, keeps_producing: false, has_aggregates: false }
     }
 
     /// Creates an output that writes into `spare`, which is empty.
     pub(crate) const fn reusing(spare: Vec<T>) -> Self {
-        Self { events: spare, ack: None, keeps_producing: false }
+        Self { events: spare, ack: None, keeps_producing: false, has_aggregates: false }
     }
 
     /// Continues with `spare` after the events were taken.
@@ -76,6 +79,7 @@ impl<T> Output<T> {
 
     /// Takes all events. They belong to an acknowledgement of the input.
     pub(crate) fn take_for(&mut self, ack: Option<Ack>) -> Batch<T> {
+        let ack = if self.has_aggregates { ack.map(Ack::ignoring_failures) } else { ack };
         Batch { events: std::mem::take(&mut self.events), ack }
     }
 

@@ -10,6 +10,7 @@ use crate::description::{Stage, StageRef};
 use crate::direct_source::DirectSource;
 use crate::dispatcher::DispatcherKind;
 use crate::error::PipelineError;
+use crate::failures::FailureReporter;
 use crate::inlet::Inlet;
 use crate::latency::Latency;
 use crate::outlet::Outlet;
@@ -122,6 +123,7 @@ impl Pipeline {
                 return Err(error);
             }
             let mut parts = self.parts;
+            parts.report_failures_to(system, &self.name);
             let mut spec = SupervisorSpec::one_for_one()
                 .intensity(self.restarts.0, self.restarts.1)
                 .auto_shutdown(AutoShutdown::AllSignificant);
@@ -186,6 +188,15 @@ impl Parts {
         let upstream = subscriptions.iter().map(|(upstream, _)| upstream.name.clone()).collect();
         self.stages.push(StageEntry { name: name.clone(), kind, upstream, counters, workers: queues, latency });
         (StageRef { name, dispatcher: dispatcher.kind, outlets }, error)
+    }
+
+    /// Connects the workers that are about to start with the observers of `system`.
+    pub(crate) fn report_failures_to(&self, system: &System, pipeline: &str) {
+        for stage in &self.stages {
+            for counters in &stage.counters {
+                counters.failure_reporter.get_or_init(|| FailureReporter::new(system, pipeline, &stage.name));
+            }
+        }
     }
 
     fn check<I, O>(&mut self, pipeline: &str, stage: &Stage<I, O>) -> Result<(), PipelineError> {

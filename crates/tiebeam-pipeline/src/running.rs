@@ -132,6 +132,7 @@ impl RunningPipeline {
                 parts.stages.pop();
                 return Err(error);
             }
+            parts.report_failures_to(&self.0.system, &self.0.name);
             (stage, children)
         };
         for child in children {

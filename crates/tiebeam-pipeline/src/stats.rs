@@ -1,9 +1,10 @@
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tiebeam_wire::Instant;
 
+use crate::failures::FailureReporter;
 use crate::latency::Latency;
 
 /// The counters of a worker since the pipeline started.
@@ -14,6 +15,8 @@ pub(crate) struct Counters {
     /// Items that subscribers took from the iterator without this worker.
     pub(crate) emitted_directly: AtomicU64,
     pub(crate) failed: AtomicU64,
+    /// Set before the worker starts.
+    pub(crate) failure_reporter: OnceLock<FailureReporter>,
     pub(crate) late: AtomicU64,
     pub(crate) starts: AtomicU64,
     /// The time in which workers handled events, in nanoseconds.

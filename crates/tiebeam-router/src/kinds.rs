@@ -24,6 +24,7 @@ const CLUSTER_KINDS: &[&str] = &[
     "chaos.connection-closed",
     "chaos.engine-killed",
     "cluster.item-replaced",
+    "cluster.stage-gave-up",
     "core.added",
     "core.foreign",
     "deployment.applied",

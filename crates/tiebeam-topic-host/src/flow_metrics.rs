@@ -31,7 +31,7 @@ impl FlowMetrics {
         let help = "Events of a flow from topic to topic that came after their window had closed.";
         scrape.counters("tiebeam_pipeline_flow_late_total", help, ["flow"], late);
         let letters = flows.iter().map(|(flow, counters)| ([flow], counters.dead_letters.load(Ordering::Relaxed)));
-        let help = "Results of a flow from topic to topic that their topic has refused.";
+        let help = "Refused results of a flow from topic to topic, and records that made its functions panic.";
         scrape.counters("tiebeam_pipeline_flow_dead_letters_total", help, ["flow"], letters);
         let latency = flows.iter().map(|(flow, counters)| ([flow], &counters.latency));
         let help = "Time from a record's timestamp until a flow has written its results; sampled.";

@@ -9,6 +9,7 @@ use tiebeam_events::EventRecorder;
 use tiebeam_kafka::ReplicaAdmin;
 use tiebeam_layout::{GroupSource, LayoutManager};
 use tiebeam_metrics::Scrape;
+use tiebeam_pipeline::FailureObserver;
 use tiebeam_resources::ResourceMonitor;
 use tiebeam_subsystem::backup::BackupSource;
 use tiebeam_subsystem::{Branch, Context, Replicas, Subsystem, Subtree, Tree, task, try_task};
@@ -25,6 +26,7 @@ use crate::memory::MemoryReplicas;
 use crate::node_topics::NodeTopics;
 use crate::offline_partitions::OfflineServer;
 use crate::partitions::Partitions;
+use crate::pipelines::record_failures;
 use crate::queues::{self, OldestJobs};
 use crate::rooms::{CoreStorage, Rooms};
 use crate::topic_groups::TopicGroups;
@@ -46,6 +48,7 @@ pub struct TopicHost {
     _groups: Arc<TopicGroups>,
     /// The [`OfflineServer`] holds them only weakly.
     _topics: Arc<tiebeam_topics::Topics>,
+    _pipeline_failures: FailureObserver,
 }
 
 impl TopicHost {
@@ -72,6 +75,7 @@ impl TopicHost {
             events: context.events.clone(),
             _groups: groups,
             _topics: topics,
+            _pipeline_failures: record_failures(context),
         }
     }
 

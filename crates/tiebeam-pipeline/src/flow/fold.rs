@@ -41,6 +41,9 @@ where
 pub(super) trait Fold<T>: Send + 'static {
     type Event: Send + Sync + 'static;
 
+    /// Whether [`add`](Self::add) emits what it has made of earlier events.
+    const EMITS_AGGREGATES: bool = false;
+
     fn add(&mut self, event: T, emit: &mut impl FnMut(Self::Event));
 
     /// Returns after how long without events [`finish`](Self::finish) is called, although more may follow.
@@ -87,6 +90,7 @@ where
 
     async fn handle(&mut self, event: &C::Input, output: &mut Output<A::Event>) -> Result<(), BoxError> {
         let state = self.state.as_mut().ok_or(STATE_IN_USE)?;
+        output.has_aggregates = A::EMITS_AGGREGATES;
         self.chain.apply(event.clone(), &mut |event| state.add(event, &mut |event| output.emit(event)));
         Ok(())
     }

@@ -105,6 +105,8 @@ where
 {
     type Event = WindowResult<K, S>;
 
+    const EMITS_AGGREGATES: bool = true;
+
     fn add(&mut self, event: T, emit: &mut impl FnMut(Self::Event)) {
         match &self.on_late {
             Some(on_late) => self.windows.try_add(event, emit).unwrap_or_else(|late| on_late(late)),

@@ -146,6 +146,9 @@ pub(super) fn give_up<I, O>(ports: &Ports<I, O>, event: &I, ack: Option<&Ack>, e
     if failed.is_power_of_two() {
         tracing::warn!(error, failed, "event of a pipeline can't be handled");
     }
+    if let Some(reporter) = ports.counters.failure_reporter.get() {
+        reporter.report(error);
+    }
     if let Some(on_failed) = &ports.failure_policy.on_failed {
         on_failed(event, error);
     }

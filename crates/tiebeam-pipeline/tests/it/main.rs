@@ -4,6 +4,7 @@
 
 mod batches;
 mod crashes;
+mod failures;
 mod flows;
 mod graphs;
 mod lifecycle;

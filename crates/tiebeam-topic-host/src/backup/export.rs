@@ -21,9 +21,12 @@ use tiebeam_wire::GroupId;
 use tiebeam_world::lock;
 
 use self::queues::has_queues;
-use super::format::{self, KAFKA_OFFSETS, SavedPartition, SavedProducer, SavedTopic, TOPICS};
+use super::format::{
+    self, FLOW_CHECKPOINTS, KAFKA_OFFSETS, SavedCheckpoint, SavedPartition, SavedProducer, SavedTopic, TOPICS,
+};
 use super::records::{Missed, RecordCopy};
 use crate::node_topics::NodeTopics;
+use crate::pipelines::Checkpoint;
 
 /// How many partitions are asked at a time.
 const QUERIES_MAX: usize = 64;
@@ -138,6 +141,7 @@ impl<'a> Export<'a> {
         let (queues, others): (Vec<_>, Vec<_>) = self.topics.iter().partition(|of| has_queues(of));
         run_all(queues.into_iter().map(|topic| self.copy_queues(topic).boxed()).collect(), COPIES_MAX).await?;
 
+        self.flow_checkpoints().await?;
         self.to.report("ends of partitions".to_owned());
         let partitions: Vec<At<'_>> = others.into_iter().flat_map(At::all).collect();
         run_all(partitions.iter().map(|at| self.first_look(*at)).collect(), QUERIES_MAX).await?;
@@ -153,6 +157,23 @@ impl<'a> Export<'a> {
             run_all(due().map(|at| self.unless_deleted(at, self.copy(at).boxed())).collect(), COPIES_MAX).await?;
         }
         run_all(self.topics.iter().map(|topic| self.describe(topic).boxed()).collect(), QUERIES_MAX).await
+    }
+
+    /// Writes the checkpoints of flows. They precede the ends of the partitions, so that the backup has each result and
+    /// each dead letter that they count as done.
+    async fn flow_checkpoints(&self) -> Result<(), BackupError> {
+        let found = Checkpoint::list(&self.node.kv).await;
+        let found = found.map_err(|error| BackupError::failed("checkpoints of flows can't be read", &error))?;
+        let mut saved = Vec::new();
+        for (key, checkpoint) in found {
+            if let SavedProducer::Flow { flow, source } = self.producer(checkpoint.producer.clone()) {
+                saved.push(SavedCheckpoint { key, flow, source, checkpoint });
+            }
+        }
+        for (number, piece) in saved.chunks(OPS_MAX).enumerate() {
+            self.to.put(format!("{FLOW_CHECKPOINTS}{number:08}"), format::encode(&piece)).await?;
+        }
+        Ok(())
     }
 
     fn first_look<'b>(&'b self, at: At<'b>) -> Job<'b> {

@@ -7,6 +7,7 @@
 //! queues/GROUP/N       a queue with its open jobs
 //! producers/GROUP/all  producers with the numbers of their records
 //! kafka-offsets/N      keys with the metadata that Kafka's clients have committed
+//! flow-checkpoints/N   SavedCheckpoints
 //! records/GROUP/..     batches with their base offsets, one after the other; see RecordsName
 //! ```
 
@@ -20,11 +21,14 @@ use tiebeam_topics::Offset;
 use tiebeam_topics::settings::TopicConfig;
 use tiebeam_wire::{GroupId, codec};
 
+use crate::pipelines::Checkpoint;
+
 /// First byte of all pieces but those with records.
 const VERSION: u8 = 1;
 
 pub(super) const TOPICS: &str = "topics/";
 pub(super) const KAFKA_OFFSETS: &str = "kafka-offsets/";
+pub(super) const FLOW_CHECKPOINTS: &str = "flow-checkpoints/";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SavedTopic {
@@ -52,6 +56,15 @@ pub(super) enum SavedProducer {
         flow: String,
         source: GroupId,
     },
+}
+
+/// Tells a restored flow which of its results were refused.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct SavedCheckpoint {
+    pub(super) key: String,
+    pub(super) flow: String,
+    pub(super) source: GroupId,
+    pub(super) checkpoint: Checkpoint,
 }
 
 /// Describes a piece with records. The next backup learns everything about it from its name.
@@ -139,6 +152,10 @@ mod tests {
         let config = Retention { max_age_ms: Some(4), ..Retention::default() }.into();
         let topic = SavedTopic { name: "t".to_owned(), config, replicas: Some(3), partitions: vec![partition] };
         assert_eq!(encode(&topic)[..], *b"\x01\x01t\x01\x0cretention.ms\x014\x01\x03\x01\x11\x05\x09\x01\x01f");
+        let checkpoint: Checkpoint = codec::decode(1, b"\x01\x01p\x28\x09\x07\x01\x02\x05").unwrap();
+        let saved =
+            vec![SavedCheckpoint { key: "k".to_owned(), flow: "f".to_owned(), source: GroupId(17), checkpoint }];
+        assert_eq!(encode(&saved)[..], *b"\x01\x01\x01k\x01f\x11\x01p\x28\x09\x07\x01\x02\x05");
         let flow = SavedProducer::Flow { flow: "f".to_owned(), source: GroupId(17) };
         let producers = vec![(SavedProducer::Named("p".to_owned()), 2_u64), (flow, 3)];
         assert_eq!(encode(&producers)[..], *b"\x01\x02\x00\x01p\x02\x01\x01f\x11\x03");

@@ -17,7 +17,9 @@ use tiebeam_topics::settings::{SettingChanges, Storage};
 use tiebeam_wire::GroupId;
 
 use super::export::run_all;
-use super::format::{self, KAFKA_OFFSETS, SavedPartition, SavedProducer, SavedTopic, TOPICS};
+use super::format::{
+    self, FLOW_CHECKPOINTS, KAFKA_OFFSETS, SavedCheckpoint, SavedPartition, SavedProducer, SavedTopic, TOPICS,
+};
 use super::records::pieces_from;
 use crate::catalog::CreateTopicError;
 use crate::node_topics::NodeTopics;
@@ -135,6 +137,10 @@ impl<'a> Import<'a> {
             jobs.push(fill.map(move |result| result.map_err(explain)).boxed());
         }
         run_all(jobs, PARTITIONS_MAX).await?;
+        if self.restore.scope == RestoreScope::Everything {
+            let filled: Groups = partitions.iter().map(|(_, _, (saved, new))| (saved.group, new.group)).collect();
+            self.flow_checkpoints(&groups, &filled).await?;
+        }
         self.offset_metadata(&closed).await
     }
 
@@ -197,6 +203,26 @@ impl<'a> Import<'a> {
             });
             let renamed = renamed.collect();
             topics.restore_progress(new, Vec::new(), renamed).await.map_err(BackupError::Failed)?;
+        }
+        Ok(())
+    }
+
+    /// Restores the checkpoints of the flows from `sources` to `targets`.
+    async fn flow_checkpoints(&self, sources: &Groups, targets: &Groups) -> Result<(), BackupError> {
+        for piece in self.from.list(FLOW_CHECKPOINTS) {
+            let saved: Vec<SavedCheckpoint> = format::read(self.from, &piece.name).await?;
+            let mut puts = Vec::new();
+            for SavedCheckpoint { key, flow, source, checkpoint } in saved {
+                if let Some(source) = sources.get(&source)
+                    && let Some(target) = targets.get(&checkpoint.group)
+                {
+                    puts.push(Op::put(key, checkpoint.encode_restored(flow_producer(&flow, *source), *target)));
+                }
+            }
+            if !puts.is_empty() {
+                let stored = self.node.kv.txn(&Txn::of(puts)).await;
+                stored.map_err(|error| BackupError::failed("checkpoints of flows can't be stored", &error))?;
+            }
         }
         Ok(())
     }

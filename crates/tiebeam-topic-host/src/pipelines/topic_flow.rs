@@ -22,7 +22,8 @@ use tiebeam_pipeline::flow::{Window, WindowResult};
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::consumer::{BoxProcessor, ConsumerSpec};
 
-use self::operators::{BoxOperator, ByKey, Convert, Source};
+pub(crate) use self::checkpoint::Checkpoint;
+use self::operators::{BoxOperator, ByKey, Convert, CreateOperator, Source};
 pub use self::windowed::WindowedTopicFlow;
 use self::writer::{ExactlyOnce, Plan};
 pub(crate) use self::writer::{flow_producer, with_groups_replaced};
@@ -55,8 +56,9 @@ use crate::node_topics::TopicAccess;
 /// # Requirements for functions
 ///
 /// Functions must return the same results for the same events, since records may be read again. So they can't use
-/// clocks, random numbers or external services. If a function panics, the flow logs an error and its partition waits
-/// until the code is corrected.
+/// clocks, random numbers or external services. If a function panics, its record changes no state and becomes a dead
+/// letter. If it panics when a window closes, the partition waits until the code is corrected, since no single record
+/// could replace that window.
 ///
 /// The state of a flow for a partition is limited to [1 MiB](tiebeam_topics::partition::STATE_BYTES_MAX). To change its
 /// functions so that their state has another type, give the flow a new name; it then begins with the first record.
@@ -66,8 +68,7 @@ use crate::node_topics::TopicAccess;
 pub struct TopicFlow<T> {
     topic: String,
     plan: Plan,
-    /// Creates the functions of a partition, without state.
-    create: Arc<dyn Fn() -> BoxOperator<T> + Send + Sync>,
+    create: CreateOperator<T>,
 }
 
 impl TopicFlow<Record> {
@@ -92,7 +93,7 @@ impl TopicFlow<Record> {
         let (name, target) = (plan.name.clone(), Arc::<str>::from(topic.into()));
         let node = handle.node_topics().clone();
         let processor = move |source: &_| {
-            BoxProcessor::new(ExactlyOnce::new(node.clone(), source, plan.clone(), Arc::clone(&target), create()))
+            BoxProcessor::new(ExactlyOnce::new(node.clone(), source, plan.clone(), Arc::clone(&target), &create))
         };
         ConsumerSpec { name, topic: source, processor: Arc::new(processor) }
     }

@@ -1,8 +1,10 @@
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tiebeam_pipeline::{Ack, AckOutcome, BatchConsumer, Batching, BoxError, Output, Producer, RejectedEvents, Stage};
+use tiebeam_resilience::Backoff;
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::group::{ConsumeError, ConsumeOptions, Consumption, Delivery, PermanentError};
 use tiebeam_topics::{PublishError, Topics};
@@ -16,6 +18,9 @@ const WAITING_MAX: usize = 1_000;
 const PUBLISH_RECORDS_MAX: usize = 1_000;
 const PUBLISH_WAIT: Duration = Duration::from_millis(5);
 
+/// Pauses between attempts while a topic is unavailable or full.
+const OUTAGE_BACKOFF: Backoff = Backoff { first: Duration::from_millis(100), max: Duration::from_secs(10) };
+
 /// Creates a stage that emits the records of a topic, as a member of `group`.
 ///
 /// The offset of a record is committed when the pipeline has handled the record and all events that follow from it.
@@ -25,14 +30,20 @@ const PUBLISH_WAIT: Duration = Duration::from_millis(5);
 /// The pipeline handles up to [`ConsumeOptions::concurrency`] records of a partition at once, but never two with the
 /// same key. Set a high value, since with the default of 1 it handles one record after the other.
 ///
+/// A record may wait in the pipeline for as long as an outage lasts. So [`ConsumeOptions::handler_timeout`] applies
+/// only if it differs from its default.
+///
 /// # Errors
 /// Fails as [`Topics::consume`] does.
 pub async fn from_topic(
     topics: &Topics,
     topic: &str,
     group: &str,
-    options: ConsumeOptions,
+    mut options: ConsumeOptions,
 ) -> Result<Stage<Infallible, Delivery>, ConsumeError> {
+    if options.handler_timeout == ConsumeOptions::default().handler_timeout {
+        options.handler_timeout = Duration::MAX;
+    }
     let (sender, receiver) = mpsc::channel(WAITING_MAX);
     let handler = move |delivery: Delivery| {
         let sender = sender.clone();
@@ -105,6 +116,7 @@ impl Drop for FromTopic {
 /// Creates a stage that publishes records to a topic. They count as handled once a majority of their replicas has them.
 ///
 /// It gives up a record that the topic refuses, such as one that is too large, and publishes the others.
+/// It waits while the topic is unavailable or full.
 pub fn to_topic(topics: &Topics, topic: &str) -> Stage<Record, Infallible> {
     let (topics, topic) = (topics.clone(), topic.to_owned());
     Stage::batch_consumer(topic.clone(), Batching::new(PUBLISH_RECORDS_MAX, PUBLISH_WAIT), move || ToTopic {
@@ -116,6 +128,54 @@ pub fn to_topic(topics: &Topics, topic: &str) -> Stage<Record, Infallible> {
 struct ToTopic {
     topics: Topics,
     topic: String,
+}
+
+impl ToTopic {
+    /// Publishes the `records` at `indexes` until each is stored or rejected. It follows them one by one, since the
+    /// healthy partitions would get another copy with each attempt otherwise.
+    async fn outlast_outage(
+        &self,
+        records: &[Record],
+        mut indexes: Vec<usize>,
+        mut cause: PublishError,
+        rejected: &mut RejectedEvents,
+    ) {
+        let mut attempt = 0_u32;
+        while !indexes.is_empty() {
+            tracing::warn!(topic = self.topic, error = error_chain(&cause), "pipeline can't publish, trying again");
+            tiebeam_world::sleep(OUTAGE_BACKOFF.delay(attempt, tiebeam_world::random())).await;
+            attempt = attempt.saturating_add(1);
+            let left = indexes.iter().map(|index| (None, records[*index].clone())).collect();
+            let outcomes = match self.topics.publish_each(&self.topic, left).await {
+                Ok(outcomes) => outcomes,
+                Err(error) if error.is_retryable() => {
+                    cause = error;
+                    continue;
+                }
+                Err(error) => {
+                    for index in indexes {
+                        rejected.add(index, error_chain(&error));
+                    }
+                    return;
+                }
+            };
+            let mut waiting_keys = BTreeSet::new();
+            for (index, outcome) in std::mem::take(&mut indexes).into_iter().zip(outcomes) {
+                let key = records[index].key.as_deref();
+                match outcome {
+                    // It has overtaken a record with its key, which must not end up as the newest one.
+                    Ok(_) if key.is_some() && waiting_keys.contains(&key) => indexes.push(index),
+                    Ok(_) => {}
+                    Err(error) if error.is_retryable() => {
+                        waiting_keys.insert(key);
+                        indexes.push(index);
+                        cause = error;
+                    }
+                    Err(error) => rejected.add(index, error_chain(&error)),
+                }
+            }
+        }
+    }
 }
 
 impl BatchConsumer for ToTopic {
@@ -133,6 +193,10 @@ impl BatchConsumer for ToTopic {
                     if !error.is_retryable() =>
                 {
                     rejected.add(indexes.remove(number), error_chain(&error));
+                }
+                Err(error) if error.is_retryable() => {
+                    self.outlast_outage(records, indexes, error, &mut rejected).await;
+                    return rejected.into_result();
                 }
                 Err(error) => return Err(error.into()),
             }

@@ -7,9 +7,11 @@ use tiebeam_topic_host::TopicBackup;
 use tiebeam_topic_host::pipelines::TopicFlow;
 use tiebeam_topics::batch::{BatchBuilder, Compression, Record};
 use tiebeam_topics::catalog::{NewTopic, PartitionMeta, Retention};
+use tiebeam_topics::internal::Owner;
 use tiebeam_topics::producer::ProducerConfig;
 use tiebeam_topics::settings::SettingChanges;
 use tiebeam_topics::{Offset, ReadOptions, Start};
+use tiebeam_wire::ClusterVersion;
 
 use super::{Cluster, Hook, Saved, TIMEOUT, assert_refused, until};
 use crate::Handle;
@@ -105,7 +107,7 @@ async fn topics_of_three_cores_are_restored_on_one_and_back_on_three() {
     fill_orders(old.handle()).await;
     create(old.handle(), "cache", 2, &[("storage", "memory")]).await;
     old.handle().topics().publish("cache", "gone").await.unwrap();
-    create(old.handle(), "kafka.transactions", 1, &[]).await;
+    old.handle().topics().acting_for(Owner::Kafka).create("kafka.transactions", 1).await.unwrap();
     let saved = Saved::default().export(&source(old.handle())).await;
     assert_eq!((saved.counted("topics"), saved.counted("records")), (2, 18));
 
@@ -309,6 +311,36 @@ async fn restored_flow_writes_each_result_once() {
     let counts: Vec<_> =
         records(new.handle(), "all").await.into_iter().map(|(_, count)| count.value.unwrap()).collect();
     assert_eq!(counts, (1..=10).map(|count: u32| count.to_string()).collect::<Vec<_>>());
+    new.stop().await;
+}
+
+/// The backup has the flow's position before the refusal, and its results after it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restored_flow_repeats_nothing_after_a_refused_result() {
+    let run_up_to = async |handle: &Handle, end: u64| {
+        until(async || handle.cluster().version() >= ClusterVersion::V4).await;
+        handle.run_consumer(TopicFlow::read("orders", "copy").write_to(handle, "copies")).await.unwrap();
+        until(async || extents(handle, "orders").await[0].2 == [("copy".to_owned(), at(end))]).await;
+    };
+    let old = Cluster::start(1, &[]).await;
+    create(old.handle(), "orders", 1, &[]).await;
+    create(old.handle(), "copies", 1, &[("max.message.bytes", "500")]).await;
+    let orders = [Record::new("a"), Record::new("x".repeat(1_000)), Record::new("b")];
+    old.handle().topics().publish_all("orders", orders.map(|order| (None, order)).into()).await.unwrap();
+    let saved = Saved::default();
+    source(old.handle()).prepare_export(&saved).await.unwrap();
+    run_up_to(old.handle(), 3).await;
+    source(old.handle()).export(&saved).await.unwrap();
+    old.stop().await;
+
+    let new = Cluster::start(1, &[]).await;
+    saved.restore(&source(new.handle()), RestoreScope::Everything).await.unwrap();
+    new.handle().topics().publish("orders", "c").await.unwrap();
+    run_up_to(new.handle(), 4).await;
+    let copies = records(new.handle(), "copies").await;
+    let copies: Vec<_> = copies.into_iter().map(|(_, copy)| copy.value.unwrap()).collect();
+    assert_eq!(copies, ["a", "b", "c"]);
+    assert_eq!(records(new.handle(), "orders.copy.dead-letter").await.len(), 1);
     new.stop().await;
 }
 

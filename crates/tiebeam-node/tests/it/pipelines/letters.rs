@@ -1,5 +1,8 @@
 //! Tests the dead letters of stages and flows.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
 use tiebeam_kv::EpochCause;
 use tiebeam_node::Node;
 use tiebeam_node::pipelines::{TopicFlow, from_topic, to_topic};
@@ -8,7 +11,8 @@ use tiebeam_node::topics::consumer::{ConsumerSpec, Processor, TopicPartition};
 use tiebeam_node::topics::group::{ConsumeOptions, Delivery};
 use tiebeam_node::topics::settings::SettingChanges;
 use tiebeam_node::topics::{Offset, Topics};
-use tiebeam_pipeline::{Dispatcher, Flow, Subscription};
+use tiebeam_pipeline::flow::Window;
+use tiebeam_pipeline::{Dispatcher, Flow, Pipeline, Subscription, source};
 
 use super::{sorted_values, values};
 use crate::site;
@@ -110,5 +114,75 @@ async fn record_at_an_offset_that_a_recovery_has_lost_gets_its_result_once() {
         (flow(&node).processor)(&source).process(&source, &[Record::new("new")]).await.unwrap();
     }
     assert_eq!(values(node.handle().topics(), "invoices").await, ["lost", "new"]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn record_that_causes_a_panic_is_a_dead_letter_that_corrected_code_processes() {
+    static IS_CORRECTED: AtomicBool = AtomicBool::new(false);
+    let node = start(&["a", "undecodable", "b"]).await;
+    let topics = node.handle().topics();
+    let invoices = TopicFlow::read("orders", "billing")
+        .map(|order| if IS_CORRECTED.load(Ordering::Relaxed) { Record::new("decoded") } else { invoice(&order) });
+    node.handle().run_consumer(invoices.write_to(node.handle(), "invoices")).await.unwrap();
+    assert_eq!(sorted_values(topics, LETTERS, 1).await, ["undecodable"]);
+    topics.publish("orders", "c").await.unwrap();
+    assert_eq!(sorted_values(topics, "invoices", 3).await, ["a", "b", "c"]);
+
+    IS_CORRECTED.store(true, Ordering::Relaxed);
+    assert_eq!(topics.redrive("orders", "billing", None).await.unwrap(), 1);
+    assert_eq!(sorted_values(topics, "invoices", 4).await, ["a", "b", "c", "decoded"]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn record_that_causes_a_panic_changes_no_state() {
+    let node = start(&["a", "undecodable", "b", "undecodable", "c"]).await;
+    let add = |count: &mut u32, order: Record| {
+        *count += 1;
+        invoice(&order);
+    };
+    let counts = TopicFlow::read("orders", "billing").reduce_by_key(|_| 0_u8, || 0_u32, add);
+    let counts = counts.map(|(_, count)| Record::new(count.to_string())).write_to(node.handle(), "invoices");
+    node.handle().run_consumer(counts).await.unwrap();
+    assert_eq!(sorted_values(node.handle().topics(), "invoices", 3).await, ["1", "2", "3"]);
+    assert_eq!(sorted_values(node.handle().topics(), LETTERS, 2).await, ["undecodable"; 2]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn window_that_causes_a_panic_makes_no_dead_letter_of_the_record_that_closes_it() {
+    let node = start(&["a"]).await;
+    let spec = TopicFlow::read("orders", "billing")
+        .map(|order| order.offset.get())
+        .window(Window::fixed(Duration::from_millis(10)), |time| *time, |_| 0_u8)
+        .count()
+        .map(|_| invoice(&Record::new("undecodable")))
+        .write_to(node.handle(), "invoices");
+    let source = TopicPartition { topic: "orders".into(), partition: 0 };
+    let records = [0, 11].map(|offset| Record { offset: Offset::ZERO.advance(offset), ..Record::new("a") });
+    let error = (spec.processor)(&source).process(&source, &records).await.unwrap_err().to_string();
+    assert!(error.contains("a window can't be closed"), "{error}");
+    assert!(values(node.handle().topics(), LETTERS).await.is_empty());
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stage_waits_while_its_topic_is_full() {
+    let (node, _dir) = site::start().await;
+    let topics = node.handle().topics();
+    topics.create("full", 1).await.unwrap();
+    let limit = |bytes: usize| SettingChanges::new().set("when.full", "halt").set("retention.bytes", bytes);
+    topics.alter_settings("full", limit(1 << 20)).await.unwrap();
+    while topics.publish("full", Record::new("x".repeat(600_000))).await.is_ok() {}
+
+    let mut pipeline = Pipeline::new("waits");
+    let records = pipeline.add(source::iter("records", [Record::new("waited")]));
+    pipeline.add(to_topic(topics, "full").attempts_max(1).subscribe(&records, Subscription::default()));
+    let pipeline = pipeline.start(node.handle().system()).await.unwrap();
+    assert!(tiebeam_world::timeout(Duration::from_millis(500), pipeline.wait()).await.is_err(), "the stage gave up");
+    topics.alter_settings("full", limit(1 << 30)).await.unwrap();
+    tiebeam_world::timeout(Duration::from_secs(60), pipeline.wait()).await.expect("the stage continues").unwrap();
+    assert_eq!(values(topics, "full").await.iter().filter(|value| *value == "waited").count(), 1);
     node.stop().await;
 }

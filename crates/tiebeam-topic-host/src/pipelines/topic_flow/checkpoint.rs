@@ -7,13 +7,16 @@
 //! - The cluster is recovered. The partition may have the results of records that the source has lost.
 
 use serde::{Deserialize, Serialize};
-use tiebeam_kv::{Kv, Revision, Txn, TxnReply};
+use tiebeam_kv::{EpochCause, Kv, KvError, Revision, Txn, TxnReply};
 use tiebeam_topics::Offset;
 use tiebeam_topics::consumer::ProcessError;
 use tiebeam_wire::{GroupId, codec};
 
 /// The first byte of a stored [`Checkpoint`].
 const VERSION: u8 = 1;
+
+/// The prefix of the keys with checkpoints.
+pub(super) const KEY_PREFIX: &str = "tiebeam/flows/";
 
 /// Identifies a result of a partition of the source. Results are made in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -35,10 +38,10 @@ pub(super) enum Cause {
 
 /// All results for a partition before `next` are written or are dead letters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Checkpoint {
+pub(crate) struct Checkpoint {
     /// This and `group` differ after the source or the target was created again.
-    pub(super) producer: String,
-    pub(super) group: GroupId,
+    pub(crate) producer: String,
+    pub(crate) group: GroupId,
     /// The epoch of the last recovery, or 0.
     pub(super) recovery: u64,
     pub(super) next: ResultId,
@@ -56,6 +59,37 @@ pub(super) struct CheckpointKey {
 pub(super) struct EarlierWork {
     pub(super) appended: u64,
     pub(super) checkpoint: Option<Checkpoint>,
+}
+
+/// Returns the epoch of the last recovery, or 0.
+pub(super) async fn last_recovery(kv: &Kv) -> Result<u64, KvError> {
+    let recovery = kv.epoch().await?.filter(|epoch| epoch.cause == EpochCause::Recovery);
+    Ok(recovery.map_or(0, |epoch| epoch.number))
+}
+
+impl Checkpoint {
+    /// Returns the checkpoints of all flows with their keys, except those that a recovery has made void.
+    pub(crate) async fn list(kv: &Kv) -> Result<Vec<(String, Self)>, KvError> {
+        let pairs = kv.list(KEY_PREFIX).await?;
+        if pairs.is_empty() {
+            return Ok(Vec::new());
+        }
+        let recovery = last_recovery(kv).await?;
+        let mut found = Vec::new();
+        for pair in pairs {
+            if let Ok(checkpoint) = codec::decode::<Self>(VERSION, &pair.value)
+                && checkpoint.recovery >= recovery
+            {
+                found.push((pair.key, checkpoint));
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns the value of its key in a restored cluster, which has other groups and has had no recovery.
+    pub(crate) fn encode_restored(&self, producer: String, group: GroupId) -> Vec<u8> {
+        codec::encode(VERSION, &Self { producer, group, recovery: 0, next: self.next, written: self.written })
+    }
 }
 
 impl ResultId {

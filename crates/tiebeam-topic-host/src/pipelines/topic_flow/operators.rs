@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::hash::Hash;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use serde::Serialize;
@@ -14,11 +15,16 @@ use crate::pipelines::state_format::{self, StateFormat};
 
 pub(super) type BoxOperator<T> = Box<dyn Operator<T>>;
 
+/// Creates the functions of a partition, without state.
+pub(super) type CreateOperator<T> = Arc<dyn Fn() -> BoxOperator<T> + Send + Sync>;
+
 /// What a flow acts on.
 pub(super) enum Input {
     Record(Record),
     /// The partition had no record for the flow's idle time.
     Idle,
+    /// Closes all windows, to find out whether one of them makes a function panic.
+    CloseWindows,
 }
 
 /// The events that came after their windows had closed.
@@ -38,6 +44,23 @@ pub(super) trait Operator<T>: Send {
 
     /// Restores the states that [`save`](Self::save) appended.
     fn load(&mut self, states: &mut dyn Iterator<Item = Vec<u8>>) -> Result<(), ProcessError>;
+}
+
+/// A function of a flow has panicked, and may have left a state half changed.
+#[derive(Debug, thiserror::Error)]
+#[error("function of the flow panicked: {0}")]
+pub(super) struct Panicked(String);
+
+/// Calls [`Operator::apply`], and catches a panic.
+pub(super) fn try_apply(
+    operator: &mut dyn Operator<Record>,
+    input: Input,
+    emit: &mut dyn FnMut(Record),
+) -> Result<Late, Panicked> {
+    let mut late = Late::default();
+    let applied = catch_unwind(AssertUnwindSafe(|| operator.apply(input, &mut late, emit)));
+    applied.map_err(|panic| Panicked(tiebeam_world::panic_message(&*panic)))?;
+    Ok(late)
 }
 
 /// Emits the records themselves. It is the first operator of each flow.
@@ -154,7 +177,11 @@ where
 {
     fn apply(&mut self, input: Input, late: &mut Late, mut emit: &mut dyn FnMut(WindowResult<K, S>)) {
         let Self { before, window, windows, late_topic } = self;
-        let closes = matches!(input, Input::Idle) && window.idle_time().is_some();
+        let closes = match input {
+            Input::Record(_) => false,
+            Input::Idle => window.idle_time().is_some(),
+            Input::CloseWindows => true,
+        };
         let (late_before, mut records) = (windows.late(), Vec::new());
         before.apply(input, late, &mut |event| match late_topic {
             Some(LateTopic { name, record }) => {

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use serde::{Deserialize, Serialize};
-use tiebeam_kv::EpochCause;
 use tiebeam_topics::batch::{LARGE_BATCH_BYTES_MAX, Record};
 use tiebeam_topics::consumer::{ProcessError, TopicPartition};
 use tiebeam_topics::partition_of;
@@ -12,7 +11,7 @@ use tiebeam_topics::producer::{Producer, ProducerConfig, SendError};
 use tiebeam_wire::{ClusterVersion, GroupId};
 use tiebeam_world::error_chain;
 
-use super::checkpoint::{Checkpoint, CheckpointKey, EarlierWork, ResultId};
+use super::checkpoint::{Checkpoint, CheckpointKey, EarlierWork, KEY_PREFIX, ResultId, last_recovery};
 use super::letters::FlowLetters;
 use crate::node_topics::NodeTopics;
 
@@ -66,7 +65,7 @@ impl Output {
         // The topic's limit is the only one.
         let config = ProducerConfig { batch_bytes_max: LARGE_BATCH_BYTES_MAX, ..ProducerConfig::default() };
         let producer = node.producer(topic, &producer_name, config).await?;
-        let recovery = node.kv.epoch().await?.filter(|epoch| epoch.cause == EpochCause::Recovery);
+        let recovery = last_recovery(&node.kv).await?;
         Ok(Self {
             producer,
             producer_name,
@@ -74,8 +73,8 @@ impl Output {
             contents,
             source_partition: from.partition,
             letters: FlowLetters::new(node, &from.topic, flow),
-            key_prefix: format!("tiebeam/flows/{flow}/{from}/{topic}"),
-            recovery: recovery.map_or(0, |epoch| epoch.number),
+            key_prefix: format!("{KEY_PREFIX}{flow}/{from}/{topic}"),
+            recovery,
             opened: BTreeMap::new(),
         })
     }

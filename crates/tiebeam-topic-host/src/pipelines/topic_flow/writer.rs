@@ -16,7 +16,7 @@ use tiebeam_world::TaskGuard;
 
 use super::checkpoint::{Cause, ResultId};
 use super::letters::FlowLetters;
-use super::operators::{BoxOperator, Input, Late, Operator};
+use super::operators::{BoxOperator, CreateOperator, Input, Operator, Panicked, try_apply};
 use super::output::{Contents, Output, Written};
 use crate::flow_metrics::FlowCounters;
 use crate::node_topics::NodeTopics;
@@ -47,6 +47,7 @@ pub(super) struct ExactlyOnce {
     node: NodeTopics,
     plan: Plan,
     target: Arc<str>,
+    create: CreateOperator<Record>,
     operator: BoxOperator<Record>,
     counters: Arc<FlowCounters>,
     naming: Naming,
@@ -57,6 +58,13 @@ pub(super) struct ExactlyOnce {
     state: Bytes,
     /// Sends the dead letters of all partitions again. Only the first partition has it.
     _redrive: Option<TaskGuard>,
+}
+
+/// What the functions have made of the inputs since the last commit.
+#[derive(Default)]
+struct Results {
+    by_topic: BTreeMap<Arc<str>, Vec<(ResultId, Record)>>,
+    late_events: u64,
 }
 
 /// The consumer's state, which is committed together with its offset.
@@ -101,20 +109,21 @@ impl ExactlyOnce {
         source: &TopicPartition,
         plan: Plan,
         target: Arc<str>,
-        operator: BoxOperator<Record>,
+        create: &CreateOperator<Record>,
     ) -> Self {
         let (counters, written, outputs) = (node.flows.of(&plan.name), Written::default(), BTreeMap::new());
         let naming = if node.cluster.version() >= ClusterVersion::V3 { Naming::Group } else { Naming::Partition };
         let redrive = (source.partition == 0).then(|| {
             let letters = FlowLetters::new(&node, &source.topic, &plan.name);
-            let task = letters.redrive(Arc::clone(&target), plan.late_topics.clone());
+            let task = letters.redrive(Arc::clone(&target), plan.late_topics.clone(), Arc::clone(create));
             tiebeam_world::spawn("flow.redrive", task).into_guard()
         });
         Self {
             node,
             plan,
             target,
-            operator,
+            create: Arc::clone(create),
+            operator: create(),
             counters,
             naming,
             written,
@@ -124,33 +133,61 @@ impl ExactlyOnce {
         }
     }
 
-    /// Applies the functions to `inputs`, and writes the results and the late events.
-    async fn write_results(&mut self, partition: &TopicPartition, inputs: Vec<Input>) -> Result<(), ProcessError> {
-        self.node.cluster.clock().wait_while_pending().await;
+    /// Adds what the functions make of `input` to `results`, numbered from `first`. Adds nothing if one panics.
+    fn apply(
+        &mut self,
+        input: Input,
+        first: ResultId,
+        timestamp_ms: i64,
+        results: &mut Results,
+    ) -> Result<(), Panicked> {
+        let mut made = Vec::new();
+        let target = &self.target;
+        let late = try_apply(&mut *self.operator, input, &mut |record| made.push((Arc::clone(target), record)))?;
+        results.late_events += late.count;
+        let mut id = first;
+        for (topic, mut record) in made.into_iter().chain(late.records) {
+            if record.timestamp_ms <= 0 {
+                record.timestamp_ms = timestamp_ms;
+            }
+            results.by_topic.entry(topic).or_default().push((id, record));
+            id = id.successor();
+        }
+        Ok(())
+    }
+
+    /// Returns to the state before a panic, and saves it. `unsaved` are the good records since the last saved state.
+    fn roll_back(&mut self, unsaved: &[Record]) -> Result<(), ProcessError> {
+        self.node.cluster.version().require(ClusterVersion::V4, "a dead letter of a flow")?;
+        self.load_saved()?;
+        for record in unsaved {
+            try_apply(&mut *self.operator, Input::Record(record.clone()), &mut |_| {})?;
+        }
+        self.save()?;
+        // Each later record would close such a window again, so all of them would become dead letters.
+        if try_apply(&mut *self.operator, Input::CloseWindows, &mut |_| {}).is_err() {
+            return Err("a window can't be closed, so the partition waits; hint: correct the flow's code".into());
+        }
+        self.load_saved()
+    }
+
+    fn load_saved(&mut self) -> Result<(), ProcessError> {
+        self.operator = (self.create)();
+        let state = self.state.clone();
+        if state.is_empty() { Ok(()) } else { self.restore(&state) }
+    }
+
+    /// Writes the results and the late events.
+    async fn write_results(&mut self, partition: &TopicPartition, mut results: Results) -> Result<(), ProcessError> {
         // Topics for late events are opened at once, so that a wrong name doesn't stop the flow weeks later.
-        let mut made: BTreeMap<Arc<str>, Vec<(ResultId, Record)>> =
-            self.plan.late_topics.iter().map(|topic| (Arc::clone(topic), Vec::new())).collect();
-        let mut late = Late::default();
-        for input in inputs {
-            let (timestamp_ms, offset, cause) = match &input {
-                Input::Record(record) => (record.timestamp_ms, record.offset, Cause::Record),
-                Input::Idle => (self.node.cluster.clock().now_ms(), self.committed_offset(partition)?, Cause::Idle),
-            };
-            let mut id = ResultId { offset, cause, number: 0 };
-            let stamped =
-                |record: Record| if record.timestamp_ms > 0 { record } else { Record { timestamp_ms, ..record } };
-            let mut add = |topic, record| {
-                made.entry(topic).or_default().push((id, stamped(record)));
-                id.number += 1;
-            };
-            self.operator.apply(input, &mut late, &mut |record| add(Arc::clone(&self.target), record));
-            late.records.drain(..).for_each(|(topic, record)| add(topic, record));
+        for topic in &self.plan.late_topics {
+            results.by_topic.entry(Arc::clone(topic)).or_default();
         }
         if self.naming == Naming::Partition && self.state.is_empty() {
             // A flow that must wait for the next cluster version writes nothing, since it gets another name then.
             self.save()?;
         }
-        for (topic, records) in made {
+        for (topic, records) in results.by_topic {
             let output = match self.outputs.entry(topic) {
                 Entry::Occupied(entry) => entry.into_mut(),
                 Entry::Vacant(entry) => {
@@ -163,7 +200,7 @@ impl ExactlyOnce {
             };
             output.write(records, &mut self.written).await?;
         }
-        self.counters.late.fetch_add(late.count, Ordering::Relaxed);
+        self.counters.late.fetch_add(results.late_events, Ordering::Relaxed);
         Ok(())
     }
 
@@ -180,7 +217,20 @@ impl ExactlyOnce {
 
 impl Processor for ExactlyOnce {
     async fn process(&mut self, partition: &TopicPartition, records: &[Record]) -> Result<(), ProcessError> {
-        self.write_results(partition, records.iter().cloned().map(Input::Record).collect()).await?;
+        self.node.cluster.clock().wait_while_pending().await;
+        let mut results = Results::default();
+        let mut failed = Vec::new();
+        let mut first_unsaved = 0;
+        for (index, record) in records.iter().enumerate() {
+            let first = ResultId { offset: record.offset, cause: Cause::Record, number: 0 };
+            if let Err(panic) = self.apply(Input::Record(record.clone()), first, record.timestamp_ms, &mut results) {
+                self.roll_back(&records[first_unsaved..index]).map_err(|error| format!("{panic}; {error}"))?;
+                first_unsaved = index + 1;
+                failed.push((record, panic));
+                tiebeam_world::consume_budget().await;
+            }
+        }
+        self.write_results(partition, results).await?;
         if let Some(first) = records.first().filter(|first| first.timestamp_ms > 0) {
             let latency_ms = self.node.cluster.clock().now_ms().saturating_sub(first.timestamp_ms).max(0);
             self.counters.latency.record(latency_ms as f64 / 1_000.0);
@@ -188,7 +238,13 @@ impl Processor for ExactlyOnce {
         for output in self.outputs.values_mut() {
             output.use_new_partitions(&mut self.written).await?;
         }
-        self.save()
+        self.save()?;
+        // The letters come last, so that attempts that fail for another reason don't repeat them.
+        for (record, panic) in failed {
+            let letters = FlowLetters::new(&self.node, &partition.topic, &self.plan.name);
+            letters.publish_record(partition.partition, record.clone(), &panic.to_string()).await;
+        }
+        Ok(())
     }
 
     fn idle_time(&self) -> Option<Duration> {
@@ -196,8 +252,13 @@ impl Processor for ExactlyOnce {
     }
 
     async fn idle(&mut self, partition: &TopicPartition) -> Result<(), ProcessError> {
+        self.node.cluster.clock().wait_while_pending().await;
+        let now_ms = self.node.cluster.clock().now_ms();
+        let first = ResultId { offset: self.committed_offset(partition)?, cause: Cause::Idle, number: 0 };
+        let mut results = Results::default();
+        self.apply(Input::Idle, first, now_ms, &mut results)?;
         // New partitions of the outputs aren't used yet: this state isn't committed if a record has come meanwhile.
-        self.write_results(partition, vec![Input::Idle]).await?;
+        self.write_results(partition, results).await?;
         self.save()
     }
 
@@ -247,7 +308,7 @@ mod tests {
     use serde_json::json;
     use tiebeam_wire::value;
 
-    use super::super::operators::{ByKey, Source};
+    use super::super::operators::{ByKey, Late, Source};
     use super::*;
 
     /// Returns an operator that keeps `initial` for its only key.

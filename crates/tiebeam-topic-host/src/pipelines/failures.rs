@@ -1,0 +1,18 @@
+//! Records the failures of a node's pipelines as events of the cluster.
+
+use serde_json::json;
+use tiebeam_pipeline::FailureObserver;
+use tiebeam_subsystem::{Context, Occurrence};
+
+/// Longer errors are cut off.
+const ERROR_BYTES_MAX: usize = 1_000;
+
+/// Counts what the stages on this node give up, for as long as the result lives.
+pub(crate) fn record_failures(context: &Context) -> FailureObserver {
+    let aggregator = context.aggregator.clone();
+    FailureObserver::new(&context.system, move |stage, error| {
+        let error = &error[..error.floor_char_boundary(ERROR_BYTES_MAX)];
+        let occurrence = Occurrence::new("cluster.stage-gave-up", "stages", stage).in_series(stage);
+        aggregator.add(occurrence, json!({ "error": error }));
+    })
+}
