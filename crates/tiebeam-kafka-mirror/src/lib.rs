@@ -21,7 +21,6 @@ mod client;
 mod connector;
 mod inbound;
 mod message;
-mod names;
 mod outbound;
 mod provenance;
 mod reports;

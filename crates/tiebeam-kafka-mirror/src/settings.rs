@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use tiebeam_api::deployment::TimeSpan;
-use tiebeam_bridge::{BridgeError, Declaration, Direction, InvalidBridge, Local, Secrets};
+use tiebeam_bridge::{
+    BridgeError, Declaration, Direction, InvalidBridge, Local, Pattern, Secrets, Selection, Template,
+};
 
 use crate::brokers::{Brokers, Mechanism, TIMEOUT_DEFAULT, Tls};
-use crate::names::{Pattern, Selection, Template};
 
 const TIMEOUTS: RangeInclusive<Duration> = Duration::from_secs(2)..=Duration::from_mins(5);
 const REFRESH_INTERVALS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_mins(5);

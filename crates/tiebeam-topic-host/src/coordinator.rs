@@ -22,6 +22,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use tiebeam_kv::{Compare, HeldLock, Keys, Kv, KvError, Lease, Op, Pair, Revision, Txn};
 use tiebeam_resilience::Backoff;
+use tiebeam_topics::catalog::TopicAdmin;
 use tiebeam_topics::group::{AnnouncedMember, Assignment, Coordinator, JoinError, Member};
 use tiebeam_topics::internal::{GroupUse, InternalGroup};
 use tiebeam_wire::checksum;
@@ -35,14 +36,15 @@ const RETRY: Backoff = Backoff { first: Duration::from_millis(100), max: Duratio
 /// Assigns partitions through the key store.
 pub(crate) struct KvCoordinator {
     kv: Kv,
+    catalog: Arc<dyn TopicAdmin>,
     /// The name of the node or client, which operators see in the list of members.
     name: String,
     announced: Mutex<Announced>,
 }
 
 impl KvCoordinator {
-    pub(crate) fn new(kv: Kv, name: &str) -> Self {
-        Self { kv, name: name.to_owned(), announced: Mutex::default() }
+    pub(crate) fn new(kv: Kv, catalog: Arc<dyn TopicAdmin>, name: &str) -> Self {
+        Self { kv, catalog, name: name.to_owned(), announced: Mutex::default() }
     }
 }
 
@@ -84,7 +86,7 @@ impl Coordinator for KvCoordinator {
     }
 
     fn declared_groups<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Result<Vec<String>, JoinError>> {
-        async move { declared::groups(&self.kv, topic).await.map_err(|error| JoinError(Box::new(error))) }.boxed()
+        declared::groups(&self.kv, &*self.catalog, topic).boxed()
     }
 
     fn group_use<'a>(&'a self, topic: &'a str, group: InternalGroup<'a>) -> BoxFuture<'a, Result<GroupUse, JoinError>> {

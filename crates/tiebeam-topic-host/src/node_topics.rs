@@ -59,7 +59,7 @@ impl NodeTopics {
         let Context { name, cluster, client, kv, layout, .. } = context.clone();
         let transport = Arc::new(cluster.clone());
         let catalog = Catalog::new(kv.clone(), client.clone(), layout, transport.clone());
-        let coordinator = Arc::new(KvCoordinator::new(kv.clone(), &name));
+        let coordinator = Arc::new(KvCoordinator::new(kv.clone(), Arc::new(catalog.clone()), &name));
         let producer = format!("node/{name}");
         let topics = Topics::new(client.clone(), transport, Arc::new(catalog.clone()), coordinator, producer);
         topics.set_transaction_store(Arc::new(KvTransactions(kv.clone())));
@@ -112,10 +112,10 @@ impl NodeTopics {
 pub fn topics_of_client(name: &str, kv: Kv, client: Client, connector: Arc<AdminConnector>) -> Topics {
     // Several programs may use the same certificate at once, so a producer named after it would fence the others.
     let producer = format!("{TEMPORARY_PREFIX}{:016x}", tiebeam_world::random());
-    let coordinator = Arc::new(KvCoordinator::new(kv.clone(), name));
     let health = Arc::new(OfflineClient::new(Arc::clone(&connector)));
     let transport = Arc::new(ClientTransport { connector });
     let catalog = Arc::new(Catalog::of_client(kv.clone(), client.clone(), transport.clone()));
+    let coordinator = Arc::new(KvCoordinator::new(kv.clone(), catalog.clone(), name));
     let topics = Topics::new(client, transport, catalog, coordinator, producer);
     topics.set_health_source(health);
     topics.set_transaction_store(Arc::new(KvTransactions(kv)));

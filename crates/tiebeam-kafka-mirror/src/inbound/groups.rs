@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rdkafka::consumer::Consumer as _;
-use tiebeam_bridge::BridgeError;
+use tiebeam_bridge::{BridgeError, Pattern};
 use tiebeam_topics::Offset;
 use tiebeam_wire::Instant;
 use tiebeam_world::lock;
@@ -13,7 +13,6 @@ use tiebeam_world::lock;
 use super::reader::{SourcePartition, offsets_of, partition_list};
 use super::run::Run;
 use crate::client::{Client, ConsumerClient, blocking};
-use crate::names::Pattern;
 
 /// The most groups that a bridge's pattern may match.
 pub(super) const GROUPS_MAX: usize = 1_000;

@@ -18,27 +18,42 @@ const PLACEHOLDER: &str = "{topic}";
 
 /// A regular expression that must match a whole name.
 #[derive(Clone, Debug)]
-pub(crate) struct Pattern {
+pub struct Pattern {
     text: String,
     regex: Regex,
 }
 
 /// The topics that a bridge copies.
 #[derive(Clone, Debug)]
-pub(crate) enum Selection {
+#[non_exhaustive]
+pub enum Selection {
+    /// The topic with this name.
     One(String),
+    /// The topics whose names match.
     Matching(Pattern),
 }
 
 /// The name of a copy.
 #[derive(Clone, Debug)]
-pub(crate) enum Template {
+#[non_exhaustive]
+pub enum Template {
+    /// This name, whatever the source.
     Fixed(String),
-    Around { prefix: String, suffix: String },
+    /// The name of the source between two texts.
+    Around {
+        /// The text before the name.
+        prefix: String,
+        /// The text after the name.
+        suffix: String,
+    },
 }
 
 impl Pattern {
-    pub(crate) fn new(text: &str) -> Result<Self, String> {
+    /// Compiles a pattern.
+    ///
+    /// # Errors
+    /// The reason, if it is too long or no regular expression.
+    pub fn new(text: &str) -> Result<Self, String> {
         if !(1..=PATTERN_BYTES_MAX).contains(&text.len()) {
             return Err(format!("pattern has {} bytes; it must have 1 to {PATTERN_BYTES_MAX}", text.len()));
         }
@@ -49,24 +64,32 @@ impl Pattern {
         Ok(Self { text: text.to_owned(), regex: regex.map_err(invalid)? })
     }
 
-    pub(crate) fn matches(&self, name: &str) -> bool {
+    /// Returns whether all of `name` matches.
+    #[must_use]
+    pub fn matches(&self, name: &str) -> bool {
         self.regex.is_match(name)
     }
 
     /// Returns all names that match, if the pattern only lists them, as `billing|shipping` does.
-    pub(crate) fn names(&self) -> Option<impl Iterator<Item = &str>> {
+    #[must_use]
+    pub fn names(&self) -> Option<impl Iterator<Item = &str>> {
         let is_list = self.text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-|".contains(&byte));
         is_list.then(|| self.text.split('|').filter(|name| !name.is_empty()))
     }
 }
 
 impl Selection {
-    pub(crate) fn one(topic: &str) -> Result<Self, String> {
+    /// Selects a single topic.
+    ///
+    /// # Errors
+    /// The reason, if no topic can have this name.
+    pub fn one(topic: &str) -> Result<Self, String> {
         check_topic_name(topic).map(|()| Self::One(topic.to_owned()))
     }
 
     /// Returns the name of the topic, if there is only one.
-    pub(crate) fn name(&self) -> Option<&str> {
+    #[must_use]
+    pub fn name(&self) -> Option<&str> {
         match self {
             Self::One(topic) => Some(topic),
             Self::Matching(_) => None,
@@ -75,18 +98,14 @@ impl Selection {
 
     /// Removes the topics that aren't copied. A pattern selects no internal topics, no dead letters of bridges, and no
     /// copies of this bridge's copies: two bridges that rename all topics would otherwise create topics without end.
-    pub(crate) fn retain<T>(&self, topics: &mut BTreeMap<String, T>, template: &Template) {
+    pub fn retain<T>(&self, topics: &mut BTreeMap<String, T>, template: &Template) {
         let Self::Matching(pattern) = self else { return topics.retain(|name, _| self.name() == Some(name)) };
         let is_dead_letters = |name: &str| name.starts_with("bridge.") && name.ends_with(".dead-letter");
         let is_internal = |name: &str| name.starts_with("__") || InternalTopic::of(name).is_some();
         topics.retain(|name, _| pattern.matches(name) && !is_internal(name) && !is_dead_letters(name));
-        let Template::Around { prefix, suffix } = template else { return };
-        if prefix.is_empty() && suffix.is_empty() {
-            return;
-        }
         let copies: Vec<String> = topics.keys().map(|name| template.render(name)).collect();
         topics.retain(|name, _| {
-            !(name.contains(prefix) && name.contains(suffix) && copies.iter().any(|copy| contains_words(name, copy)))
+            !(template.may_have_renamed(name) && copies.iter().any(|copy| contains_words(name, copy)))
         });
     }
 }
@@ -101,11 +120,19 @@ impl fmt::Display for Selection {
 }
 
 impl Template {
-    pub(crate) fn fixed(topic: &str) -> Result<Self, String> {
+    /// Makes the template that always gives `topic`.
+    ///
+    /// # Errors
+    /// The reason, if no topic can have this name.
+    pub fn fixed(topic: &str) -> Result<Self, String> {
         check_topic_name(topic).map(|()| Self::Fixed(topic.to_owned()))
     }
 
-    pub(crate) fn new(text: &str) -> Result<Self, String> {
+    /// Parses a template such as `legacy.{topic}`.
+    ///
+    /// # Errors
+    /// The reason, if it doesn't have `{topic}` once, or gives no valid name.
+    pub fn new(text: &str) -> Result<Self, String> {
         let parts = text.split_once(PLACEHOLDER).filter(|(_, suffix)| !suffix.contains(PLACEHOLDER));
         let missing = || format!("{text:?} must contain {PLACEHOLDER} once, as in \"legacy.{PLACEHOLDER}\"");
         let (prefix, suffix) = parts.ok_or_else(missing)?;
@@ -114,11 +141,23 @@ impl Template {
     }
 
     /// Returns the template that keeps each name.
-    pub(crate) const fn same() -> Self {
+    #[must_use]
+    pub const fn same() -> Self {
         Self::Around { prefix: String::new(), suffix: String::new() }
     }
 
-    pub(crate) fn render(&self, source: &str) -> String {
+    /// Returns whether `name` has the texts that the template adds. Only for such a topic does [`Selection::retain`]
+    /// depend on the other topics.
+    #[must_use]
+    pub fn may_have_renamed(&self, name: &str) -> bool {
+        let Self::Around { prefix, suffix } = self else { return false };
+        let keeps_names = prefix.is_empty() && suffix.is_empty();
+        !keeps_names && name.contains(prefix) && name.contains(suffix)
+    }
+
+    /// Returns the name of the copy of `source`.
+    #[must_use]
+    pub fn render(&self, source: &str) -> String {
         match self {
             Self::Fixed(topic) => topic.clone(),
             Self::Around { prefix, suffix } => format!("{prefix}{source}{suffix}"),
