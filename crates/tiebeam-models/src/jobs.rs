@@ -75,7 +75,7 @@ impl Jobs {
     /// Returns the queue from which workers take the jobs of a model.
     #[must_use]
     pub fn queue(&self, model: &str) -> Queue {
-        self.topics.queue(&jobs_topic(model), "workers")
+        self.topics.queue(&jobs_topic(model), InternalTopic::MODEL_QUEUE)
     }
 
     /// Creates that queue, unless it exists. It begins with the oldest job.

@@ -162,6 +162,7 @@ impl Topics {
     /// [`TopicError`].
     pub async fn create_with(&self, topic: NewTopic) -> Result<TopicMeta, TopicError> {
         tiebeam_world::consume_budget().await;
+        self.check_may_create(&topic.name)?;
         self.inner.admin.create(topic).await
     }
 
@@ -196,6 +197,7 @@ impl Topics {
     /// partitions haven't confirmed that.
     pub async fn delete(&self, topic: &str) -> Result<(), TopicError> {
         tiebeam_world::consume_budget().await;
+        self.check_may_delete(topic).await?;
         let deleted = self.inner.admin.delete(topic).await;
         // Also after an error: the topic may be gone, by this call or by an interrupted one.
         deleted.and(self.delete_queues(topic).await)

@@ -6,6 +6,9 @@
 //! | Change | Who may make it |
 //! |---|---|
 //! | write to the topic | its owner |
+//! | create `kafka.transactions` | its owner |
+//! | change the queue of a model, or take its jobs | its owner |
+//! | delete a topic of models | its owner; anyone if it is a topic of jobs, and all are finished |
 //! | join the group, or commit for it | its owner |
 //! | reset the group | anyone, unless its owner is running |
 //! | delete the group | its owner; anyone once the owner has left it behind |
@@ -56,6 +59,14 @@ impl InternalError {
     pub(crate) fn not_writable(topic: &str) -> Self {
         let hint = InternalTopic::of(topic).map_or("choose another topic", InternalTopic::hint);
         Self(format!("topic {topic} is internal: only the cluster writes to it; hint: {hint}"))
+    }
+
+    pub(crate) fn topic_in_use(topic: &str, reason: &str) -> Self {
+        Self(format!("topic {topic} is internal: {reason}"))
+    }
+
+    pub(crate) fn queue_in_use(topic: &str, queue: &str) -> Self {
+        Self(format!("queue {queue} of {topic} is internal: the model uses it; hint: choose another name"))
     }
 
     pub(crate) fn group_in_use(group: &str, internal: InternalGroup<'_>, hint: &str) -> Self {

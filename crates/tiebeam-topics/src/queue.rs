@@ -114,8 +114,14 @@ impl Queue {
         self.topics.inner.counters.group(&self.topic, &self.group_name())
     }
 
-    /// Refuses a name that no queue can have, and a cluster that has no queues yet.
+    /// As [`Queue::check_readable`], and refuses a queue that belongs to the cluster.
     async fn check(&self) -> Result<(), QueueError> {
+        self.topics.check_may_use_queue(&self.topic, &self.name)?;
+        self.check_readable().await
+    }
+
+    /// Refuses a name that no queue can have, and a cluster that has no queues yet.
+    async fn check_readable(&self) -> Result<(), QueueError> {
         tiebeam_world::consume_budget().await;
         check_name(&self.name).map_err(|_| {
             let allowed = format!("1 to {GROUP_NAME_BYTES_MAX} letters, digits, dots, hyphens or underscores");

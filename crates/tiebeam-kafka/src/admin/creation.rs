@@ -74,6 +74,7 @@ impl Broker {
             Ok(_) => return Err((ResponseError::TopicAlreadyExists, format!("topic {name} exists"))),
             Err(error) => return Err(refusal_of(&error)),
         }
+        self.topics.check_may_create(&name).map_err(|error| refusal_of(&error))?;
         let new = NewTopic { name, partitions, replicas, retention: Retention::default() };
         let created = match self.replica_admin() {
             Ok(admin) => admin.create_topic(new, settings, &chosen, mode).await,

@@ -10,7 +10,7 @@ use tiebeam_topics::batch::{
 };
 use tiebeam_topics::catalog::{NewTopic, PartitionMeta, Retention, TopicError};
 use tiebeam_topics::fetch::FetchClient;
-use tiebeam_topics::internal::InternalTopic;
+use tiebeam_topics::internal::{InternalTopic, Owner};
 use tiebeam_topics::partition::{AppendReply, Full};
 use tiebeam_topics::{Offset, Topics, partition_of};
 
@@ -165,7 +165,8 @@ impl Broker {
             Err(TopicError::NotFound(_)) => {
                 let retention = Retention { max_age_ms: Some(RETENTION_MS), ..Retention::default() };
                 let new = NewTopic { name: TOPIC.to_owned(), partitions: PARTITIONS, replicas: None, retention };
-                let created = self.topics.create_with(new).await.map_err(|error| code_of(&error))?;
+                let topics = self.topics.acting_for(Owner::Kafka);
+                let created = topics.create_with(new).await.map_err(|error| code_of(&error))?;
                 self.wait_until_open(&created).await;
                 Ok(created)
             }

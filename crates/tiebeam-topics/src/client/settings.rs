@@ -18,6 +18,7 @@ impl Topics {
         settings: SettingChanges,
     ) -> Result<Arc<TopicEntry>, TopicError> {
         tiebeam_world::consume_budget().await;
+        self.check_may_create(&topic.name)?;
         self.inner.admin.create_with_settings(topic, settings, Mode::Apply).await
     }
 

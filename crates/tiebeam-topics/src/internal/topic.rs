@@ -25,6 +25,8 @@ impl<'a> InternalTopic<'a> {
     pub const DELAYED_PREFIX: &'static str = "tiebeam.delayed.";
     /// Precedes the name of a model in the topic of its requests.
     pub const MODEL_JOBS_PREFIX: &'static str = "tiebeam.model-jobs.";
+    /// The queue of [`Self::ModelJobs`] from which the model gets its requests.
+    pub const MODEL_QUEUE: &'static str = "workers";
     /// The name of [`Self::ModelResults`].
     pub const MODEL_RESULTS: &'static str = "tiebeam.model-results";
 

@@ -82,7 +82,7 @@ impl Queue {
     /// [`QueueError`]. A partition that doesn't answer is part of the answer, unless none that has the queue answers.
     pub fn status(&self) -> BoxFuture<'_, Result<QueueStatus, QueueError>> {
         Box::pin(async move {
-            self.check().await?;
+            self.check_readable().await?;
             let sources = self.sources().await?;
             let found = ask_each(&sources, |source| self.partition_status(source).boxed()).await;
             let definition = match found.first() {

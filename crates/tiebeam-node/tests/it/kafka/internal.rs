@@ -3,16 +3,21 @@
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use kafka_protocol::messages::{DeleteGroupsRequest, GroupId, OffsetCommitRequest, OffsetDeleteRequest};
+use kafka_protocol::messages::{
+    CreateTopicsRequest, DeleteGroupsRequest, GroupId, OffsetCommitRequest, OffsetDeleteRequest,
+};
 use kafka_protocol::protocol::StrBytes;
 use serde_json::json;
 use tiebeam_node::kv::{Keys, KvError};
 use tiebeam_node::pipelines::TopicFlow;
 use tiebeam_node::topics::group::ConsumeOptions;
 use tiebeam_node::topics::producer::{OpenError, ProducerConfig};
+use tiebeam_node::topics::queue::{QueueOptions, TakeOptions};
 use tiebeam_node::topics::{GroupError, Offset, Start};
 use tiebeam_node::world::sleep;
+use tiebeam_topics::internal::Owner;
 
 use super::client::{Client, batch, create, topic_name};
 use super::{consumer_protocol, groups};
@@ -100,9 +105,10 @@ async fn internal_topics_and_keys_take_no_writes() {
     let (node, _dir) = site::start().await;
     groups::upgraded(&node).await;
     let topics = node.handle().topics();
-    for topic in ["orders", "kafka.transactions", "tiebeam.model-results"] {
+    for topic in ["orders", "tiebeam.model-results"] {
         create(&node, topic).await;
     }
+    topics.acting_for(Owner::Kafka).create("kafka.transactions", 1).await.unwrap();
     topics.publish_delayed("orders", "later", Duration::from_hours(1)).await.unwrap();
     let mut client = Client::connect(node.kafka().unwrap()).await;
     let mut producer = topics.transactional_producer("id", TIMEOUT).await.unwrap();
@@ -127,5 +133,42 @@ async fn internal_topics_and_keys_take_no_writes() {
         assert!(matches!(kv.put(key, "mine").await, Err(KvError::Reserved(_))), "{key}");
     }
     assert!(matches!(kv.delete(Keys::Prefix(String::new())).await, Err(KvError::Reserved(_))));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn users_neither_remove_the_jobs_of_models_nor_create_the_topic_of_transactions() {
+    const JOBS: &str = "tiebeam.model-jobs.a";
+    let (node, _dir) = site::start().await;
+    site::until_upgraded(&node).await;
+    let topics = node.handle().topics();
+    create(&node, JOBS).await;
+    create(&node, "tiebeam.model-results").await;
+    let models = topics.acting_for(Owner::Models);
+    let own = models.queue(JOBS, "workers");
+    own.create(QueueOptions::default()).await.unwrap();
+    models.publish(JOBS, "a").await.unwrap();
+
+    let foreign = topics.queue(JOBS, "workers");
+    let refusals = [
+        foreign.create(QueueOptions::default()).await.unwrap_err().to_string(),
+        foreign.take(TakeOptions::default()).await.unwrap_err().to_string(),
+        foreign.delete().await.unwrap_err().to_string(),
+        topics.delete(JOBS).await.unwrap_err().to_string(),
+        topics.delete("tiebeam.model-results").await.unwrap_err().to_string(),
+        topics.create("kafka.transactions", 1).await.unwrap_err().to_string(),
+    ];
+    assert!(refusals.iter().all(|refusal| refusal.contains("is internal")), "{refusals:?}");
+    let topic = CreatableTopic::default().with_name(topic_name("kafka.transactions"));
+    let topic = topic.with_num_partitions(1).with_replication_factor(1);
+    let mut client = Client::connect(node.kafka().unwrap()).await;
+    let answer = client.call(CreateTopicsRequest::default().with_topics(vec![topic]), 7).await;
+    assert_eq!(answer.topics[0].error_code, ResponseError::InvalidTopicException.code());
+    assert_eq!(foreign.status().await.unwrap().counts.ready, 1);
+    topics.queue(JOBS, "audit").create(QueueOptions::default()).await.unwrap();
+
+    let job = own.take(TakeOptions::default().wait(Duration::from_secs(10))).await.unwrap().remove(0);
+    own.acknowledge(job.receipt).await.unwrap();
+    topics.delete(JOBS).await.unwrap();
     node.stop().await;
 }

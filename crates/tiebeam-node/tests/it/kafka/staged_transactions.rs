@@ -87,7 +87,7 @@ async fn staged_records_expire_only_after_their_transaction() {
     let mut producer = Producer::start(&node).await;
     let brief = Retention { max_age_ms: Some(1), ..Retention::default() };
     let new = NewTopic { name: TRANSACTIONS_TOPIC.to_owned(), partitions: 4, replicas: None, retention: brief };
-    let staging = topics.create_with(new).await.unwrap();
+    let staging = topics.admin().create(new).await.unwrap();
     producer.begin().await;
     assert_eq!(producer.send(0, "kept").await, 0);
     // Retention has run for both topics once it has emptied the second one twice.
