@@ -31,7 +31,7 @@ pub struct Loss {
 pub struct Reader {
     /// Tells a group from a queue with the same name.
     pub kind: ReaderKind,
-    /// The name of the group or the queue; for a redrive, that of the topic.
+    /// The name of the group or the queue; for a redrive, that of the topic, or of the reader that wrote the letters.
     pub name: String,
 }
 
@@ -44,7 +44,7 @@ pub enum ReaderKind {
     Group,
     /// A queue.
     Queue,
-    /// The first redrive of a dead-letter topic that has no other reader.
+    /// The first redrive of a dead-letter topic that has no other reader, or one that finds the value of a letter deleted.
     Redrive,
 }
 

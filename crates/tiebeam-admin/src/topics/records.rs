@@ -1,13 +1,17 @@
 //! Records as JSON: a page at a time.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::http::StatusCode;
 use tiebeam_api::operations::{PublishDelayedRecords, PublishRecords, ReadRecords};
-use tiebeam_api::{Data, DelayedRecords, HeaderView, NewRecord, RecordCount, RecordPosition, RecordView, RecordsPage};
+use tiebeam_api::{
+    Data, DelayedRecords, HeaderView, NewRecord, OffsetRange, RecordCount, RecordPosition, RecordView, RecordsPage,
+};
 use tiebeam_topics::batch::{Header, Record};
-use tiebeam_topics::{Page, PublishError, ReadError, ReadOptions, Start};
+use tiebeam_topics::{Offset, Page, PublishError, ReadError, ReadOptions, Start};
 use tiebeam_world::error_chain;
 
 use super::selection::{RecordFilter, decode_records};
@@ -21,6 +25,9 @@ const LIMIT_MAX: usize = 10_000;
 /// The maximum number of records that are published at once.
 const RECORDS_MAX: usize = 10_000;
 
+/// The most partitions that a warning names, since clients limit the size of headers.
+const WARNED_PARTITIONS_MAX: usize = 32;
+
 pub(super) async fn read(call: Call, request: ReadRecords) -> Result<RecordsPage, Problem> {
     let ReadRecords { topic, from, partition, limit, wait_ms, decode, filter, .. } = request;
     let filter = filter.as_deref().map(RecordFilter::parse).transpose()?;
@@ -30,12 +37,16 @@ pub(super) async fn read(call: Call, request: ReadRecords) -> Result<RecordsPage
     let records_max = limit.unwrap_or(defaults.records_max).min(LIMIT_MAX);
     let options = ReadOptions { records_max, wait: Duration::from_millis(wait_ms.unwrap_or(0)), ..defaults };
     let topics = call.source().topics();
+    let has_position = start != Start::Beginning;
     let cursor = topics.cursor(&topic, start, partition).await?;
-    let mut page = match records_max {
+    let (mut page, lost) = match records_max {
         // The request only needs the cursor.
-        0 => Page { records: Vec::new(), next: cursor },
-        _ => topics.read(&topic, &cursor, &options).await?,
+        0 => (Page { records: Vec::new(), next: cursor }, BTreeMap::new()),
+        _ => topics.read_with_losses(&topic, &cursor, &options).await?,
     };
+    if has_position && !lost.is_empty() {
+        call.warn(&describe_losses(&lost));
+    }
     if decode == Some(false) && filter.is_some() {
         return Err(Problem::invalid("a filter returns decoded records, so decode can't be false"));
     }
@@ -48,6 +59,18 @@ pub(super) async fn read(call: Call, request: ReadRecords) -> Result<RecordsPage
     }
     let records = records.into_iter().map(|(partition, record)| view(partition, record)).collect();
     Ok(RecordsPage { records, next: next.to_string() })
+}
+
+fn describe_losses(lost: &BTreeMap<u32, Range<Offset>>) -> String {
+    let mut parts = Vec::new();
+    for (partition, offsets) in lost.iter().take(WARNED_PARTITIONS_MAX) {
+        let offsets = OffsetRange::from(offsets.start.get()..offsets.end.get());
+        parts.push(format!("partition {partition} at offsets {offsets}"));
+    }
+    if lost.len() > WARNED_PARTITIONS_MAX {
+        parts.push(format!("{} more partitions", lost.len() - WARNED_PARTITIONS_MAX));
+    }
+    format!("records were deleted unread in {}", parts.join(", "))
 }
 
 pub(super) async fn publish(call: Call, request: PublishRecords) -> Result<Vec<RecordPosition>, Problem> {

@@ -11,12 +11,15 @@ use serde_json::json;
 use tiebeam_node::topics::batch::Record;
 use tiebeam_node::topics::catalog::PartitionMeta;
 use tiebeam_node::topics::consumer::{ProcessError, Processor, TopicPartition};
+use tiebeam_node::topics::group::{Delivery, VALUE_OMITTED_HEADER};
 use tiebeam_node::topics::loss::Loss;
 use tiebeam_node::topics::queue::QueueOptions;
 use tiebeam_node::topics::settings::SettingChanges;
-use tiebeam_node::topics::{Cursor, Offset, ReadOptions, Topics};
+use tiebeam_node::topics::{Cursor, GroupError, Offset, ReadOptions, Topics};
 use tiebeam_node::world::{sleep, timeout};
 use tiebeam_node::{BoxProcessor, Config, ConsumerSpec, Node};
+use tiebeam_topics::loss::{Reader, Readers};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::kafka::client::{Client, topic_name};
 use crate::{cluster_events, metrics, site};
@@ -60,6 +63,17 @@ async fn losses(topics: &Topics, topic: &str) -> Vec<String> {
         format!("{partition}: {} {} {records} {offsets:?}", reader.kind.as_str(), reader.name)
     };
     topics.losses(topic).await.unwrap().iter().map(text).collect()
+}
+
+/// Creates the topic `orders` with five records, and deletes three of them before the group `idle` has committed.
+async fn overtake(node: &Node) {
+    site::until_upgraded(node).await;
+    let topics = node.handle().topics();
+    let partition = topics.create("orders", 1).await.unwrap().partitions.remove(0);
+    topics.publish_all("orders", vec![(None, Record::new("a")); 5]).await.unwrap();
+    let mut readers = Readers::default();
+    readers.known.insert(Reader::group("idle"));
+    topics.delete_and_note_losses(&partition, Offset::ZERO.advance(3), &readers, TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -159,5 +173,64 @@ async fn compacted_records_are_no_loss_but_dead_letters_that_expire_unread_are()
     topics.alter_settings(TOPIC, SettingChanges::new().set("retention.ms", 0)).await.unwrap();
     until_kept(topics, &partition, 10, 10).await;
     assert_eq!(losses(topics, TOPIC).await, [format!("0: redrive {TOPIC} 1 [9..10]")]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn read_names_the_deleted_offsets_at_its_cursor() {
+    let (node, _dir) = site::start().await;
+    overtake(&node).await;
+    let topics = node.handle().topics();
+    let options = ReadOptions::default();
+    let cursor = Cursor([(0, Offset::ZERO.advance(1))].into());
+    let (page, lost) = topics.read_with_losses("orders", &cursor, &options).await.unwrap();
+    assert_eq!(page.records.len(), 2);
+    assert_eq!(format!("{lost:?}"), "{0: 1..3}");
+    assert!(topics.read_with_losses("orders", &page.next, &options).await.unwrap().1.is_empty());
+
+    let warning = "records were deleted unread in partition 0 at offsets 1 to 2";
+    for (from, expected) in [("0:1", Some(warning)), ("0:3", None), ("beginning", None)] {
+        let mut stream = tokio::net::TcpStream::connect(node.http()).await.unwrap();
+        let path = format!("/api/topics/orders/records?from={from}");
+        let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).await.unwrap();
+        assert_eq!(answer.lines().find_map(|line| line.strip_prefix("tiebeam-warning: ")), expected, "{answer}");
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reader_without_an_offset_is_deleted_with_its_losses() {
+    let (node, _dir) = site::start().await;
+    overtake(&node).await;
+    let topics = node.handle().topics();
+    assert_eq!(losses(topics, "orders").await, ["0: group idle 3 [0..3]"]);
+    topics.delete_group("orders", "idle").await.unwrap();
+    assert_eq!(topics.losses("orders").await.unwrap(), []);
+    assert!(matches!(topics.delete_group("orders", "idle").await, Err(GroupError::NotFound { .. })));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn redrive_counts_a_letter_whose_value_is_deleted_as_lost() {
+    let (node, _dir) = site::start().await;
+    overtake(&node).await;
+    let topics = node.handle().topics();
+    topics.create("failed", 1).await.unwrap();
+    let letters = topics.dead_letters("failed", "billing");
+    let record = Record { value: None, ..Record::new("a") }.with_header(VALUE_OMITTED_HEADER, "true");
+    letters.publish("orders", &Delivery { record, partition: 0, attempt: 1 }, "no").await;
+    letters.redrive().await.unwrap();
+    // The page comes again, as after a crash.
+    for _ in 0..2 {
+        assert!(letters.requested().await.unwrap().unwrap().letters.is_empty());
+    }
+    assert_eq!(losses(topics, "failed").await, ["0: redrive billing 1 [0..1]"]);
+    cluster_events::until(&node, "topic.records-lost", |events| {
+        events.iter().any(|event| event.data["topic"] == "failed" && event.data["records"] == 1)
+    })
+    .await;
     node.stop().await;
 }

@@ -8,6 +8,7 @@ use super::{Start, TopicStatus, Topics};
 use crate::catalog::{TopicError, TopicMeta};
 use crate::group::{AnnouncedMember, JoinError};
 use crate::internal::{GroupUse, InternalError};
+use crate::loss::Reader;
 use crate::partition::{Command, CommitReply, Extent, decode_reply};
 use crate::{Offset, ReadError};
 
@@ -190,7 +191,7 @@ impl Topics {
         })
     }
 
-    /// Deletes a group without members: its offsets, and the state of a processor that runs on the nodes.
+    /// Deletes a group without members: its offsets, its losses, and the state of a processor that runs on the nodes.
     ///
     /// # Errors
     /// [`GroupError`]; some partitions may have deleted it then.
@@ -199,7 +200,15 @@ impl Topics {
             if let Some((internal, GroupUse::Running | GroupUse::Paused)) = self.foreign_use(topic, group).await? {
                 return Err(InternalError::group_in_use(group, internal, &internal.how_to_delete()).into());
             }
-            self.require_inactive(topic, group).await?;
+            match self.require_inactive(topic, group).await {
+                // A reader that has never committed leaves only its losses behind.
+                Err(missing @ GroupError::NotFound { .. }) => {
+                    let reader = Reader::group(group);
+                    let losses = self.losses(topic).await?;
+                    losses.iter().find(|loss| loss.reader == reader).ok_or(missing)?;
+                }
+                result => result?,
+            }
             let meta = self.find(topic).await?;
             let command = Command::RemoveConsumer { consumer: group.to_owned() };
             let partitions = (0..).take(meta.partitions.len());

@@ -49,7 +49,7 @@ impl Topics {
     }
 
     /// Finds the readers that have a position in any partition of `topic`, the groups that have members, and the routes
-    /// and bridges that name it as their source.
+    /// and bridges that have it as a source.
     #[doc(hidden)]
     pub fn readers<'a>(&'a self, topic: &'a TopicMeta) -> BoxFuture<'a, Readers> {
         Box::pin(async move {
@@ -107,6 +107,23 @@ impl Topics {
             let command = LossCommand::Delete { before, readers, gaps }.encode();
             let reply: TrimReply = self.propose(partition, command, timeout).await?;
             Ok(reply.start)
+        })
+    }
+
+    /// Notes that a redrive can't send `reader` its letter at `offset`. Does nothing before cluster version 4.
+    pub(crate) fn note_skipped_letter<'a>(
+        &'a self,
+        partition: &'a PartitionMeta,
+        reader: &'a str,
+        offset: Offset,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            if self.cluster_version(QUERY_TIMEOUT).await? < ClusterVersion::V4 {
+                return Ok(());
+            }
+            let reader = Reader { kind: ReaderKind::Redrive, name: reader.to_owned() };
+            let command = LossCommand::Skipped { reader, offset }.encode();
+            self.propose::<TrimReply>(partition, command, QUERY_TIMEOUT).await.map(drop)
         })
     }
 

@@ -1,4 +1,5 @@
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -20,6 +21,9 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The least number of bytes to fetch from a partition at a time.
 const FETCH_BYTES_MIN: usize = 64 * 1024;
+
+/// A page, and for each partition the deleted offsets that it has skipped.
+type PageWithLosses = (Page, BTreeMap<u32, Range<Offset>>);
 
 /// How much to read at a time, and how long to wait for it.
 #[derive(Clone, Debug)]
@@ -136,6 +140,9 @@ impl Topics {
     /// A partition that doesn't answer is left out as long as others have something to read. It doesn't delay them once
     /// it is known to be offline.
     ///
+    /// If the records at the cursor were deleted, the page begins with the oldest one. That logs a warning, except at
+    /// offset 0, which stands for the beginning. [`Topics::read_with_losses`] tells the caller instead.
+    ///
     /// # Errors
     /// [`ReadError`].
     pub fn read<'a>(
@@ -144,6 +151,28 @@ impl Topics {
         cursor: &'a Cursor,
         options: &'a ReadOptions,
     ) -> BoxFuture<'a, Result<Page, ReadError>> {
+        Box::pin(async move {
+            let (page, lost) = self.read_with_losses(topic, cursor, options).await?;
+            for (partition, offsets) in lost {
+                if offsets.start > Offset::ZERO {
+                    tracing::warn!(topic, partition, ?offsets, "records at the cursor were deleted unread, skipping");
+                }
+            }
+            Ok(page)
+        })
+    }
+
+    /// As [`Topics::read`], and also returns the offsets that the page skips because they were deleted, by partition.
+    /// Gaps from compaction or transactions among the kept records don't count.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub fn read_with_losses<'a>(
+        &'a self,
+        topic: &'a str,
+        cursor: &'a Cursor,
+        options: &'a ReadOptions,
+    ) -> BoxFuture<'a, Result<PageWithLosses, ReadError>> {
         Box::pin(async move {
             tiebeam_world::consume_budget().await;
             match self.read_page(topic, cursor, options, Offline::Skip).await {
@@ -178,12 +207,34 @@ impl Topics {
         let batches = reader.fetch_next(offset, wait).await;
         let batches = batches.map_err(|error| unavailable(&topic.name, partition, error.to_string()))?;
         let mut records = batches.iter().flat_map(RecordBatch::records).skip_while(|of| of.offset < offset).peekable();
-        let mut from = reader.trimmed().map_or(offset, |start| start.max(offset));
+        let start = reader.trimmed().unwrap_or_default();
+        let mut from = start.max(offset);
         if records.peek().is_none() {
             from = batches.last().map_or(from, RecordBatch::end_offset);
         }
         // A batch may have many more records than fit into the page.
-        Ok(Fetched { partition, from, records: records.take(records_max).collect() })
+        Ok(Fetched { partition, start, from, records: records.take(records_max).collect() })
+    }
+
+    /// As [`Topics::fetch_records`], but markers and aborted records don't end the wait.
+    async fn await_records(
+        &self,
+        topic: &TopicMeta,
+        Position { partition, mut offset }: Position,
+        wait: Duration,
+        limits: (usize, usize),
+    ) -> Result<Fetched, ReadError> {
+        let deadline = tiebeam_world::now() + wait.min(FETCH_WAIT_MAX);
+        let mut start = Offset::ZERO;
+        loop {
+            let left = deadline.since(tiebeam_world::now());
+            let fetched = self.fetch_records(topic, Position { partition, offset }, left, limits).await?;
+            start = start.max(fetched.start);
+            if !fetched.records.is_empty() || fetched.from <= offset {
+                return Ok(Fetched { start, ..fetched });
+            }
+            offset = fetched.from;
+        }
     }
 
     fn read_page<'a>(
@@ -192,14 +243,12 @@ impl Topics {
         cursor: &'a Cursor,
         options: &'a ReadOptions,
         offline: Offline,
-    ) -> BoxFuture<'a, Result<Page, ReadError>> {
+    ) -> BoxFuture<'a, Result<PageWithLosses, ReadError>> {
         Box::pin(async move {
             let meta = self.find(topic).await?;
             cursor.0.keys().try_for_each(|partition| partition_of(&meta, *partition).map(drop))?;
             let bytes_max = (options.bytes_max / cursor.0.len().max(1)).max(FETCH_BYTES_MIN);
-            let fetch = async |partition: u32, offset: Offset, wait: Duration| {
-                self.fetch_records(&meta, Position { partition, offset }, wait, (bytes_max, options.records_max)).await
-            };
+            let limits = (bytes_max, options.records_max);
             let available = cursor.0.iter().map(async |(partition, offset)| {
                 let extent = self.watermarks_for_read(partition_of(&meta, *partition)?, offline).await;
                 let extent = extent.map_err(|reason| unavailable(topic, *partition, reason))?;
@@ -207,42 +256,41 @@ impl Topics {
                 let is_outdated = *offset > extent.end && self.settings(topic).await?.storage == Storage::Memory;
                 let from = if is_outdated { extent.start } else { extent.start.max(*offset) };
                 if from >= extent.stable {
-                    return Ok(Fetched { partition: *partition, from, records: Vec::new() });
+                    return Ok(Fetched { partition: *partition, start: extent.start, from, records: Vec::new() });
                 }
-                let fetched = fetch(*partition, from, CATCH_UP_TIMEOUT).await?;
+                let position = Position { partition: *partition, offset: from };
+                let fetched = self.fetch_records(&meta, position, CATCH_UP_TIMEOUT, limits).await?;
                 // An empty page would tell the caller that it has seen all acknowledged records.
                 if fetched.records.is_empty() && fetched.from < extent.stable && options.records_max > 0 {
                     let reason = format!("the replica that answered doesn't have offset {} yet", fetched.from);
                     return Err(unavailable(topic, *partition, reason));
                 }
-                Ok(fetched)
+                Ok(Fetched { start: fetched.start.max(extent.start), ..fetched })
             });
             // The cursor skips deleted records also if no record follows them yet.
-            let mut cursor = cursor.clone();
+            let mut next = cursor.clone();
+            let mut lost = BTreeMap::new();
             let (mut found, mut failed) = (Vec::new(), None);
             for result in join_all(available).await {
                 match result {
-                    Ok(Fetched { partition, from, records }) => {
-                        cursor.0.insert(partition, from);
+                    Ok(Fetched { partition, start, from, records }) => {
+                        lost.extend(deleted_at(cursor, partition, start));
+                        next.0.insert(partition, from);
                         found.extend(Some((partition, records)).filter(|(_, records)| !records.is_empty()));
                     }
                     Err(error) => failed = failed.or(Some(error)),
                 }
             }
             if found.is_empty() && !options.wait.is_zero() {
-                let deadline = tiebeam_world::now() + options.wait.min(FETCH_WAIT_MAX);
-                let poll = async |(partition, mut offset): (u32, Offset)| loop {
-                    let fetched = fetch(partition, offset, deadline.since(tiebeam_world::now())).await?;
-                    // Markers and aborted records don't end the wait.
-                    if !fetched.records.is_empty() || fetched.from <= std::mem::replace(&mut offset, fetched.from) {
-                        return Ok::<_, ReadError>(fetched);
-                    }
-                };
-                let mut polls: FuturesUnordered<_> = cursor.0.clone().into_iter().map(poll).collect();
+                let mut polls = FuturesUnordered::new();
+                for (&partition, &offset) in &next.0 {
+                    polls.push(self.await_records(&meta, Position { partition, offset }, options.wait, limits));
+                }
                 while let Some(result) = polls.next().await {
                     match result {
                         Ok(fetched) if fetched.records.is_empty() => {}
-                        Ok(Fetched { partition, records, .. }) => {
+                        Ok(Fetched { partition, start, records, .. }) => {
+                            lost.extend(deleted_at(cursor, partition, start));
                             found.push((partition, records));
                             break;
                         }
@@ -250,7 +298,7 @@ impl Topics {
                     }
                 }
             }
-            failed.filter(|_| found.is_empty()).map_or_else(|| Ok(page(found, &cursor, options)), Err)
+            failed.filter(|_| found.is_empty()).map_or_else(|| Ok((page(found, &next, options), lost)), Err)
         })
     }
 }
@@ -265,9 +313,17 @@ enum Offline {
 /// The records that a replica returned.
 struct Fetched {
     partition: u32,
+    /// The records before this offset are known to be deleted.
+    start: Offset,
     /// The requested offset, or a later one if there is no record before that.
     from: Offset,
     records: Vec<Record>,
+}
+
+/// Returns the offsets from `cursor` to the `start` of a partition, if there are any.
+fn deleted_at(cursor: &Cursor, partition: u32, start: Offset) -> Option<(u32, Range<Offset>)> {
+    let offset = *cursor.0.get(&partition)?;
+    (offset < start).then_some((partition, offset..start))
 }
 
 /// Makes a page with an equal share of records from each partition, and moves the cursor past them.

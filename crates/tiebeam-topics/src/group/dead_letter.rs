@@ -2,7 +2,7 @@
 
 use super::delivery::Delivery;
 use crate::batch::{Header, Record};
-use crate::catalog::TopicError;
+use crate::catalog::{PartitionMeta, TopicError};
 use crate::{Cursor, Offset, Position, ReadError, ReadOptions, Topics};
 
 /// Names the topic in which the record failed.
@@ -75,7 +75,12 @@ pub(crate) fn original(mut letter: Record) -> (u32, Record) {
 }
 
 /// Completes a letter that was too large with the value and the headers of its record; `None` if that is deleted.
-pub(crate) async fn with_original_value(topics: &Topics, mut letter: Record) -> Result<Option<Record>, ReadError> {
+/// The partition that the letter is `stored_in` has counted it as lost then.
+pub(crate) async fn with_original_value(
+    topics: &Topics,
+    stored_in: &PartitionMeta,
+    mut letter: Record,
+) -> Result<Option<Record>, ReadError> {
     let Position { partition, offset } = origin(&letter);
     let options = ReadOptions { records_max: 1, ..ReadOptions::default() };
     let topic = origin_topic(&letter).unwrap_or_default();
@@ -87,7 +92,9 @@ pub(crate) async fn with_original_value(topics: &Topics, mut letter: Record) -> 
     let is_original =
         |record: &Record| record.offset == offset && timestamp_ms.is_none_or(|at| at == record.timestamp_ms);
     let Some((_, mut record)) = found.filter(|(_, record)| is_original(record)) else {
-        let group = reader(&letter);
+        let group = reader(&letter).unwrap_or_default();
+        let noted = topics.note_skipped_letter(stored_in, group, letter.offset).await;
+        noted.map_err(|reason| TopicError::Unavailable(reason.into()))?;
         tracing::warn!(topic, group, partition, %offset, "dead letter has no value and its record is deleted, skipping");
         return Ok(None);
     };

@@ -19,7 +19,7 @@ use futures::future::BoxFuture;
 use super::dead_letter::{self, VALUE_OMITTED_HEADER, dead_letter_topic};
 use super::letters::DeadLetters;
 use crate::batch::Record;
-use crate::catalog::{TopicError, TopicMeta};
+use crate::catalog::{PartitionMeta, TopicError, TopicMeta};
 use crate::partition::{Command, Extent};
 use crate::{Cursor, GroupError, Offset, ReadError, ReadOptions, Topics};
 
@@ -124,8 +124,9 @@ impl DeadLetters {
             let cursor = Cursor([(partition.number, offsets.start)].into());
             let page = self.topics.read(&self.name, &cursor, &ReadOptions::default()).await?;
             let end = page.next.0.get(&partition.number).map_or(offsets.start, |next| offsets.end.min(*next));
+            let meta = &partition.topic.partitions[partition.number as usize];
             let (letters, next) =
-                self.select(page.records.into_iter().map(|(_, record)| record).collect(), end).await?;
+                self.select(meta, page.records.into_iter().map(|(_, record)| record).collect(), end).await?;
             let letters = letters.into_iter().map(Letter::read).collect();
             // An open transaction in the topic hides the letters behind it.
             Ok((next > offsets.start).then_some(LetterPage { letters, partition, next }))
@@ -188,6 +189,7 @@ impl DeadLetters {
     /// Returns the first of these letters among the `records` before `end`, and the offset at which to continue.
     pub(super) async fn select(
         &self,
+        stored_in: &PartitionMeta,
         mut records: Vec<Record>,
         end: Offset,
     ) -> Result<(Vec<Record>, Offset), ReadError> {
@@ -199,7 +201,7 @@ impl DeadLetters {
         let letter = records.swap_remove(at);
         let next = letter.offset.advance(1);
         records.truncate(at);
-        records.extend(dead_letter::with_original_value(&self.topics, letter).await?);
+        records.extend(dead_letter::with_original_value(&self.topics, stored_in, letter).await?);
         Ok((records, next))
     }
 

@@ -75,7 +75,7 @@ impl Source {
         if self.partition.is_some() {
             return Ok(Fetched { records: records.collect(), next: next.max(offset) });
         }
-        let (records, next) = context.letters.select(records.collect(), next).await?;
+        let (records, next) = context.letters.select(&self.meta, records.collect(), next).await?;
         Ok(Fetched { records, next })
     }
 

@@ -60,6 +60,12 @@ impl Partition {
                 self.note_losses(before.min(self.end()), readers, &gaps);
                 self.command(Command::DeleteRecords { before })
             }
+            LossCommand::Skipped { reader, offset } => {
+                if is_name(&reader.name) && offset < self.end() {
+                    self.losses.add_once(&reader, offset);
+                }
+                command::encode(&TrimReply { start: self.start() })
+            }
             LossCommand::Reported { reader, mark } => {
                 self.losses.mark_reported(&reader, mark);
                 command::encode(&TrimReply { start: self.start() })

@@ -54,7 +54,7 @@ impl Queue {
         match fetched.starting_at(offset).iter().find(is_job) {
             Some(record) if record.offset > offset => Ok(Found::Gap(record.offset)),
             Some(letter) if source.has_letters() && letter.header(VALUE_OMITTED_HEADER).is_some() => {
-                let complete = dead_letter::with_original_value(&self.topics, letter.clone()).await;
+                let complete = dead_letter::with_original_value(&self.topics, &source.meta, letter.clone()).await;
                 let complete = complete.map_err(|error| source.unavailable(error_chain(&error)))?;
                 Ok(complete.map_or(Found::Gap(offset.advance(1)), Found::Record))
             }

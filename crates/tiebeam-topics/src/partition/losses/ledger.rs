@@ -16,6 +16,7 @@ pub(super) const RANGES_MAX: usize = 16;
 pub(super) const READERS_MAX: usize = 8_192;
 
 /// A point in the losses of one reader. Records are deleted oldest first, so later losses have higher offsets.
+/// Only skipped letters come in any order; they move the offsets of earlier marks back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Mark {
     before: Offset,
@@ -41,7 +42,7 @@ impl Ledger {
         self.0.is_empty()
     }
 
-    /// Notes that `reader` has lost `records` within `offsets`, which follow those of its earlier losses.
+    /// Notes that `reader` has lost `records` within `offsets`.
     pub(super) fn add(&mut self, reader: &Reader, offsets: Range<Offset>, records: u64) {
         let begin = Mark { before: offsets.start, records: 0 };
         let new = || Entry { offsets: Vec::new(), end: begin, reported: begin, cleared: begin };
@@ -53,10 +54,24 @@ impl Ledger {
         }
     }
 
+    /// Notes the loss of one record, unless it is known. The first of [`RANGES_MAX`] ranges may cover records that
+    /// weren't lost, so a record there counts again.
+    pub(super) fn add_once(&mut self, reader: &Reader, offset: Offset) {
+        let is_known = self.0.get(reader).is_some_and(|entry| {
+            let merged = usize::from(entry.offsets.len() == RANGES_MAX);
+            entry.offsets[merged..].iter().any(|range| range.contains(&offset))
+        });
+        if !is_known {
+            self.add(reader, offset..offset.advance(1), 1);
+        }
+    }
+
     /// Notes that events have the losses of `reader` up to `mark`.
     pub(super) fn mark_reported(&mut self, reader: &Reader, mark: Mark) {
         self.update(reader, |entry| {
-            if mark.before > entry.reported.before {
+            // A loss at a lower offset has come after the event, so another event must cover these offsets.
+            let is_outdated = mark.before == entry.end.before && mark.records < entry.end.records;
+            if mark.before > entry.reported.before && !is_outdated {
                 entry.reported = mark.min(entry.end);
             }
         });
@@ -88,10 +103,13 @@ impl Ledger {
 
 impl Entry {
     fn add(&mut self, offsets: Range<Offset>, records: u64) {
-        self.end = Mark { before: offsets.end, records: self.end.records.saturating_add(records) };
-        match self.offsets.last_mut() {
-            Some(last) if last.end == offsets.start => last.end = offsets.end,
-            _ => self.offsets.push(offsets),
+        self.end = Mark { before: self.end.before.max(offsets.end), records: self.end.records.saturating_add(records) };
+        self.reported.before = self.reported.before.min(offsets.start);
+        self.cleared.before = self.cleared.before.min(offsets.start);
+        let at = self.offsets.partition_point(|range| range.start <= offsets.start);
+        match self.offsets[..at].last_mut() {
+            Some(previous) if previous.end >= offsets.start => previous.end = previous.end.max(offsets.end),
+            _ => self.offsets.insert(at, offsets),
         }
         if self.offsets.len() > RANGES_MAX {
             let oldest = self.offsets.remove(0);

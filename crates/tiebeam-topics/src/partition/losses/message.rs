@@ -30,6 +30,8 @@ pub(crate) enum LossCommand {
     },
     /// An event has the losses of a reader up to `mark`.
     Reported { reader: Reader, mark: Mark },
+    /// A reader had to skip the record at `offset`, although the partition keeps it.
+    Skipped { reader: Reader, offset: Offset },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

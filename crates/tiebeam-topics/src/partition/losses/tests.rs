@@ -4,6 +4,7 @@ use tiebeam_wire::ClusterVersion;
 use super::ledger::{RANGES_MAX, READERS_MAX};
 use super::*;
 use crate::batch::{BatchBuilder, Record};
+use crate::loss::ReaderKind;
 use crate::partition::{Change, Lease, NAME_BYTES_MAX, QueueCommand, Settlement, append};
 
 fn at(offset: u64) -> Offset {
@@ -136,4 +137,28 @@ fn commands_and_state_have_these_bytes_from_version_4_on() {
     let mut restored = Partition::default();
     restored.restore(&snapshot).unwrap();
     assert_eq!(restored, partition);
+}
+
+#[test]
+fn skipped_letters_count_once_and_get_an_event_in_any_order() {
+    let reader = Reader { kind: ReaderKind::Redrive, name: "g".to_owned() };
+    let skipped = |offset| LossCommand::Skipped { reader: reader.clone(), offset: at(offset) }.encode();
+    assert_eq!(skipped(9)[..], *b"\x10\x02\x02\x01g\x09");
+    let mut partition = with_groups(&[]);
+    partition.apply(2, &skipped(9));
+    let (_, outdated_report) = partition.unreported_losses(0).remove(0);
+    for offset in [9, 3, 4, 3, 100] {
+        partition.apply(3, &skipped(offset));
+    }
+    partition.apply(4, &outdated_report);
+    let (loss, report) = partition.unreported_losses(0).remove(0);
+    assert_eq!(text(&loss), "g 3 [3..5, 9..10]");
+    partition.apply(5, &report);
+
+    partition.apply(6, &skipped(7));
+    let (loss, report) = partition.unreported_losses(0).remove(0);
+    assert_eq!(text(&loss), "g 1 [7..8, 9..10]");
+    partition.apply(7, &report);
+    assert!(partition.unreported_losses(0).is_empty());
+    assert_eq!(status(&partition), ["g 4 [3..5, 7..8, 9..10]"]);
 }
