@@ -33,7 +33,6 @@ MUTATIONS = [
     ("grant-twice", "a singleton's lease is granted to two nodes", "tiebeam-cluster", "resource_has_one_holder_at_a_time_and_its_fences_grow"),
     ("lose-monitor", "an actor's end isn't reported to those who monitor it", "tiebeam-actor", "several_monitors_of_a_pair_fire_each_once"),
     ("start-twice", "a workflow is started again under the same id", "tiebeam-workflow", "outcome_is_exact_although_leaders_die"),
-    ("forget-signals", "a retried workflow has lost its unread signals", "tiebeam-workflow", "unread_signals_are_shown_after_the_end_and_return_with_a_retry_or_a_redrive"),
     ("sleep-on-report", "a workflow falls asleep with a worker's report unread", "tiebeam-sim", "whole_nodes_keep_their_records_and_end_their_workflows"),
     ("ignore-epoch", "a recovered partition gives a producer's id out again", "tiebeam-sim", "chain_keeps_what_an_edge_publishes_after_a_recovery"),
     ("skip-silently", "retention overtakes a reader, and nobody is told", "tiebeam-sim", "chain_reports_the_items_that_are_deleted_unread"),

@@ -43,6 +43,8 @@ use tiebeam_wire::ClusterVersion;
 pub use self::error::QueueError;
 pub use self::job::{InvalidReceipt, Job, Receipt};
 pub use self::options::{DELIVERIES_MAX, LEASE_MAX, LEASE_MIN, QueueOptions, TakeOptions, WAIT_MAX, WorkOptions};
+#[doc(hidden)]
+pub use self::record_cache::JOBS_CACHED_FOR;
 pub use self::settle::Outcome;
 use self::source::Source;
 pub use self::status::{QueuePartition, QueueStatus};

@@ -216,7 +216,10 @@ impl Driver {
             }
         }
         let ledger = self.ledger();
-        for item in ledger.missing().into_iter().take(TRAILS_MAX) {
+        // After a step has failed, other items may simply be under way.
+        let mut missing = (1..=self.links().len() + 1).map(|topic| ledger.missing_before(topic));
+        let furthest_behind = missing.find(|items| !items.is_empty()).unwrap_or_default();
+        for item in furthest_behind.into_iter().take(TRAILS_MAX) {
             lines.push(format!("item {}:", item.number));
             lines.extend(ledger.trail(item).iter().map(timed));
         }

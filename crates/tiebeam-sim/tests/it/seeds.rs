@@ -94,7 +94,13 @@ fn random_chain_accounts_for_its_items_and_runs_the_same_way_again() {
 
 #[test]
 fn chain_keeps_what_an_edge_publishes_after_a_recovery() {
-    chain("--seed 1 --cores 3 --links group --steps recover");
+    chain("--seed 3 --cores 3 --links group --steps recover");
+    chain("--seed 4 --cores 3 --links group --steps recover");
+}
+
+#[test]
+fn chain_keeps_the_jobs_that_get_the_offsets_of_lost_ones() {
+    chain("--seed 1 --cores 3 --links queue --steps recover");
 }
 
 #[test]

@@ -14,8 +14,8 @@ use crate::fetch::FetchClient;
 /// The size of all cached records; the oldest go first.
 const BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// How long records are used. A recovery from a lost majority, which takes longer, may give their offsets to others.
-const CACHED_FOR: Duration = Duration::from_secs(2);
+/// How long a node uses fetched records. A recovery waits as long before it gives their offsets to other records.
+pub const JOBS_CACHED_FOR: Duration = Duration::from_secs(2);
 
 /// How long a replica may take to apply a record that its leader has leased.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -47,7 +47,7 @@ impl RecordCache {
         let (group, at) = (reader.group(), tiebeam_world::now());
         {
             let mut cached = lock(&self.0);
-            cached.retain(|fetched| at.since(fetched.at) < CACHED_FOR);
+            cached.retain(|fetched| at.since(fetched.at) < JOBS_CACHED_FOR);
             if let Some(found) = cached.iter().find(|of| of.group == group && (of.from..of.to).contains(&offset)) {
                 return Ok(Arc::clone(found));
             }

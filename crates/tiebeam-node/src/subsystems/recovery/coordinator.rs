@@ -23,6 +23,7 @@ use tiebeam_log::{ForceVoter, ReplicaLogState};
 use tiebeam_subsystem::Context;
 use tiebeam_topics::Topics;
 use tiebeam_topics::partition::RenumberProducers;
+use tiebeam_topics::queue::JOBS_CACHED_FOR;
 use tiebeam_wire::{ClusterVersion, GroupId, NodeId};
 use tiebeam_world::error_chain;
 
@@ -99,6 +100,8 @@ impl Coordinator<'_> {
 
     /// Takes steps until none is left, and keeps in `waits_for` why the last one failed.
     async fn work(&self, lost: BTreeSet<NodeId>, waits_for: &mut String) {
+        // Otherwise a worker could get a lost record from its node's cache, and acknowledge the new job at that offset.
+        tiebeam_world::sleep(JOBS_CACHED_FOR).await;
         let mut epoch = NewEpoch::NotBegun;
         loop {
             match self.step(&lost, &mut epoch).await {
