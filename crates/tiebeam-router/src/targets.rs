@@ -148,6 +148,9 @@ impl Targets {
                 *request.headers_mut() = headers;
                 match self.gateway.client(name).timeout(spec.timeout.duration()).request(request).await {
                     Ok(response) => check_status(&spec.to, &response),
+                    Err(error @ (DeploymentCallError::Unknown { .. } | DeploymentCallError::NoInstance { .. })) => {
+                        Err(outage(&error))
+                    }
                     Err(error @ (DeploymentCallError::Invalid { .. } | DeploymentCallError::TooLarge { .. })) => {
                         Err(permanent(&error))
                     }
@@ -157,8 +160,11 @@ impl Targets {
             RouteTarget::Webhook(url) => {
                 let url = url.parse::<http::Uri>().map_err(|error| permanent(&error))?;
                 let headers = self.headers(spec, &key, &body).await?;
-                let response = self.http.post_webhook(url, headers, body, spec.timeout.duration()).await;
-                check_status(&spec.to, &response.map_err(|error| retryable(&error))?)
+                match self.http.post_webhook(url, headers, body, spec.timeout.duration()).await {
+                    Ok(response) => check_status(&spec.to, &response),
+                    Err(error) if error.is_unsent() => Err(outage(&error)),
+                    Err(error) => Err(retryable(&error)),
+                }
             }
             other => Err(SendError::Retryable(format!("this node can't send to {other}"))),
         }
@@ -175,7 +181,7 @@ impl Targets {
         }
         for (name, path) in &spec.secrets {
             // A missing secret is no fault of the record.
-            let value = self.secret(path).await.map_err(|problem| SendError::Retryable(problem.to_string()))?;
+            let value = self.secret(path).await.map_err(|problem| SendError::Outage(problem.to_string()))?;
             headers.insert(name_of(name)?, value);
         }
         Ok(headers)
@@ -212,7 +218,8 @@ fn check_status<B>(target: &RouteTarget, response: &Response<B>) -> Result<(), S
     match status.as_u16() {
         200..300 => Ok(()),
         300..400 => Err(SendError::Retryable(format!("{}, and redirects aren't followed", reason()))),
-        401..=405 | 407..=409 | 425 | 429 => Err(SendError::Retryable(reason())),
+        429 | 503 => Err(SendError::Outage(reason())),
+        401..=405 | 407..=409 | 425 => Err(SendError::Retryable(reason())),
         400..500 => Err(SendError::Permanent(reason())),
         _ => Err(SendError::Retryable(reason())),
     }
@@ -244,7 +251,10 @@ mod tests {
         for status in [410, 413, 415, 422] {
             assert!(matches!(check(status), Err(SendError::Permanent(_))), "{status}");
         }
-        for status in [307, 401, 403, 404, 405, 407, 408, 409, 425, 429, 500, 503] {
+        for status in [429, 503] {
+            assert!(matches!(check(status), Err(SendError::Outage(_))), "{status}");
+        }
+        for status in [307, 401, 403, 404, 405, 407, 408, 409, 425, 500, 502] {
             assert!(matches!(check(status), Err(SendError::Retryable(_))), "{status}");
         }
     }

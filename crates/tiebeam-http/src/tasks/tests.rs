@@ -151,6 +151,20 @@ async fn status_of_a_webhook_counts_though_its_body_never_ends() {
     assert_eq!(tiebeam_world::timeout(DEFAULT_TIMEOUT / 2, posted).await.unwrap().unwrap().status(), 200);
 }
 
+#[tokio::test]
+async fn request_is_unsent_only_if_the_webhook_took_no_connection() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    let server = std::thread::spawn(move || {
+        BufReader::new(listener.accept().unwrap().0).read_line(&mut String::new()).unwrap();
+    });
+    let tasks = HttpTasks::default();
+    let post = || tasks.post_webhook(url.parse().unwrap(), HeaderMap::new(), Bytes::new(), DEFAULT_TIMEOUT);
+    assert!(!post().await.unwrap_err().is_unsent());
+    server.join().unwrap();
+    assert!(post().await.unwrap_err().is_unsent());
+}
+
 /// Returns a runner whose proxy for both schemes is at `address`.
 fn behind_proxy(address: &str) -> HttpTasks {
     let variables = ProxyVariables::new(|name| (name == "all_proxy").then(|| format!("http://ada:a%20b@{address}")));
