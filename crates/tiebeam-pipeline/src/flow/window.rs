@@ -116,6 +116,13 @@ impl Window {
     pub const fn idle_time(&self) -> Option<Duration> {
         self.idle_time
     }
+
+    /// Returns whether the windows end after a [number of events](Self::count).
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_counted(&self) -> bool {
+        matches!(self.kind, Kind::Count { .. })
+    }
 }
 
 fn millis(duration: Duration) -> u64 {

@@ -167,6 +167,40 @@ async fn window_that_causes_a_panic_makes_no_dead_letter_of_the_record_that_clos
     node.stop().await;
 }
 
+/// The first attempt ends before its commit. The second one would count `b` as the result of the letter's record.
+#[tokio::test(flavor = "multi_thread")]
+async fn flow_repeats_nothing_after_a_panic_even_if_the_code_is_corrected() {
+    let orders = ["a", "undecodable", "b", "c"];
+    let node = start(&orders).await;
+    let record = |(offset, value)| Record { offset: Offset::ZERO.advance(offset), ..Record::new(value) };
+    let records: Vec<_> = (0..).zip(orders).map(record).collect();
+    let source = TopicPartition { topic: "orders".into(), partition: 0 };
+    (flow(&node).processor)(&source).process(&source, &records[..3]).await.unwrap();
+    let corrected = TopicFlow::read("orders", "billing").map(|order| Record::new(order.value.unwrap()));
+    let corrected = corrected.write_to(node.handle(), "invoices");
+    (corrected.processor)(&source).process(&source, &records).await.unwrap();
+    assert_eq!(values(node.handle().topics(), "invoices").await, ["a", "b", "c"]);
+    assert_eq!(values(node.handle().topics(), LETTERS).await, ["undecodable"]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn panic_passes_no_incomplete_counted_window_to_the_functions() {
+    let node = start(&["a", "undecodable", "b"]).await;
+    let pairs = TopicFlow::read("orders", "billing")
+        .map(|order| invoice(&order).offset.get())
+        .window(Window::count(2), |time| *time, |_| 0_u8)
+        .count()
+        .map(|window| {
+            assert_eq!(window.value, 2);
+            Record::new("pair")
+        });
+    node.handle().run_consumer(pairs.write_to(node.handle(), "invoices")).await.unwrap();
+    assert_eq!(sorted_values(node.handle().topics(), "invoices", 1).await, ["pair"]);
+    assert_eq!(values(node.handle().topics(), LETTERS).await, ["undecodable"]);
+    node.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn stage_waits_while_its_topic_is_full() {
     let (node, _dir) = site::start().await;

@@ -1,9 +1,10 @@
 //! Tells which results an earlier attempt has written to a partition.
 //!
-//! A flow recognises its earlier work by counting records. Two events break that count, so it stores a checkpoint
+//! A flow recognises its earlier work by counting records. Three events break that count, so it stores a checkpoint
 //! before it writes any later result:
 //!
 //! - The partition refuses a result. The next attempt can't check it again, since the topic's settings may have changed.
+//! - A function panics. The next attempt may have corrected code, which makes results of that record.
 //! - The cluster is recovered. The partition may have the results of records that the source has lost.
 
 use serde::{Deserialize, Serialize};
@@ -102,6 +103,13 @@ impl EarlierWork {
     /// Returns whether this work may stem from records that `recovery` has lost, so that it proves nothing.
     pub(super) fn predates(&self, recovery: u64) -> bool {
         self.checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.recovery) < recovery
+    }
+
+    /// Returns whether one of the ascending offsets `given_up` lies between the checkpoint and the result `id`.
+    pub(super) fn needs_checkpoint(&self, id: ResultId, given_up: &[Offset]) -> bool {
+        let before = &given_up[..given_up.partition_point(|offset| *offset < id.offset)];
+        let Some(last) = before.last() else { return false };
+        self.checkpoint.as_ref().is_none_or(|checkpoint| checkpoint.next.offset <= *last)
     }
 
     /// Returns whether the result `id` is done. Keeps `written`, the number of records before the next result, current.

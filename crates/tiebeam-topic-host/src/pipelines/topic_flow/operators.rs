@@ -23,7 +23,7 @@ pub(super) enum Input {
     Record(Record),
     /// The partition had no record for the flow's idle time.
     Idle,
-    /// Closes all windows, to find out whether one of them makes a function panic.
+    /// Closes the windows that time can close, to find out whether one of them makes a function panic.
     CloseWindows,
 }
 
@@ -180,7 +180,7 @@ where
         let closes = match input {
             Input::Record(_) => false,
             Input::Idle => window.idle_time().is_some(),
-            Input::CloseWindows => true,
+            Input::CloseWindows => !window.is_counted() || window.idle_time().is_some(),
         };
         let (late_before, mut records) = (windows.late(), Vec::new());
         before.apply(input, late, &mut |event| match late_topic {

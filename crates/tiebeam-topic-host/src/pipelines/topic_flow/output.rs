@@ -6,8 +6,8 @@ use std::collections::btree_map::Entry;
 use serde::{Deserialize, Serialize};
 use tiebeam_topics::batch::{LARGE_BATCH_BYTES_MAX, Record};
 use tiebeam_topics::consumer::{ProcessError, TopicPartition};
-use tiebeam_topics::partition_of;
 use tiebeam_topics::producer::{Producer, ProducerConfig, SendError};
+use tiebeam_topics::{Offset, partition_of};
 use tiebeam_wire::{ClusterVersion, GroupId};
 use tiebeam_world::error_chain;
 
@@ -79,10 +79,12 @@ impl Output {
         })
     }
 
-    /// Writes those of `records` that the topic doesn't have yet, and waits until it has them.
+    /// Writes those of `records` that the topic doesn't have yet, and waits until it has them. `given_up` are the
+    /// records of the source that have become dead letters, in ascending order.
     pub(super) async fn write(
         &mut self,
         records: Vec<(ResultId, Record)>,
+        given_up: &[Offset],
         written: &mut Written,
     ) -> Result<(), ProcessError> {
         if self.partitions_in_use(written) == 0 {
@@ -103,6 +105,9 @@ impl Output {
                 self.store_checkpoint(to, id, *before).await?;
             } else if earlier.skip(id, before) {
                 continue;
+            } else if earlier.needs_checkpoint(id, given_up) {
+                self.producer.flush().await?;
+                self.store_checkpoint(to, id, *before).await?;
             }
             match self.producer.send_or_restamp(to, record.clone()).await {
                 Ok(()) => *before += 1,

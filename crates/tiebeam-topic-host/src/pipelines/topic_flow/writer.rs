@@ -65,6 +65,8 @@ pub(super) struct ExactlyOnce {
 struct Results {
     by_topic: BTreeMap<Arc<str>, Vec<(ResultId, Record)>>,
     late_events: u64,
+    /// The records that have become dead letters, in ascending order.
+    given_up: Vec<Offset>,
 }
 
 /// The consumer's state, which is committed together with its offset.
@@ -198,7 +200,7 @@ impl ExactlyOnce {
                     entry.insert(output)
                 }
             };
-            output.write(records, &mut self.written).await?;
+            output.write(records, &results.given_up, &mut self.written).await?;
         }
         self.counters.late.fetch_add(results.late_events, Ordering::Relaxed);
         Ok(())
@@ -230,6 +232,17 @@ impl Processor for ExactlyOnce {
                 tiebeam_world::consume_budget().await;
             }
         }
+        if !failed.is_empty() {
+            // Opens the topics, so that the attempts that fail for a missing one don't repeat the letters.
+            let by_topic = results.by_topic.keys().map(|topic| (Arc::clone(topic), Vec::new())).collect();
+            self.write_results(partition, Results { by_topic, ..Results::default() }).await?;
+        }
+        // The letters come first: once a later result is written, the next attempt skips the results of their records.
+        for (record, panic) in failed {
+            let letters = FlowLetters::new(&self.node, &partition.topic, &self.plan.name);
+            letters.publish_record(partition.partition, record.clone(), &panic.to_string()).await;
+            results.given_up.push(record.offset);
+        }
         self.write_results(partition, results).await?;
         if let Some(first) = records.first().filter(|first| first.timestamp_ms > 0) {
             let latency_ms = self.node.cluster.clock().now_ms().saturating_sub(first.timestamp_ms).max(0);
@@ -238,13 +251,7 @@ impl Processor for ExactlyOnce {
         for output in self.outputs.values_mut() {
             output.use_new_partitions(&mut self.written).await?;
         }
-        self.save()?;
-        // The letters come last, so that attempts that fail for another reason don't repeat them.
-        for (record, panic) in failed {
-            let letters = FlowLetters::new(&self.node, &partition.topic, &self.plan.name);
-            letters.publish_record(partition.partition, record.clone(), &panic.to_string()).await;
-        }
-        Ok(())
+        self.save()
     }
 
     fn idle_time(&self) -> Option<Duration> {
