@@ -35,8 +35,7 @@ impl WorkflowApp {
     {
         let code = Arc::new(code);
         let register = move |node: Handle, registry: &mut Registry| {
-            let code = Arc::clone(&code);
-            registry.register(name, move |wf, input| code(node.clone(), wf, input));
+            registry.register_with_node(name, node, Arc::clone(&code));
         };
         Self { name, register: Arc::new(register) }
     }
@@ -98,7 +97,7 @@ impl<I: DeserializeOwned + Send + 'static, O: Serialize + Send + 'static> Applic
     }
 
     fn workflows(&self, handle: &Handle, registry: &mut Registry) {
-        registry.add(self.with_context(handle.clone()));
+        registry.add(self.with_node_context(handle.clone()));
     }
 
     fn start(&self, _: Handle, _: toml::Table) -> BoxFuture<'static, Result<(), AppError>> {

@@ -1,4 +1,3 @@
-use std::any::TypeId;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -50,7 +49,8 @@ impl Registry {
     }
 
     /// Registers `code` as `name`, in place of an earlier one. A node refuses to start if that was another function; a
-    /// [`TestKit`](crate::TestKit) runs the later one, which may be a mock.
+    /// [`TestKit`](crate::TestKit) runs the later one, which may be a mock. Captured values, contexts and
+    /// function pointers can't be compared, so code that has any counts as another function each time.
     ///
     /// The code may depend only on its input and on the results of its steps: it runs again from its beginning whenever
     /// another node takes over, and must then ask for the same steps. Clocks, random numbers and all effects belong in
@@ -60,8 +60,21 @@ impl Registry {
         C: Fn(Wf, Bytes) -> F + Send + Sync + 'static,
         F: Future<Output = Result<Bytes, WorkflowError>> + Send + 'static,
     {
-        let id = CodeId::Untyped(TypeId::of::<C>());
+        let code = Arc::new(code);
+        let id = CodeId::of(&code);
         self.insert(name.into(), id, Arc::new(move |wf, input| Box::pin(code(wf, input))));
+    }
+
+    /// As [`Registry::register`], for code that also gets `node`, which is the same for the whole registry.
+    #[doc(hidden)]
+    pub fn register_with_node<N, C, F>(&mut self, name: &str, node: N, code: Arc<C>)
+    where
+        N: Clone + Send + Sync + 'static,
+        C: Fn(N, Wf, Bytes) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<Bytes, WorkflowError>> + Send + 'static,
+    {
+        let id = CodeId::of(&code);
+        self.insert(name.to_owned(), id, Arc::new(move |wf, input| Box::pin(code(node.clone(), wf, input))));
     }
 
     /// Registers a function with the attribute `#[workflow]`, as [`Registry::register`] does: `add(PAYMENT)`, or
@@ -204,6 +217,20 @@ mod tests {
         assert_eq!(registry.duplicate(), None);
         assert_eq!(registry.clone().with(TWO).duplicate(), Some("a"));
         registry.register("b", |_, _| ready(Ok(Bytes::new())));
+        assert_eq!(registry.duplicate(), Some("b"));
+    }
+
+    #[test]
+    fn code_of_one_type_with_other_data_is_a_duplicate() {
+        const ECHO: WorkflowFn<(), u8, u8> =
+            WorkflowFn::new("a", |_, (), context| box_workflow(ready(Ok::<u8, WorkflowError>(context))));
+        let first = ECHO.with_context(1);
+        let mut registry = Registry::new().with(first.clone()).with(first);
+        assert_eq!(registry.duplicate(), None);
+        assert_eq!(registry.clone().with(ECHO.with_context(2)).duplicate(), Some("a"));
+        for result in ["one", "two"] {
+            registry.register("b", move |_, _| ready(Ok(Bytes::from(result))));
+        }
         assert_eq!(registry.duplicate(), Some("b"));
     }
 }

@@ -41,6 +41,14 @@ pub(crate) enum CodeId {
     Declared(&'static Location<'static>, TypeId),
     /// The type of a function or closure.
     Untyped(TypeId),
+    /// The address of code with data, whose type doesn't tell what it does. The registered code keeps it allocated.
+    Allocated(usize),
+}
+
+impl CodeId {
+    pub(crate) fn of<C: 'static>(code: &Arc<C>) -> Self {
+        if size_of::<C>() == 0 { Self::Untyped(TypeId::of::<C>()) } else { Self::Allocated(Arc::as_ptr(code).addr()) }
+    }
 }
 
 /// Erases the type of a call of a workflow function, for the code that `#[workflow]` generates.
@@ -69,6 +77,16 @@ where
 {
     /// Supplies the third argument of the function, such as the clients that its steps use. Each run gets a clone.
     pub fn with_context(&self, context: C) -> WorkflowCode {
+        let mut workflow = self.with_node_context(context);
+        if size_of::<C>() > 0 {
+            workflow.id = CodeId::Allocated(Arc::as_ptr(&workflow.code).addr());
+        }
+        workflow
+    }
+
+    /// As [`Self::with_context`], for a type of context of which a node has only one value.
+    #[doc(hidden)]
+    pub fn with_node_context(&self, context: C) -> WorkflowCode {
         let (name, function) = (self.workflow.name(), self.function);
         let code = move |wf: Wf, input: Bytes| -> RunFuture {
             let context = context.clone();
