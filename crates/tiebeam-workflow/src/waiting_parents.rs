@@ -41,6 +41,9 @@ impl WaitingParents {
     }
 
     pub(crate) fn begin(&self) -> WaitingParentGuard {
+        if let Some(permit) = self.permit.upgrade() {
+            permit.mark_waiting();
+        }
         self.count.fetch_add(1, Ordering::Relaxed);
         self.changed.notify_one();
         WaitingParentGuard(self.clone())

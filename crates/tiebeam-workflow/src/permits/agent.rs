@@ -65,6 +65,13 @@ async fn report(agent: Pid, singletons: Singletons, permits: Permits) {
         match limiter.call(Report { agent, number, demands }).timeout(REPORT_TIMEOUT).await {
             Ok(granted) => {
                 permits.grant(granted);
+                for definition in permits.take_stalled(tiebeam_world::now()) {
+                    tracing::warn!(
+                        definition,
+                        "queued workflows get no place, and parents that wait for children may hold all of them; \
+                         hint: if the definition starts itself through another one, raise its concurrency"
+                    );
+                }
                 let _ = tiebeam_world::timeout(REPORT_INTERVAL, permits.report_due().notified()).await;
             }
             Err(error) => {

@@ -31,6 +31,13 @@ impl InstancePermit {
         Self { state: Mutex::new(State::Requested(permit)), waker: AtomicWaker::new() }
     }
 
+    /// Notes that the instance only waits for its children, until [`Self::request`].
+    pub(crate) fn mark_waiting(&self) {
+        if let State::Requested(permit) = &*lock(&self.state) {
+            permit.mark_waiting();
+        }
+    }
+
     /// Lets another instance have the permit.
     pub(crate) fn release(&self) {
         let mut state = lock(&self.state);
@@ -46,6 +53,8 @@ impl InstancePermit {
         let mut state = lock(&self.state);
         if let State::Released(permits, subject) = &*state {
             *state = State::Requested(permits.request(subject.clone(), Turn::Resume, ""));
+        } else if let State::Requested(permit) = &*state {
+            permit.mark_working();
         }
     }
 

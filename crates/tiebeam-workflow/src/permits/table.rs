@@ -1,10 +1,12 @@
 //! The permits that one node holds and waits for.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use futures::FutureExt;
+use tiebeam_wire::Instant;
 use tiebeam_world::lock;
 use tokio::sync::{Notify, oneshot};
 
@@ -14,6 +16,9 @@ use crate::limits::ENDPOINT_REQUESTS_MAX;
 
 /// The most permits of one kind that a report asks for. This bounds the limiter's work for one report.
 const WANTED_MAX: usize = 1_024;
+
+/// How long a definition is stalled before a warning, and between two warnings.
+const STALL_WARNING_INTERVAL: Duration = Duration::from_secs(100);
 
 /// The permits of a node. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -43,6 +48,10 @@ struct Entry {
     /// definition gets one permit in each round, so its backlog doesn't delay the others.
     round: u64,
     last_rounds: BTreeMap<String, u64>,
+    /// The permits of instances that only wait for their children.
+    waiting_parents: BTreeSet<Position>,
+    /// When the stall began, or was last reported.
+    stalled_since: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -156,6 +165,28 @@ impl Permits {
         table.entries.iter().filter_map(demand).collect()
     }
 
+    /// Returns the definitions whose instances have waited for `concurrency` during another
+    /// [`STALL_WARNING_INTERVAL`], while only waiting parents had places here. A node doesn't know what the instances on
+    /// other nodes do, so this is no proof of a deadlock.
+    pub(super) fn take_stalled(&self, now: Instant) -> Vec<String> {
+        let mut table = lock(&self.0.table);
+        let Table { limits, entries, .. } = &mut *table;
+        let mut stalled = Vec::new();
+        for (subject, entry) in entries {
+            let Subject::Definition(definition) = subject else { continue };
+            let is_stalled = limits.of(subject).concurrency().is_some()
+                && entry.held <= entry.waiting_parents.len()
+                && entry.waiting.iter().any(|waiting| !waiting.is_empty());
+            if !is_stalled {
+                entry.stalled_since = None;
+            } else if now.since(*entry.stalled_since.get_or_insert(now)) >= STALL_WARNING_INTERVAL {
+                entry.stalled_since = Some(now);
+                stalled.push(definition.clone());
+            }
+        }
+        stalled
+    }
+
     /// Hands out the permits that the limiter has granted.
     pub(super) fn grant(&self, granted: Vec<(Subject, Turns)>) {
         let mut table = lock(&self.0.table);
@@ -202,6 +233,7 @@ impl Entry {
             let Some(((round, _), waiter)) = self.waiting[turn as usize].pop_first() else { return };
             self.round = self.round.max(round);
             self.held += 1;
+            self.stalled_since = None;
             // A permit that is being dropped finds itself granted, and releases it.
             let _ = waiter.grant.send(());
         }
@@ -229,6 +261,21 @@ impl Permit {
         Poll::Ready(())
     }
 
+    /// Notes that the instance only waits for its children.
+    pub(super) fn mark_waiting(&self) {
+        if let Some(entry) = lock(&self.permits.0.table).entries.get_mut(&self.subject) {
+            entry.waiting_parents.insert(self.position);
+        }
+    }
+
+    /// Notes that the instance works again.
+    pub(super) fn mark_working(&self) {
+        if let Some(entry) = lock(&self.permits.0.table).entries.get_mut(&self.subject) {
+            entry.waiting_parents.remove(&self.position);
+            entry.stalled_since = None;
+        }
+    }
+
     /// Returns where to ask for another permit like this one, and for what.
     pub(super) fn origin(&self) -> (Permits, Subject) {
         (self.permits.clone(), self.subject.clone())
@@ -239,6 +286,7 @@ impl Drop for Permit {
     fn drop(&mut self) {
         let mut table = lock(&self.permits.0.table);
         let Some(entry) = table.entries.get_mut(&self.subject) else { return };
+        entry.waiting_parents.remove(&self.position);
         if entry.waiting[self.turn as usize].remove(&self.position).is_none() {
             entry.held -= 1;
         } else if !matches!(self.subject, Subject::Definition(_)) {
@@ -252,6 +300,24 @@ impl Drop for Permit {
 mod tests {
     use super::*;
     use crate::permits::Limit;
+
+    #[tokio::test]
+    async fn definition_is_reported_once_per_interval_while_waiting_parents_hold_its_places() {
+        let permits = Permits::default();
+        let request = || permits.request(Subject::Definition("a".to_owned()), Turn::Begin, "");
+        let parent = request();
+        let mut limits = Limits::default();
+        limits.definitions.others = Limit::new(Some(1), None);
+        permits.set_limits(limits);
+        let start = tiebeam_world::now();
+        let reported = |intervals: u32| permits.take_stalled(start + STALL_WARNING_INTERVAL * intervals).len();
+        parent.mark_waiting();
+        assert_eq!([0, 1].map(reported), [0, 0]);
+        let _queued = request();
+        assert_eq!([2, 3, 3, 4].map(reported), [0, 1, 0, 1]);
+        parent.mark_working();
+        assert_eq!([5, 6].map(reported), [0, 0]);
+    }
 
     #[test]
     fn definitions_take_turns_at_an_endpoint_and_a_new_limit_counts_earlier_permits() {
