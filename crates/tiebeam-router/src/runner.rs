@@ -202,7 +202,7 @@ impl RunningRoute {
         let deliveries: Vec<_> = std::iter::once(first).chain(followers).collect();
         match self.throttle.send(|| self.attempt(&rule, &topic, &deliveries)).await {
             Ok(handled) => Ok(handled),
-            Err(SendError::Outage(reason)) => Err(OutageError(reason).into()),
+            Err(SendError::Outage(reason) | SendError::Throttled { reason, .. }) => Err(OutageError(reason).into()),
             Err(error @ SendError::Permanent(_)) => Err(PermanentError::new(error).into()),
             Err(error) => Err(error.into()),
         }

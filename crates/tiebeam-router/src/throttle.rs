@@ -14,6 +14,9 @@ pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(900);
 /// The shortest pause. A target may ask for none, or name a time that has passed on this node's clock.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
+/// How many requests of one attempt the target may put off. It may mean only this record, so then others get a turn.
+const REQUESTS_MAX: u32 = 4;
+
 /// The pause that all partitions of a route share on one core.
 #[derive(Debug, Default)]
 pub(crate) struct Throttle {
@@ -22,12 +25,13 @@ pub(crate) struct Throttle {
 
 impl Throttle {
     /// Calls `send` after the current pause, and again after each pause that it returns. The group sees one attempt, so
-    /// a limit of the target's rate makes no dead letters.
+    /// a limit of the target's rate doesn't open the circuit breaker.
     pub(crate) async fn send<T, F>(&self, send: impl Fn() -> F) -> Result<T, SendError>
     where
         F: Future<Output = Result<T, SendError>>,
     {
         let deadline = now() + PAUSE_MAX;
+        let mut requests = 0;
         loop {
             let resumes_at = deadline.min(*lock(&self.ends_at));
             if now() < resumes_at {
@@ -36,10 +40,11 @@ impl Throttle {
                 continue;
             }
             let result = send().await;
+            requests += 1;
             let Err(SendError::Throttled { pause, .. }) = result else { return result };
             let mut ends_at = lock(&self.ends_at);
             *ends_at = (now() + pause.clamp(PAUSE_MIN, PAUSE_MAX)).max(*ends_at);
-            if *ends_at >= deadline {
+            if *ends_at >= deadline || requests == REQUESTS_MAX {
                 return result;
             }
         }
@@ -70,6 +75,13 @@ mod tests {
         let sent = futures::join!(send(&throttle, &pauses), send(&throttle, &[]));
         assert!(matches!(sent.1, (ref seconds, true) if seconds[0] >= 30), "{sent:?}");
         assert_eq!(sent.0, (vec![0, 30, 31, 36], true));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn record_that_is_always_put_off_gives_way_to_others() {
+        let throttle = Throttle::default();
+        assert_eq!(send(&throttle, &[Duration::from_secs(2); 9]).await, (vec![0, 2, 4, 6], false));
+        assert_eq!(send(&throttle, &[]).await, (vec![2], true));
     }
 
     #[tokio::test(start_paused = true)]

@@ -100,6 +100,28 @@ fn order(id: u64, total: u64) -> Value {
 }
 
 #[test]
+fn redriven_letter_waits_for_the_end_of_an_outage() {
+    let calls = AtomicU16::new(0);
+    let endpoint = Endpoint::start(move |_, _| {
+        let status = match calls.fetch_add(1, Ordering::Relaxed) {
+            0 => 422,
+            1 => 503,
+            _ => 200,
+        };
+        (status, String::new())
+    });
+    let cluster = Cluster::start("");
+    cluster.expect(&["topic", "create", "orders", "--partitions", "1"], 0, "");
+    let url = format!("http://{}/", endpoint.address());
+    cluster.apply(&format!("name = 'mail'\nretries = []\nfrom.topic = 'orders'\nto.webhook = '{url}'"), 0, "stored");
+    cluster.publish("orders", &[order(1, 500)]);
+    cluster.until_route("mail", RouteState::Running, 0, 1);
+    cluster.expect(&["route", "redrive", "mail"], 0, "sends again: 1");
+    cluster.until_route("mail", RouteState::Running, 0, 0);
+    assert_eq!(endpoint.requests().len(), 3);
+}
+
+#[test]
 fn webhook_gets_each_selected_record_through_an_outage_a_restart_and_a_change() {
     let status = Arc::new(AtomicU16::new(200));
     let answer = Arc::clone(&status);

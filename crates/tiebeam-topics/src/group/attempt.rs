@@ -129,7 +129,11 @@ impl Context {
 
     /// Returns a pause if an outage may explain the failure, so that it must use up no attempt.
     fn parking_time(&self, window: &mut Window, offset: Offset, failed: &Failed) -> Option<Duration> {
-        let verdict = failed.verdict.filter(|_| failed.cause != Cause::Record)?;
+        let pause = self.breaker.as_ref()?.pause;
+        let Some(verdict) = failed.verdict.filter(|_| failed.cause != Cause::Record) else {
+            // A dead letter that is sent again has no verdict, and waits only if the outage is certain.
+            return (failed.cause == Cause::Target).then_some(pause);
+        };
         // The other records get as much time as this one has taken.
         let evidence = window.note_failure(offset, verdict, tiebeam_world::now() + failed.took);
         let may_be_good = match failed.cause {
@@ -139,6 +143,6 @@ impl Context {
             Cause::Unknown => evidence == Evidence::None,
         };
         let is_last = failed.delivery.attempt as usize > self.options.retries.len();
-        (verdict.is_in_outage || is_last && may_be_good).then_some(self.breaker.as_ref()?.pause)
+        (verdict.is_in_outage || is_last && may_be_good).then_some(pause)
     }
 }

@@ -47,6 +47,8 @@ pub(super) struct Window {
     last_success: Offset,
     /// Until the first success after this time, the records beside `last_success` come before older ones.
     bypass_until: Option<Instant>,
+    /// Until this time, records that have never failed come first.
+    retries_wait_until: Instant,
     batching: Batching,
     /// Unfinished records of each key in order. Only the first may be handled.
     by_key: HashMap<Option<Bytes>, VecDeque<Offset>>,
@@ -105,6 +107,7 @@ impl Window {
             unpark_pause: Duration::ZERO,
             last_success: start,
             bypass_until: None,
+            retries_wait_until: Instant::default(),
             batching,
             by_key: HashMap::new(),
             bytes: 0,
@@ -178,10 +181,15 @@ impl Window {
             return None;
         }
         self.failed_probes = 0;
-        let offset = match self.bypass_until {
-            Some(_) => *self.ready.range(self.last_success..).next().or_else(|| self.ready.last())?,
-            None => *self.ready.first()?,
+        let retries_wait = now < self.retries_wait_until;
+        let is_preferred = |offset: &&Offset| !retries_wait || self.unfinished[*offset].first_failure.is_none();
+        let preferred = if self.bypass_until.is_some() {
+            let newer = self.ready.range(self.last_success..).find(is_preferred);
+            newer.or_else(|| self.ready.iter().rfind(is_preferred))
+        } else {
+            self.ready.iter().find(is_preferred)
         };
+        let offset = *preferred.or_else(|| self.ready.first())?;
         Some(self.begin(offset))
     }
 
@@ -262,12 +270,13 @@ impl Window {
         self.ready.extend(self.parked.drain(..count));
     }
 
-    /// Notes a failure of a record. If it was overtaken, its neighbours may be bad too, so the records that are more
-    /// likely to succeed come first until `bypass_until`.
+    /// Notes a failure of a record. Until `bypass_until`, the records that are more likely to succeed come first: those
+    /// that have never failed, and those beside the last success if that has overtaken the record.
     pub(super) fn note_failure(&mut self, offset: Offset, verdict: Verdict, bypass_until: Instant) -> Evidence {
         let is_isolated = offset < self.last_success && !verdict.is_in_outage;
         // A run of failures shows that the bypass finds no better records.
         self.bypass_until = is_isolated.then_some(bypass_until);
+        self.retries_wait_until = self.retries_wait_until.max(bypass_until);
         let record = self.in_progress(offset);
         let first_failure = *record.first_failure.get_or_insert(verdict.failure);
         if is_isolated {
@@ -448,6 +457,18 @@ mod tests {
         // This one fails only in two outages.
         assert_eq!(window.note_failure(at(1), verdict(9, true, 1), second(9)), Evidence::None);
         assert_eq!(window.note_failure(at(1), verdict(20, true, 9), second(9)), Evidence::Weak);
+    }
+
+    #[test]
+    fn retries_wait_for_fresh_records_as_long_as_the_last_failure_took() {
+        let mut window = without_keys(5, Batching::Single);
+        let verdict = Verdict { failure: FailureNumber(1), is_in_outage: false, has_worked_after: FailureNumber(0) };
+        for (offset, began) in [(0, 0), (1, 5)] {
+            assert_eq!(next(&mut window, began), Some((offset, 1)));
+            window.note_failure(at(offset), verdict, second(began + 10));
+            window.fail(at(offset), second(began + 5), &RETRIES);
+        }
+        assert_eq!([10, 14, 15].map(|now| next(&mut window, now)), [Some((2, 1)), Some((3, 1)), Some((0, 2))]);
     }
 
     #[test]
