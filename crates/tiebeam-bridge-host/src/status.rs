@@ -50,6 +50,10 @@ async fn view(topics: &Topics, bridge: &StoredBridge, runs: &Runs, reports: &[(M
         view.lag = lag.ok().flatten();
         view.lost = lost;
     }
-    view.dead_letters = dead_letters(topics, name).count().await.ok();
+    let letters = dead_letters(topics, name);
+    let lost = tiebeam_admin::losses::of_dead_letters(topics, &view.dead_letter_topic, Reader::group(&view.group));
+    let (count, lost) = futures::future::join(letters.count(), lost).await;
+    view.dead_letters = count.ok();
+    view.lost.extend(lost);
     view
 }

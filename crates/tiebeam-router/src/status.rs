@@ -95,10 +95,12 @@ async fn lag(topics: &Topics, route: &StoredRoute) -> Result<u64, String> {
 }
 
 async fn losses(topics: &Topics, route: &StoredRoute) -> Vec<LossView> {
+    let reader = Reader::group(&group(&route.spec.name));
     let mut losses = Vec::new();
     for topic in source_topics(&route.spec) {
-        losses.extend(tiebeam_admin::losses::of_reader(topics, topic, Reader::group(&group(&route.spec.name))).await);
+        losses.extend(tiebeam_admin::losses::of_reader(topics, topic, reader.clone()).await);
     }
+    losses.extend(tiebeam_admin::losses::of_dead_letters(topics, &dead_letter_topic(&route.spec.name), reader).await);
     losses
 }
 

@@ -10,6 +10,7 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use crate::Offset;
+use crate::partition::redriven_queue;
 
 /// The records of one partition that were deleted before a reader had finished them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,6 +72,27 @@ impl Reader {
     pub fn queue(name: &str) -> Self {
         Self { kind: ReaderKind::Queue, name: name.to_owned() }
     }
+
+    /// Names a redrive that has no offset, or that has skipped a letter.
+    #[must_use]
+    pub fn redrive(name: &str) -> Self {
+        Self { kind: ReaderKind::Redrive, name: name.to_owned() }
+    }
+
+    /// Returns whether this reader of `dead_letter_topic` sends letters again to `owner`, which wrote them there.
+    #[must_use]
+    pub fn redrives_for(&self, owner: &Self, dead_letter_topic: &str) -> bool {
+        match (self.kind, owner.kind) {
+            (ReaderKind::Group, ReaderKind::Group) => self.name.ends_with(&format!(":{}:redriven", owner.name)),
+            (ReaderKind::Queue, ReaderKind::Queue) => {
+                redriven_queue(&self.name).is_some_and(|(_, queue)| queue == owner.name)
+            }
+            (ReaderKind::Redrive, _) if self.name == dead_letter_topic => true,
+            (ReaderKind::Redrive, ReaderKind::Group) => self.name == owner.name,
+            (ReaderKind::Redrive, ReaderKind::Queue) => self.name.strip_prefix("queue:") == Some(owner.name.as_str()),
+            _ => false,
+        }
+    }
 }
 
 impl ReaderKind {
@@ -81,6 +103,30 @@ impl ReaderKind {
             Self::Group => "group",
             Self::Queue => "queue",
             Self::Redrive => "redrive",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lost_letters_belong_to_the_reader_that_wrote_them() {
+        let topic = "orders.a.dead-letter";
+        for (reader, expected) in [
+            (Reader::redrive(topic), [true, true]),
+            (Reader::redrive("a"), [true, false]),
+            (Reader::redrive("queue:a"), [false, true]),
+            (Reader::group("orders:a:redriven"), [true, false]),
+            (Reader::group("*:a:redriven"), [true, false]),
+            (Reader::queue("orders:a"), [false, true]),
+            (Reader::group("orders:ba:redriven"), [false, false]),
+            (Reader::group("a"), [false, false]),
+            (Reader::queue("a"), [false, false]),
+        ] {
+            let owners = [Reader::group("a"), Reader::queue("a")];
+            assert_eq!(owners.map(|owner| reader.redrives_for(&owner, topic)), expected, "{reader:?}");
         }
     }
 }

@@ -146,7 +146,7 @@ impl From<QueueError> for Problem {
 }
 
 async fn view(topics: &Topics, topic: &str, queue: String) -> Result<QueueView, QueueError> {
-    let lost = crate::losses::of_reader(topics, topic, Reader::queue(&queue));
+    let lost = crate::losses::with_dead_letters(topics, topic, Reader::queue(&queue));
     let (status, lost) = futures::future::join(topics.queue(topic, &queue).status(), lost).await;
     let status = status?;
     let mut view = QueueView::default();

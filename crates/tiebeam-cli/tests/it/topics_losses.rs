@@ -41,4 +41,22 @@ fn all_readers_report_their_lost_records_in_the_same_words() {
     }
     assert_eq!(topic_with(&file, &["consume", "orders", "--from", "0"], b""), (0, format!("warning: {line}")));
     assert_eq!(topic_with(&file, &["consume", "orders"], b""), (0, String::new()));
+
+    let owners = [
+        ("route.end.dead-letter", "route show end"),
+        ("orders.jobs.dead-letter", "queue describe orders jobs"),
+        ("orders.tiebeam.route.end.dead-letter", "group describe orders tiebeam.route.end"),
+    ];
+    for (letters, _) in owners {
+        // The queue may have created its own.
+        if file.tiebeam(&["topic", "describe", letters]).0 != 0 {
+            run(&format!("topic create {letters} --partitions 1"));
+        }
+        assert_eq!(topic_with(&file, &["produce", letters], b"1\n").0, 0);
+        run(&format!("topic alter {letters} --set retention.ms=0"));
+    }
+    for (letters, status) in owners {
+        let line = format!("lost records: 1 deleted unread in partition 0 of {letters}, at offsets 0\n");
+        until(|| run(status), |printed| printed.contains(&line));
+    }
 }

@@ -13,6 +13,7 @@ use tiebeam_api::{
     GroupView, HealthProblem, PipelineView, ProblemKind, QueueView, ServiceView, TopicDetails, TopicTransactionState,
     TopicTransactionView, UpgradeView, WorkflowView,
 };
+use tiebeam_topics::internal::{InternalGroup, InternalTopic};
 
 /// The load of a node at which a warning is reported.
 const LOAD_PERCENT_MAX: u32 = 90;
@@ -239,8 +240,16 @@ pub(super) fn topics(
     let (own_groups, mut left_out): (BTreeSet<_>, BTreeSet<_>) = of_routes.chain(of_bridges).unzip();
     for group in groups.iter().filter(|group| !own_groups.contains(&*group.group)) {
         let (name, topic, lag) = (&group.group, &group.topic, group.lag);
+        let internal = InternalGroup::of(name);
+        // A redrive never has members, and its lag is reported as dead letters.
+        if internal == Some(InternalGroup::Redrive) {
+            continue;
+        }
         if lag > 0 && group.members.is_empty() {
-            let hint = format!("start its consumers, or delete it: tiebeam group delete {topic} {name}");
+            let hint = match internal {
+                Some(owner) => format!("if {owner} is gone, run tiebeam group delete {topic} {name}"),
+                None => format!("start its consumers, or delete it: tiebeam group delete {topic} {name}"),
+            };
             findings.push(Finding::warning(
                 format!("group {name} of {topic} has {lag} records to read, and no members"),
                 hint,
@@ -290,7 +299,23 @@ pub(super) fn queue(view: &QueueView) -> Vec<Finding> {
         findings
             .push(Finding::warning(what, format!("mend the cause, then run tiebeam queue redrive {topic} {queue}")));
     }
+    if let Some(hint) = internal_queue_hint(topic, queue) {
+        for finding in &mut findings {
+            finding.hint.clone_from(&hint);
+        }
+    }
     findings
+}
+
+/// Points to the owner of one of the cluster's own queues, since users can't work on it, redrive it or delete it.
+fn internal_queue_hint(topic: &str, queue: &str) -> Option<String> {
+    match InternalTopic::of(topic)? {
+        InternalTopic::ModelJobs if queue == InternalTopic::MODEL_QUEUE => {
+            let model = topic.strip_prefix(InternalTopic::MODEL_JOBS_PREFIX)?;
+            Some(format!("tiebeam model show {model}"))
+        }
+        _ => None,
+    }
 }
 
 pub(super) fn transaction(view: &TopicTransactionView) -> Option<Finding> {
@@ -509,6 +534,25 @@ mod tests {
         assert_eq!(topics(&with_letters(1), &[], (&[], &[]), &[]).len(), 1);
         assert_eq!(found(&topics(&with_letters(2), &[], (&[], &[]), &[])), []);
         assert_eq!(found(&topics(&with_letters(0), &[], (&[], &[]), &[resize(0, 0, 0, 0)])), []);
+    }
+
+    #[test]
+    fn internal_groups_and_queues_get_no_hint_that_would_be_refused() {
+        let groups = ["t:a:redrive", "t:a:redriven", "tiebeam.route.a"].map(|name| GroupView {
+            topic: "t".into(),
+            group: name.into(),
+            members: Vec::new(),
+            lag: LAG_MAX,
+            partitions: Vec::new(),
+        });
+        let hints = |findings: Vec<Finding>| findings.into_iter().map(|finding| finding.hint).collect::<Vec<_>>();
+        let findings = topics(&view(json!([])), &groups, (&[], &[]), &[]);
+        assert_eq!(hints(findings), ["if route a is gone, run tiebeam group delete t tiebeam.route.a"]);
+
+        let mut jobs = resize(3, 0, 1, UNATTENDED_MS_MAX);
+        jobs.topic = "tiebeam.model-jobs.smol".into();
+        jobs.queue = InternalTopic::MODEL_QUEUE.into();
+        assert_eq!(hints(queue(&jobs)), ["tiebeam model show smol"; 2]);
     }
 
     #[test]

@@ -8,9 +8,11 @@ use clap::Subcommand;
 use serde::Serialize;
 use tiebeam_admin_client::ErrorKind;
 use tiebeam_api::operations::{
-    DeleteGroup, GetGroup, ListGroups, ListLosses, ListTopicGroups, RedriveGroup, ResetGroup,
+    DeleteGroup, GetGroup, ListGroups, ListLosses, ListTopicGroups, ListTopics, RedriveGroup, ResetGroup,
 };
 use tiebeam_api::{GroupPartitionView, GroupReset, GroupView, LossView};
+use tiebeam_topics::group::dead_letter_topic;
+use tiebeam_topics::loss::Reader;
 
 use crate::http::{self, Node};
 use crate::output::{Output, loss, show, stdout, warn};
@@ -64,7 +66,7 @@ enum GroupCommand {
     Delete { topic: String, group: String },
 }
 
-/// A group with the records that were deleted before it had handled them.
+/// A group with the records and dead letters that were deleted before it had handled them.
 #[derive(Serialize)]
 struct GroupWithLosses<'a> {
     #[serde(flatten)]
@@ -75,7 +77,19 @@ struct GroupWithLosses<'a> {
 
 impl<'a> GroupWithLosses<'a> {
     fn new(group: &'a GroupView, losses: &[LossView]) -> Self {
-        let is_own = |loss: &&LossView| loss.topic == group.topic && loss.kind == "group" && loss.reader == group.group;
+        let owner = Reader::group(&group.group);
+        let letters = dead_letter_topic(&group.topic, &group.group);
+        let is_own = |loss: &&LossView| {
+            let reader = match loss.kind.as_str() {
+                "group" => Reader::group(&loss.reader),
+                "redrive" => Reader::redrive(&loss.reader),
+                _ => return false,
+            };
+            if loss.topic == letters {
+                return reader.redrives_for(&owner, &letters);
+            }
+            loss.topic == group.topic && reader == owner
+        };
         Self { group, lost: losses.iter().filter(is_own).cloned().collect() }
     }
 }
@@ -115,7 +129,19 @@ pub(super) fn run(args: Args) -> Result<()> {
     }
 }
 
-fn losses(node: &Node, topic: &str) -> Vec<LossView> {
+/// Returns the losses in the topics of `groups`, and in their default dead-letter topics.
+fn losses(node: &Node, groups: &[GroupView]) -> Vec<LossView> {
+    let mut topics: BTreeSet<_> = groups.iter().map(|group| group.topic.clone()).collect();
+    let letters: BTreeSet<_> = groups.iter().map(|group| dead_letter_topic(&group.topic, &group.group)).collect();
+    // Few groups have dead letters, and the caller may lack the right to ask for them.
+    match node.send(ListTopics::new()) {
+        Ok(visible) => topics.extend(visible.into_iter().map(|view| view.topic).filter(|name| letters.contains(name))),
+        Err(error) => warn(&format!("lost dead letters are unknown: {error:#}")),
+    }
+    topics.iter().flat_map(|topic| losses_in(node, topic)).collect()
+}
+
+fn losses_in(node: &Node, topic: &str) -> Vec<LossView> {
     node.try_send(ListLosses::new(topic)).unwrap_or_else(|(kind, error)| {
         // A node of an earlier release lacks the operation.
         if kind != ErrorKind::NotFound {
@@ -126,8 +152,7 @@ fn losses(node: &Node, topic: &str) -> Vec<LossView> {
 }
 
 fn list(node: &Node, output: Output, groups: &[GroupView]) -> Result<()> {
-    let topics: BTreeSet<_> = groups.iter().map(|group| &group.topic).collect();
-    let losses: Vec<_> = topics.into_iter().flat_map(|topic| losses(node, topic)).collect();
+    let losses = losses(node, groups);
     let groups: Vec<_> = groups.iter().map(|group| GroupWithLosses::new(group, &losses)).collect();
     show(output, &["group", "topic", "members", "lag"], &groups, |GroupWithLosses { group, lost }| {
         let lag = loss::beside(group.lag.to_string(), lost);
@@ -136,7 +161,7 @@ fn list(node: &Node, output: Output, groups: &[GroupView]) -> Result<()> {
 }
 
 fn describe(node: &Node, output: Output, group: &GroupView) -> Result<()> {
-    let described = GroupWithLosses::new(group, &losses(node, &group.topic));
+    let described = GroupWithLosses::new(group, &losses(node, std::slice::from_ref(group)));
     if output == Output::Json {
         return Ok(writeln!(stdout(), "{}", serde_json::to_string(&described)?)?);
     }

@@ -41,7 +41,7 @@ pub(super) async fn members(topics: &Topics, topic: &str) -> Option<Members> {
 
 pub(super) async fn detail(context: &Context, address: &Address) -> Result<View, PageError> {
     let (topics, topic, name) = (context.source().topics(), address.require("topic")?, address.require("name")?);
-    let lost = tiebeam_admin::losses::of_reader(&topics, topic, Reader::group(name));
+    let lost = tiebeam_admin::losses::with_dead_letters(&topics, topic, Reader::group(name));
     let lost = tiebeam_world::timeout(OPTIONAL_TIMEOUT, lost);
     let (found, members, lost) = futures::future::join3(find(context, topic), members(&topics, topic), lost).await;
     let (report, meta, _) = found?;
