@@ -2,10 +2,10 @@
 
 use std::io::Write as _;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
 use tiebeam_api::operations::{
-    ForkWorkflow, GetWorkflowAnswer, ListDeadLetters, ListWorkflowSignals, ResolveWorkflow, SignalWorkflow,
+    ForkWorkflow, GetWorkflow, GetWorkflowAnswer, ListDeadLetters, ListWorkflowSignals, ResolveWorkflow, SignalWorkflow,
 };
 
 use super::instance::{print_instances, show, show_started};
@@ -76,12 +76,27 @@ pub(super) fn dead_letter(node: &Node, output: Output, command: DeadLetterComman
         }
         DeadLetterCommand::Show { id } => show(node, output, &id),
         DeadLetterCommand::Retry { selection } => selection.act(node, output, &Action::Retry),
-        DeadLetterCommand::Replace { id, new_id, input } => {
-            fork(node, output, &id, &new_id, 1, Some(&input))?;
-            node.send(ResolveWorkflow::new(id).note(format!("started anew as {new_id} with another input")))
-        }
+        DeadLetterCommand::Replace { id, new_id, input } => replace(node, output, &id, &new_id, &input),
         DeadLetterCommand::Resolve { selection, note } => selection.act(node, output, &Action::Resolve { note }),
     }
+}
+
+/// Starts `new_id` and resolves `id`. If `new_id` exists, the same command must have started it.
+fn replace(node: &Node, output: Output, id: &str, new_id: &str, input: &str) -> Result<()> {
+    let input = workflow_input(input)?;
+    ensure!(!input.is_empty(), "--input is empty, expected JSON; hint: write {{}} for no data");
+    let started = node.send(ForkWorkflow::new(id, new_id, input.clone()).event(1_u64))?;
+    if !started.is_new {
+        let existing = node.send(GetWorkflow::new(new_id))?;
+        let is_replacement = existing.attributes.get("tiebeam.new-input-for").is_some_and(|first| first == id);
+        ensure!(
+            is_replacement && existing.input.trim() == input.trim(),
+            "workflow {new_id:?} exists already, so nothing was started or resolved; hint: choose an unused id or, if \
+             that workflow does replace {id:?}, run tiebeam dead-letter resolve"
+        );
+    }
+    show_started(output, started)?;
+    node.send(ResolveWorkflow::new(id).note(format!("started anew as {new_id} with another input")))
 }
 
 pub(super) fn fork(node: &Node, output: Output, id: &str, new_id: &str, event: u64, input: Option<&str>) -> Result<()> {

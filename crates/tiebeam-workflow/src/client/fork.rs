@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tiebeam_states::definition::search_attributes;
+use tiebeam_wire::ClusterVersion;
 
 use super::deploy::{unexpected_reply, with_attributes};
 use super::{Started, Workflows, WorkflowsError, partition_of};
@@ -12,6 +13,10 @@ use crate::history::{self, HistoryError};
 use crate::operation::Operation;
 use crate::query::InstanceDetails;
 use crate::search::Attributes;
+
+/// The attribute of a fork with a new input that names the first instance. By it, `tiebeam dead-letter replace` tells
+/// its own repetition from an id that is taken.
+const INPUT_FORK_ATTRIBUTE: &str = "tiebeam.new-input-for";
 
 /// Describes why an instance was not started from the history of another one, or why the outcome is unknown.
 #[derive(Debug, thiserror::Error)]
@@ -91,7 +96,8 @@ impl Workflows {
     /// does. Tasks and steps before the event aren't repeated. Later ones run again, with idempotency keys of their
     /// own. The first instance doesn't change.
     ///
-    /// `input` replaces the input of the first instance; then `event` must be 1.
+    /// `input` replaces the input of the first instance; then `event` must be 1, and the new instance has `id` in its
+    /// attribute `tiebeam.new-input-for`.
     ///
     /// Events that were recorded together stay together, so the new instance may begin a few events earlier.
     ///
@@ -106,7 +112,8 @@ impl Workflows {
     ) -> BoxFuture<'a, Result<Started, ForkError>> {
         Box::pin(async move {
             tiebeam_world::consume_budget().await;
-            if event > 1 && input.is_some() {
+            let has_new_input = input.is_some();
+            if event > 1 && has_new_input {
                 return Err(ForkError::Input);
             }
             let (details, journal) = self.details_and_journal(id).await?;
@@ -118,14 +125,17 @@ impl Workflows {
                 input: input.unwrap_or(details.input),
                 at_ms: self.timestamp_ms(partition_of(new_id)).await?,
             };
-            let attributes = self.attributes_of_fork(id, &start, kept.is_empty()).await?;
+            let partition = partition_of(new_id);
+            let mut attributes = self.attributes_of_fork(id, &start, kept.is_empty()).await?;
+            if has_new_input && self.cluster_version(partition).await? >= ClusterVersion::V3 {
+                attributes.insert(INPUT_FORK_ATTRIBUTE.to_owned(), id.to_owned());
+            }
             let operation = match (kept.is_empty(), attributes.is_empty()) {
                 (true, true) => Operation::Command(Command::StartInstance(start)),
                 (true, false) => Operation::Start { start, attributes },
                 (false, true) => Operation::Command(Command::Fork(Fork { start, events: kept })),
                 (false, false) => Operation::Fork { fork: Fork { start, events: kept }, attributes },
             };
-            let partition = partition_of(new_id);
             let mut reply = self.operate(partition, operation.clone()).await?;
             if reply == Reply::NotDeployed {
                 let definition = self.definition(&details.view.definition, Some(details.version)).await?;

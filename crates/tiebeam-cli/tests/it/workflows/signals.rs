@@ -6,6 +6,24 @@ use super::bound_node::BoundNode;
 use crate::dashboard::http_request;
 
 #[test]
+fn replace_takes_an_existing_id_only_as_its_own_repetition() {
+    let node = BoundNode::start("");
+    node.deploy("bad", &[json!({ "Type": "Pass", "InputPath": "$.missing" })]);
+    for id in ["bad:1", "bad:2"] {
+        node.run(id, &json!({})).unwrap_err();
+    }
+    // An interrupted replace has done only this.
+    node.node.run_ok(&["workflow", "fork", "bad:1", "bad:3", "--input", "{}"]);
+    for (new_id, input) in [("bad:1", "{}"), ("bad:2", "{}"), ("bad:3", "2")] {
+        node.expect(&["dead-letter", "replace", "bad:1", new_id, "--input", input], 1, "exists already");
+    }
+    let is_listed = || node.node.run_ok(&["dead-letter", "list", "--output", "json"]).contains(r#""id":"bad:1""#);
+    assert!(is_listed());
+    node.node.run_ok(&["dead-letter", "replace", "bad:1", "bad:3", "--input", "{}"]);
+    assert!(!is_listed());
+}
+
+#[test]
 fn repeated_signal_counts_once_and_an_unread_one_is_listed() {
     let node = BoundNode::start("");
     let status = |request, headers, body| {
