@@ -14,6 +14,7 @@ mod map_run;
 mod outcome;
 mod redrive;
 mod revision;
+mod signals;
 mod states;
 mod tasks;
 mod test_state;
@@ -30,6 +31,7 @@ pub use self::map_run::{
 };
 use self::redrive::Redrive;
 pub use self::revision::Revision;
+use self::signals::ReadSignals;
 pub use self::test_state::{StateTest, TestStateError, test_state};
 use crate::definition::StateMachine;
 #[doc(hidden)]
@@ -95,6 +97,8 @@ pub struct Execution {
     is_test: bool,
     map_runs: MapRuns,
     redrive: Redrive,
+    signals: ReadSignals,
+    truncated_rows: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,6 +140,8 @@ impl Execution {
             is_test: false,
             map_runs: MapRuns::default(),
             redrive: Redrive::default(),
+            signals: ReadSignals::default(),
+            truncated_rows: 0,
         }
     }
 
@@ -252,7 +258,10 @@ impl Execution {
             Event::TaskStarted { task, worker } => self.task_started(task, worker),
             Event::TaskSubmitted { task, output } => self.task_submitted(task, output),
             Event::TaskHeartbeat { task } => self.task_heartbeat(task),
-            Event::TaskSucceeded { task, output } => self.task_succeeded(task, output),
+            Event::TaskSucceeded { task, output } => {
+                self.keep_signal(task, &output);
+                self.task_succeeded(task, output);
+            }
             Event::TaskFailed { task, error, cause } => self.task_failed(task, error, cause),
             Event::TimerFired { timer } if self.timeout == Some(timer) => {
                 self.timeout = None;
@@ -298,6 +307,13 @@ impl Execution {
     #[must_use]
     pub const fn is_half_full(&self) -> bool {
         self.event_count >= self.events_max / 2
+    }
+
+    /// Returns how many rows of CSV files had data in columns without a header, which their items lack. Executions
+    /// count them from [`Revision::Third`] on.
+    #[must_use]
+    pub const fn truncated_rows(&self) -> usize {
+        self.truncated_rows
     }
 
     /// Returns whether the history is full. One slot is reserved for the event that reports this.

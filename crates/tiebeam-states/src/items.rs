@@ -12,13 +12,19 @@ use crate::value::{Fields, Value};
 /// An item, with its key if it comes from an object.
 pub(crate) type Item = (Option<Arc<str>>, Value);
 
-/// Returns the items of a file. `ItemsPath` doesn't apply to it.
-pub(crate) fn of_file(content: Value, config: &ReaderConfig, revision: Revision) -> Result<Vec<Item>, String> {
+/// Returns the items of a file. `ItemsPath` doesn't apply to it. Adds the number of CSV rows that lose data to
+/// `truncated_rows`.
+pub(crate) fn of_file(
+    content: Value,
+    config: &ReaderConfig,
+    revision: Revision,
+    truncated_rows: &mut usize,
+) -> Result<Vec<Item>, String> {
     let is_csv = config.input_type.as_deref() == Some("CSV") && content.as_str().is_some();
     if is_csv && !config.csv_first_row && config.csv_headers.is_empty() && revision > Revision::First {
         return Err("A CSV file needs the CSVHeaderLocation FIRST_ROW, or GIVEN with CSVHeaders.".to_owned());
     }
-    let mut items = read(content, config, revision)?;
+    let mut items = read(content, config, revision, truncated_rows)?;
     for step in config.items_pointer.iter().flat_map(|pointer| pointer.split('/').skip(1)) {
         let step = step.replace("~1", "/").replace("~0", "~");
         let found = items.get(&step).or_else(|| items.as_array()?.get(step.parse::<usize>().ok()?));
@@ -43,11 +49,16 @@ pub(crate) fn listed_keys(list: &Value) -> Result<Vec<Value>, String> {
 
 /// Parses the content of a file by its input type. Content that isn't a string is already parsed and is returned
 /// unchanged.
-fn read(content: Value, config: &ReaderConfig, revision: Revision) -> Result<Value, String> {
+fn read(
+    content: Value,
+    config: &ReaderConfig,
+    revision: Revision,
+    truncated_rows: &mut usize,
+) -> Result<Value, String> {
     let Value::String(text) = content else { return Ok(content) };
     let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
     match config.input_type.as_deref() {
-        Some("CSV") => csv_file::rows(text, config, revision),
+        Some("CSV") => csv_file::rows(text, config, revision, truncated_rows),
         Some("JSONL") => {
             let lines = text.lines().filter(|line| !line.trim().is_empty()).map(Value::parse);
             Ok(lines
@@ -111,7 +122,7 @@ mod tests {
     #[test]
     fn quoted_fields_hold_commas_and_lines() {
         let config = ReaderConfig { input_type: Some("CSV".into()), csv_first_row: true, ..ReaderConfig::default() };
-        let read = read("a,b\r\n\"1,\n2\",\"\"\"\"\r\n".into(), &config, Revision::Third).unwrap();
+        let read = read("a,b\r\n\"1,\n2\",\"\"\"\"\r\n".into(), &config, Revision::Third, &mut 0).unwrap();
         assert_eq!(read.to_string(), r#"[{"a":"1,\n2","b":"\""}]"#);
     }
 }

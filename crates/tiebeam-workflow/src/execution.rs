@@ -381,6 +381,11 @@ impl ExecutionState {
         self.execution.as_ref().is_some_and(Execution::is_half_full)
     }
 
+    /// See [`Execution::truncated_rows`].
+    pub(crate) fn truncated_rows(&self) -> usize {
+        self.execution.as_ref().map_or(0, Execution::truncated_rows)
+    }
+
     /// Whether there was an [`Event::ExecutionStarted`].
     pub(crate) const fn has_started(&self) -> bool {
         self.execution.is_some()

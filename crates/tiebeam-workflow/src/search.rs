@@ -23,6 +23,9 @@ pub type Attributes = BTreeMap<String, String>;
 pub const JOURNAL_ATTRIBUTE: &str = "tiebeam.journal";
 pub(crate) const LARGE: &str = "large";
 
+/// The attribute that counts the rows of CSV files whose items lack data, because it was in columns without a header.
+pub(crate) const TRUNCATED_ROWS_ATTRIBUTE: &str = "tiebeam.truncated-rows";
+
 /// The attribute that has the token of an instance's last redrive.
 pub(crate) const REDRIVE_ATTRIBUTE: &str = "tiebeam.redrive";
 

@@ -119,7 +119,7 @@ impl Execution {
             if config.loads_listed_files && reading.unread.is_none() {
                 reading.unread = Some(items::listed_keys(&content)?);
             } else {
-                reading.items.extend(items::of_file(content, config, self.revision)?);
+                reading.items.extend(items::of_file(content, config, self.revision, &mut self.truncated_rows)?);
             }
             Ok(())
         });

@@ -181,6 +181,7 @@ impl Execution {
             return false;
         }
         branch.retries[at] += 1;
+        self.return_signals(id);
         let at_ms = self.now_ms.saturating_add(self.delay_ms(retrier, done));
         let timer = self.set_timer(id, Purpose::Retry, at_ms);
         self.set_pending(id, Pending::Timer(timer));

@@ -21,7 +21,8 @@ pub enum Revision {
     /// - A CSV file without headers fails its map.
     Second,
     /// Differs from the second in that a CSV file fails its map if it has an open quote, or a row with stray fields.
-    /// Also, a task's token depends on the time at which the task is scheduled.
+    /// Also, a task's token depends on the time at which the task is scheduled, and the retry of a `Parallel` or
+    /// `Map` state reads the signals of the failed attempt again.
     #[default]
     Third,
 }

@@ -81,6 +81,10 @@ impl Execution {
         let (entry, attempt) = self.entry_and_attempt(id);
         let (resource, state) = (task.resource.clone(), Arc::clone(&state.name));
         self.track_attempt(id, task, &input);
+        if let Some(payload) = self.read_returned_signal(id) {
+            self.task_succeeded(task_id, payload);
+            return Ok(());
+        }
         let request = TaskRequest {
             id: task_id,
             state,

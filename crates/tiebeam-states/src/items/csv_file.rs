@@ -10,8 +10,13 @@ use crate::execution::Revision;
 use crate::limits::VALUE_BYTES_MAX;
 use crate::value::{FIELD_BYTES, Fields, Value};
 
-/// Returns an array with an object for each row.
-pub(super) fn rows(text: &str, config: &ReaderConfig, revision: Revision) -> Result<Value, String> {
+/// Returns an array with an object for each row. Adds the number of rows that lose data to `truncated_rows`.
+pub(super) fn rows(
+    text: &str,
+    config: &ReaderConfig,
+    revision: Revision,
+    truncated_rows: &mut usize,
+) -> Result<Value, String> {
     let delimiter = config.csv_delimiter.unwrap_or(b',');
     if revision >= Revision::Third {
         check_quotes(text, delimiter)?;
@@ -41,7 +46,12 @@ pub(super) fn rows(text: &str, config: &ReaderConfig, revision: Revision) -> Res
         items.push(headers.iter().enumerate().map(field).collect::<Fields>().into());
     }
     if revision >= Revision::Third {
-        check_widths(&widths, headers.len())?;
+        // The recorded cases `csv_headers_decl_extra_fields` and `csv_first_row_extra_fields` of AWS select the first
+        // columns of a wider file: by headers in the definition, and by a first row that ends with a delimiter.
+        let may_be_wider = !config.csv_first_row || headers.last().is_some_and(|header| header.is_empty());
+        let columns = if may_be_wider { headers.len().max(common_width(&widths)) } else { headers.len() };
+        check_widths(&widths, columns)?;
+        *truncated_rows += widths.iter().filter(|row| row.filled > headers.len()).count();
     }
     Ok(items.into())
 }
@@ -60,14 +70,15 @@ impl Width {
     }
 }
 
-/// Refuses a row with data beyond the columns of the file, as a delimiter in an unquoted field causes it.
-///
-/// AWS lets the headers select the first columns of a wider file. So a file has as many columns as it has headers, or as
-/// all of its rows have fields.
-fn check_widths(rows: &[Width], headers: usize) -> Result<(), String> {
+/// Returns the number of fields that all rows have.
+fn common_width(rows: &[Width]) -> usize {
     let narrowest = rows.iter().filter(|row| row.filled > 0).map(|row| row.all).min();
     // A single row doesn't show how wide the file is.
-    let columns = headers.max(narrowest.filter(|_| rows.len() > 1).unwrap_or_default());
+    narrowest.filter(|_| rows.len() > 1).unwrap_or_default()
+}
+
+/// Refuses a row with data beyond the columns of the file, as a delimiter in an unquoted field causes it.
+fn check_widths(rows: &[Width], columns: usize) -> Result<(), String> {
     let Some(index) = rows.iter().position(|row| row.filled > columns) else { return Ok(()) };
     Err(format!(
         "Data row {} of the CSV file has {} fields, but the file has {columns} columns. Quote each field that contains \
@@ -118,7 +129,7 @@ mod tests {
 
     fn read(text: &str, revision: Revision) -> Result<String, String> {
         let config = ReaderConfig { csv_first_row: true, ..ReaderConfig::default() };
-        rows(text, &config, revision).map(|rows| rows.to_string())
+        rows(text, &config, revision, &mut 0).map(|rows| rows.to_string())
     }
 
     #[test]
@@ -130,11 +141,28 @@ mod tests {
             ("a,b\n1,x\n2,y,z\n3,x", "row 2 of the CSV file has 3 fields, but the file has 2 columns"),
             ("a,b\n1,x,y\n2,x,y\n3,x,y\n4,x", "row 1 of the CSV file has 3 fields"),
             ("a,b\n1,x,y", "row 1 of the CSV file has 3 fields"),
-            ("a\n1,x\n2,y\n3,y,z", "row 3 of the CSV file has 3 fields, but the file has 2 columns"),
+            ("a,b\n1,x,\n2,y,z", "row 2 of the CSV file has 3 fields"),
+            ("a,b\n1,12,50\n2,9,99", "row 1 of the CSV file has 3 fields"),
+            ("a\n1,x\n2,y", "row 1 of the CSV file has 2 fields"),
+            ("a,\n1,x\n2,y\n3,y,z", "row 3 of the CSV file has 3 fields, but the file has 2 columns"),
         ] {
             let error = read(text, Revision::Third).unwrap_err();
             assert!(error.contains(reason), "{text:?}: {error}");
             assert!(read(text, Revision::Second).is_ok(), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn rows_that_lose_unselected_columns_are_counted() {
+        let given = ReaderConfig { csv_headers: vec!["a".into()], ..ReaderConfig::default() };
+        let first_row = ReaderConfig { csv_first_row: true, ..ReaderConfig::default() };
+        for (config, text, expected) in [
+            (given, "1,x\n2,", r#"[{"a":"1"},{"a":"2"}]"#),
+            (first_row, "a,\n1,x,y\n2,x,", r#"[{"a":"1","":"x"},{"a":"2","":"x"}]"#),
+        ] {
+            let mut truncated = 0;
+            assert_eq!(rows(text, &config, Revision::Third, &mut truncated).unwrap().to_string(), expected);
+            assert_eq!(truncated, 1);
         }
     }
 
@@ -144,7 +172,6 @@ mod tests {
             ("", "[]"),
             ("a,b\n5\" nail,\"x\" y", r#"[{"a":"5\" nail","b":"x y"}]"#),
             ("a,b\n1\n2,\"\",,", r#"[{"a":"1","b":""},{"a":"2","b":""}]"#),
-            ("a\n1,x\n2,y", r#"[{"a":"1"},{"a":"2"}]"#),
         ] {
             assert_eq!(read(text, Revision::Third).as_deref(), Ok(expected));
         }

@@ -110,6 +110,33 @@ fn items_of_the_input_dont_fill_the_history_in_a_distributed_map() {
 }
 
 #[test]
+fn retry_of_a_map_gives_each_iteration_the_signals_that_it_has_read() {
+    let state = r#""Type":"Map","Retry":[{"ErrorEquals":["States.ALL"]}],"ItemProcessor":{"StartAt":"S","States":{
+        "S":{"Type":"Task","Resource":"signal:go","ResultPath":"$.s","Next":"T"},
+        "T":{"Type":"Task","Resource":"signal:go","ResultPath":"$.t","End":true}}}"#;
+    let signal = |execution: &mut Execution, outputs: &[Output], payload: &str| {
+        execution.handle(0, Event::TaskSucceeded { task: task(outputs).unwrap().id, output: payload.into() })
+    };
+    for (revision, waiting) in [(Revision::Second, 2), (Revision::Third, 1)] {
+        let (mut execution, mut outputs) = start(revision, "e", state, "[{},{}]");
+        outputs.retain(|output| matches!(output, Output::StartTask(_)));
+        let next = signal(&mut execution, &outputs[1..], "a");
+        signal(&mut execution, &next, "b");
+        for _ in 0..2 {
+            let failed = Event::TaskFailed { task: task(&outputs).unwrap().id, error: Some("X".into()), cause: None };
+            let Some(Output::SetTimer { timer, at_ms }) = execution.handle(0, failed).pop() else { panic!("no retry") };
+            outputs = execution.handle(at_ms, Event::TimerFired { timer });
+            outputs.retain(|output| matches!(output, Output::StartTask(_)));
+            assert_eq!(outputs.len(), waiting);
+        }
+        if revision == Revision::Third {
+            let next = signal(&mut execution, &outputs, "c");
+            assert_eq!(end(&signal(&mut execution, &next, "d")), r#"[{"s":"c","t":"d"},{"s":"a","t":"b"}]"#);
+        }
+    }
+}
+
+#[test]
 fn csv_file_without_headers_fails_its_map() {
     let reader = r#""ItemReader":{"Resource":"arn:aws:states:::s3:getObject","ReaderConfig":{"InputType":"CSV"}},"#;
     let [first, second] = REVISIONS.map(|revision| {

@@ -38,7 +38,7 @@ use crate::partition::{AwaitedTasks, Inbox, Received};
 use crate::proposer::Proposer;
 use crate::query::CANCELLED_PREFIX;
 use crate::registry::Registry;
-use crate::search::{JOURNAL_ATTRIBUTE, LARGE};
+use crate::search::{JOURNAL_ATTRIBUTE, LARGE, TRUNCATED_ROWS_ATTRIBUTE};
 use crate::task::{TaskError, signal_name};
 use crate::timer::InstanceClock;
 use crate::waiting_parents::{WaitingParentGuard, WaitingParents};
@@ -71,6 +71,8 @@ struct Runner {
     is_asleep: bool,
     /// Whether the instance is to get [`JOURNAL_ATTRIBUTE`] when its history is half full.
     must_warn: bool,
+    /// The value of [`TRUNCATED_ROWS_ATTRIBUTE`], which is set before the file is recorded.
+    truncated_rows: usize,
     /// The events that the execution has handled but the journal doesn't have yet, and when they happened.
     unwritten: Vec<Event>,
     at_ms: i64,
@@ -192,6 +194,7 @@ impl Runner {
             position,
             is_asleep: false,
             must_warn: false,
+            truncated_rows: 0,
             unwritten: Vec::new(),
             at_ms: 0,
             clock: InstanceClock::new(clock, load.woken_ms),
@@ -211,6 +214,7 @@ impl Runner {
             runner.interpret(recorded.at_ms, &recorded.event, |_| false).await?;
         }
         runner.inherit_children();
+        runner.truncated_rows = runner.execution.truncated_rows();
         runner.must_warn = version >= ClusterVersion::V3 && !runner.execution.is_half_full();
         if ends_first {
             runner.cancel_or_time_out(deadline_ms).await?;
@@ -406,6 +410,20 @@ impl Runner {
         self.unwritten.push(event);
     }
 
+    /// Reports it if a map has left out data of a CSV file since the last record.
+    async fn report_truncated_rows(&mut self) {
+        let rows = self.execution.truncated_rows();
+        if rows == self.truncated_rows {
+            return;
+        }
+        tracing::warn!(instance = self.id, rows, "map leaves out CSV columns that have no header; name all columns");
+        let attributes = [(TRUNCATED_ROWS_ATTRIBUTE.to_owned(), rows.to_string())].into();
+        let operation = Operation::SetAttributes { id: self.id.clone(), attributes };
+        if self.proposer.propose_operation(operation).await.is_ok() {
+            self.truncated_rows = rows;
+        }
+    }
+
     /// Writes the new events to the journal. Returns the result of the run if it ends with them.
     async fn write(&mut self) -> Option<Exit> {
         if self.must_warn && self.execution.is_half_full() {
@@ -414,6 +432,7 @@ impl Runner {
             self.must_warn =
                 self.proposer.propose_operation(Operation::SetAttributes { id, attributes }).await.is_err();
         }
+        self.report_truncated_rows().await;
         let recorded_compensation = self.compensating_step.clone();
         if !self.unwritten.last().is_some_and(Event::is_end) {
             self.record_status_events();
