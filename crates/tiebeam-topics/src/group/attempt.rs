@@ -18,6 +18,9 @@ use super::permanent_error::is_permanent;
 use super::window::{Evidence, Failure, Window};
 use crate::Offset;
 
+/// A quicker failure holds up no other record, so its duration doesn't change their order.
+const SLOW_FAILURE: Duration = Duration::from_millis(100);
+
 /// Work on a record. It returns the record's offset in the window, which differs from the delivery's for a dead letter.
 pub(super) type Attempt = BoxFuture<'static, (Offset, Outcome)>;
 
@@ -135,7 +138,8 @@ impl Context {
             return (failed.cause == Cause::Target).then_some(pause);
         };
         // The other records get as much time as this one has taken.
-        let evidence = window.note_failure(offset, verdict, tiebeam_world::now() + failed.took);
+        let their_turn = if failed.took < SLOW_FAILURE { Duration::ZERO } else { failed.took };
+        let evidence = window.note_failure(offset, verdict, tiebeam_world::now() + their_turn);
         let may_be_good = match failed.cause {
             Cause::Record | Cause::Panic => return None,
             Cause::Target => true,
