@@ -8,6 +8,7 @@ there, the replicas of each group have equal states, and the old program is refu
 import argparse
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from core_nodes import PATIENCE_S, CoreNodes, core_nodes, until
 from ledger import Ledger
@@ -25,7 +26,10 @@ def replace(nodes: CoreNodes, cores: tuple[int, ...], program: str) -> None:
 
 
 def replicas_are_equal(nodes: CoreNodes) -> bool:
-    answers = [nodes.ask(core, "POST", "/api/upgrade/checksums") for core in CORES]
+    # Each request adds an event to one of the groups, so those of the last round must land first, and all cores are asked at once.
+    time.sleep(1)
+    with ThreadPoolExecutor(len(CORES)) as pool:
+        answers = list(pool.map(lambda core: nodes.ask(core, "POST", "/api/upgrade/checksums"), CORES))
     return all(answer == answers[0] for answer in answers) and answers[0][0] == 200 and len(answers[0][1]) == 1 + 16 + 2 + 3
 
 
