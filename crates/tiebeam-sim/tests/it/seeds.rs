@@ -94,8 +94,8 @@ fn random_chain_accounts_for_its_items_and_runs_the_same_way_again() {
 
 #[test]
 fn chain_keeps_what_an_edge_publishes_after_a_recovery() {
-    chain("--seed 3 --cores 3 --links group --steps recover");
-    chain("--seed 4 --cores 3 --links group --steps recover");
+    chain("--seed 2 --cores 3 --links group --steps recover");
+    chain("--seed 6 --cores 3 --links group --steps recover");
 }
 
 #[test]
