@@ -86,7 +86,9 @@ class RabbitMq:
     def is_listening(self) -> bool:
         if self.process and self.process.poll() is not None:
             sys.exit(f"wrong: RabbitMQ has ended:\n{(self.folder / 'output.log').read_text()[-3000:]}")
-        with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.port)):
+        with contextlib.suppress(OSError):
+            for port in (self.port, self.tls_port):
+                socket.create_connection(("127.0.0.1", port)).close()
             return True
         return False
 
