@@ -21,7 +21,7 @@ pub(crate) struct Rule {
     filter: Option<Expression>,
     /// Whether the filter reads the value, so that it can't judge a deletion on its way to a topic.
     passes_deletions: bool,
-    /// What the filter demands of the key, which is all that a deletion shares with the values that it deletes.
+    /// The filter's conditions on the key. Only these apply to a deletion, which has no value.
     key_filter: Option<Relaxed>,
     transform: Option<Expression>,
     /// Converts the result of the filter as JSONata converts a condition.

@@ -1,4 +1,4 @@
-//! Reduces a condition to what it demands of one field of a variable.
+//! Extracts the parts of a predicate that depend only on one field, as predicate pushdown does.
 
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ struct Known<'a> {
 }
 
 impl Expression {
-    /// Returns what this condition demands of `$variable.field`; `None` if its syntax doesn't show that.
+    /// Returns the conditions on `$variable.field`; `None` if the syntax doesn't show them.
     #[doc(hidden)]
     #[must_use]
     pub fn relax(&self, variable: &str, field: &str) -> Option<Relaxed> {
