@@ -52,6 +52,18 @@ pub(crate) struct Stored {
     append_time_ms: Option<i64>,
     /// The first record that the partition keeps.
     start: Option<Offset>,
+    /// The number of the records, if they were appended.
+    count: u64,
+}
+
+impl Stored {
+    /// Returns the offset that the producer is told for its first record.
+    ///
+    /// librdkafka counts on even from -1, and would name the records of others. So an unknown offset is low enough
+    /// that those of all records are negative.
+    fn reported_offset(self) -> i64 {
+        self.base_offset.map_or_else(|| -(self.count.max(1) as i64), |offset| offset.get() as i64)
+    }
 }
 
 /// The state that the appends of one request share.
@@ -152,11 +164,10 @@ impl Broker {
     ) -> PartitionProduceResponse {
         let answer = PartitionProduceResponse::default().with_index(partition).with_log_append_time_ms(-1);
         match appended {
-            Ok(Stored { base_offset, append_time_ms, start }) => {
-                let answer = answer.with_log_append_time_ms(append_time_ms.unwrap_or(-1));
-                let [base_offset, start] = [base_offset, start].map(|known| known.map_or(-1, |at| at.get() as i64));
-                answer.with_base_offset(base_offset).with_log_start_offset(start)
-            }
+            Ok(stored) => answer
+                .with_base_offset(stored.reported_offset())
+                .with_log_append_time_ms(stored.append_time_ms.unwrap_or(-1))
+                .with_log_start_offset(stored.start.map_or(-1, |start| start.get() as i64)),
             Err(Failure { code, reason, rejected }) => {
                 // A client that repeats an invalid batch without end must not flood the log.
                 if let Some(reason) = &reason
@@ -236,7 +247,7 @@ impl Broker {
         let stored = stored?;
         self.counters.produced_records.fetch_add(count, Ordering::Relaxed);
         self.counters.produced_bytes.fetch_add(bytes, Ordering::Relaxed);
-        Ok(stored)
+        Ok(Stored { count, ..stored })
     }
 
     /// Appends batches after those of the connection's earlier requests.
@@ -405,7 +416,7 @@ impl Broker {
                 }
             }
         }
-        Ok(Stored { base_offset: first_if_consecutive(&appended), append_time_ms, start })
+        Ok(Stored { base_offset: first_if_consecutive(&appended), append_time_ms, start, ..Stored::default() })
     }
 
     async fn append_at_once(
@@ -486,7 +497,7 @@ fn produce_result(reply: Result<ProduceReply, String>, append_time_ms: Option<i6
 fn append_result(reply: Result<AppendReply, String>, append_time_ms: Option<i64>) -> Result<Stored, Failure> {
     match reply {
         Ok(AppendReply::Appended { base_offset }) => {
-            Ok(Stored { base_offset: Some(base_offset), append_time_ms, start: None })
+            Ok(Stored { base_offset: Some(base_offset), append_time_ms, ..Stored::default() })
         }
         Ok(AppendReply::Duplicate { base_offset }) => Ok(Stored { base_offset, ..Stored::default() }),
         // The partition has forgotten the producer, since its records were deleted or it was idle for long. It may

@@ -169,6 +169,32 @@ async fn batch_beyond_one_append_is_stored_once_and_its_offset_is_reported() {
     node.stop().await;
 }
 
+/// Fails if a client that counts on from the reported offset, as librdkafka does, arrives at records of the partition.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn batch_whose_parts_are_not_adjacent_gets_only_negative_offsets() {
+    let (node, _dir) = site::start().await;
+    create_with(&node, &[("compression.type", "uncompressed")]).await;
+    let mut client = Client::connect(node.kafka().unwrap()).await;
+    let value = Bytes::from(vec![7; 985_000]);
+    let large = |sequence: i32| {
+        let value = Some(value.clone());
+        Record { producer_id: 7, producer_epoch: 0, sequence, value, ..record(sequence.into(), "") }
+    };
+    let records: Vec<Record> = (0..17).map(large).collect();
+    let mut send = async |records: Bytes| {
+        client.send(&produce("orders", records, -1).with_timeout_ms(60_000), 9).await;
+        let (_, answer) = client.receive::<ProduceRequest>(9).await;
+        let answer = &answer.responses[0].partition_responses[0];
+        (answer.error_code, answer.base_offset)
+    };
+    // A failure has left the first part, and another producer writes before the retry.
+    assert_eq!(send(encode(&records[..16], Compression::None)).await, (0, 0));
+    assert_eq!(send(batch(&["between"])).await, (0, 16));
+    assert_eq!(send(encode(&records, Compression::None)).await, (0, -17));
+    assert_eq!(send(batch(&["next"])).await, (0, 18), "each record is stored once");
+    node.stop().await;
+}
+
 /// Fails if a broker that still has the topic in its cache waits for replicas that have stopped. That would hold up all
 /// requests of the connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
