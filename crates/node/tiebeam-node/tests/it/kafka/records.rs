@@ -169,3 +169,27 @@ async fn deleting_the_records_of_an_empty_partition_changes_nothing() {
     assert_eq!(client.produce("orders", batch(&["a"])).await.base_offset, 0);
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deletion_during_a_backup_can_be_repeated_after_it() {
+    const HOLD: &str = "tiebeam/backup/transactions/hold-deletions";
+    let (node, _dir) = site::start().await;
+    create(&node, "orders").await;
+    let mut client = Client::connect(node.kafka().unwrap()).await;
+    client.produce("orders", batch(&["a", "b"])).await;
+    let mut delete_all = async || {
+        let all = DeleteRecordsPartition::default().with_offset(-1);
+        let topic = DeleteRecordsTopic::default().with_name(topic_name("orders")).with_partitions(vec![all]);
+        let answer = client.call(DeleteRecordsRequest::default().with_topics(vec![topic]), 2).await;
+        let deleted = &answer.topics[0].partitions[0];
+        (deleted.error_code, deleted.low_watermark)
+    };
+    let kv = node.handle().kv().with_reserved(&[]);
+    kv.put(HOLD, "").await.unwrap();
+    assert_eq!(delete_all().await, (ResponseError::RequestTimedOut.code(), -1));
+    let status = node.handle().topics().status("orders").await.unwrap();
+    assert_eq!(status.partitions[0].extent.as_ref().unwrap().start.get(), 0);
+    kv.delete(HOLD).await.unwrap();
+    assert_eq!(delete_all().await, (0, 2));
+    node.stop().await;
+}
