@@ -45,8 +45,8 @@ pub struct GroupConfig {
     pub election_timeout: (Duration, Duration),
     /// Default: every 200,000 entries.
     pub snapshots: Snapshots,
-    /// The maximum number of entries that the log keeps behind a snapshot. Default 100,000. Only tests may lower it:
-    /// openraft panics if it needs an entry near the applied index that was purged (upstream 2116).
+    /// The maximum number of entries that the log keeps behind a snapshot. A follower that lacks more receives the
+    /// snapshot. Default 100,000.
     pub entries_kept: u64,
     /// The size of the commands after which a snapshot is due, or the size of the state if that is larger. One is also
     /// due when the buffer of a [`StoredState`](crate::StoredState) has a sixteenth of this. Default 64 MiB.

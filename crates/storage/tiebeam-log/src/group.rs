@@ -11,6 +11,7 @@ mod membership;
 mod ordered;
 mod quiesce;
 mod raft_slot;
+mod read_rounds;
 mod recovery;
 mod replica;
 mod second_founding;

@@ -60,6 +60,7 @@ mod network;
 mod peek_waiters;
 mod placement_rules;
 mod raft_logging;
+mod raft_task;
 mod shared_state;
 mod snapshot;
 mod snapshot_candidates;

@@ -17,6 +17,8 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::subscriber::Interest;
 use tracing::{Dispatch, Event, Level, Metadata, Subscriber, dispatcher};
 
+use crate::raft_task::{JoinError, RaftTask};
+
 type Tokio = openraft::impls::TokioRuntime;
 
 static IS_SHOWN: AtomicBool = AtomicBool::new(false);
@@ -112,8 +114,8 @@ impl Subscriber for Filter {
 pub(crate) struct FilteredRuntime(Tokio);
 
 impl AsyncRuntime for FilteredRuntime {
-    type JoinError = <Tokio as AsyncRuntime>::JoinError;
-    type JoinHandle<T: OptionalSend + 'static> = <Tokio as AsyncRuntime>::JoinHandle<T>;
+    type JoinError = JoinError;
+    type JoinHandle<T: OptionalSend + 'static> = RaftTask<T>;
     type Sleep = <Tokio as AsyncRuntime>::Sleep;
     type Instant = <Tokio as AsyncRuntime>::Instant;
     type TimeoutError = <Tokio as AsyncRuntime>::TimeoutError;
@@ -130,7 +132,7 @@ impl AsyncRuntime for FilteredRuntime {
         T::Output: OptionalSend + 'static,
     {
         // Boxed, because `filtered` has room for its future more than once.
-        Tokio::spawn(filtered(Box::pin(future)))
+        RaftTask::spawn(Box::pin(filtered(Box::pin(future))))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -150,7 +152,7 @@ impl AsyncRuntime for FilteredRuntime {
     }
 
     fn is_panic(join_error: &Self::JoinError) -> bool {
-        Tokio::is_panic(join_error)
+        *join_error == JoinError::Panicked
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {

@@ -23,6 +23,7 @@ use crate::group::error::{OpenError, ProposeError};
 use crate::group::lifecycle::Started;
 use crate::group::quiesce::Activity;
 use crate::group::raft_slot::{Raft, RaftSlot};
+use crate::group::read_rounds::ReadRounds;
 use crate::group::recovery::Recovery;
 use crate::group::status::{GroupStatus, Holders, Leadership, Term};
 use crate::group::timers::ElectionTimer;
@@ -85,6 +86,8 @@ pub(crate) struct Replica {
     tasks: Mutex<Vec<TaskGuard>>,
     /// The snapshot that is being received, if any.
     pub(super) incoming: tokio::sync::Mutex<Option<IncomingSnapshot>>,
+    /// Locked while a received snapshot is installed.
+    pub(super) installation: Arc<tokio::sync::Mutex<()>>,
     /// The nodes that are to hold the group, if the caller has named them.
     pub(super) holders: Mutex<Option<Holders>>,
     /// Whether it votes and takes entries. It doesn't while it may have forgotten votes or acknowledged entries.
@@ -97,6 +100,7 @@ pub(crate) struct Replica {
     pub(super) election_timer: ElectionTimer,
     /// The last term in which it began to transfer its leadership. It takes no more commands in that term.
     pub(super) transferred_term: AtomicU64,
+    pub(super) read_rounds: ReadRounds,
     pub(super) proposal_batcher: ProposalBatcher,
     /// Takes proposals before the state machine sees them.
     pub(super) interceptor: ProposalBatcher,
@@ -128,6 +132,7 @@ impl Replica {
             last_leader,
             tasks: Mutex::default(),
             incoming: tokio::sync::Mutex::default(),
+            installation: Arc::default(),
             holders: Mutex::default(),
             takes_part: AtomicBool::new(false),
             has_accepted_founding: AtomicBool::new(false),
@@ -135,6 +140,7 @@ impl Replica {
             activity: watch::Sender::new(Activity::Active),
             election_timer: ElectionTimer::new(),
             transferred_term: AtomicU64::new(0),
+            read_rounds: ReadRounds::default(),
             proposal_batcher: ProposalBatcher::default(),
             interceptor: ProposalBatcher::default(),
             has_caught_up: AtomicBool::new(false),
@@ -180,12 +186,15 @@ impl Replica {
                 ..self.leadership()
             });
             let Some(raft) = self.slot.close() else { return };
-            // After a core has failed, openraft panics here if a call that waited for the core's end was cancelled.
-            match std::panic::AssertUnwindSafe(filtered(raft.shutdown())).catch_unwind().await {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::warn!(group = %self.id, %error, "raft core didn't stop cleanly"),
-                Err(_) => tracing::warn!(group = %self.id, "raft core had failed before the stop"),
-            }
+            // A task of its own, since other callers panic if the wait for the core's end is cancelled; see `RaftTask`.
+            let group = self.id;
+            let shutdown = tiebeam_world::spawn("log.shutdown", async move {
+                if let Err(error) = filtered(raft.shutdown()).await {
+                    tracing::warn!(%group, %error, "raft core didn't stop cleanly");
+                }
+            });
+            // A panic is logged, and otherwise the runtime is ending.
+            let _ = shutdown.await;
         }
         .boxed()
     }

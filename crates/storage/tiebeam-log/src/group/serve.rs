@@ -1,6 +1,10 @@
 //! Answers requests of other nodes to a replica.
 
+#[cfg(test)]
+mod tests;
+
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -19,10 +23,10 @@ use super::error::ProposeError;
 use super::replica::{LINEARIZE_TIMEOUT, Replica};
 use crate::message::{GroupReply, Kind, SnapshotChunk, WIRE_VERSION};
 use crate::raft_logging::filtered;
-use crate::snapshot::{IncomingSnapshot, SnapshotData, openraft_snapshot};
+use crate::snapshot::{IncomingSnapshot, Snapshot, SnapshotData, openraft_snapshot};
 use crate::store::to_disk;
 use crate::transport::Asker;
-use crate::type_config::RaftTypes;
+use crate::type_config::{RaftTypes, Vote};
 
 /// The largest snapshot that a replica accepts, in bytes. It is written to disk as it arrives.
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 40;
@@ -134,7 +138,8 @@ impl Replica {
                 }
             },
             Kind::Query => {
-                let linear = self.linearize(openraft::ReadPolicy::ReadIndex);
+                let round = async { self.linearize(openraft::ReadPolicy::ReadIndex).await };
+                let linear = self.read_rounds.confirm(round);
                 match tiebeam_world::timeout(LINEARIZE_TIMEOUT, linear).await {
                     Ok(result) => reply_of(result.map(|()| self.shared.read().query(&body))),
                     Err(_) => GroupReply::Unavailable("no quorum in time".to_owned()),
@@ -238,11 +243,31 @@ impl Replica {
             *incoming = Some(IncomingSnapshot { vote, draft });
             return Ok(Ok(SnapshotResponse::new(chunk.vote)));
         }
-        let (draft, _files) = self.fetch_external(draft, NodeId(vote.leader_id().node_id)).await?;
+        let (draft, files) = self.fetch_external(draft, NodeId(vote.leader_id().node_id)).await?;
         drop(incoming);
         let snapshot = openraft_snapshot(&chunk.meta, SnapshotData::Received(draft));
+        self.install(chunk.vote, snapshot, files).await
+    }
+
+    /// Installs a received snapshot after the previous one, also if the leader has stopped waiting for that.
+    ///
+    /// openraft purges the log as soon as it accepts a snapshot. If it can't begin the installation at once, it goes on
+    /// to apply the purged entries, and panics (upstream 2116).
+    async fn install(
+        &self,
+        vote: Vote,
+        snapshot: Snapshot,
+        files: Vec<Download>,
+    ) -> Result<Result<SnapshotResponse<RaftTypes>, RaftError<RaftTypes>>, String> {
+        let turn = Arc::clone(&self.installation).lock_owned().await;
         let raft = self.raft().await.map_err(|error| error.to_string())?;
-        Ok(filtered(raft.install_full_snapshot(chunk.vote, snapshot)).await.map_err(RaftError::Fatal))
+        let installation = tiebeam_world::spawn("log.install", async move {
+            let answer = filtered(raft.install_full_snapshot(vote, snapshot)).await;
+            drop(files);
+            drop(turn);
+            answer.map_err(RaftError::Fatal)
+        });
+        installation.await.map_err(|error| error.to_string())
     }
 
     /// Copies the files that a received snapshot refers to, and returns the snapshot once they are complete. Those of a
