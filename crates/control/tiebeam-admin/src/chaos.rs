@@ -123,14 +123,14 @@ fn view_of(nodes: Vec<ChaosNodeView>, run: Option<ChaosRun>, counts: &Outcomes, 
 }
 
 async fn outcomes(shared: &ServerState) -> Result<Outcomes, ChaosError> {
-    match &shared.chaos_outcomes {
+    match &shared.0.chaos_outcomes {
         Some(count) => count().await.map_err(ChaosError::Workflows),
         None => Ok(Outcomes::default()),
     }
 }
 
 async fn nodes(shared: &ServerState) -> Vec<ChaosNodeView> {
-    let members = shared.source.cluster().await.members;
+    let members = shared.source().cluster().await.members;
     let view = |member: MemberView| ChaosNodeView {
         node: member.name,
         has_answered: member.status.is_some(),
@@ -140,14 +140,14 @@ async fn nodes(shared: &ServerState) -> Vec<ChaosNodeView> {
 }
 
 async fn read(shared: &ServerState) -> Result<Option<ChaosRun>, SettingsError> {
-    let setting = Settings::new(shared.source.keys().kv, "").find(None, ChaosRun::SETTING).await?;
+    let setting = Settings::new(shared.source().keys().kv, "").find(None, ChaosRun::SETTING).await?;
     // People can set this setting by hand, so a value that isn't a run is ignored, as nodes do too.
     Ok(setting.and_then(|setting| serde_json::from_value(setting.value?).ok()))
 }
 
 async fn save(shared: &ServerState, run: &ChaosRun, by: &str) -> Result<(), SettingsError> {
     let value = serde_json::json!(run);
-    Settings::new(shared.source.keys().kv, "").set(None, ChaosRun::SETTING, Some(value), by).await.map(drop)
+    Settings::new(shared.source().keys().kv, "").set(None, ChaosRun::SETTING, Some(value), by).await.map(drop)
 }
 
 #[cfg(test)]

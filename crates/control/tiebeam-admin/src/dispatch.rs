@@ -30,7 +30,7 @@ impl ServerState {
                 return Err(Problem::forbidden(caller.lacks_role(operation.role)));
             }
             let unserved = || Problem::not_found(format!("this node doesn't serve {}", operation.path));
-            let handler = self.handlers.get(operation.name).ok_or_else(unserved)?;
+            let handler = self.0.handlers.get(operation.name).ok_or_else(unserved)?;
             let call = Call::new(self.clone(), caller.clone(), None, None);
             let warning = Arc::clone(&call.warning);
             let answer = {
@@ -41,7 +41,7 @@ impl ServerState {
                 handler(call, &reader.map_err(Problem::invalid)?).map_err(Problem::invalid)?
             };
             // The entry of a form lacks its fields, so it doesn't say which user or ACL was added.
-            let change = self.gate.audit.begin(caller, operation.audit, &request.map(Body::from));
+            let change = self.0.gate.audit.begin(caller, operation.audit, &request.map(Body::from));
             let (head, body) = answer.await.into_parts();
             if let Some(change) = change {
                 change.finish(caller, head.status).await;

@@ -17,7 +17,7 @@ pub(crate) async fn explain(shared: &ServerState, request: Request, next: impl C
     if answer.status() != StatusCode::SERVICE_UNAVAILABLE {
         return answer;
     }
-    let reasons = shared.source.health().reasons;
+    let reasons = shared.source().health().reasons;
     if reasons.is_empty() { answer } else { with_reasons(answer, &reasons).await }
 }
 

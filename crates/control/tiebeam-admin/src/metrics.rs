@@ -12,7 +12,7 @@ impl ServerState {
     /// it on a thread that may block.
     #[must_use]
     pub fn scrape(&self, health: Option<&ClusterHealth>) -> Scrape {
-        scrape(self.source(), &self.connections, health)
+        scrape(self.source(), &self.0.connections, health)
     }
 }
 

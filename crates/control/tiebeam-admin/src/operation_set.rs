@@ -4,12 +4,12 @@ use std::fmt;
 use std::sync::Arc;
 
 use axum::body::{Bytes, HttpBody as _};
-use axum::extract::{FromRequest as _, RawPathParams, Request, State};
+use axum::extract::{FromRequest as _, FromRequestParts as _, RawPathParams, Request, State};
 use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodFilter, on};
-use axum::{Extension, Router, middleware};
+use axum::{Router, middleware};
 use futures::future::BoxFuture;
 use tiebeam_api::operation::{Audit, Location, RequestReader};
 use tiebeam_api::{Declaration, Operation, Role};
@@ -267,35 +267,17 @@ impl Operations {
 
     /// Returns the routes, each behind the check of its role.
     pub(crate) fn into_router(self, server: &ServerState) -> Router<ServerState> {
-        let server = Arc::new(server.clone());
-        let check =
-            |access: RouteAccess| middleware::from_fn_with_state((Arc::clone(&server), access), check_and_explain);
         let mut router = Router::new();
         for handled in self.handled {
             let declaration = handled.declaration;
             let method = MethodFilter::try_from(declaration.method.clone()).expect("it is a standard method");
-            let access_check = check(RouteAccess {
-                role: declaration.role,
-                audit: declaration.audit,
-                is_page: false,
-                checks_acls: handled.needs.is_some(),
-            });
-            let limits = handled.limits.clone();
             let handled = Arc::new(handled);
-            let mut route =
-                on(method, async move |State(server), Extension(caller): Extension<Caller>, path, request: Request| {
-                    let by_acls = request.extensions().get().map(|ByAcls(permissions)| permissions.clone());
-                    let call = Call::new(server, caller, by_acls, request.headers().get("idempotency-key").cloned());
-                    handle(&handled, call, path, request).await
-                });
-            if let Some(limits) = limits {
-                route = route.route_layer(middleware::from_fn_with_state(limits, rate_limit::limit));
-            }
-            let route = route.route_layer(access_check);
-            router = router.route(declaration.path, route);
+            let serve = async move |State(server), request: Request| serve(&server, &handled, request).await;
+            router = router.route(declaration.path, on(method, serve));
         }
         for (access, routes) in self.foreign {
-            router = router.merge(routes.route_layer(check(access)));
+            let check = middleware::from_fn_with_state((server.clone(), access), check_and_explain);
+            router = router.merge(routes.route_layer(check));
         }
         router
     }
@@ -320,15 +302,35 @@ async fn check_call(State(callee): State<Callee>, rights: CallRights, request: R
 }
 
 async fn check_and_explain(
-    State((server, access)): State<(Arc<ServerState>, RouteAccess)>,
+    State((server, access)): State<(ServerState, RouteAccess)>,
     request: Request,
     next: Next,
 ) -> Response {
-    access::check(&server.gate, access, request, |request| explain(&server, request, next)).await
+    access::check(&server.0.gate, access, request, |request| explain(&server, request, next)).await
 }
 
-async fn handle(handled: &Handled, call: Call, path: RawPathParams, request: Request) -> Result<Response, Problem> {
+/// Checks and answers a request for an operation. These steps are no layers of axum, which cost more than they do.
+async fn serve(server: &ServerState, handled: &Handled, request: Request) -> Response {
+    let access = RouteAccess {
+        role: handled.declaration.role,
+        audit: handled.declaration.audit,
+        is_page: false,
+        checks_acls: handled.needs.is_some(),
+    };
+    let next = |request| async move { handle(server, handled, request).await.into_response() };
+    let next = |request| rate_limit::limit(handled.limits.as_ref(), request, next);
+    access::check(&server.0.gate, access, request, |request| explain(server, request, next)).await
+}
+
+async fn handle(server: &ServerState, handled: &Handled, request: Request) -> Result<Response, Problem> {
     let declaration = handled.declaration;
+    let (mut head, body) = request.into_parts();
+    let path = RawPathParams::from_request_parts(&mut head, &()).await;
+    let path = path.map_err(|error| Problem::new(error.status(), error.body_text()))?;
+    let caller = head.extensions.remove::<Caller>().expect("the access check has added the caller");
+    let by_acls = head.extensions.remove().map(|ByAcls(permissions)| permissions);
+    let call = Call::new(server.clone(), caller, by_acls, head.headers.remove("idempotency-key"));
+    let request = Request::from_parts(head, body);
     let uri = request.uri().clone();
     let body = Bytes::from_request(request, &()).await.map_err(|error| {
         let reason = match error.status() {

@@ -5,9 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use axum::extract::{ConnectInfo, Request, State};
+use axum::extract::{ConnectInfo, Request};
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
-use axum::middleware::Next;
 use axum::response::Response;
 use tiebeam_wire::Instant;
 use tiebeam_world::lock;
@@ -87,9 +86,12 @@ pub fn address(request: &Request) -> Option<IpAddr> {
     request.extensions().get::<ConnectInfo<SocketAddr>>().map(|from| from.0.ip().to_canonical())
 }
 
-/// Lets each address send [`REQUESTS_MAX`] requests.
-pub(crate) async fn limit(State(limits): State<RateLimits>, request: Request, next: Next) -> Response {
-    limited(&limits, REQUESTS_MAX, request, next).await
+/// Lets each address send [`REQUESTS_MAX`] requests, if the route has `limits`.
+pub(crate) async fn limit(limits: Option<&RateLimits>, request: Request, next: impl Chain) -> Response {
+    match limits {
+        Some(limits) => limited(limits, REQUESTS_MAX, request, next).await,
+        None => next.run(request).await,
+    }
 }
 
 /// Answers requests beyond `max` with 429, and adds the number of remaining requests to every answer.
@@ -120,6 +122,8 @@ pub(crate) async fn limited(limits: &RateLimits, max: u32, request: Request, nex
 #[cfg(test)]
 mod tests {
     use axum::body::Body;
+    use axum::extract::State;
+    use axum::middleware::Next;
     use axum::routing::get;
     use axum::{Router, middleware};
     use tower::ServiceExt;
@@ -129,9 +133,12 @@ mod tests {
     /// Fails if more requests pass than the limit says, or fewer, however many come at once.
     #[tokio::test]
     async fn exactly_the_limit_passes_of_a_thousand_concurrent_requests() {
-        let router = Router::new()
-            .route("/", get(async || "text"))
-            .route_layer(middleware::from_fn_with_state(RateLimits::default(), limit));
+        let router = Router::new().route("/", get(async || "text")).route_layer(middleware::from_fn_with_state(
+            RateLimits::default(),
+            async |State(limits): State<RateLimits>, request: Request, next: Next| {
+                limit(Some(&limits), request, next).await
+            },
+        ));
         let request = |address: &str| {
             let mut request = Request::new(Body::empty());
             let address: SocketAddr = address.parse().expect("the address is valid");

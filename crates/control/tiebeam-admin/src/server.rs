@@ -116,13 +116,13 @@ impl Bound {
 pub(crate) fn router(shared: ServerState, operations: Operations, routes: Routes) -> Router {
     operations
         .into_router(&shared)
-        .merge(routes.into_router(Arc::clone(&shared.gate)))
-        .layer(middleware::from_fn_with_state(Arc::new(shared.clone()), around_all))
+        .merge(routes.into_router(Arc::clone(&shared.0.gate)))
+        .layer(middleware::from_fn_with_state(shared.clone(), around_all))
         .with_state(shared)
 }
 
 /// The middleware of all requests, from the innermost to the outermost.
-async fn around_all(State(server): State<Arc<ServerState>>, mut request: Request, next: Next) -> Response {
+async fn around_all(State(ServerState(server)): State<ServerState>, mut request: Request, next: Next) -> Response {
     DefaultBodyLimit::max(BODY_BYTES_MAX).apply(&mut request);
     let next = |request| spans::record(request, next);
     let drain = server.connections.drain();

@@ -26,7 +26,10 @@ pub(crate) type ExtendOpenapi = Arc<dyn Fn(serde_json::Value) -> BoxFuture<'stat
 
 /// The node, and what the server itself remembers between requests. Cheap to clone.
 #[derive(Clone)]
-pub struct ServerState {
+pub struct ServerState(pub(crate) Arc<Inner>);
+
+/// Behind one pointer, since each request clones the state several times.
+pub(crate) struct Inner {
     pub(crate) source: Arc<dyn Source>,
     pub(crate) availability: Availability,
     pub(crate) chaos_outcomes: Option<CountOutcomes>,
@@ -37,7 +40,7 @@ pub struct ServerState {
     operations: Arc<[&'static Declaration]>,
     openapi_extensions: Arc<[ExtendOpenapi]>,
     /// The handlers of the operations, by name.
-    pub(crate) handlers: Arc<BTreeMap<&'static str, Arc<Handler>>>,
+    pub(crate) handlers: BTreeMap<&'static str, Arc<Handler>>,
 }
 
 impl fmt::Debug for ServerState {
@@ -58,7 +61,7 @@ impl ServerState {
         let mut gate = Gate::new(HostNames::new(source.host_names()), source.access());
         gate.rights = source.rights();
         gate.audit = AuditLog::new(Arc::clone(&source));
-        Self {
+        Self(Arc::new(Inner {
             availability: source.availability(),
             source,
             chaos_outcomes,
@@ -67,27 +70,27 @@ impl ServerState {
             watchers: Arc::new(Semaphore::new(WATCHERS_MAX)),
             operations,
             openapi_extensions,
-            handlers: Arc::new(handlers),
-        }
+            handlers,
+        }))
     }
 
     /// Returns the node.
     #[must_use]
     pub fn source(&self) -> &dyn Source {
-        &*self.source
+        &*self.0.source
     }
 
     /// Returns the description of the served operations in OpenAPI 3.1.
     #[must_use]
     pub fn openapi(&self) -> serde_json::Value {
-        tiebeam_api::openapi::describe(self.operations.iter().copied())
+        tiebeam_api::openapi::describe(self.0.operations.iter().copied())
     }
 
     /// As [`ServerState::openapi`], with the paths that users' code has at the moment.
     #[doc(hidden)]
     pub fn extended_openapi(&self) -> BoxFuture<'static, serde_json::Value> {
         let mut description = self.openapi();
-        let extensions = Arc::clone(&self.openapi_extensions);
+        let extensions = Arc::clone(&self.0.openapi_extensions);
         Box::pin(async move {
             for extend in extensions.iter() {
                 description = extend(description).await;
@@ -99,7 +102,7 @@ impl ServerState {
     /// Returns whether anybody can sign in.
     #[must_use]
     pub fn has_accounts(&self) -> bool {
-        self.gate.has_accounts()
+        self.0.gate.has_accounts()
     }
 
     /// Checks a token with which somebody signs in from the address `from`.
@@ -107,14 +110,14 @@ impl ServerState {
     /// # Errors
     /// Returns the status and the reason of the refusal if the token is wrong, or too many from that address were.
     pub fn check_token(&self, token: &str, from: Option<IpAddr>) -> Result<(), (StatusCode, String)> {
-        self.gate.account(token, from).map(drop)
+        self.0.gate.account(token, from).map(drop)
     }
 
     /// Returns the newest changes and refusals of this node, the newest first. Only an administrator gets the
     /// names of secrets.
     #[must_use]
     pub fn changes(&self, role: Option<AccessRole>) -> Vec<AuditEntry> {
-        let changes = self.gate.audit.newest();
+        let changes = self.0.gate.audit.newest();
         match role {
             Some(AccessRole::Administrator) => changes,
             _ => changes.into_iter().map(AuditEntry::without_secret_name).collect(),
@@ -124,12 +127,12 @@ impl ServerState {
     /// Returns a permit to hold while a stream of events is sent; none if the node serves too many streams.
     #[must_use]
     pub fn stream_permit(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.watchers).try_acquire_owned().ok()
+        Arc::clone(&self.0.watchers).try_acquire_owned().ok()
     }
 
     /// Returns what tells a long request that the server stops.
     #[must_use]
     pub fn drain(&self) -> &Drain {
-        self.connections.drain()
+        self.0.connections.drain()
     }
 }
