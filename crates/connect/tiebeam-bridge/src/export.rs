@@ -24,6 +24,9 @@ const PAGE: ReadOptions = ReadOptions { records_max: 20_000, bytes_max: 4 * 1024
 /// The most records of one write. Offsets are committed without delay once that many were written.
 const WRITE_RECORDS_MAX: usize = 2_000;
 
+/// The least time from a small page to the next read. Each read costs the cores several requests for each partition.
+const LINGER: Duration = Duration::from_millis(50);
+
 /// How long an offset may wait for later ones, with which it shares a commit.
 const COMMIT_DELAY: Duration = Duration::from_millis(200);
 
@@ -110,6 +113,24 @@ fn split(mut from: Cursor, page: Page) -> Vec<(Cursor, Page)> {
     parts
 }
 
+/// Returns whether a page has records, but so few that no partition has a backlog. One that has fills its share of the
+/// page.
+fn is_small(page: &Page) -> bool {
+    let share = PAGE.bytes_max / page.next.0.len().max(1);
+    let bytes: usize = page.records.iter().map(|(_, record)| size(record)).sum();
+    (1..WRITE_RECORDS_MAX).contains(&page.records.len()) && bytes < share / 4
+}
+
+/// Returns the bytes of a record's key, value and headers.
+fn size(record: &Record) -> usize {
+    let mut bytes: usize = record.headers.iter().map(|header| header.key.len()).sum();
+    let values = record.headers.iter().map(|header| &header.value);
+    for field in values.chain([&record.key, &record.value]).flatten() {
+        bytes += field.len();
+    }
+    bytes
+}
+
 impl Export<'_> {
     async fn partitions(&self) -> Result<Vec<PartitionMeta>, BridgeError> {
         match self.context.topics.find(&self.topic).await {
@@ -130,10 +151,14 @@ impl Export<'_> {
                 _ = ended.changed() => return Ok(()),
                 page = self.read(&mut cursor) => page?,
             };
+            let next_read = is_small(&page).then(|| tiebeam_world::now() + LINGER);
             for part in split(std::mem::replace(&mut cursor, page.next.clone()), page) {
                 if pages.send(part).await.is_err() {
                     return Ok(());
                 }
+            }
+            if let Some(next_read) = next_read {
+                tiebeam_world::sleep_until(next_read).await;
             }
         }
     }
@@ -336,6 +361,20 @@ mod tests {
     fn page_without_records_is_kept_only_if_it_moves_the_cursor() {
         let parts = |next| split(cursor(&[1]), Page { records: Vec::new(), next: cursor(&[next]) }).len();
         assert_eq!((parts(1), parts(2)), (0, 1));
+    }
+
+    /// Fails if the pause after a page would slow the copy of a backlog down.
+    #[test]
+    fn page_is_small_only_if_no_partition_can_have_a_backlog() {
+        let page = |partitions: usize, records: usize, value_bytes: usize| Page {
+            records: vec![(0, Record::new(vec![0; value_bytes])); records],
+            next: cursor(&vec![0; partitions]),
+        };
+        assert!(is_small(&page(3, 200, 300)));
+        assert!(!is_small(&page(100, 200, 300)), "it is about the share of one partition");
+        assert!(!is_small(&page(3, 1, 1_000_000)));
+        assert!(!is_small(&page(3, WRITE_RECORDS_MAX, 1)));
+        assert!(!is_small(&page(3, 0, 0)), "that read has waited already");
     }
 
     #[test]
