@@ -20,7 +20,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
-use kafka_protocol::messages::{ApiKey, ApiVersionsResponse, ProduceRequest, RequestHeader};
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, ProduceRequest, RequestHeader};
 use kafka_protocol::protocol::Decodable;
 use tiebeam_rights::Permissions;
 
@@ -28,6 +28,7 @@ pub(crate) use self::audit::Outcome;
 pub(crate) use self::request::{ApiError, Request};
 use self::served::{Served, Subject};
 use crate::broker::Broker;
+use crate::produce::UnknownOffset;
 use crate::shape;
 
 /// The oldest version of produce that is answered.
@@ -52,14 +53,24 @@ impl Request {
             return Err(unsupported);
         };
         let turns = Arc::default();
+        let unknown_offset = UnknownOffset::default();
         let is_supported = served.versions.contains(&version) && (key != ApiKey::Produce || version >= PRODUCE_MIN);
         if !is_supported {
             // A newer client learns from this answer which versions the listener supports.
             let (client, body) = (String::new(), Bytes::new());
             return match key {
-                ApiKey::ApiVersions => {
-                    Ok(Self { key, subject, version: 0, client, correlation, body, entries: 0, is_supported, turns })
-                }
+                ApiKey::ApiVersions => Ok(Self {
+                    key,
+                    subject,
+                    version: 0,
+                    client,
+                    correlation,
+                    body,
+                    entries: 0,
+                    is_supported,
+                    turns,
+                    unknown_offset,
+                }),
                 _ => Err(unsupported),
             };
         }
@@ -69,7 +80,7 @@ impl Request {
         let header = RequestHeader::decode(&mut body, key.request_header_version(version));
         let header = header.map_err(|error| ApiError::Unreadable { key, version, reason: error.to_string() })?;
         let client = header.client_id.map(|client| client.to_string()).unwrap_or_default();
-        Ok(Self { key, subject, version, client, correlation, body, entries, is_supported, turns })
+        Ok(Self { key, subject, version, client, correlation, body, entries, is_supported, turns, unknown_offset })
     }
 
     /// Returns the partitions of a produce request that may be handled beside others of its connection.
@@ -83,6 +94,11 @@ impl Request {
         let partitions =
             topics.flat_map(|topic| topic.partition_data.iter().map(|of| (topic.name.to_string(), of.index)));
         asked.transactional_id.is_none().then(|| partitions.collect())
+    }
+
+    /// Returns the name of the client's software from a request for the supported versions; empty if it has none.
+    pub(crate) fn software(&self) -> String {
+        self.decode::<ApiVersionsRequest>().map(|asked| asked.client_software_name.to_string()).unwrap_or_default()
     }
 
     /// Answers the request for the supported versions, which needs no sign-in.

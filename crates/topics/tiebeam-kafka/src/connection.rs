@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use crate::api::{ApiError, Outcome, Request};
 use crate::broker::Broker;
 use crate::frames::{Frame, FrameError, Frames};
+use crate::produce::UnknownOffset;
 use crate::sasl::{Failed, Identity, Session};
 use crate::tls::ClientCertificate;
 
@@ -78,6 +79,7 @@ struct Connection<R> {
     closes_at: Option<Instant>,
     /// A listener that stops waits until this is dropped.
     is_stopping: watch::Receiver<bool>,
+    unknown_offset: UnknownOffset,
 }
 
 /// Serves a client until it disconnects.
@@ -134,6 +136,7 @@ async fn run(
         ended: None,
         closes_at: None,
         is_stopping: broker.is_stopping.subscribe(),
+        unknown_offset: UnknownOffset::default(),
     };
     while let Some(frame) = connection.next(&session).await? {
         if session.has_failed() {
@@ -142,12 +145,16 @@ async fn run(
         let Some(frame) = connection.produce_concurrently(frame, &mut writer, (from, &session), broker).await? else {
             continue;
         };
-        let request = Request::read(frame.bytes.clone())?;
+        let mut request = Request::read(frame.bytes.clone())?;
+        request.unknown_offset = connection.unknown_offset;
         broker.counters.count_request(request.key);
         let has_bare_messages = (request.key, request.version) == (ApiKey::SaslHandshake, 0);
         let names_others = request.key == ApiKey::Metadata && broker.brokers.is_withdrawn();
         let (pause, answer) = match request.key {
-            ApiKey::ApiVersions => (Duration::ZERO, request.answer_versions()?),
+            ApiKey::ApiVersions => {
+                connection.unknown_offset = UnknownOffset::for_software(&request.software());
+                (Duration::ZERO, request.answer_versions()?)
+            }
             ApiKey::SaslHandshake => (Duration::ZERO, request.answer_handshake(&mut session)?),
             ApiKey::SaslAuthenticate => {
                 (Duration::ZERO, broker.authenticate(&request, &mut session, &*policy(broker).await?).await?)

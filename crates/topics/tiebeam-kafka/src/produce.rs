@@ -3,6 +3,7 @@
 mod checks;
 mod failures;
 mod locks;
+mod unknown_offset;
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
@@ -30,6 +31,7 @@ use tokio::sync::{OnceCell, OwnedSemaphorePermit};
 use self::checks::{Rejected, check_keys, check_schemas, check_timestamps};
 pub(crate) use self::failures::FailedBatches;
 pub(crate) use self::locks::AppendLocks;
+pub(crate) use self::unknown_offset::UnknownOffset;
 use crate::broker::Broker;
 use crate::frames::shrink;
 use crate::internal::check_not_internal;
@@ -52,18 +54,6 @@ pub(crate) struct Stored {
     append_time_ms: Option<i64>,
     /// The first record that the partition keeps.
     start: Option<Offset>,
-    /// The number of the records, if they were appended.
-    count: u64,
-}
-
-impl Stored {
-    /// Returns the offset that the producer is told for its first record.
-    ///
-    /// librdkafka counts on even from -1, and would name the records of others. So an unknown offset is low enough
-    /// that those of all records are negative.
-    fn reported_offset(self) -> i64 {
-        self.base_offset.map_or_else(|| -(self.count.max(1) as i64), |offset| offset.get() as i64)
-    }
 }
 
 /// The state that the appends of one request share.
@@ -119,7 +109,12 @@ impl From<Rejected> for Failure {
 
 impl Broker {
     /// Appends to all partitions at once. Returns nothing if the producer wants no answer.
-    pub(crate) async fn produce(&self, request: ProduceRequest, turns: &Turns) -> Option<ProduceResponse> {
+    pub(crate) async fn produce(
+        &self,
+        request: ProduceRequest,
+        turns: &Turns,
+        unknown_offset: UnknownOffset,
+    ) -> Option<ProduceResponse> {
         let wants_answer = request.acks != 0;
         let timeout = Duration::from_millis(u64::from(request.timeout_ms.unsigned_abs())).min(TIMEOUT_MAX);
         let transactional_id = request.transactional_id.as_ref().map(|id| id.as_str());
@@ -135,6 +130,7 @@ impl Broker {
             let partitions = partition_data.into_iter().map(async |data: PartitionProduceData| {
                 let records = data.records.unwrap_or_default();
                 let stamp = records::first_producer(&records).map(|(stamp, _)| stamp);
+                let unknown_offset = unknown_offset.of_batch(records::count(&records));
                 let appended = match mentions[&(name.clone(), data.index)] {
                     _ if !(-1..=1).contains(&request.acks) => Err(ResponseError::InvalidRequiredAcks.into()),
                     1 => self.append(&appends, (&name, data.index), records).await,
@@ -147,7 +143,7 @@ impl Broker {
                     self.failed_batches.note((&name, data.index), stamp, appended.as_ref().err().map(Failure::code));
                 }
                 turn.finish().await;
-                self.partition_response(&name, data.index, appended)
+                self.partition_response(&name, data.index, appended, unknown_offset)
             });
             let partitions = join_all(partitions).await;
             TopicProduceResponse::default().with_name(name).with_partition_responses(partitions)
@@ -161,11 +157,12 @@ impl Broker {
         topic: &str,
         partition: i32,
         appended: Result<Stored, Failure>,
+        unknown_offset: i64,
     ) -> PartitionProduceResponse {
         let answer = PartitionProduceResponse::default().with_index(partition).with_log_append_time_ms(-1);
         match appended {
             Ok(stored) => answer
-                .with_base_offset(stored.reported_offset())
+                .with_base_offset(stored.base_offset.map_or(unknown_offset, |offset| offset.get() as i64))
                 .with_log_append_time_ms(stored.append_time_ms.unwrap_or(-1))
                 .with_log_start_offset(stored.start.map_or(-1, |start| start.get() as i64)),
             Err(Failure { code, reason, rejected }) => {
@@ -247,7 +244,7 @@ impl Broker {
         let stored = stored?;
         self.counters.produced_records.fetch_add(count, Ordering::Relaxed);
         self.counters.produced_bytes.fetch_add(bytes, Ordering::Relaxed);
-        Ok(Stored { count, ..stored })
+        Ok(stored)
     }
 
     /// Appends batches after those of the connection's earlier requests.
@@ -416,7 +413,7 @@ impl Broker {
                 }
             }
         }
-        Ok(Stored { base_offset: first_if_consecutive(&appended), append_time_ms, start, ..Stored::default() })
+        Ok(Stored { base_offset: first_if_consecutive(&appended), append_time_ms, start })
     }
 
     async fn append_at_once(
@@ -497,7 +494,7 @@ fn produce_result(reply: Result<ProduceReply, String>, append_time_ms: Option<i6
 fn append_result(reply: Result<AppendReply, String>, append_time_ms: Option<i64>) -> Result<Stored, Failure> {
     match reply {
         Ok(AppendReply::Appended { base_offset }) => {
-            Ok(Stored { base_offset: Some(base_offset), append_time_ms, ..Stored::default() })
+            Ok(Stored { base_offset: Some(base_offset), append_time_ms, start: None })
         }
         Ok(AppendReply::Duplicate { base_offset }) => Ok(Stored { base_offset, ..Stored::default() }),
         // The partition has forgotten the producer, since its records were deleted or it was idle for long. It may

@@ -142,6 +142,16 @@ pub(crate) fn is_compressed(mut records: &[u8]) -> bool {
     false
 }
 
+/// Returns the number of records in the batches that a producer sent, by their headers.
+pub(crate) fn count(mut records: &[u8]) -> i64 {
+    let mut count = 0;
+    while let Some(length) = first_length(records) {
+        count += i64::from(Header::read(records).count);
+        records = &records[length..];
+    }
+    count
+}
+
 /// Returns the producer of the first batch that a producer sent, and whether the batch belongs to a transaction.
 pub(crate) fn first_producer(records: &[u8]) -> Option<(ProducerStamp, bool)> {
     let header = Header::read(&records[..first_length(records)?]);

@@ -36,7 +36,7 @@ pub(super) const SERVED: &[Served] = &[
 impl Broker {
     pub(super) async fn answer_records(&self, request: &Request) -> Result<Option<Bytes>, ApiError> {
         match request.key {
-            ApiKey::Produce => match self.produce(request.decode()?, &request.turns).await {
+            ApiKey::Produce => match self.produce(request.decode()?, &request.turns, request.unknown_offset).await {
                 Some(answer) => request.encode(&answer),
                 None => Ok(None),
             },

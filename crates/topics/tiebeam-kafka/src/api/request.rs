@@ -7,6 +7,7 @@ use kafka_protocol::messages::{ApiKey, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion};
 
 use super::served::Subject;
+use crate::produce::UnknownOffset;
 use crate::turns::Turns;
 
 /// The largest answer in bytes, which is also the most that librdkafka accepts. A larger one ends its connection.
@@ -49,6 +50,8 @@ pub(crate) struct Request {
     pub(super) entries: usize,
     pub(super) is_supported: bool,
     pub(crate) turns: Arc<Turns>,
+    /// Set by the connection, which knows the client's software.
+    pub(crate) unknown_offset: UnknownOffset,
 }
 
 impl Request {

@@ -16,6 +16,7 @@ use super::{Connection, ConnectionError, principal, write};
 use crate::api::{ApiError, Request};
 use crate::broker::Broker;
 use crate::frames::Frame;
+use crate::produce::UnknownOffset;
 use crate::sasl::Session;
 use crate::turns::LastTurns;
 
@@ -39,7 +40,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         let (mut running, mut last_turns) = (FuturesOrdered::new(), LastTurns::default());
         let (mut next, mut alone) = (Some(first), None);
         loop {
-            match next.take().map(|frame| begin_produce(frame, &mut last_turns, client, broker)) {
+            match next.take().map(|frame| begin_produce(frame, &mut last_turns, client, self.unknown_offset, broker)) {
                 Some(Ok(answer)) => running.push_back(answer),
                 Some(Err(frame)) => alone = Some(frame),
                 None => {}
@@ -68,6 +69,7 @@ fn begin_produce<'a>(
     frame: Frame,
     last_turns: &mut LastTurns,
     client: (IpAddr, &Session),
+    unknown_offset: UnknownOffset,
     broker: &'a Broker,
 ) -> Result<BoxFuture<'a, Answer>, Frame> {
     let mut admit = || {
@@ -78,6 +80,7 @@ fn begin_produce<'a>(
         let (mut request, policy) = (request.ok()?, Some(broker.rights.policy()).filter(|policy| policy.is_loaded())?);
         let principal = principal(&policy, client, broker).filter(|of| broker.meter(&request, &of.name).is_none())?;
         request.turns = Arc::new(last_turns.enqueue(request.concurrent_partitions()?.into_iter()));
+        request.unknown_offset = unknown_offset;
         Some((request, policy, principal))
     };
     let (Some((request, policy, principal)), host) = (admit(), format!("/{}", client.0)) else { return Err(frame) };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{FetchRequest, ProduceRequest};
+use kafka_protocol::messages::{ApiVersionsRequest, FetchRequest, ProduceRequest};
 use kafka_protocol::records::{Compression, Record, RecordBatchDecoder, TimestampType};
 use tiebeam_node::Node;
 use tiebeam_node::topics::batch::{EncodedBatch, LARGE_BATCH_BYTES_MAX, PushError, Record as OwnRecord};
@@ -181,17 +181,20 @@ async fn batch_whose_parts_are_not_adjacent_gets_only_negative_offsets() {
         Record { producer_id: 7, producer_epoch: 0, sequence, value, ..record(sequence.into(), "") }
     };
     let records: Vec<Record> = (0..17).map(large).collect();
-    let mut send = async |records: Bytes| {
+    let mut send = async |software: &'static str, records: Bytes| {
+        client.call(ApiVersionsRequest::default().with_client_software_name(software.into()), 3).await;
         client.send(&produce("orders", records, -1).with_timeout_ms(60_000), 9).await;
         let (_, answer) = client.receive::<ProduceRequest>(9).await;
         let answer = &answer.responses[0].partition_responses[0];
         (answer.error_code, answer.base_offset)
     };
     // A failure has left the first part, and another producer writes before the retry.
-    assert_eq!(send(encode(&records[..16], Compression::None)).await, (0, 0));
-    assert_eq!(send(batch(&["between"])).await, (0, 16));
-    assert_eq!(send(encode(&records, Compression::None)).await, (0, -17));
-    assert_eq!(send(batch(&["next"])).await, (0, 18), "each record is stored once");
+    assert_eq!(send("librdkafka", encode(&records[..16], Compression::None)).await, (0, 0));
+    assert_eq!(send("librdkafka", batch(&["between"])).await, (0, 16));
+    let whole = encode(&records, Compression::None);
+    assert_eq!(send("librdkafka", whole.clone()).await, (0, -17));
+    assert_eq!(send("apache-kafka-java", whole).await, (0, -1), "it takes only this offset for unknown");
+    assert_eq!(send("librdkafka", batch(&["next"])).await, (0, 18), "each record is stored once");
     node.stop().await;
 }
 
