@@ -1,9 +1,10 @@
 //! Runs the tasks of openraft, so that a wait for a Raft core that has ended can't be cancelled.
 //!
 //! A call that finds the channels of a core closed joins the core's task. If that call is cancelled meanwhile, all later
-//! ones panic (`join_core_task` in openraft). The channels close during the task's last poll, so a join waits for the
-//! current poll instead of returning `Pending`.
+//! ones panic (`join_core_task` in openraft). The channels close during the task's last poll, so the join of a
+//! core waits for the current poll instead of returning `Pending`. Other joins don't: their task may be in a read that hangs.
 
+use std::any::TypeId;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -11,7 +12,13 @@ use std::task::{Context, Poll, ready};
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, poll_fn};
+use openraft::errors::{Fatal, Infallible};
 use tiebeam_world::lock;
+
+use crate::type_config::RaftTypes;
+
+/// The result of a core's task, and of no other.
+type CoreResult = Result<Infallible, Fatal<RaftTypes>>;
 
 /// Why a task has no result.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,11 +52,12 @@ impl<T: Send + 'static> RaftTask<T> {
     }
 }
 
-impl<T> Future for RaftTask<T> {
+impl<T: 'static> Future for RaftTask<T> {
     type Output = Result<T, JoinError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        if let Some(outcome) = lock(&self.outcome).take() {
+        let is_core = TypeId::of::<T>() == TypeId::of::<CoreResult>();
+        if is_core && let Some(outcome) = lock(&self.outcome).take() {
             return Poll::Ready(outcome);
         }
         // After an error there is no outcome.
@@ -77,14 +85,28 @@ mod tests {
 
     /// Fails with tokio's own handle, which is pending until the thread of the task has caught the panic.
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn join_is_never_pending_once_the_channels_of_a_task_are_closed() {
+    async fn join_is_never_pending_once_the_channels_of_a_core_are_closed() {
         let (sender, closed) = oneshot::channel::<()>();
-        let task = RaftTask::<()>::spawn(Box::pin(async move {
+        let task = RaftTask::<CoreResult>::spawn(Box::pin(async move {
             drop(sender);
             std::thread::park_timeout(Duration::from_millis(100));
             panic!("the core fails");
         }));
         closed.await.unwrap_err();
-        assert_eq!(task.now_or_never(), Some(Err(JoinError::Panicked)));
+        assert!(matches!(task.now_or_never(), Some(Err(JoinError::Panicked))));
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn join_of_another_task_does_not_wait_for_a_poll_that_hangs() {
+        let (begin, begun) = oneshot::channel::<()>();
+        let (end, ended) = std::sync::mpsc::channel::<()>();
+        let mut task = RaftTask::spawn(Box::pin(async move {
+            drop(begin);
+            ended.recv_timeout(Duration::from_secs(30)).is_ok()
+        }));
+        begun.await.unwrap_err();
+        assert!(futures::poll!(&mut task).is_pending());
+        end.send(()).unwrap();
+        assert_eq!(task.await, Ok(true));
     }
 }

@@ -1,8 +1,13 @@
 //! Lets concurrent reads share one confirmation of the leader (Raft thesis 6.4).
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use tokio::sync::Mutex;
+
+/// How long a read waits for the rounds of others before it runs one alone. Otherwise, after a stall, each round would
+/// belong to the read that is about to time out, and none would end.
+const SHARING_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Runs one round of confirmation at a time. A read may use any round that has begun after its arrival.
 #[derive(Default)]
@@ -19,7 +24,9 @@ impl ReadRounds {
     pub(super) async fn confirm<E>(&self, round: impl Future<Output = Result<(), E>>) -> Result<(), E> {
         // A round that has begun before may miss a write that was acknowledged since.
         let outdated = self.begun.load(Ordering::SeqCst);
-        let mut confirmed = self.confirmed.lock().await;
+        let Ok(mut confirmed) = tiebeam_world::timeout(SHARING_TIMEOUT, self.confirmed.lock()).await else {
+            return round.await;
+        };
         if *confirmed > outdated {
             return Ok(());
         }
@@ -49,7 +56,7 @@ mod tests {
         (sender, receiver.map(Result::unwrap))
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn reads_that_arrive_during_a_round_share_the_next_one() {
         let rounds = ReadRounds::default();
         let (end_first, first) = round();
@@ -66,7 +73,16 @@ mod tests {
         assert_eq!(rounds.confirm(ready(Err("deposed"))).await, Err("deposed"), "a later read needs its own round");
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
+    async fn read_does_not_wait_for_a_round_that_has_stalled() {
+        let rounds = ReadRounds::default();
+        let mut stalled = pin!(rounds.confirm(pending::<Outcome>()));
+        assert_eq!(poll!(&mut stalled), Pending);
+        let own = rounds.confirm(ready(Err("own round")));
+        assert_eq!(tiebeam_world::timeout(2 * SHARING_TIMEOUT, own).await, Ok(Err("own round")));
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn round_that_fails_or_is_cancelled_confirms_nobody() {
         let rounds = ReadRounds::default();
         let mut cancelled = Box::pin(rounds.confirm(pending::<Outcome>()));
