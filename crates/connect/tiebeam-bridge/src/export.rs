@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use tiebeam_kv_client::{Epoch, EpochCause};
-use tiebeam_topics::batch::Record;
+use tiebeam_topics::batch::{BATCH_HEADER_BYTES, Record};
 use tiebeam_topics::catalog::{PartitionMeta, TopicMeta};
 use tiebeam_topics::{Cursor, Offset, Page, ReadOptions};
 use tiebeam_wire::ClusterVersion;
@@ -121,9 +121,9 @@ fn is_small(page: &Page) -> bool {
     (1..WRITE_RECORDS_MAX).contains(&page.records.len()) && bytes < share / 4
 }
 
-/// Returns the bytes of a record's key, value and headers.
+/// Returns about how many bytes a record takes of a fetch, if it has a batch of its own.
 fn size(record: &Record) -> usize {
-    let mut bytes: usize = record.headers.iter().map(|header| header.key.len()).sum();
+    let mut bytes = BATCH_HEADER_BYTES + record.headers.iter().map(|header| header.key.len()).sum::<usize>();
     let values = record.headers.iter().map(|header| &header.value);
     for field in values.chain([&record.key, &record.value]).flatten() {
         bytes += field.len();
@@ -372,6 +372,7 @@ mod tests {
         };
         assert!(is_small(&page(3, 200, 300)));
         assert!(!is_small(&page(100, 200, 300)), "it is about the share of one partition");
+        assert!(!is_small(&page(64, 700, 16)), "the headers of their batches may have filled the fetch");
         assert!(!is_small(&page(3, 1, 1_000_000)));
         assert!(!is_small(&page(3, WRITE_RECORDS_MAX, 1)));
         assert!(!is_small(&page(3, 0, 0)), "that read has waited already");
