@@ -18,6 +18,7 @@ pub mod spans;
 #[doc(hidden)]
 pub mod testkit;
 mod thread_yield;
+mod ticks;
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -42,6 +43,8 @@ pub use self::mutation::mutation;
 pub use self::thread_yield::{
     count_transferred, shorten_time_slices, yield_thread, yield_thread_if_busy, yield_thread_if_due,
 };
+#[doc(hidden)]
+pub use self::ticks::{next_tick, tick};
 
 /// Returns the monotonic time, counted from a day before the process first called this.
 #[must_use]
@@ -140,6 +143,13 @@ impl<T> Task<T> {
     /// Returns a guard that aborts the task when dropped.
     #[must_use]
     pub fn into_guard(self) -> TaskGuard {
+        self.guard()
+    }
+
+    /// As [`Task::into_guard`], for a task whose result is still needed.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn guard(&self) -> TaskGuard {
         TaskGuard(self.handle.abort_handle())
     }
 }

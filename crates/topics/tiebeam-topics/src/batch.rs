@@ -31,6 +31,8 @@ mod stored;
 mod transactional;
 mod varint;
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use tiebeam_wire::checksum;
 
@@ -81,20 +83,38 @@ mod at {
 
 const MAGIC: u8 = 2;
 
-/// Returns the end offset of the last of several batches, from their headers alone. Returns none if the bytes end
-/// within a batch.
-pub(crate) fn end_of_batches(mut bytes: &[u8]) -> Option<Offset> {
-    let mut end = None;
-    while !bytes.is_empty() {
-        let size = claimed_size(bytes).ok()?;
-        let (batch, rest) = bytes.split_at_checked(size)?;
-        let base = u64::from_be_bytes(batch.get(..at::LENGTH)?.try_into().ok()?);
-        let last = batch.get(at::LAST_OFFSET_DELTA..at::BASE_TIMESTAMP)?;
-        let last = u32::from_be_bytes(last.try_into().ok()?);
-        end = Some(Offset::new(base)?.advance(u64::from(last) + 1));
-        bytes = rest;
+/// Returns the offsets from the first of several batches to the last, by their headers alone. Returns none if there is
+/// no batch, or if the bytes end within one.
+pub(crate) fn offsets_of_batches(bytes: &[u8]) -> Option<Range<Offset>> {
+    let (mut offsets, mut rest) = first_batch(bytes)?;
+    while !rest.is_empty() {
+        let (next, after) = first_batch(rest)?;
+        offsets.end = next.end;
+        rest = after;
     }
-    end
+    Some(offsets)
+}
+
+/// Leaves out the batches that end at or before `offset`, by their headers alone. Returns none if the bytes end within
+/// one of those.
+pub(crate) fn batches_from(bytes: &Bytes, offset: Offset) -> Option<Bytes> {
+    let mut rest = &bytes[..];
+    while !rest.is_empty() {
+        let (offsets, after) = first_batch(rest)?;
+        if offsets.end > offset {
+            break;
+        }
+        rest = after;
+    }
+    Some(bytes.slice(bytes.len() - rest.len()..))
+}
+
+/// Returns the offsets of the first batch, and the bytes after it.
+fn first_batch(bytes: &[u8]) -> Option<(Range<Offset>, &[u8])> {
+    let (batch, rest) = bytes.split_at_checked(claimed_size(bytes).ok()?)?;
+    let base = Offset::new(u64::from_be_bytes(batch.get(..at::LENGTH)?.try_into().ok()?))?;
+    let last = u32::from_be_bytes(batch.get(at::LAST_OFFSET_DELTA..at::BASE_TIMESTAMP)?.try_into().ok()?);
+    Some((base..base.advance(u64::from(last) + 1), rest))
 }
 
 /// Splits several batches by their headers alone. Returns each with the number of offsets that it takes.

@@ -274,15 +274,14 @@ impl FetchClient {
             Some(ahead) => ahead.take(from, offset).await,
             None => None,
         };
-        let answer = match fetched {
-            Some(answer) => answer,
+        let (reply, status) = match fetched {
+            Some(reply) => (reply, None),
             None => {
                 self.ahead = None;
-                self.transport.fetch(from, request.encode_for(self.view), wait + ANSWER_TIMEOUT).await?
+                let answer = self.transport.fetch(from, request.encode_for(self.view), wait + ANSWER_TIMEOUT).await?;
+                FetchReply::decode_with_status(answer).map_err(|e| format!("{from} gave an unreadable answer: {e}"))?
             }
         };
-        let (reply, status) =
-            FetchReply::decode_with_status(answer).map_err(|e| format!("{from} gave an unreadable answer: {e}"))?;
         self.status = status.unwrap_or_default();
         match reply {
             FetchReply::NotHere => Err(format!("{from} holds no replica of group {group}")),
@@ -290,11 +289,11 @@ impl FetchClient {
             FetchReply::Batches { leader, bytes, end } => {
                 (self.end, self.trimmed) = (Some(end), None);
                 let is_full = is_full(&bytes, self.bytes_max);
-                let batches = self.accept_batches(from, leader, bytes, offset)?;
+                let batches = self.accept_batches(from, leader, bytes.clone(), offset)?;
                 let next = batches.last().map_or(offset, EncodedBatch::end_offset);
                 let is_sequential = self.read_to.replace(next) == Some(offset);
                 if is_sequential && is_full && next < end && self.ahead.is_none() && self.view == View::Records {
-                    self.read_ahead(next);
+                    self.read_ahead(&bytes, end);
                 }
                 Ok(batches)
             }
@@ -309,10 +308,12 @@ impl FetchClient {
         }
     }
 
-    fn read_ahead(&mut self, next: Offset) {
-        let (transport, group, bytes_max) = (Arc::clone(&self.transport), self.route.group, self.bytes_max);
-        let source = Source { transport, group, bytes_max, timeout: ANSWER_TIMEOUT };
-        self.ahead = self.from.map(|from| ReadAhead::start(source, from, next));
+    fn read_ahead(&mut self, batches: &Bytes, end: Offset) {
+        let Some(from) = self.from else { return };
+        let transport = Arc::clone(&self.transport);
+        let source =
+            Source { transport, from, group: self.route.group, bytes_max: self.bytes_max, timeout: ANSWER_TIMEOUT };
+        self.ahead = ReadAhead::start(source, batches, end);
     }
 
     fn accept_batches(
