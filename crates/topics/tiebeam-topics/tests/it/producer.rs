@@ -276,3 +276,15 @@ async fn records_survive_leader_crashes() {
     let leader = cluster.leader(0).await;
     assert_eq!(cluster.nodes[&leader].partitions[0].read(|p| p.counters().records), 600);
 }
+
+/// Fails if a call that waits for its task's budget, or for room, is overtaken by a later one.
+#[tokio::test]
+async fn records_whose_calls_are_polled_together_keep_their_order() {
+    let cluster = Cluster::start(1, 1).await;
+    let (batch_bytes_max, buffer_bytes_max, buffer_records_max) = (1_000, 4_000, 300);
+    let config = ProducerConfig { batch_bytes_max, buffer_bytes_max, buffer_records_max, ..ProducerConfig::default() };
+    let producer = cluster.producer("p", config).await;
+    with_timeout(futures::future::try_join_all((0..2_000).map(|n| producer.send(record(n))))).await.unwrap();
+    let numbers: Vec<u64> = cluster.read(0, 2_000).await.iter().map(number).collect();
+    assert_eq!(numbers, (0..2_000).collect::<Vec<_>>());
+}
