@@ -1,10 +1,17 @@
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tiebeam_wire::{Incarnation, Role};
+use tiebeam_wire::{Incarnation, Instant, Role};
+use tiebeam_world::now;
 use tokio::sync::Mutex;
 
 use crate::{BindError, Config, Cookie, Credentials, Endpoint, Identity, Peer, Reason, Refusal};
+
+/// How long a connection that was left is used again instead of a new one. While no node can serve, each request fails
+/// and leaves its connection, and a handshake for each would slow the recovery of the cores.
+const REUSE_TIME: Duration = Duration::from_secs(2);
 
 /// Connects a program that is not a node to a cluster, with an administrator's certificate.
 ///
@@ -21,6 +28,8 @@ struct State {
     /// Counts the attempts, which selects the next address.
     next: usize,
     peer: Option<Peer>,
+    /// The connections that are younger than [`REUSE_TIME`], each with the time of its handshake.
+    recent: BTreeMap<SocketAddr, (Peer, Instant)>,
 }
 
 /// Describes why no connector could be created.
@@ -79,6 +88,7 @@ impl AdminConnector {
     pub fn peer(&self) -> BoxFuture<'_, Result<Peer, Refusal>> {
         Box::pin(async move {
             let mut state = self.state.lock().await;
+            state.recent.retain(|_, (peer, at)| now().since(*at) < REUSE_TIME && peer.close_reason().is_none());
             if let Some(peer) = state.peer.as_ref().filter(|peer| peer.close_reason().is_none()) {
                 return Ok(peer.clone());
             }
@@ -88,8 +98,14 @@ impl AdminConnector {
                 // Count before dialling: if the caller gives up while a node doesn't answer, the next call must try
                 // another one.
                 state.next += 1;
+                if let Some((peer, _)) = state.recent.get(&address).cloned() {
+                    return Ok(state.peer.insert(peer).clone());
+                }
                 match self.dial(address).await {
-                    Ok(peer) => return Ok(state.peer.insert(peer).clone()),
+                    Ok(peer) => {
+                        state.recent.insert(address, (peer.clone(), now()));
+                        return Ok(state.peer.insert(peer).clone());
+                    }
                     Err(refusal) => last_refusal = refusal,
                 }
             }
