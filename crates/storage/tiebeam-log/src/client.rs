@@ -194,11 +194,50 @@ impl Client {
         command: Bytes,
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Bytes, ClientError>> {
+        self.request_once(route, probe, Kind::Propose, command, timeout)
+    }
+
+    /// As [`Client::propose_once`], for several commands in one request. Each is an entry of its own, and is committed
+    /// only if the one before it is. Needs cluster version 4, and a group that doesn't intercept its proposals.
+    ///
+    /// Returns the answers to the first commands. The leader has refused the next one, and appended none of the rest.
+    ///
+    /// # Errors
+    /// As [`Client::propose_once`]; the first ones of the commands, or all, may still commit.
+    #[doc(hidden)]
+    pub fn propose_all_once<'a>(
+        &'a self,
+        route: &'a Route,
+        probe: &'a [u8],
+        commands: Vec<Bytes>,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Vec<Bytes>, ClientError>> {
         Box::pin(async move {
-            check_size(route, &command)?;
+            let start = tiebeam_world::now();
+            let body = codec::encode(WIRE_VERSION, &commands).into();
+            drop(commands);
+            let answer = self.request_once(route, probe, Kind::ProposeAll, body, timeout).await?;
+            codec::decode(WIRE_VERSION, &answer).map_err(|error| ClientError {
+                group: route.group,
+                waited: tiebeam_world::now().since(start),
+                last: format!("leader gave an unreadable answer: {error}"),
+            })
+        })
+    }
+
+    fn request_once<'a>(
+        &'a self,
+        route: &'a Route,
+        probe: &'a [u8],
+        kind: Kind,
+        body: Bytes,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Bytes, ClientError>> {
+        Box::pin(async move {
+            check_size(route, &body)?;
             let start = tiebeam_world::now();
             let waited = || tiebeam_world::now().since(start);
-            let request = envelope(route.group, Kind::Propose, &command);
+            let request = envelope(route.group, kind, &body);
             let last = loop {
                 self.query(route, probe, timeout.saturating_sub(waited())).await?;
                 let Some(leader) = self.leader_hint(route.group) else { continue };

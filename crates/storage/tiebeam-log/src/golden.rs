@@ -146,6 +146,8 @@ fn requests_match_golden_bytes() {
     );
     let transfer = TransferLeaderRequest::<RaftTypes>::new(vote, 2, Some(log_id(8, 1, 70_002)));
     differences.on_wire("transfer of leadership", &transfer, "0108010102010801fc72110100");
+    let commands = vec![Bytes::from_static(b"tie"), Bytes::new()];
+    differences.on_wire("list of commands, or of their replies", &commands, "01020374696500");
 }
 
 /// As above, for the answers.

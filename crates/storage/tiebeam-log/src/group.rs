@@ -179,6 +179,13 @@ impl<S: StateMachine> Group<S> {
         self.replica.leadership().leader
     }
 
+    /// Returns whether this replica leads, as far as it knows.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn is_leader(&self) -> bool {
+        self.leader() == Some(self.replica.parts.node)
+    }
+
     /// Returns the number of entries applied here: the Raft index of the last one plus one.
     #[must_use]
     pub fn applied(&self) -> u64 {

@@ -54,6 +54,9 @@ pub(crate) enum Kind {
     Voters = 31,
     /// Asks for a part of a file that a snapshot names. From cluster version 3 on.
     StoreFile = 32,
+    /// Proposes a list of commands, each as an entry of its own. The answer lists the replies to the first ones; the
+    /// others were not appended. From cluster version 4 on.
+    ProposeAll = 33,
 }
 
 impl Kind {
@@ -80,6 +83,7 @@ impl Kind {
             Self::NeverHadLog,
             Self::Voters,
             Self::StoreFile,
+            Self::ProposeAll,
         ];
         all.into_iter().find(|kind| *kind as u8 == byte)
     }

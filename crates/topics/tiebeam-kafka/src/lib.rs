@@ -36,6 +36,7 @@ mod connection;
 mod coordinator;
 mod error_code;
 mod fetch;
+mod forwarding;
 mod frames;
 mod groups;
 mod internal;

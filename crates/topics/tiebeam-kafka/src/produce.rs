@@ -2,6 +2,7 @@
 
 mod checks;
 mod failures;
+mod forward;
 mod locks;
 mod unknown_offset;
 
@@ -33,6 +34,7 @@ pub(crate) use self::failures::FailedBatches;
 pub(crate) use self::locks::AppendLocks;
 pub(crate) use self::unknown_offset::UnknownOffset;
 use crate::broker::Broker;
+use crate::forwarding::Forwarded;
 use crate::frames::shrink;
 use crate::internal::check_not_internal;
 use crate::records::{self, Format, InvalidRecords, Kind, UNCOMPRESSED_BYTES_MAX};
@@ -194,7 +196,7 @@ impl Broker {
         check_not_internal(at.0)?;
         // Wait before reserving memory: the earlier request may still need it, and both would deadlock.
         let turn = request.turns.of(at);
-        turn.wait_for_append().await;
+        turn.wait_for_unpacking().await;
         let (partition, settings) = self.partition_and_settings(at.0, at.1).await?;
         if self.topics.is_offline(&partition).await {
             return Err(ResponseError::NotLeaderOrFollower.into());
@@ -250,6 +252,7 @@ impl Broker {
     /// Appends batches after those of the connection's earlier requests.
     ///
     /// On the leader, a single batch doesn't wait for their commit, so the disk has it when it is done with them.
+    /// Another broker forwards it together with the batches that wait before and behind it.
     async fn append_in_turn(
         &self,
         turn: Turn<'_>,
@@ -258,12 +261,25 @@ impl Broker {
         command: Command,
         timeout: Duration,
     ) -> Result<Stored, Failure> {
-        let current = || match (command, batches.first().and_then(EncodedBatch::producer)) {
-            (Command::Produce(produce), Some(stamp)) => {
-                Command::Produce(Produce { first_sequence: self.failed_batches.first_sequence(at, stamp), ..produce })
-            }
+        let current = || match (command, batches.first()) {
+            (Command::Produce(produce), Some(batch)) => Command::Produce(self.after_failures(at, produce, batch)),
             _ => command,
         };
+        if let (Command::Produce(produce), [batch]) = (command, &batches[..])
+            && !self.topics.is_led_here(partition)
+            && self.topics.cluster_version(timeout).await.is_ok_and(|version| version >= ClusterVersion::V4)
+        {
+            let began = tiebeam_world::now();
+            match Box::pin(self.forward_with_others(turn, (at, partition), (produce, batch.clone()), timeout)).await {
+                Forwarded::Answered(reply) => return produce_result(Ok(reply), batch.append_time_ms()),
+                // The leader can't deduplicate it. Only the producer may retry.
+                Forwarded::Unknown if batch.producer().is_none() => return Err(ResponseError::RequestTimedOut.into()),
+                Forwarded::Unknown | Forwarded::NotAppended => turn.wait_for_outcome().await,
+            }
+            let command = current();
+            let left = timeout.saturating_sub(tiebeam_world::now().since(began));
+            return self.append_batches(partition, batches, command, left).await;
+        }
         let in_term = turn.wait_for_append().await;
         let began = tiebeam_world::now();
         let left = || timeout.saturating_sub(tiebeam_world::now().since(began));
@@ -292,6 +308,14 @@ impl Broker {
         turn.wait_for_outcome().await;
         let command = current();
         self.append_batches(partition, batches, command, left()).await
+    }
+
+    /// Returns `produce` with the sequences that the producer of `batch` may begin with, after its failures so far.
+    fn after_failures(&self, at: (&str, i32), produce: Produce, batch: &EncodedBatch) -> Produce {
+        match batch.producer() {
+            Some(stamp) => Produce { first_sequence: self.failed_batches.first_sequence(at, stamp), ..produce },
+            None => produce,
+        }
     }
 
     /// Stages records until their transaction ends. They get their offsets, and the cluster's time, at the commit.

@@ -5,13 +5,17 @@ use std::collections::HashMap;
 use tiebeam_log::Term;
 use tokio::sync::watch;
 
+use crate::forwarding::{Queue, QueueEnd, Waiting};
+
 /// How far a request has come in one partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 enum Stage {
     /// The next request has to wait.
     Pending,
     /// Its records and those of all unfinished requests before it are in the leader's log, in this term.
     Appended(Term),
+    /// Its batch is to be forwarded to the leader, or was. The next request may add its own if that isn't too late.
+    Queued(QueueEnd),
     /// It and all requests before it have their outcome.
     Done,
 }
@@ -39,7 +43,7 @@ pub(crate) struct Turn<'a>(Option<&'a Position>);
 impl LastTurns {
     /// Puts a request behind the earlier ones in each of its partitions.
     pub(crate) fn enqueue(&mut self, partitions: impl Iterator<Item = Partition>) -> Turns {
-        self.0.retain(|_, last| *last.borrow() != Stage::Done);
+        self.0.retain(|_, last| !matches!(*last.borrow(), Stage::Done));
         let mut positions = HashMap::new();
         for partition in partitions {
             positions.entry(partition.clone()).or_insert_with(|| {
@@ -65,17 +69,40 @@ impl Turns {
 }
 
 impl Turn<'_> {
+    /// Waits until the request before this one needs no further memory.
+    pub(crate) async fn wait_for_unpacking(self) {
+        self.wait(|stage| !matches!(stage, Stage::Pending)).await;
+    }
+
+    /// Queues a batch for the leader behind that of the request before this one. If it begins a new queue, this request
+    /// gets that, and has to forward it once the one before is done.
+    pub(crate) async fn queue_for_leader(self, waiting: Waiting) -> Option<Queue> {
+        let pushed = match self.wait(|stage| !matches!(stage, Stage::Pending)).await {
+            Stage::Queued(end) => end.push(waiting),
+            Stage::Pending | Stage::Appended(_) | Stage::Done => Err(waiting),
+        };
+        let (queue, end) = match pushed {
+            Ok(end) => (None, end),
+            Err(first) => {
+                let (queue, end) = Queue::new(first);
+                (Some(queue), end)
+            }
+        };
+        self.set(Stage::Queued(end));
+        queue
+    }
+
     /// Waits until this request may append. Returns the term in which it has to, unless the one before it is done.
     pub(crate) async fn wait_for_append(self) -> Option<Term> {
-        match self.wait(|stage| *stage != Stage::Pending).await {
+        match self.wait(|stage| matches!(stage, Stage::Appended(_) | Stage::Done)).await {
             Stage::Appended(term) => Some(term),
-            Stage::Pending | Stage::Done => None,
+            Stage::Pending | Stage::Queued(_) | Stage::Done => None,
         }
     }
 
     /// Waits until the request before this one has its outcome.
     pub(crate) async fn wait_for_outcome(self) {
-        self.wait(|stage| *stage == Stage::Done).await;
+        self.wait(|stage| matches!(stage, Stage::Done)).await;
     }
 
     /// Lets the next request append in `term`.
@@ -95,21 +122,59 @@ impl Turn<'_> {
     }
 
     fn set(self, stage: Stage) {
-        self.0.iter().for_each(|position| _ = position.own.send_replace(stage));
+        if let Some(position) = self.0 {
+            position.own.send_replace(stage);
+        }
     }
 
     async fn wait(self, is_reached: impl Fn(&Stage) -> bool) -> Stage {
         let Some(mut before) = self.0.and_then(|position| position.before.clone()) else { return Stage::Done };
         // An error means that the connection has ended, and this request ends with it.
-        before.wait_for(is_reached).await.map_or(Stage::Done, |stage| *stage)
+        before.wait_for(is_reached).await.map_or(Stage::Done, |stage| stage.clone())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;
+    use tiebeam_topics::batch::{BatchBuilder, Record};
+    use tiebeam_topics::partition::Produce;
+    use tokio::sync::oneshot;
 
     use super::*;
+
+    /// Queues a batch of about so many kilobytes.
+    fn queue(request: &Turns, kilobytes: usize) -> Option<Queue> {
+        let mut builder = BatchBuilder::default();
+        builder.push(&Record::new(vec![7; 1_000 * kilobytes])).unwrap();
+        let batch = builder.build(None).unwrap().into();
+        let waiting = Waiting { produce: Produce::default(), batch, outcome: oneshot::channel().0 };
+        request.of(("t", 0)).queue_for_leader(waiting).now_or_never().unwrap()
+    }
+
+    fn kilobytes(queue: Queue) -> Vec<usize> {
+        queue.close().now_or_never().unwrap().iter().map(|waiting| waiting.batch.bytes().len() / 1_000).collect()
+    }
+
+    #[test]
+    fn batches_are_forwarded_together_until_their_queue_is_full_or_sent() {
+        let requests = requests([&[0][..]; 8]);
+        assert_eq!(kilobytes(queue(&requests[0], 1).unwrap()), [1]);
+        let queues = requests[1..].iter().zip(1_001..).filter_map(|(request, size)| queue(request, size));
+        let queues: Vec<_> = queues.collect();
+        let sizes: Vec<_> = queues.into_iter().map(kilobytes).collect();
+        assert_eq!(sizes, [vec![1_001, 1_002, 1_003, 1_004], vec![1_005, 1_006, 1_007]]);
+    }
+
+    /// Fails if a broker that has become the leader lets a batch overtake one that it has forwarded.
+    #[test]
+    fn request_appends_behind_a_forwarded_one_only_when_that_is_done() {
+        let [first, second] = requests([&[0], &[0]]);
+        let _queue = queue(&first, 1);
+        assert_eq!(may_append(&second, 0), None);
+        first.finish().now_or_never().unwrap();
+        assert_eq!(may_append(&second, 0), Some(None));
+    }
 
     fn requests<const N: usize>(partitions: [&[i32]; N]) -> [Turns; N] {
         let mut last = LastTurns::default();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, try_join_all};
 use openraft::errors::{Fatal, RaftError};
 use openraft::impls::ProgressResponder;
 use openraft::vote::RaftLeaderId;
@@ -35,18 +35,48 @@ impl fmt::Debug for Appended<'_> {
     }
 }
 
+/// The core has stalled or stopped, and may have appended the command.
+struct Stalled;
+
 impl Replica {
     /// See [`Group::append`](crate::Group::append).
     pub(crate) fn append_command(&self, command: Bytes, in_term: Option<Term>) -> BoxFuture<'_, Option<Appended<'_>>> {
+        self.try_append(command, in_term).map(|appended| appended.ok().flatten()).boxed()
+    }
+
+    /// Appends `commands` in their order and in one term, up to the first that is refused. Returns the replies to those
+    /// before it.
+    ///
+    /// # Errors
+    /// The reason why it is unknown which of them are committed.
+    pub(super) async fn commit_all(&self, commands: Vec<Bytes>) -> Result<Vec<Bytes>, String> {
+        let mut term = None;
+        let mut replies = Vec::new();
+        for command in commands {
+            let appended = self.try_append(command, term).await.map_err(|Stalled| "replica has stalled or stopped")?;
+            let Some(appended) = appended else { break };
+            term = Some(appended.term);
+            replies.push(appended.reply);
+        }
+        try_join_all(replies).await.map_err(|error| error.to_string())
+    }
+
+    /// Returns `None` if the command certainly wasn't appended.
+    fn try_append(
+        &self,
+        command: Bytes,
+        in_term: Option<Term>,
+    ) -> BoxFuture<'_, Result<Option<Appended<'_>>, Stalled>> {
         async move {
             let leadership = self.leadership();
             let is_usable = self.parts.recovery.check_founding().is_ok() && !self.is_blocked();
             if leadership.leader != Some(self.parts.node) || !is_usable || command.len() > COMMAND_BYTES_MAX {
-                return None;
+                return Ok(None);
             }
             let (term, begun) = (in_term.unwrap_or(Term(leadership.term)), tiebeam_world::now());
             let transport = &self.parts.transport;
-            let command = self.shared.read().prepare(command, transport.cluster_version(), &transport.clock()).ok()?;
+            let prepared = self.shared.read().prepare(command, transport.cluster_version(), &transport.clock());
+            let Ok(command) = prepared else { return Ok(None) };
             let leader = Vote::new_committed(term.0, self.parts.node.0).leader_id().to_committed();
             let (responder, mut outcome) = ProgressResponder::complete_only();
             let submit = async {
@@ -56,11 +86,13 @@ impl Replica {
                 // The core handles its requests in order, so after this one it has appended the entry or refused it.
                 raft.with_raft_state(|_| ()).await.ok().map(|()| raft)
             };
-            let raft = tiebeam_world::timeout(STALL_MAX, submit).await.ok()??;
+            let raft = tiebeam_world::timeout(STALL_MAX, submit).await.ok().flatten().ok_or(Stalled)?;
             // A task that has used up its cooperative budget would not see a refusal.
             let early = tokio::task::unconstrained(&mut outcome).now_or_never();
-            if matches!(early, Some(Err(_) | Ok(Err(_)))) {
-                return None;
+            match early {
+                Some(Err(_)) => return Err(Stalled),
+                Some(Ok(Err(_))) => return Ok(None),
+                Some(Ok(Ok(_))) | None => {}
             }
             let reply = async move {
                 let outcome = match early {
@@ -80,7 +112,7 @@ impl Replica {
                 self.record_commit(begun);
                 Ok(response.data.0)
             };
-            Some(Appended { term, reply: reply.boxed() })
+            Ok(Some(Appended { term, reply: reply.boxed() }))
         }
         .boxed()
     }

@@ -132,11 +132,9 @@ impl Replica {
         let reply = match kind {
             Kind::Propose => match tiebeam_world::timeout(PROPOSE_TIMEOUT, self.propose_or_batch(body)).await {
                 Ok(reply) => reply,
-                Err(_) => {
-                    let blocked = self.parts.wal.blocked().map(|blocked| blocked.to_string());
-                    GroupReply::Unavailable(blocked.unwrap_or_else(|| "no quorum in time".to_owned()))
-                }
+                Err(_) => self.not_committed_in_time(),
             },
+            Kind::ProposeAll => Box::pin(self.propose_all(decode_request(&body)?)).await,
             Kind::Query => {
                 let round = async { self.linearize(openraft::ReadPolicy::ReadIndex).await };
                 let linear = self.read_rounds.confirm(round);
@@ -159,6 +157,19 @@ impl Replica {
             _ => return Err("neither a proposal nor a read".to_owned()),
         };
         Ok(codec::encode(WIRE_VERSION, &reply).into())
+    }
+
+    fn not_committed_in_time(&self) -> GroupReply {
+        let blocked = self.parts.wal.blocked().map(|blocked| blocked.to_string());
+        GroupReply::Unavailable(blocked.unwrap_or_else(|| "no quorum in time".to_owned()))
+    }
+
+    async fn propose_all(&self, commands: Vec<Bytes>) -> GroupReply {
+        match tiebeam_world::timeout(PROPOSE_TIMEOUT, self.commit_all(commands)).await {
+            Ok(Ok(replies)) => GroupReply::Done(codec::encode(WIRE_VERSION, &replies).into()),
+            Ok(Err(reason)) => GroupReply::Unavailable(reason),
+            Err(_) => self.not_committed_in_time(),
+        }
     }
 
     async fn propose_or_batch(&self, command: Bytes) -> GroupReply {

@@ -62,6 +62,18 @@ async fn command_that_no_replica_knows_is_refused_and_stops_none() {
     assert_eq!(add(&cluster, 1, 1).await, "1");
 }
 
+/// Fails if a command is committed although the one before it in its request was refused.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commands_of_one_request_are_committed_in_order_up_to_a_refused_one() {
+    let cluster = Cluster::<Sum>::start(quick()).await;
+    cluster.everyone_votes().await;
+    let (client, route) = cluster.client();
+    let commands = [(1, 1_u64), (1, 10), (2, 100), (1, 1_000)];
+    let commands = commands.iter().map(|(format, number)| codec::encode(*format, number).into()).collect();
+    assert_eq!(client.propose_all_once(&route, &[], commands, Duration::from_secs(20)).await.unwrap(), ["1", "11"]);
+    assert_eq!(add(&cluster, 1, 0).await, "11");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replica_stops_at_an_unknown_command_and_says_why() {
     let cluster = Cluster::<Sum>::start(quick()).await;

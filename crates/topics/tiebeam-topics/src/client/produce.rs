@@ -39,6 +39,33 @@ impl Topics {
         decode_reply(&answer.map_err(|error| error.to_string())?).map_err(|error| error.to_string())
     }
 
+    /// As [`Topics::produce`], for several appends in one request, which the leader stores in their order. It sends none
+    /// of them again. Needs cluster version 4.
+    ///
+    /// Returns the replies to the first ones. The others were not appended.
+    ///
+    /// # Errors
+    /// A human-readable message, if there was no answer in time: the first ones, or all, may be kept.
+    pub async fn produce_all(
+        &self,
+        partition: &PartitionMeta,
+        appends: &[(Produce, EncodedBatch)],
+        timeout: Duration,
+    ) -> Result<Vec<ProduceReply>, String> {
+        let commands = appends.iter().map(|(produce, batch)| produce.encode(std::slice::from_ref(batch))).collect();
+        let probe = ProducerQuery::Watermarks.encode();
+        let replies = self.inner.client.propose_all_once(&partition.route(), &probe, commands, timeout).await;
+        let replies = replies.map_err(|error| error.to_string())?;
+        replies.iter().map(|reply| decode_reply(reply).map_err(|error| error.to_string())).collect()
+    }
+
+    /// Returns whether this node leads `partition`, as far as it knows.
+    #[must_use]
+    pub fn is_led_here(&self, partition: &PartitionMeta) -> bool {
+        let replica = self.inner.local.get().and_then(|local| local.find(partition.group));
+        replica.is_some_and(|replica| replica.is_leader())
+    }
+
     /// Registers this node's replicas with the client and its clones. Only the first call has an effect.
     pub fn set_local_replicas(&self, server: &FetchServer) {
         // An error means that they are known already.

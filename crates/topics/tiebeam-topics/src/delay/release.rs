@@ -51,7 +51,7 @@ impl Topics {
                     failures = failures.saturating_add(1);
                 } else {
                     failures = 0;
-                    tiebeam_world::sleep(CHECK_INTERVAL).await;
+                    tiebeam_world::tick(CHECK_INTERVAL).await;
                 }
             }
         })

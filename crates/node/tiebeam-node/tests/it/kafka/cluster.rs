@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::messages::{IncrementalAlterConfigsRequest, MetadataRequest};
+use kafka_protocol::messages::{IncrementalAlterConfigsRequest, MetadataRequest, ProduceRequest};
 use kafka_protocol::records::{Compression, Record};
 use tiebeam_node::Node;
 use tiebeam_node::topics::catalog::Retention;
 use tiebeam_testkit::{Wait, lay_out, start_node};
 
-use super::client::{Client, batch, create, decode, encode, record};
+use super::client::{Client, batch, create, decode, encode, produce, record};
 
 /// Starts a cluster of three nodes, each a broker.
 pub(super) async fn start(dir: &std::path::Path) -> [Node; 3] {
@@ -54,6 +54,62 @@ async fn acknowledged_record_can_be_fetched_from_every_broker() {
             assert_eq!((found.error_code, found.high_watermark), (0, number + 1));
             assert_eq!(decode(found.records)[0].offset, number);
         }
+    }
+    for node in nodes {
+        node.stop().await;
+    }
+}
+
+/// Fails if a batch that is forwarded with others gets the offset of another, overtakes one that is forwarded alone, or
+/// can't be repeated on its own. Two of the three brokers forward.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requests_in_flight_keep_their_order_and_their_offsets_at_every_broker() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = Box::pin(start(dir.path())).await;
+    create(&nodes[0], "orders").await;
+    let mut end = 0;
+    for (producer_id, node) in (1..).zip(&nodes) {
+        let mut client = Client::connect(node.kafka().unwrap()).await;
+        let numbered = |sequence: i32| {
+            encode(&[Record { producer_id, producer_epoch: 0, sequence, ..record(0, "a") }], Compression::None)
+        };
+        // The last three are repetitions, and each seventh request has two batches.
+        let (mut sequences, mut expected) = (0.., Vec::new());
+        for request in 1..=40 {
+            let sent: Vec<i32> = sequences.by_ref().take(if request % 7 == 0 { 2 } else { 1 }).collect();
+            let records = sent.iter().map(|sequence| numbered(*sequence)).collect::<Vec<_>>().concat();
+            client.send(&produce("orders", records.into(), -1).with_timeout_ms(60_000), 9).await;
+            expected.push((0, end + i64::from(sent[0])));
+        }
+        let count = sequences.next().unwrap();
+        for sequence in count - 3..count {
+            client.send(&produce("orders", numbered(sequence), -1).with_timeout_ms(60_000), 9).await;
+            expected.push((0, end + i64::from(sequence)));
+        }
+        for expected in expected {
+            let (_, answer) = client.receive::<ProduceRequest>(9).await;
+            let answer = &answer.responses[0].partition_responses[0];
+            assert_eq!((answer.error_code, answer.base_offset), expected);
+        }
+        end += i64::from(count);
+    }
+    assert_eq!(nodes[0].handle().topics().publish("orders", "last").await.unwrap().offset.get(), end.cast_unsigned());
+    for node in nodes {
+        node.stop().await;
+    }
+}
+
+/// Fails if a record overtakes those that wait for the lookup of their topic.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn publications_that_are_polled_together_keep_their_order_on_every_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = Box::pin(start(dir.path())).await;
+    create(&nodes[0], "orders").await;
+    for (first, node) in (0..).step_by(500).zip(&nodes) {
+        let topics = node.handle().topics();
+        let positions = futures::future::try_join_all((0..500).map(|_| topics.publish("orders", "a"))).await.unwrap();
+        let offsets: Vec<u64> = positions.iter().map(|position| position.offset.get()).collect();
+        assert_eq!(offsets, (first..first + 500).collect::<Vec<_>>());
     }
     for node in nodes {
         node.stop().await;
