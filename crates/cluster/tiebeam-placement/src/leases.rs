@@ -490,7 +490,9 @@ async fn run_acceptor(node: Arc<dyn LeasesContext>) {
             let mut acceptor = lock(&node.leases().acceptor);
             acceptor.set_voters(now, &now_voters);
             acceptor.handle_timeout(now);
-            (acceptor.deadline(), acceptor.voters_to_query())
+            // It may read its clock earlier than it must, and then shares the wake-ups of other periodic work.
+            let deadline = acceptor.deadline().map(|deadline| deadline.min(tiebeam_world::next_tick(acceptor::TICK)));
+            (deadline, acceptor.voters_to_query())
         };
         if !others.is_empty() {
             if query_at <= now {

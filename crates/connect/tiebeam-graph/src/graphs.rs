@@ -47,7 +47,7 @@ impl Graphs {
     pub fn maintain(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             loop {
-                tiebeam_world::sleep(CHECK_INTERVAL).await;
+                tiebeam_world::tick(CHECK_INTERVAL).await;
                 self.check().await;
             }
         })

@@ -31,9 +31,6 @@ use crate::throttle::{PAUSE_MAX, Throttle};
 /// The pauses while the routes can't be read, or a group can't be joined.
 const RETRY: Backoff = Backoff { first: Duration::from_millis(100), max: Duration::from_secs(5) };
 
-/// How often a core looks for the first route of its cluster.
-const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
-
 /// How long records in progress may take after their route was changed or deleted.
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -136,8 +133,8 @@ fn read_after_change(context: Context, wait: Wait) -> BoxFuture<'static, (Listin
         }
         let read = async || {
             // A watch makes its node read the changes of all keys, which a cluster without routes shouldn't pay for.
-            while is_idle && kv.range(&keys, "", 1).await?.pairs.is_empty() {
-                tiebeam_world::sleep(IDLE_POLL_INTERVAL).await;
+            if is_idle {
+                kv.wait_for_any(&keys).await?;
             }
             // The watch starts first, so that no change in between is missed.
             let watch = kv.watch(keys.clone(), None).await?;

@@ -176,7 +176,7 @@ impl Service {
                 tracing::warn!(%error, "no backup can be started, trying again");
             }
             is_failing = error.is_some();
-            tiebeam_world::sleep(pause).await;
+            tiebeam_world::tick(pause).await;
         }
     }
 

@@ -21,7 +21,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) async fn interrupt(root: Subtree, system: System) {
     let mut delaying_since = BTreeMap::<Pid, Instant>::new();
     loop {
-        tiebeam_world::sleep(CHECK_INTERVAL).await;
+        tiebeam_world::tick(CHECK_INTERVAL).await;
         let earlier = std::mem::take(&mut delaying_since);
         for (path, subtree) in root.descendants() {
             let Some((child, pid)) = delaying_start(&subtree, &system) else { continue };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tiebeam_kv::settings::{Settings, SettingsError};
-use tiebeam_world::{lock, sleep};
+use tiebeam_world::{lock, tick};
 
 use crate::instance::Instance;
 use crate::instances::Instances;
@@ -17,7 +17,7 @@ pub(crate) async fn follow(instances: Arc<Instances>) {
     let context = &instances.host.context;
     let settings = Settings::new(context.kv.clone(), &*context.name);
     loop {
-        sleep(CHECK_INTERVAL).await;
+        tick(CHECK_INTERVAL).await;
         let all = instances.all();
         if let Err(error) = check(&settings, &all).await {
             tracing::debug!(%error, "can't compare the secrets of instances with the stored ones");

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tiebeam_world::{blocking, blocking_io, lock, sleep};
+use tiebeam_world::{blocking, blocking_io, lock, tick};
 
 use crate::cgroup::ParentGroup;
 use crate::host::Host;
@@ -36,7 +36,7 @@ pub(crate) async fn keep_saving_logs(host: Arc<Host>) {
     let mut saved = None;
     let mut has_warned = false;
     loop {
-        sleep(SAVE_INTERVAL).await;
+        tick(SAVE_INTERVAL).await;
         let newest = Some(lock(&host.logs).sequence());
         if newest == saved {
             continue;

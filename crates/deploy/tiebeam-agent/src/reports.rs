@@ -8,7 +8,7 @@ use std::time::Duration;
 use tiebeam_deployments::{NodeProfile, REPORT_INTERVAL, Report, Request, Resources};
 use tiebeam_subsystem::OrchestratorClient;
 use tiebeam_wire::ClusterVersion;
-use tiebeam_world::{now, sleep, timeout};
+use tiebeam_world::{next_tick, now, sleep_until, timeout};
 
 use crate::host::Host;
 use crate::instances::Instances;
@@ -21,15 +21,18 @@ pub(crate) async fn send(instances: Arc<Instances>) {
     let host = &instances.host;
     let (client, mut changes) = (OrchestratorClient::new(host.context.cluster.clone()), host.changes.subscribe());
     loop {
-        let began = now();
+        let due = next_tick(REPORT_INTERVAL);
         if host.context.cluster.version() >= ClusterVersion::V3
             && let Err(error) = send_once(&instances, &client).await
         {
             host.failed_reports.fetch_add(1, Ordering::Relaxed);
             tracing::debug!(error, "can't report to the orchestrator");
         }
-        sleep(PAUSE_MIN).await;
-        let _ = timeout(REPORT_INTERVAL.saturating_sub(now().since(began)), changes.changed()).await;
+        let earliest = now() + PAUSE_MIN;
+        let _ = timeout(due.since(now()), changes.changed()).await;
+        if now() < earliest {
+            sleep_until(earliest).await;
+        }
     }
 }
 

@@ -16,7 +16,7 @@ use tiebeam_models::protocol::{self, Location, Priority, Replica};
 use tiebeam_models::{ModelError, ModelErrorKind};
 use tiebeam_subsystem::drill;
 use tiebeam_wire::{Instant, NodeId};
-use tiebeam_world::{lock, now, sleep};
+use tiebeam_world::{lock, now, tick};
 
 use crate::control::{self, Control, REPLY_TIMEOUT, Reports, Trial};
 use crate::placement::{self, Evacuation, Plan, Purpose};
@@ -95,7 +95,7 @@ impl Coordinator {
     pub(crate) async fn maintain(self) {
         let store = Store::new(&MODELS, self.kv.clone(), self.cluster.clone());
         loop {
-            sleep(MAINTENANCE_INTERVAL).await;
+            tick(MAINTENANCE_INTERVAL).await;
             if protocol::coordinators(&self.cluster).first() != Some(&self.cluster.node()) {
                 continue;
             }

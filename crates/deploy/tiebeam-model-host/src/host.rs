@@ -138,7 +138,7 @@ impl Subsystem for ModelHost {
 async fn declare_metrics(catalog: Catalog, local: Option<Local>) {
     let store = catalog.store();
     loop {
-        tiebeam_world::sleep(NAMES_INTERVAL).await;
+        tiebeam_world::tick(NAMES_INTERVAL).await;
         let Ok(declarations) = stored::list(&store).await else { continue };
         let names: BTreeSet<_> = declarations.into_iter().map(|declaration| declaration.spec.name).collect();
         if let Some(local) = &local {

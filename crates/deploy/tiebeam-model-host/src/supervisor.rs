@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tiebeam_actor::{Actor, ChildSpec, Ctx, ExitReason, Shutdown};
 use tiebeam_models::declaration::Declaration;
-use tiebeam_world::{lock, sleep};
+use tiebeam_world::{lock, tick};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::calls::Calls;
@@ -86,7 +86,7 @@ impl Local {
         let store = self.life_cycle.context.store(&MODELS);
         let (files, mut has_files) = (&self.life_cycle.files, true);
         loop {
-            sleep(RECONCILE_INTERVAL).await;
+            tick(RECONCILE_INTERVAL).await;
             self.calls.expire();
             if self.replicas.is_empty() && !has_files {
                 continue;

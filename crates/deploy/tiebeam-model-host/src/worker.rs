@@ -12,7 +12,7 @@ use tiebeam_models::jobs::{JobId, RETENTION};
 use tiebeam_models::{ModelError, ModelErrorKind, Models};
 use tiebeam_subsystem::drill;
 use tiebeam_topics::queue::{Job, WorkOptions, Worker};
-use tiebeam_world::{error_chain, lock, now, sleep};
+use tiebeam_world::{error_chain, lock, now, sleep, tick, timeout};
 
 /// The number of a model's jobs that a core has at a time, at most. They fill two batches.
 const CONCURRENCY_MAX: usize = 64;
@@ -45,7 +45,11 @@ impl Workers {
     pub(crate) async fn run(self) {
         let (mut workers, mut expired) = (BTreeMap::new(), now());
         loop {
-            sleep(POLL_INTERVAL).await;
+            if workers.is_empty() && lock(&self.pending).is_empty() {
+                // After an error, the update tries again.
+                let _ = timeout(EXPIRY_INTERVAL, self.models.jobs().wait_for_queue()).await;
+            }
+            tick(POLL_INTERVAL).await;
             if let Err(error) = self.update(&mut workers).await {
                 tracing::debug!(%error, "jobs of models can't be taken, trying again");
             } else if now().since(expired) > EXPIRY_INTERVAL && self.models.jobs().expire().await.is_ok() {

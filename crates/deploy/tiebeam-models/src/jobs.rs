@@ -109,6 +109,14 @@ impl Jobs {
         Ok(stream::iter(counts).buffer_unordered(32).collect::<Vec<_>>().await.into_iter().flatten().collect())
     }
 
+    /// Waits until a model has a queue of jobs.
+    ///
+    /// # Errors
+    /// Fails if the key store can't be read.
+    pub async fn wait_for_queue(&self) -> Result<(), ModelError> {
+        self.kv.wait_for_any(&Keys::Prefix(queue_key(""))).await.map_err(unavailable)
+    }
+
     pub(crate) async fn submit(&self, model: &str, request: Bytes) -> Result<JobId, ModelError> {
         let topic = self.find_or_create(&jobs_topic(model)).await?;
         let kept = self.topics.watermarks(&topic.partitions[0]).await.map_err(|reason| Unavailable.because(reason))?;

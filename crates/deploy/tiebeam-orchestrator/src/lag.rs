@@ -24,7 +24,7 @@ pub(crate) async fn run(topics: Topics, inbox: Inbox) {
 async fn repeat<F: Future<Output = ()>>(sources: impl Fn() -> Vec<LagSource>, report: impl Fn(LagSource) -> F) {
     let (mut reports, mut busy) = (FuturesUnordered::new(), BTreeSet::new());
     loop {
-        let due = now() + INTERVAL;
+        let due = tiebeam_world::next_tick(INTERVAL);
         for source in sources().into_iter().filter(|source| busy.insert(source.deployment.clone())) {
             let name = source.deployment.clone();
             reports.push(report(source).map(move |()| name));

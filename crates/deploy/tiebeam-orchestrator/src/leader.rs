@@ -18,7 +18,7 @@ use crate::events::{StateChanges, record_failed_update, record_placement};
 use crate::inbox::{EVENTS_MAX, Event, Inbox, Summary};
 use crate::store::{RoundError, decode, decode_deployment, store};
 
-/// How often a core checks whether it leads `meta`.
+/// The pause before a core that leads `meta` tries again to run the orchestrator.
 const STANDBY_PAUSE: Duration = Duration::from_millis(500);
 
 /// How often the orchestrator confirms its leadership while requests arrive. Agents would go on reporting to a leader
@@ -37,11 +37,11 @@ const END_OF_DRILL: &str = "the end of the drill: tiebeam backup resume";
 
 /// Runs the orchestrator whenever this core leads `meta`, from cluster version 3 on. Never returns.
 pub(crate) async fn run(context: Context, replicas: Replicas, inbox: Inbox) {
+    let meta: Group<KvState> = replicas.wait_for(GroupId::META).await;
     loop {
-        let is_led = |meta: &Group<KvState>| meta.leader() == Some(context.cluster.node());
-        let meta = replicas.get(GroupId::META).filter(is_led);
-        if let Some(meta) = meta.filter(|_| context.cluster.version() >= ClusterVersion::V3) {
-            let error = lead(&context, meta, &inbox).await;
+        meta.wait_until_leader().await;
+        if context.cluster.version() >= ClusterVersion::V3 {
+            let error = lead(&context, meta.clone(), &inbox).await;
             tracing::debug!(error = error_chain(&error), "orchestrator has ended on this core");
         }
         tiebeam_world::sleep(STANDBY_PAUSE).await;
@@ -64,7 +64,7 @@ async fn lead(context: &Context, meta: Group<KvState>, inbox: &Inbox) -> RoundEr
         match result {
             Ok(()) => {
                 logged.clear();
-                tiebeam_world::sleep(STEP_INTERVAL).await;
+                tiebeam_world::tick(STEP_INTERVAL).await;
             }
             Err(error @ RoundError::Deposed(_)) => return error,
             Err(error) => {

@@ -52,7 +52,7 @@ impl Sampler {
         loop {
             let left = self.capacity.memory_bytes.saturating_sub(self.usage.memory_bytes);
             let lasts = Duration::from_secs_f64(left as f64 / BYTES_PER_SECOND_MAX);
-            tiebeam_world::sleep(lasts.clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
+            tiebeam_world::tick(lasts.clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
             let now = tiebeam_world::now();
             let Ok(sampled) = tiebeam_world::blocking(move || self.sample(now)).await else { return };
             self = sampled;

@@ -36,6 +36,6 @@ pub(crate) async fn maintain(dir: PathBuf, disk: Arc<dyn Disk>) {
         {
             tracing::warn!(%error, dir = %dir.display(), "ballast can't be kept: the node may not start on a full disk");
         }
-        tiebeam_world::sleep(CHECK_INTERVAL).await;
+        tiebeam_world::tick(CHECK_INTERVAL).await;
     }
 }

@@ -78,7 +78,7 @@ impl Watcher {
         let Self { config, cluster, validity, files, expiry, renewal } = self;
         loop {
             expiry.warn(Chain::Cluster, cluster.certificates());
-            tiebeam_world::sleep(POLL_INTERVAL).await;
+            tiebeam_world::tick(POLL_INTERVAL).await;
             let latest = config.borrow_and_update().clone();
             // The host renews the certificate of a hosted node.
             if !latest.is_hosted() && renewal.is_due(tiebeam_world::now(), *validity, tiebeam_world::wall_clock_ms()) {

@@ -21,9 +21,6 @@ use crate::subsystems::format_pid;
 
 const ACTIVE: ProblemType = ProblemType::warning("chaos_mode", "cluster", Area::Dashboard);
 
-/// How often the node checks whether chaos mode was started.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
-
 /// The number of candidate actors for one fault. The next fault considers those that started after them.
 const ACTORS_MAX: usize = 1_000;
 
@@ -61,9 +58,11 @@ pub(crate) async fn run(handle: Handle, tree: Arc<Tree>, faults: Arc<Faults>) {
     // The values of the last run may name a run that was stopped since.
     settings.wait_until_current().await;
     let mut injector = Injector { handle, tree, faults, after: 0 };
+    let mut changes = settings.changes();
     loop {
         let Some(level) = active_level(&settings) else {
-            tiebeam_world::sleep(POLL_INTERVAL).await;
+            // The sender lives as long as the settings.
+            let _ = changes.changed().await;
             continue;
         };
         tiebeam_world::sleep(pause(level, tiebeam_world::random())).await;

@@ -104,7 +104,7 @@ pub(crate) async fn find_cores(cluster: &Cluster) {
         {
             tracing::debug!(reason, "no core node is found");
         }
-        tiebeam_world::sleep(CHECK_INTERVAL).await;
+        tiebeam_world::tick(CHECK_INTERVAL).await;
     }
 }
 

@@ -37,7 +37,7 @@ async fn report(cluster: &Cluster, status: &AdminBackend, tick: &Notify) {
             true => Readiness::Ready,
             false => Readiness::NotReady(health.reasons.join("; ")),
         });
-        tiebeam_world::sleep(REPORT_INTERVAL).await;
+        tiebeam_world::tick(REPORT_INTERVAL).await;
         tick.notify_waiters();
         cluster.set_load(load.update(tiebeam_world::now(), busy_nanos()));
     }

@@ -100,7 +100,7 @@ impl Https {
             let (mut failures, mut was_valid) = (Failures::default(), true);
             let mut expiry = ExpiryLog::default();
             loop {
-                tiebeam_world::sleep(POLL_INTERVAL).await;
+                tiebeam_world::tick(POLL_INTERVAL).await;
                 let error = https.prepare(None).await.map(Renewal::apply).err().map(|error| error_chain(&error));
                 if let Some(error) = failures.observe(error) {
                     tracing::error!(error, "files for HTTPS can't be used; the previous certificate stays in use");

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group};
 use tiebeam_resources::{Level, Resource, ResourceMonitor};
-use tiebeam_world::{blocking, sleep};
+use tiebeam_world::{blocking, sleep, tick};
 
 /// The memory that must stay free is the smaller of these bytes and the limit divided by [`RESERVE_SHARE`].
 const RESERVE_BYTES: u64 = 256 << 20;
@@ -33,7 +33,7 @@ pub(crate) fn is_needed(group: &Path) -> bool {
 /// Returns only if the search for a program panics, or the runtime ends.
 pub(crate) async fn run(monitor: ResourceMonitor) {
     loop {
-        sleep(CHECK_INTERVAL).await;
+        tick(CHECK_INTERVAL).await;
         if is_exhausted(&monitor) {
             let limit_bytes = monitor.capacity().memory_bytes;
             if blocking(move || kill_largest(Path::new("/proc"), limit_bytes)).await.is_err() {

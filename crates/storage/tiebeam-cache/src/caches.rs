@@ -56,7 +56,7 @@ impl Caches {
 
     async fn sweep(&self) {
         loop {
-            tiebeam_world::sleep(SWEEP_INTERVAL).await;
+            tiebeam_world::tick(SWEEP_INTERVAL).await;
             for table in self.tables.all() {
                 table.sweep().await;
             }

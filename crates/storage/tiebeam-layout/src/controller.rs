@@ -123,7 +123,7 @@ impl Controller {
                 if !manager.has_controller() || meta.leader() != Some(manager.cluster().node()) {
                     memory = Memory::default();
                     waiting.clear();
-                    tiebeam_world::sleep(STANDBY_PAUSE).await;
+                    tiebeam_world::tick(STANDBY_PAUSE).await;
                     continue;
                 }
                 let now = tiebeam_world::now();
@@ -135,7 +135,7 @@ impl Controller {
                         Err(error) => tracing::debug!(%error, "replicas can't be placed yet"),
                     }
                 }
-                tiebeam_world::sleep(BUSY_PAUSE).await;
+                tiebeam_world::tick(BUSY_PAUSE).await;
             }
         })
     }

@@ -317,10 +317,14 @@ impl LayoutManager {
                         self.current.send_modify(|current| current.fallback_nodes = cores);
                     }
                 }
-                tiebeam_world::sleep(POLL_PAUSE_MIN).await;
-                // Leases would expire if this node were slow to learn of new voters.
+                let earliest = tiebeam_world::now() + POLL_PAUSE_MIN;
                 let interval = self.current.borrow().poll_interval();
-                let _ = tiebeam_world::timeout(interval, self.cluster.wait_for_newer_voters()).await;
+                tokio::select! {
+                    biased;
+                    // Leases would expire if this node were slow to learn of new voters.
+                    () = self.cluster.wait_for_newer_voters() => tiebeam_world::sleep_until(earliest).await,
+                    () = tiebeam_world::tick(interval) => {}
+                }
             }
         })
     }
@@ -387,7 +391,7 @@ impl LayoutManager {
                     false => self.move_replicas(&groups, misplaced).await,
                 };
                 if !has_changed {
-                    tiebeam_world::sleep(interval).await;
+                    tiebeam_world::tick(interval).await;
                 }
                 if meta.leader() != Some(self.cluster.node()) {
                     down_since.clear();

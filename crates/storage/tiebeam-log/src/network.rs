@@ -94,7 +94,9 @@ impl ReplicaClient {
         option: &RPCOption,
     ) -> Result<A, RPCError<RaftTypes>> {
         let body = envelope(self.group, kind, &codec::encode(WIRE_VERSION, request));
-        let answer = match self.reads.batcher().filter(|_| self.is_heartbeat) {
+        // On an idle node, `meta` would wait for other heartbeats in vain, and wake the node a second time.
+        let is_batched = self.is_heartbeat && self.group != GroupId::META;
+        let answer = match self.reads.batcher().filter(|_| is_batched) {
             Some(heartbeats) => heartbeats.send(self.target, body, self.batch_wait, option.hard_ttl()).await,
             None => {
                 let timeout = match kind {

@@ -185,7 +185,7 @@ impl Starts {
             if !informed.is_empty() {
                 self.is_verified.send_replace(true);
             }
-            tiebeam_world::sleep(if informed.is_empty() { ASK_PAUSE } else { ANNOUNCE_PAUSE }).await;
+            tiebeam_world::tick(if informed.is_empty() { ASK_PAUSE } else { ANNOUNCE_PAUSE }).await;
         }
     }
 

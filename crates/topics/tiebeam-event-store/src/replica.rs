@@ -79,7 +79,7 @@ impl Replicas {
                     let index = Arc::clone(index);
                     let _ = tiebeam_world::blocking(move || index.retain(0..0)).await;
                 }
-                tiebeam_world::sleep(ABSENT_PAUSE).await;
+                tiebeam_world::tick(ABSENT_PAUSE).await;
                 continue;
             };
             absences = 0;

@@ -103,7 +103,7 @@ impl Tls {
     pub(crate) async fn reload(self) {
         let mut known = None;
         loop {
-            tiebeam_world::sleep(RELOAD_INTERVAL).await;
+            tiebeam_world::tick(RELOAD_INTERVAL).await;
             let files = Arc::clone(&self.files);
             let read = tiebeam_world::blocking(move || (files.contents(), files.load())).await;
             let Ok((contents, loaded)) = read else { continue };

@@ -35,7 +35,7 @@ struct Progress {
 pub(crate) async fn compact(catalog: Catalog, replicas: FetchServer, groups: Groups, cluster: Cluster) {
     let mut all: BTreeMap<GroupId, Progress> = BTreeMap::new();
     loop {
-        tiebeam_world::sleep(CHECK_INTERVAL).await;
+        tiebeam_world::tick(CHECK_INTERVAL).await;
         // The ends are read before the settings. A topic may stop being compacted during the runs, and must keep all
         // records that it gets from then on.
         let end_if_compacted =

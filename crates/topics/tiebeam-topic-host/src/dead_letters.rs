@@ -39,7 +39,7 @@ pub(crate) async fn follow_replicas(node: NodeTopics, replicas: Replicas, layout
     let meta: Group<KvState> = replicas.wait_for(GroupId::META).await;
     let mut newest: BTreeMap<GroupId, NewestLetter> = BTreeMap::new();
     loop {
-        tiebeam_world::sleep(CHECK_INTERVAL).await;
+        tiebeam_world::tick(CHECK_INTERVAL).await;
         if meta.cluster_version() < ClusterVersion::V3 || !meta.has_caught_up() {
             continue;
         }

@@ -37,7 +37,7 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) async fn report(node: NodeTopics, replicas: FetchServer, events: EventRecorder) {
     let mut throttle = Throttle::default();
     loop {
-        tiebeam_world::sleep(paced(CHECK_INTERVAL, &replicas)).await;
+        tiebeam_world::tick(paced(CHECK_INTERVAL, &replicas)).await;
         let mut led = node.consumers.partitions();
         led.retain(|partition| partition.group.leader() == Some(node.cluster.node()));
         let now = tiebeam_world::now();

@@ -14,6 +14,7 @@ use tiebeam_storage::disk::Disk;
 use tiebeam_subsystem::Replicas;
 use tiebeam_wire::{GroupId, Instant};
 use tiebeam_world::{error_chain, lock};
+use tokio::sync::Notify;
 
 use crate::catalog::Catalog;
 
@@ -28,7 +29,10 @@ const STALLED_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The replicas in memory that haven't rejoined since this node's start. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct MemoryReplicas(Arc<Mutex<BTreeMap<GroupId, Restarted>>>);
+pub(crate) struct MemoryReplicas {
+    restarted: Arc<Mutex<BTreeMap<GroupId, Restarted>>>,
+    is_inserted: Arc<Notify>,
+}
 
 #[derive(Debug)]
 struct Restarted {
@@ -58,14 +62,19 @@ impl MemoryReplicas {
     }
 
     fn insert(&self, topic: Arc<str>, group: GroupId) {
-        lock(&self.0).insert(group, Restarted { topic, state: Rejoining::Unknown, since: tiebeam_world::now() });
+        lock(&self.restarted)
+            .insert(group, Restarted { topic, state: Rejoining::Unknown, since: tiebeam_world::now() });
+        self.is_inserted.notify_one();
     }
 
     /// Gives topics new partitions if a replica can't rejoin. Never returns.
     pub(crate) async fn renew_lost(self, groups: Groups, catalog: Catalog) {
         loop {
+            while lock(&self.restarted).is_empty() {
+                self.is_inserted.notified().await;
+            }
             tiebeam_world::sleep(CHECK_INTERVAL).await;
-            let waiting: Vec<GroupId> = lock(&self.0).keys().copied().collect();
+            let waiting: Vec<GroupId> = lock(&self.restarted).keys().copied().collect();
             let checks = stream::iter(waiting).map(async |group| self.lost(group, groups.rejoining(group).await));
             let lost: Vec<_> = checks.buffer_unordered(CHECKS_MAX).collect().await;
             for (topic, group) in lost.into_iter().flatten().collect::<BTreeMap<_, _>>() {
@@ -78,7 +87,7 @@ impl MemoryReplicas {
 
     /// Records the `state` of a replica. Returns its topic and its group if it has no way to rejoin.
     fn lost(&self, group: GroupId, state: Option<Rejoining>) -> Option<(Arc<str>, GroupId)> {
-        let (mut all, now) = (lock(&self.0), tiebeam_world::now());
+        let (mut all, now) = (lock(&self.restarted), tiebeam_world::now());
         let Some(state) = state else {
             all.remove(&group);
             return None;
@@ -123,6 +132,6 @@ mod tests {
             tiebeam_world::sleep(Duration::from_secs(seconds)).await;
             assert_eq!(replicas.lost(group, state).is_some(), is_lost, "{state:?} after {seconds} s");
         }
-        assert!(lock(&replicas.0).is_empty());
+        assert!(lock(&replicas.restarted).is_empty());
     }
 }

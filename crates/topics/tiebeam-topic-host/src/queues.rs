@@ -47,7 +47,7 @@ impl Drop for Mover {
 pub(crate) async fn tend(node: NodeTopics, replicas: FetchServer, oldest: OldestJobs) {
     let mut movers: BTreeMap<Key, Mover> = BTreeMap::new();
     for check in 0_u64.. {
-        tiebeam_world::sleep(paced(CHECK_INTERVAL, &replicas)).await;
+        tiebeam_world::tick(paced(CHECK_INTERVAL, &replicas)).await;
         let queues = led_queues(&node);
         let mut before = std::mem::take(&mut movers);
         for (partition, name, _) in queues.iter().filter(|(.., queue)| queue.counts.failed > 0) {

@@ -50,7 +50,7 @@ const CLOCK_LAG_MS_MAX: i64 = 60_000;
 /// writes the decision to the log, so that all replicas remove the same records.
 pub(crate) async fn enforce(node: NodeTopics, replicas: FetchServer) {
     loop {
-        tiebeam_world::sleep(paced(CHECK_INTERVAL, &replicas)).await;
+        tiebeam_world::tick(paced(CHECK_INTERVAL, &replicas)).await;
         let mut led = replicas.groups();
         led.retain(|group| group.leader() == Some(node.cluster.node()));
         let missing: Vec<_> = led.iter().filter_map(|group| Some(propose(group, missing_command(group)?))).collect();

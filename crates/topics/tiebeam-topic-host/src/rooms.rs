@@ -64,7 +64,7 @@ impl Rooms {
             let on_disk = |(volume, bytes): (&Volume, &u64)| (*volume != Volume::Memory).then_some(*bytes);
             let least = lock(&self.0).values().flat_map(|report| &report.room_bytes).filter_map(on_disk).min();
             let lasts = Duration::from_secs_f64(least.unwrap_or(u64::MAX) as f64 / BYTES_PER_SECOND_MAX);
-            tiebeam_world::sleep(lasts.clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
+            tiebeam_world::tick(lasts.clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
         }
     }
 

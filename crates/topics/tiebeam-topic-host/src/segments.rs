@@ -52,7 +52,7 @@ const VERIFY_AGAIN_AFTER: Duration = Duration::from_hours(24);
 /// Moves batches from the node's log to segments, so that the log stays short. Never returns.
 pub(crate) async fn fill(replicas: FetchServer) {
     loop {
-        tiebeam_world::sleep(paced(CHECK_INTERVAL, &replicas)).await;
+        tiebeam_world::tick(paced(CHECK_INTERVAL, &replicas)).await;
         let (mut due, are_many) = (replicas.groups(), are_many(&replicas));
         due.retain(|group| {
             group.read(Partition::uses_segments)
@@ -78,6 +78,7 @@ pub(crate) async fn remove_topics(directories: Directories, replicas: Replicas) 
     let meta: Group<KvState> = replicas.wait_for(GroupId::META).await;
     let (mut removed, mut is_logged) = (DeletedGroups::default(), false);
     loop {
+        let applied = meta.applied();
         let deleted = meta.read(catalog::deleted_groups);
         if deleted != removed {
             let (directories, groups) = (directories.clone(), deleted.clone());
@@ -91,9 +92,11 @@ pub(crate) async fn remove_topics(directories: Directories, replicas: Replicas) 
                         tracing::error!(%error, "file of a deleted topic can't be removed, trying again");
                     }
                     tiebeam_world::sleep(RETRY_PAUSE).await;
+                    continue;
                 }
             }
         }
+        meta.applied_past(applied).await;
         tiebeam_world::sleep(CHECK_INTERVAL).await;
     }
 }
@@ -128,7 +131,7 @@ pub(crate) async fn remove(directories: Directories, replicas: Replicas, partiti
             }
         }
         waiting.retain(|group, _| partitions.find(*group).is_some());
-        tiebeam_world::sleep(paced(CHECK_INTERVAL, &partitions)).await;
+        tiebeam_world::tick(paced(CHECK_INTERVAL, &partitions)).await;
     }
 }
 
@@ -162,7 +165,10 @@ pub(crate) async fn repair(copier: Copier, node: NodeId, groups: Groups, replica
     // The replicas whose last repair has failed, which was logged.
     let mut failed = Vec::new();
     loop {
-        tiebeam_world::sleep(if failed.is_empty() { paced(2 * CHECK_INTERVAL, &replicas) } else { RETRY_PAUSE }).await;
+        match failed.is_empty() {
+            true => tiebeam_world::tick(paced(2 * CHECK_INTERVAL, &replicas)).await,
+            false => tiebeam_world::sleep(RETRY_PAUSE).await,
+        }
         let mut damaged = replicas.groups();
         // A replica that starts may not have applied the deletion of segments yet.
         damaged.retain(|group| group.read(is_damaged) && group.leader().is_some());

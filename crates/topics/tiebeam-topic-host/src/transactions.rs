@@ -142,7 +142,7 @@ async fn end_orphans(node: &NodeTopics, replicas: &Replicas) {
     let mut scanned = None;
     let mut finished = None;
     loop {
-        tiebeam_world::sleep(SCAN_INTERVAL).await;
+        tiebeam_world::tick(SCAN_INTERVAL).await;
         let epoch = node.catalog().kv().known_epoch().filter(|epoch| epoch.cause == EpochCause::Recovery);
         let leader = replicas.get::<KvState>(GroupId::META).and_then(|meta| meta.leader());
         if epoch.is_none() || epoch == finished || leader != Some(node.cluster.node()) {
@@ -161,7 +161,7 @@ async fn end_expired(node: &NodeTopics, replicas: &Replicas) {
     let (coordinator, me) = (node.topics().transaction_coordinator(None), node.cluster.node());
     let mut pause = SCAN_INTERVAL;
     loop {
-        tiebeam_world::sleep(pause).await;
+        tiebeam_world::tick(pause).await;
         let is_leader = replicas.get::<KvState>(GroupId::META).is_some_and(|meta| meta.leader() == Some(me));
         // A wrong clock would abort all transactions.
         if let Some(now_ms) = node.cluster.clock().verified_now_ms()

@@ -16,7 +16,7 @@ use crate::round::{self, POLL_INTERVAL};
 use crate::schedules::Schedules;
 use crate::store::{self, RECORDS, StoredSchedule};
 
-/// How often a core checks whether it leads `meta` and has schedules.
+/// The longest pause between a change of the keys and the look for a first schedule.
 const STANDBY_PAUSE: Duration = Duration::from_millis(500);
 
 /// How often the scheduler reads the changes and the clock. A timer alone would miss a correction of the clock.
@@ -27,16 +27,20 @@ const ROUNDS_MAX: usize = 256;
 
 /// Runs the scheduler whenever this core leads `meta` and there are schedules. Never returns.
 pub(crate) async fn run(schedules: Schedules, replicas: Replicas) {
-    let is_needed = || {
-        let meta = replicas.get::<KvState>(GroupId::META)?;
-        let is_leader = meta.leader() == Some(schedules.context.cluster.node());
-        (is_leader && meta.read(|state| state.list(RECORDS).next().is_some())).then_some(meta)
-    };
+    schedules.reporter.clear();
+    let meta = replicas.wait_for::<KvState>(GroupId::META).await;
+    let has_schedules = || meta.read(|state| state.list(RECORDS).next().is_some());
     loop {
-        schedules.reporter.clear();
-        tiebeam_world::sleep(STANDBY_PAUSE).await;
+        if !meta.is_leader() {
+            meta.wait_until_leader().await;
+        }
+        let applied = meta.applied();
+        if !has_schedules() {
+            meta.applied_past(applied).await;
+        }
+        tiebeam_world::tick(STANDBY_PAUSE).await;
         let (mut agenda, mut rounds) = (Agenda::default(), FuturesUnordered::new());
-        while let Some(meta) = is_needed() {
+        while meta.is_leader() && has_schedules() {
             let clock = schedules.context.cluster.clock();
             let now_ms = clock.now_ms();
             agenda.read_changes(&schedules, &meta, now_ms);
@@ -52,6 +56,7 @@ pub(crate) async fn run(schedules: Schedules, replicas: Replicas) {
                 () = tiebeam_world::sleep(agenda.pause(now_ms)) => {}
             }
         }
+        schedules.reporter.clear();
     }
 }
 

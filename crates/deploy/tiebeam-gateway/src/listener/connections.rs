@@ -181,7 +181,7 @@ impl Connections {
     /// Never returns.
     pub(super) async fn enforce_timeouts(self: Arc<Self>) {
         loop {
-            tiebeam_world::sleep(TICK).await;
+            tiebeam_world::tick(TICK).await;
             self.tick();
         }
     }

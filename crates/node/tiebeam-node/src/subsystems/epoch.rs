@@ -60,7 +60,7 @@ impl EpochFollower {
             {
                 tracing::debug!(error = error_chain(&error), "epoch can't be followed yet");
             }
-            tiebeam_world::sleep(POLL_INTERVAL).await;
+            tiebeam_world::tick(POLL_INTERVAL).await;
         }
     }
 

@@ -131,6 +131,6 @@ async fn announce(cluster: Cluster, mut lost: watch::Receiver<BTreeSet<NodeId>>)
         };
         let uninformed: Vec<_> = now.into_iter().filter(|(node, _)| !informed.contains_key(node)).map(tell).collect();
         informed.extend(join_all(uninformed).await.into_iter().flatten());
-        tiebeam_world::sleep(ANNOUNCE_INTERVAL).await;
+        tiebeam_world::tick(ANNOUNCE_INTERVAL).await;
     }
 }

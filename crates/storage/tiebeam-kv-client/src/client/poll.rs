@@ -46,6 +46,23 @@ impl Kv {
         })
     }
 
+    /// Waits until at least one of `keys` exists. It costs as little as [`Kv::wait_for_changes`].
+    ///
+    /// # Errors
+    /// Returns [`KvError`].
+    #[doc(hidden)]
+    pub fn wait_for_any<'a>(&'a self, keys: &'a Keys) -> BoxFuture<'a, Result<(), KvError>> {
+        Box::pin(async move {
+            loop {
+                let mut page = self.range(keys, "", 1).await?;
+                if !page.pairs.is_empty() {
+                    return Ok(());
+                }
+                self.wait_for_changes(keys, &mut page.revision).await?;
+            }
+        })
+    }
+
     async fn poll_changes(&self, keys: &Keys, after: Revision) -> Result<(Revision, Vec<Changes>), KvError> {
         let query = encode(&Query::Changes { keys: Some(keys.clone()), after, waits: true });
         let Some(answer) = self.client.query_stale(&self.route, &query, TIMEOUT).await? else {

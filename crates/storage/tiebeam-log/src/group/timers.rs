@@ -10,7 +10,7 @@ use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tiebeam_wire::{Instant, NodeId};
+use tiebeam_wire::{GroupId, Instant, NodeId};
 use tiebeam_world::lock;
 use tokio::sync::watch;
 
@@ -83,11 +83,21 @@ impl Replica {
             tokio::select! {
                 biased;
                 () = self.until_elected() => {
-                    tiebeam_world::sleep(self.parts.config.heartbeat_interval).await;
+                    self.until_heartbeat_is_due().await;
                     self.send_heartbeat().await;
                 }
                 () = self.campaign_when_due() => {}
             }
+        }
+    }
+
+    async fn until_heartbeat_is_due(&self) {
+        let interval = self.parts.config.heartbeat_interval;
+        match self.id {
+            // It never quiesces, so its heartbeats share the wake-ups of the node's periodic checks.
+            GroupId::META => tiebeam_world::tick(interval).await,
+            // Thousands of groups must not send theirs at the same moment.
+            _ => tiebeam_world::sleep(interval).await,
         }
     }
 

@@ -27,7 +27,7 @@ const WRITES_AT_ONCE: usize = 16;
 /// Stores the ends of sessions, and drops groups that are unused or have another coordinator. Never returns.
 pub(crate) async fn maintain_groups(broker: Arc<Broker>) {
     loop {
-        tiebeam_world::sleep(CHECK_INTERVAL).await;
+        tiebeam_world::tick(CHECK_INTERVAL).await;
         let are_stored = broker.stores_groups();
         let maintain = async |hosted: Arc<HostedGroup>| match broker.check_coordinator(hosted.name()) {
             Err(_) if broker.has_just_withdrawn() => {}

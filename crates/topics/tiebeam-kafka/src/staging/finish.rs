@@ -210,7 +210,7 @@ fn take_next(progress: &Progress, waiting: &mut Vec<EncodedBatch>) -> Option<Enc
 pub(crate) async fn end_abandoned(broker: Arc<Broker>) {
     loop {
         let has_staged = broker.has_staged.load(Ordering::Relaxed);
-        tiebeam_world::sleep(if has_staged { SCAN_INTERVAL } else { UPGRADED_SCAN_INTERVAL }).await;
+        tiebeam_world::tick(if has_staged { SCAN_INTERVAL } else { UPGRADED_SCAN_INTERVAL }).await;
         let is_upgraded = broker.is_upgraded(APPEND_TIMEOUT).await == Ok(true);
         let Ok(entries) = entry::list(&broker.kv).await else { continue };
         broker.has_staged.store(!is_upgraded || !entries.is_empty(), Ordering::Relaxed);

@@ -40,7 +40,7 @@ impl Certificates {
     pub(super) async fn follow(self: Arc<Self>, running: watch::Receiver<Config>) {
         let mut failures = Failures::default();
         loop {
-            tiebeam_world::sleep(POLL_INTERVAL).await;
+            tiebeam_world::tick(POLL_INTERVAL).await;
             let section = running.borrow().services.clone();
             let certificates = Arc::clone(&self);
             let Ok(renewed) = tiebeam_world::blocking(move || certificates.renew(&section)).await else { continue };

@@ -29,7 +29,7 @@ pub(super) async fn report(context: &Context, replicas: &Replicas, dir: Option<&
     let mut compared = BTreeMap::new();
     let mut stored = None;
     loop {
-        tiebeam_world::sleep(CHECK_INTERVAL).await;
+        tiebeam_world::tick(CHECK_INTERVAL).await;
         if cluster.version() < ClusterVersion::V4 {
             continue;
         }

@@ -34,7 +34,7 @@ pub(super) async fn dial(context: &Context) {
     let Some(&founder) = founders.first().filter(|_| founders.len() == 1) else { return };
     while founder != context.cluster.node() && !context.layout.layout().removed.contains(&founder) {
         context.cluster.redial_core(founder);
-        tiebeam_world::sleep(DIAL_INTERVAL).await;
+        tiebeam_world::tick(DIAL_INTERVAL).await;
     }
 }
 
