@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::task::Poll;
 
-use futures::future::{MaybeDone, join, maybe_done};
+use futures::future::{Either, MaybeDone, join, maybe_done, select};
 use futures::poll;
 use tiebeam_world::lock;
 use tokio::task::unconstrained;
@@ -42,12 +42,16 @@ impl CallOrder {
         }
         self.waiting.fetch_add(1, Ordering::Relaxed);
         let _waiting = Waiting(&self.waiting);
-        tokio::select! {
-            biased;
-            // A task without budget must take its place all the same.
-            _turn = unconstrained(self.turns.lock()) => call.await,
-            // Another thread was faster, and may need what this call has reserved.
-            result = &mut call, if has_begun => result,
+        // A task without budget must take its place all the same. Tokio's `select!` would yield before that.
+        let turn = pin!(unconstrained(self.turns.lock()));
+        if !has_begun {
+            let _turn = turn.await;
+            return call.await;
+        }
+        // Another thread may have got the turn first, and need what this call has reserved.
+        match select(turn, call).await {
+            Either::Left((_turn, call)) => call.await,
+            Either::Right((result, _)) => result,
         }
     }
 }
