@@ -35,7 +35,6 @@ pub(crate) use self::publish::check_publishable;
 pub use self::read::{Page, ReadError, ReadOptions};
 pub use self::status::{PartitionStatus, TopicStatus};
 pub use self::transfer::PartitionRestore;
-use crate::call_order::LookupOrder;
 use crate::catalog::{CatalogError, NewTopic, Retention, TOPIC_NAME_BYTES_MAX, TopicAdmin, TopicError, TopicMeta};
 use crate::fetch::{FetchTransport, LocalReplicas};
 use crate::group::Coordinator;
@@ -65,7 +64,6 @@ pub(crate) struct Inner {
     is_patient: bool,
     /// One producer for each topic that was published to.
     producers: Mutex<HashMap<String, Producer>>,
-    lookups: LookupOrder,
     pub(crate) counters: Counters,
     pub(crate) queues: queue::Shared,
     availability: Arc<Availability>,
@@ -101,7 +99,6 @@ impl Topics {
             producer_name,
             is_patient: false,
             producers: Mutex::default(),
-            lookups: LookupOrder::default(),
             counters: Counters::default(),
             queues: queue::Shared::default(),
             availability: Arc::default(),
@@ -123,7 +120,6 @@ impl Topics {
             producer_name,
             is_patient: true,
             producers: Mutex::default(),
-            lookups: LookupOrder::default(),
             counters: Counters::default(),
             queues: queue::Shared::default(),
             availability: Arc::clone(&self.inner.availability),

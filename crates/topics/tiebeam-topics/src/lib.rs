@@ -35,7 +35,6 @@
 //! [`partition`] describes the log and the stored formats.
 
 pub mod batch;
-mod call_order;
 pub mod catalog;
 mod client;
 pub mod compaction;

@@ -48,7 +48,6 @@ use tokio::sync::{Semaphore, oneshot};
 use self::partition_sender::{Context, PartitionSender};
 pub use crate::batch::Compression;
 use crate::batch::{LARGE_BATCH_BYTES_MAX, PushError, Record, SEQUENCE_MODULUS, check_record};
-use crate::call_order::CallOrder;
 use crate::catalog::{Catalog, CatalogError, TopicMeta};
 use crate::internal::{InternalError, InternalTopic};
 use crate::partitioner::partition_of;
@@ -250,8 +249,6 @@ pub struct Producer {
 struct Inner {
     topic: TopicMeta,
     senders: Vec<Arc<OnceLock<PartitionSender>>>,
-    /// The order of the calls for each partition.
-    orders: Arc<[CallOrder]>,
     context: Arc<Context>,
     room: Arc<Semaphore>,
     round_robin: AtomicU64,
@@ -338,7 +335,6 @@ impl Producer {
         Ok(Self {
             inner: Arc::new(Inner {
                 senders: topic.partitions.iter().map(|_| Arc::default()).collect(),
-                orders: topic.partitions.iter().map(|_| CallOrder::default()).collect(),
                 topic,
                 room: Arc::new(Semaphore::new(buffer_bytes_max as usize)),
                 context: Arc::new(Context::new(client, name.to_owned(), config)),
@@ -380,8 +376,8 @@ impl Producer {
     /// Queues `record` for the partition of its key; without a key, partitions take turns.
     ///
     /// Returns as soon as there is room for it: a partition that is slow or unreachable slows down the callers. Records
-    /// of one caller to one partition keep their order, also if it polls several calls together. Dropping the future
-    /// before it returns drops the record.
+    /// to one partition keep their order if each call returns before the next begins. Dropping the future before it
+    /// returns drops the record.
     ///
     /// # Errors
     /// [`SendError`]; the record was not accepted then.
@@ -396,11 +392,8 @@ impl Producer {
     pub async fn send_to(&self, partition: u32, record: Record) -> Result<(), SendError> {
         let sent = async {
             let size = self.inner.context.rules.check(&record)?;
-            let send = async {
-                self.check_schema(&record).await?;
-                self.enqueue(partition, record, size, None).await
-            };
-            self.order(partition)?.run(send).await
+            self.check_schema(&record).await?;
+            self.enqueue(partition, record, size, None).await
         };
         tiebeam_world::consume_budget_on_error(sent.await).await
     }
@@ -426,28 +419,16 @@ impl Producer {
     pub async fn send_with_receipt(&self, partition: Option<u32>, record: Record) -> Result<Receipt, SendError> {
         let sent = async {
             self.inner.context.rules.check(&record)?;
-            let partition = partition.unwrap_or_else(|| self.partition_for(&record));
-            let send = async {
-                self.check_schema(&record).await?;
-                self.enqueue_with_receipt(partition, record).await
-            };
-            self.order(partition)?.run(send).await
+            self.check_schema(&record).await?;
+            self.send_checked(partition, record).await
         };
         tiebeam_world::consume_budget_on_error(sent.await).await
     }
 
     /// As [`Producer::send_with_receipt`], for a record that was within the topic's limits a moment ago.
     pub(crate) async fn send_checked(&self, partition: Option<u32>, record: Record) -> Result<Receipt, SendError> {
-        let partition = partition.unwrap_or_else(|| self.partition_for(&record));
-        self.order(partition)?.run(self.enqueue_with_receipt(partition, record)).await
-    }
-
-    fn order(&self, partition: u32) -> Result<&CallOrder, SendError> {
-        self.inner.orders.get(partition as usize).ok_or(SendError::NoPartition(partition))
-    }
-
-    async fn enqueue_with_receipt(&self, partition: u32, record: Record) -> Result<Receipt, SendError> {
         let size = check_record(&record, LARGE_BATCH_BYTES_MAX)?;
+        let partition = partition.unwrap_or_else(|| self.partition_for(&record));
         let (sender, offset) = oneshot::channel();
         self.enqueue(partition, record, size, Some(sender)).await?;
         Ok(Receipt { producer: self.clone(), partition, offset })
@@ -547,7 +528,7 @@ impl Producer {
         if !self.inner.context.may_resume.swap(false, Ordering::Relaxed) {
             return;
         }
-        let Inner { topic, senders, orders, context, room, round_robin } = &*self.inner;
+        let Inner { topic, senders, context, room, round_robin } = &*self.inner;
         let resume = |sender: &Arc<OnceLock<PartitionSender>>| match sender.get() {
             Some(stopped) if stopped.has_stopped_for_room() => Arc::default(),
             _ => Arc::clone(sender),
@@ -555,7 +536,7 @@ impl Producer {
         let (topic, senders) = (topic.clone(), senders.iter().map(resume).collect());
         let (context, room, round_robin) =
             (Arc::clone(context), Arc::clone(room), round_robin.load(Ordering::Relaxed).into());
-        self.inner = Arc::new(Inner { topic, senders, orders: Arc::clone(orders), context, room, round_robin });
+        self.inner = Arc::new(Inner { topic, senders, context, room, round_robin });
     }
 
     /// Returns whether another clone, or a [`Receipt`], exists.

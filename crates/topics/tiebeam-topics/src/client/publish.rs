@@ -177,33 +177,23 @@ impl Topics {
         })
     }
 
-    /// Looks up the topic, gives the records their timestamps, and checks them.
-    async fn prepare(
-        &self,
-        topic: &str,
-        records: &mut [(Option<u32>, Record)],
-    ) -> Result<Arc<TopicEntry>, PublishError> {
-        let entry = self.entry_without_budget(topic).await?;
-        let now = self.timestamp_ms().await?;
-        let timestamps = TimestampLimits::of(&entry.settings, || now);
-        for (number, (partition, record)) in records.iter_mut().enumerate() {
-            if record.timestamp_ms <= 0 {
-                record.timestamp_ms = now;
-            }
-            check_publishable(&entry, number, *partition, record, timestamps)?;
-        }
-        self.check_schemas(&entry, records).await?;
-        Ok(entry)
-    }
-
     async fn check_and_publish(
         &self,
         topic: &str,
         mut records: Vec<(Option<u32>, Record)>,
     ) -> Result<Vec<Position>, PublishError> {
         self.check_may_write(topic)?;
-        let entry = self.inner.lookups.run(topic, self.prepare(topic, &mut records)).await?;
+        let entry = self.entry_without_budget(topic).await?;
         let TopicEntry { meta, settings, .. } = &*entry;
+        let now = self.timestamp_ms().await?;
+        let timestamps = TimestampLimits::of(settings, || now);
+        for (number, (partition, record)) in records.iter_mut().enumerate() {
+            if record.timestamp_ms <= 0 {
+                record.timestamp_ms = now;
+            }
+            check_publishable(&entry, number, *partition, record, timestamps)?;
+        }
+        self.check_schemas(&entry, &records).await?;
         let producer = self.producer(meta)?;
         producer.set_settings(Arc::clone(settings));
         let sent = self.send_all(&producer, records);

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use futures::FutureExt;
+use futures::{FutureExt, StreamExt};
 use tiebeam_topics::batch::{PushError, Record};
 use tiebeam_topics::partition_of;
 use tiebeam_topics::producer::{Producer, ProducerConfig, ProducerError, SendError};
@@ -277,14 +277,18 @@ async fn records_survive_leader_crashes() {
     assert_eq!(cluster.nodes[&leader].partitions[0].read(|p| p.counters().records), 600);
 }
 
-/// Fails if a call that waits for its task's budget, or for room, is overtaken by a later one.
+/// Fails if a call waits for earlier ones that nobody polls at the moment, as it would have to for an order among them.
 #[tokio::test]
-async fn records_whose_calls_are_polled_together_keep_their_order() {
+async fn loop_over_buffered_calls_can_send_records_itself() {
     let cluster = Cluster::start(1, 1).await;
-    let (batch_bytes_max, buffer_bytes_max, buffer_records_max) = (1_000, 4_000, 300);
-    let config = ProducerConfig { batch_bytes_max, buffer_bytes_max, buffer_records_max, ..ProducerConfig::default() };
-    let producer = cluster.producer("p", config).await;
-    with_timeout(futures::future::try_join_all((0..2_000).map(|n| producer.send(record(n))))).await.unwrap();
-    let numbers: Vec<u64> = cluster.read(0, 2_000).await.iter().map(number).collect();
-    assert_eq!(numbers.iter().zip(0..).find(|(number, offset)| *number != offset), None);
+    let producer = cluster.producer("p", ProducerConfig::default()).await;
+    let mut sent = futures::stream::iter(0..1_000).map(|n| producer.send(record(n))).buffered(16).enumerate();
+    while let Some((count, result)) = with_timeout(sent.next()).await {
+        result.unwrap();
+        if count % 10 == 0 {
+            with_timeout(producer.send(record(0))).await.unwrap();
+        }
+    }
+    with_timeout(producer.flush()).await.unwrap();
+    assert_eq!(producer.counters().records, 1_100);
 }

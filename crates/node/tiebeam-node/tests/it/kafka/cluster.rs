@@ -99,23 +99,6 @@ async fn requests_in_flight_keep_their_order_and_their_offsets_at_every_broker()
     }
 }
 
-/// Fails if a record overtakes those that wait for the lookup of their topic.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn publications_that_are_polled_together_keep_their_order_on_every_node() {
-    let dir = tempfile::tempdir().unwrap();
-    let nodes = Box::pin(start(dir.path())).await;
-    create(&nodes[0], "orders").await;
-    for (first, node) in (0..).step_by(500).zip(&nodes) {
-        let topics = node.handle().topics();
-        let positions = futures::future::try_join_all((0..500).map(|_| topics.publish("orders", "a"))).await.unwrap();
-        let offsets: Vec<u64> = positions.iter().map(|position| position.offset.get()).collect();
-        assert_eq!(offsets, (first..first + 500).collect::<Vec<_>>());
-    }
-    for node in nodes {
-        node.stop().await;
-    }
-}
-
 /// Fails if the parts into which brokers unpack large batches can alternate, or if a repetition loses its offset.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_batches_through_different_brokers_get_their_true_offsets() {
