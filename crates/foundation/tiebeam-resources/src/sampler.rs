@@ -33,8 +33,8 @@ pub struct Sampler {
     cpu: CpuMeter,
     own_cpu: CpuMeter,
     own_cpu_average: f64,
-    /// When all resources were last read.
-    completed: Option<Instant>,
+    /// The number of the longest interval in which all resources were last read.
+    completed: Option<u128>,
 }
 
 impl Sampler {
@@ -64,8 +64,9 @@ impl Sampler {
         if let Some(memory) = self.host.memory() {
             (self.capacity.memory_bytes, self.usage.memory_bytes) = (memory.limit_bytes, memory.used_bytes);
         }
-        if self.completed.is_none_or(|completed| now.since(completed) >= INTERVAL_MAX) {
-            self.completed = Some(now);
+        // Two ticks may be a little less than their period apart, but never lie in the same one.
+        let interval = u128::from(now.nanos) / INTERVAL_MAX.as_nanos();
+        if self.completed.replace(interval) != Some(interval) {
             self.read_cpu(now);
             self.capacity.files = process::open_files_max();
             self.usage.files = process::open_files().unwrap_or(self.usage.files);
@@ -101,6 +102,16 @@ impl Sampler {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn all_resources_are_read_once_for_each_tick_of_a_second_however_late_it_is() {
+        let mut sampler = Sampler::new(ResourceMonitor::default(), std::env::temp_dir());
+        for (time_ms, reads_all) in [(1_003, true), (2_001, true), (2_500, false), (3_000, true)] {
+            sampler.capacity.disk_bytes = 0;
+            sampler = sampler.sample(Instant::default() + Duration::from_millis(time_ms));
+            assert_eq!(sampler.capacity.disk_bytes > 0, reads_all, "{time_ms} ms");
+        }
+    }
 
     #[test]
     fn first_sample_has_all_capacities_of_this_machine() {
