@@ -1,8 +1,9 @@
 //! Runs the tasks of openraft, so that a wait for a Raft core that has ended can't be cancelled.
 //!
-//! A call that finds the channels of a core closed joins the core's task. If that call is cancelled meanwhile, all later
-//! ones panic (`join_core_task` in openraft). The channels close during the task's last poll, so the join of a
-//! core waits for the current poll instead of returning `Pending`. Other joins don't: their task may be in a read that hangs.
+//! A call that finds the channels of a core closed joins the core's task. If that call is cancelled meanwhile, all
+//! later ones panic (`join_core_task` in openraft). The channels close during the task's last poll, so the join of a
+//! core waits for the current poll instead of returning `Pending`. Other joins don't: their task may be in a read that
+//! hangs.
 
 use std::any::TypeId;
 use std::panic::AssertUnwindSafe;

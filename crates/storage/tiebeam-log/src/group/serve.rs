@@ -165,7 +165,9 @@ impl Replica {
     }
 
     async fn propose_all(&self, commands: Vec<Bytes>) -> GroupReply {
-        match tiebeam_world::timeout(PROPOSE_TIMEOUT, self.commit_all(commands)).await {
+        // They get as much time as they would have had one after the other.
+        let timeout = PROPOSE_TIMEOUT.saturating_mul(u32::try_from(commands.len()).unwrap_or(u32::MAX));
+        match tiebeam_world::timeout(timeout, self.commit_all(commands)).await {
             Ok(Ok(replies)) => GroupReply::Done(codec::encode(WIRE_VERSION, &replies).into()),
             Ok(Err(reason)) => GroupReply::Unavailable(reason),
             Err(_) => self.not_committed_in_time(),
