@@ -135,7 +135,12 @@ impl Instance {
 
     /// Returns whether it is moved, added or restarted with a version that has run before.
     pub(crate) fn began_proven(&self) -> bool {
-        self.assignment.terms.is_proven || self.host.restored.get().is_some_and(|ids| ids.contains(&self.assignment.id))
+        self.assignment.terms.is_proven || self.is_restored()
+    }
+
+    /// Returns whether the node had its assignment before it started.
+    pub(crate) fn is_restored(&self) -> bool {
+        self.host.restored.get().is_some_and(|ids| ids.contains(&self.assignment.id))
     }
 
     /// Returns how much longer its first start was watched because its version was new.

@@ -12,7 +12,7 @@ use tiebeam_actor::{ExitReason, Pid, Starter, Supervisor};
 use tiebeam_api::deployment::{ServiceSpec, Workload};
 use tiebeam_cluster::Lease;
 use tiebeam_cluster::leases::LeaseError;
-use tiebeam_deployments::{Assignment, InstanceState, Load};
+use tiebeam_deployments::{Assignment, InstanceState, Load, Version, keys};
 use tiebeam_gateway::Endpoint;
 use tiebeam_ports::PortObserver;
 use tiebeam_world::{lock, now, sleep, timeout};
@@ -30,6 +30,9 @@ use crate::{drain, handover, load, program};
 
 /// How long a run waits for the last output, which often says why the instance ended.
 const LAST_OUTPUT_WAIT: Duration = Duration::from_millis(50);
+
+/// How long an instance that its node had before a restart waits for the earlier versions of its deployment.
+const RESTORED_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long an actor serves after its deregistration. Other actors send to it directly until they learn of that.
 const DEREGISTRATION_WAIT: Duration = Duration::from_millis(500);
@@ -92,6 +95,10 @@ async fn prepare(instance: &Arc<Instance>, guard: &mut RunGuard) -> Result<Launc
     host.allowed().permit(spec).map_err(|error| error.to_string())?;
     // A restart adds nothing to the load that the node has accepted.
     if instance.phase() == Phase::New {
+        if !spec.exclusive && may_follow_exclusive(instance).await? {
+            // Its predecessor may still run on a node that is split off, until the lease ends.
+            drop(acquire_lease(instance).await?);
+        }
         host.context.resources.admit().map_err(|error| error.to_string())?;
         instance.advance(Phase::Admitted);
     }
@@ -122,6 +129,19 @@ async fn prepare(instance: &Arc<Instance>, guard: &mut RunGuard) -> Result<Launc
         }
         _ => Err("this node can't run it".to_owned()),
     }
+}
+
+/// Returns whether one of the stored versions of the instance's deployment is exclusive.
+async fn may_follow_exclusive(instance: &Instance) -> Result<bool, String> {
+    let prefix = keys::versions_of(&instance.assignment.deployment);
+    let read = instance.host.context.kv.list(&prefix);
+    let versions = match instance.is_restored() {
+        // A node that restarts runs its instances also without the cores.
+        true => timeout(RESTORED_READ_TIMEOUT, read).await.ok().and_then(Result::ok).unwrap_or_default(),
+        false => read.await.map_err(|error| format!("earlier versions can't be read: {error}"))?,
+    };
+    let is_exclusive = |bytes: &[u8]| serde_json::from_slice(bytes).is_ok_and(|stored: Version| stored.spec.exclusive);
+    Ok(versions.iter().any(|pair| is_exclusive(&pair.value)))
 }
 
 async fn acquire_lease(instance: &Instance) -> Result<Lease, String> {

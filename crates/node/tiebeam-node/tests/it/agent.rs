@@ -263,6 +263,23 @@ async fn exclusive_instance_on_a_node_that_is_cut_off_ends_before_its_successor_
     cluster.stop().await;
 }
 
+/// The test holds the lease of the second instance, as an old one on a node that is split off would.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn instance_of_a_version_that_turns_exclusive_off_waits_for_the_lease_of_its_predecessor() {
+    let cluster = Cluster::start(1).await;
+    cluster.apply(json!({ "exclusive": true })).await;
+    cluster.call().await;
+    let leases = cluster.core().handle().cluster().leases();
+    let lease = leases.acquire("tiebeam/deployments/worker/1", Duration::from_secs(60)).await.unwrap();
+    cluster.apply(json!({ "count": 2 })).await;
+    until("it waits", async || cluster.has_logged(&cluster.edges[0], "waits for its lease").await).await;
+    assert!(cluster.starts().iter().all(|start| start["env"]["TIEBEAM_INSTANCE"] == "0"));
+    drop(lease);
+    let has_started = async || cluster.starts().iter().any(|start| start["env"]["TIEBEAM_INSTANCE"] == "1");
+    until("it has started", has_started).await;
+    cluster.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_call_fails_when_the_only_instance_is_updated_and_when_its_node_stops() {
     let mut cluster = Cluster::start(2).await;
