@@ -6,6 +6,7 @@ use tiebeam_world::{lock, now, sleep};
 use super::*;
 use crate::batch::{BatchBuilder, EncodedBatch, Record};
 
+/// The limit of a full fetch.
 const BYTES_MAX: u32 = 20_000;
 const ROUND_TRIP: Duration = Duration::from_millis(10);
 const NODE: NodeId = NodeId(1);
