@@ -31,8 +31,8 @@ use crate::{drain, handover, load, program};
 /// How long a run waits for the last output, which often says why the instance ended.
 const LAST_OUTPUT_WAIT: Duration = Duration::from_millis(50);
 
-/// How long an instance that its node had before a restart waits for the earlier versions of its deployment.
-const RESTORED_READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// The pause after the versions of a deployment couldn't be read.
+const READ_RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// How long an actor serves after its deregistration. Other actors send to it directly until they learn of that.
 const DEREGISTRATION_WAIT: Duration = Duration::from_millis(500);
@@ -95,7 +95,8 @@ async fn prepare(instance: &Arc<Instance>, guard: &mut RunGuard) -> Result<Launc
     host.allowed().permit(spec).map_err(|error| error.to_string())?;
     // A restart adds nothing to the load that the node has accepted.
     if instance.phase() == Phase::New {
-        if !spec.exclusive && may_follow_exclusive(instance).await? {
+        // A node that restarts runs its instances also without the cores.
+        if !spec.exclusive && !instance.is_restored() && may_follow_exclusive(instance).await? {
             // Its predecessor may still run on a node that is split off, until the lease ends.
             drop(acquire_lease(instance).await?);
         }
@@ -134,11 +135,13 @@ async fn prepare(instance: &Arc<Instance>, guard: &mut RunGuard) -> Result<Launc
 /// Returns whether one of the stored versions of the instance's deployment is exclusive.
 async fn may_follow_exclusive(instance: &Instance) -> Result<bool, String> {
     let prefix = keys::versions_of(&instance.assignment.deployment);
-    let read = instance.host.context.kv.list(&prefix);
-    let versions = match instance.is_restored() {
-        // A node that restarts runs its instances also without the cores.
-        true => timeout(RESTORED_READ_TIMEOUT, read).await.ok().and_then(Result::ok).unwrap_or_default(),
-        false => read.await.map_err(|error| format!("earlier versions can't be read: {error}"))?,
+    let versions = loop {
+        match instance.host.context.kv.list(&prefix).await {
+            Ok(versions) => break versions,
+            // An outage of the cores is no failure of this version.
+            Err(error) if error.is_retryable() => sleep(READ_RETRY_PAUSE).await,
+            Err(error) => return Err(format!("versions of its deployment can't be read: {error}")),
+        }
     };
     let is_exclusive = |bytes: &[u8]| serde_json::from_slice(bytes).is_ok_and(|stored: Version| stored.spec.exclusive);
     Ok(versions.iter().any(|pair| is_exclusive(&pair.value)))
