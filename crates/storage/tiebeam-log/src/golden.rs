@@ -18,11 +18,11 @@ use openraft::raft::{
 use openraft::vote::RaftLeaderId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tiebeam_wire::codec;
+use tiebeam_wire::{GroupId, codec};
 
-use crate::message::{SnapshotChunk, WIRE_VERSION};
+use crate::message::{Kind, SnapshotChunk, WIRE_VERSION, encode_request};
 use crate::snapshot::Meta;
-use crate::store::{from_disk, to_disk, vote_from_disk, vote_to_disk};
+use crate::store::{entry_from_disk, from_disk, to_disk, vote_from_disk, vote_to_disk};
 use crate::type_config::{Command, Entry, LogId, RaftTypes, StoredMembership, Vote};
 
 type Answer<T> = Result<T, RaftError<RaftTypes>>;
@@ -115,6 +115,25 @@ fn disk_formats_match_golden_bytes() {
         "01010801fc721101000107fb2c01fc71110100020301020303010204050102030405",
     );
     differences.on_disk("empty snapshot meta", &Meta::default(), "0100000000");
+}
+
+#[test]
+fn entries_are_read_as_written_and_share_their_commands() {
+    for entry in entries() {
+        let bytes = to_disk(&entry);
+        let read = entry_from_disk(&bytes).expect("it was just encoded");
+        assert_eq!(read, entry);
+        if let EntryPayload::Normal(Command(command)) = read.payload {
+            assert_eq!(command.as_ptr_range().end, bytes.as_ptr_range().end, "the command was copied");
+        }
+        assert!(entry_from_disk(&bytes.slice(..bytes.len() - 1)).is_err());
+        assert!(entry_from_disk(&[&bytes[..], &[0]].concat().into()).is_err());
+    }
+}
+
+#[test]
+fn request_in_its_envelope_matches_golden_bytes() {
+    assert_eq!(hex::encode(encode_request(GroupId(258), Kind::Vote, &"tie")), "0201000000000000020103746965");
 }
 
 /// Fails if nodes of adjacent versions can't communicate during an upgrade of the cluster.

@@ -14,6 +14,9 @@ pub(crate) const WIRE_VERSION: u8 = 1;
 /// codec.
 pub const COMMAND_BYTES_MAX: usize = codec::VALUE_BYTES_MAX - 64 * 1024;
 
+/// Room for a vote, a heartbeat, or an append with one small command.
+const SMALL_REQUEST_BYTES: usize = 256;
+
 /// The kind of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
@@ -96,6 +99,14 @@ pub(crate) fn envelope(group: GroupId, kind: Kind, body: &[u8]) -> Bytes {
     bytes.put_u8(kind as u8);
     bytes.put_slice(body);
     bytes.freeze()
+}
+
+/// As [`envelope`], but encodes the body in place, which spares the entries of an append a copy.
+pub(crate) fn encode_request(group: GroupId, kind: Kind, request: &impl Serialize) -> Bytes {
+    let mut bytes = Vec::from(envelope(group, kind, &[]));
+    bytes.reserve(SMALL_REQUEST_BYTES);
+    codec::encode_into(WIRE_VERSION, request, &mut bytes);
+    bytes.into()
 }
 
 /// Decodes the output of [`envelope`]. Returns `None` if the request is too short or has an unknown kind.

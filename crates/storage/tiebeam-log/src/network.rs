@@ -26,7 +26,7 @@ use tiebeam_world::{blocking_io, error_chain};
 
 use crate::commit_delay::delay_commit_only_appends;
 use crate::heartbeats::PendingReads;
-use crate::message::{Kind, SnapshotChunk, WIRE_VERSION, envelope};
+use crate::message::{Kind, SnapshotChunk, WIRE_VERSION, encode_request};
 use crate::snapshot::{Meta, Snapshot, SnapshotData};
 use crate::state_machine::IsPeeked;
 use crate::store::from_disk;
@@ -93,7 +93,7 @@ impl ReplicaClient {
         request: &Q,
         option: &RPCOption,
     ) -> Result<A, RPCError<RaftTypes>> {
-        let body = envelope(self.group, kind, &codec::encode(WIRE_VERSION, request));
+        let body = encode_request(self.group, kind, request);
         // On an idle node, `meta` would wait for other heartbeats in vain, and wake the node a second time.
         let is_batched = self.is_heartbeat && self.group != GroupId::META;
         let answer = match self.reads.batcher().filter(|_| is_batched) {

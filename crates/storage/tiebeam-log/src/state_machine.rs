@@ -33,6 +33,8 @@ pub trait StateMachine: Send + Sync + 'static {
     ///
     /// Called once for each index, in order. If a command isn't allowed, return an error as the reply. Don't panic,
     /// because every replica would panic.
+    ///
+    /// `command` may share its memory with other entries, so copy the parts that the state keeps.
     fn apply(&mut self, index: u64, command: &Bytes) -> Bytes;
 
     /// Applies `command` unless this program doesn't know it. Replicas call this method; the default calls

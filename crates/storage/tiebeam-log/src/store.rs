@@ -2,6 +2,8 @@
 //!
 //! Raft counts its entries from 0, storage from 1 (0 means "none"): only [`storage_index`] translates.
 
+mod entry;
+
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
 use std::io;
@@ -19,6 +21,7 @@ use tiebeam_storage::{BlobPosition, GroupLog, ReadError, StateSlot};
 use tiebeam_wire::{NodeId, codec};
 use tokio::sync::oneshot;
 
+pub(crate) use self::entry::entry_from_disk;
 use crate::checkpoints::wait_until_flushed;
 use crate::external::ExternalData;
 use crate::type_config::{Command, Entry, LogId, RaftTypes, Vote};
@@ -84,7 +87,7 @@ impl Store {
             }
             error => io::Error::other(error),
         })?;
-        entries.into_iter().map(|e| from_disk(&e.payload)).collect()
+        entries.iter().map(|entry| entry_from_disk(&entry.payload)).collect()
     }
 
     pub(crate) fn is_cached(&self, from: u64, bytes_max: usize) -> bool {
