@@ -204,6 +204,7 @@ impl Topics {
         let mut reader = self.reader(partition_of(topic, partition)?, bytes_max.try_into().unwrap_or(u32::MAX));
         // What the page has no room for would be decoded again for the next one.
         reader.decoded_bytes_max = reader.decoded_bytes_max.min(bytes_max);
+        reader.records_wanted = records_max as u64;
         let batches = reader.fetch_next(offset, wait).await;
         let batches = batches.map_err(|error| unavailable(&topic.name, partition, error.to_string()))?;
         let mut records = batches.iter().flat_map(RecordBatch::records).skip_while(|of| of.offset < offset).peekable();

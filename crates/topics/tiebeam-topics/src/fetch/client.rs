@@ -50,6 +50,8 @@ pub struct FetchClient {
     bytes_max: u32,
     /// The batches of a fetch that lie beyond this many decompressed bytes are left out.
     pub(crate) decoded_bytes_max: usize,
+    /// The batches of a fetch that lie beyond this many records are left out too.
+    pub(crate) records_wanted: u64,
     view: View,
     /// The status in the last answer, if this reads the log.
     status: LogStatus,
@@ -80,6 +82,7 @@ impl FetchClient {
             from: None,
             bytes_max,
             decoded_bytes_max: decoded_bytes_max(bytes_max as usize),
+            records_wanted: u64::MAX,
             view: View::Records,
             status: LogStatus::default(),
             end: None,
@@ -147,7 +150,12 @@ impl FetchClient {
         })
     }
 
-    async fn decode(&mut self, batches: Vec<EncodedBatch>, offset: Offset) -> Result<Vec<RecordBatch>, FetchFailed> {
+    async fn decode(
+        &mut self,
+        mut batches: Vec<EncodedBatch>,
+        offset: Offset,
+    ) -> Result<Vec<RecordBatch>, FetchFailed> {
+        batches.truncate(batches_needed(&batches, offset, self.records_wanted));
         let bytes_max = self.decoded_bytes_max;
         let is_quick = batches.iter().all(|batch| batch.compression() == Compression::None);
         let decode = move || RecordBatch::decode_within(batches, bytes_max).map_err(|error| error_chain(&error));
@@ -328,6 +336,20 @@ impl FetchClient {
         self.from = leader.or(self.from);
         Ok(batches)
     }
+}
+
+/// Returns how many of `batches` certainly have the first `wanted` records from `offset` on; at least one, if any.
+fn batches_needed(batches: &[EncodedBatch], offset: Offset, wanted: u64) -> usize {
+    let mut records = 0;
+    for (number, batch) in batches.iter().enumerate() {
+        // A compacted batch may have fewer records before `offset`, but never more.
+        let skipped = offset.get().saturating_sub(batch.base_offset().get());
+        records += u64::from(batch.records_count()).saturating_sub(skipped);
+        if records >= wanted {
+            return number + 1;
+        }
+    }
+    batches.len()
 }
 
 fn next_replica(replicas: &[NodeId], node: NodeId) -> Option<NodeId> {

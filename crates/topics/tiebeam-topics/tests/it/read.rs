@@ -57,6 +57,30 @@ async fn read_decodes_no_more_compressed_batches_than_its_limit_takes() {
     assert_eq!(page.records.len(), 4);
 }
 
+#[tokio::test]
+async fn page_is_full_wherever_it_begins_and_ends_within_batches() {
+    const RECORDS: u64 = 20;
+    let cluster = Cluster::start(1, 1).await;
+    let producer = cluster.producer("p", small_batches()).await;
+    for n in 0..RECORDS {
+        producer.send(record(n)).await.unwrap();
+    }
+    with_timeout(producer.flush()).await.unwrap();
+    let client = Client::new(cluster.mesh.of(NodeId(99), Role::Edge));
+    let replica = OneReplica(cluster.nodes[&cluster.leader(0).await].server.clone());
+    let catalog = Arc::new(StaticCatalog(cluster.topic.clone()));
+    let topics = Topics::new(client, Arc::new(replica), catalog.clone(), catalog, "reader".to_owned());
+    for from in 0..RECORDS {
+        for records_max in [1, 7, 8, 30] {
+            let cursor = Cursor([(0, Offset::ZERO.advance(from))].into());
+            let page =
+                topics.read(TOPIC, &cursor, &ReadOptions { records_max, ..ReadOptions::default() }).await.unwrap();
+            let offsets: Vec<u64> = page.records.iter().map(|(_, record)| record.offset.get()).collect();
+            assert_eq!(offsets, (from..RECORDS).take(records_max).collect::<Vec<_>>());
+        }
+    }
+}
+
 /// Answers all fetches from one replica, without waiting for records.
 struct OneReplica(FetchServer);
 
