@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::sse::Event;
 use axum::response::{IntoResponse as _, Response};
 use futures::StreamExt as _;
@@ -11,6 +11,7 @@ use serde::Serialize;
 use tiebeam_api::operation::format::{Events, Export, Json, JsonText, NoContent, Probe, PrometheusText};
 
 use crate::event_stream;
+use crate::problem::Problem;
 
 /// A format of answers that the server can write.
 pub trait Respond {
@@ -53,7 +54,15 @@ impl<T: Serialize> Respond for Json<T> {
     type Value = T;
 
     fn respond(value: T) -> Response {
-        axum::Json(value).into_response()
+        // `axum::Json` writes through an adapter, which costs two calls for each token.
+        json_response(serde_json::to_string(&value))
+    }
+}
+
+fn json_response(json: serde_json::Result<String>) -> Response {
+    match json {
+        Ok(json) => JsonText::respond(json),
+        Err(error) => Problem::internal(error).into_response(),
     }
 }
 
@@ -69,7 +78,7 @@ impl Respond for JsonText {
     type Value = String;
 
     fn respond(json: String) -> Response {
-        ([(header::CONTENT_TYPE, "application/json")], json).into_response()
+        ([(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))], json).into_response()
     }
 }
 
