@@ -220,17 +220,19 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    // Boxed, so that tokio's code for tasks is compiled once for each type of result, not for each future.
-    let watched: BoxFuture<'static, F::Output> = Box::pin(async move {
-        match futures::FutureExt::catch_unwind(std::panic::AssertUnwindSafe(future)).await {
-            Ok(value) => value,
-            Err(panic) => log_and_resume_panic(name, panic),
-        }
-    });
-    Task { handle: tokio::spawn(watched) }
+    // Boxed, so that the code for tasks is compiled once for each type of result, not for each future. An `async fn`
+    // that took the future by value would also need its size twice.
+    Task { handle: tokio::spawn(log_panic(name, Box::pin(future))) }
 }
 
-/// Not part of [`spawn`], where the code of the log line would be compiled for each future.
+async fn log_panic<T>(task: &'static str, future: BoxFuture<'static, T>) -> T {
+    match futures::FutureExt::catch_unwind(std::panic::AssertUnwindSafe(future)).await {
+        Ok(value) => value,
+        Err(panic) => log_and_resume_panic(task, panic),
+    }
+}
+
+/// Not part of [`log_panic`], where the code of the log line would be compiled for each type of result.
 fn log_and_resume_panic(task: &'static str, panic: Box<dyn std::any::Any + Send>) -> ! {
     tracing::error!(task, panic = panic_message(&*panic), "task panicked");
     std::panic::resume_unwind(panic)
