@@ -148,9 +148,9 @@ impl Topics {
     /// Publishes a record and waits until it is on the disks of a majority of its partition's replicas; returns its
     /// position.
     ///
-    /// Records with equal keys get into the same partition and keep their order. A record without a timestamp gets the
-    /// present time. A record without a key avoids offline partitions. Dropping the future leaves the record
-    /// published or not.
+    /// Records with equal keys get into the same partition and keep their order, if each call has returned before the
+    /// next one begins. A record without a timestamp gets the present time. A record without a key avoids offline
+    /// partitions. Dropping the future leaves the record published or not.
     ///
     /// # Errors
     /// [`PublishError`] says whether the record may be kept nevertheless.
