@@ -17,15 +17,15 @@ bench-command: program ## measure the command over HTTP and Kafka, and at rest; 
 bench-actor: ## measure actors beside BEAM, bare tokio, ractor, kameo and tellus; table, and target/bench/actor.json
 	-testbed/suites/modules/build-modules.sh
 	$(call build-testbed,bench-actor) --features bench-actor/mimalloc
-	$(WITH_ERLANG) $(TARGET)/release/bench-actor
+	$(WITH_ERLANG) $(TARGET)/release/bench-actor $(ARGS)
 
 bench-net: ## measure actors across two nodes beside distributed Erlang over TLS and tellus; table, and target/bench/net.json
 	$(call build-testbed,bench-net)
-	$(WITH_ERLANG) $(TARGET)/release/bench-net
+	$(WITH_ERLANG) $(TARGET)/release/bench-net $(ARGS)
 
 bench-kv: program ## measure keys on three nodes beside etcd; table, and target/bench/kv.json
 	$(call build-testbed,bench-kv)
-	BENCH_PROGRAM=$(PROGRAM) $(TARGET)/release/bench-kv
+	BENCH_PROGRAM=$(PROGRAM) $(TARGET)/release/bench-kv $(ARGS)
 
 bench-topics: program ## measure topics beside JetStream and Redis streams; table, and target/bench/topics.json
 	$(call build-testbed,bench-topics)
@@ -42,7 +42,7 @@ bench-pipeline: ## measure pipelines beside tokio tasks and a stream of futures;
 
 bench-workflow: ## measure workflows of five steps, on a core and on an edge, beside PostgreSQL; table, and target/bench/workflow.json
 	$(call build-testbed,bench-workflow)
-	$(TARGET)/release/bench-workflow
+	$(TARGET)/release/bench-workflow $(ARGS)
 
 bench-durable: ## measure durable actors beside keys and PostgreSQL; table, and target/bench/durable.json; 10 million actors with ARGS=scale
 	$(call build-testbed,bench-durable)
