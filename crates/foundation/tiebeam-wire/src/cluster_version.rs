@@ -20,8 +20,10 @@ impl ClusterVersion {
     pub const V3: Self = Self(3);
     /// The version whose clusters have an epoch. `docs/protocols.md` lists what else it adds.
     pub const V4: Self = Self(4);
+    /// The version whose clusters admit and forget hosts by themselves. `docs/protocols.md` lists what it adds.
+    pub const V5: Self = Self(5);
     /// The newest version that this program supports.
-    pub const NEWEST: Self = Self::V4;
+    pub const NEWEST: Self = Self::V5;
 
     /// Checks that a cluster of this version may use `feature`, which came with version `needed`.
     ///
