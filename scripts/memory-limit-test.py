@@ -50,7 +50,7 @@ def limited_node(refuse_percent: int) -> Iterator[subprocess.Popen[bytes]]:
         (group / ("memory.limit_in_bytes" if is_v1 else "memory.max")).write_text(str(LIMIT_BYTES))
         with tempfile.TemporaryDirectory() as directory, subprocess.Popen(command, cwd=directory, env=environment) as node:
             try:
-                wait_until("the node is ready", lambda: page_has("/metrics", "\ntiebeam_cluster_version 4") and page_has("/api/health", ""))
+                wait_until("the node is ready", lambda: page_has("/metrics", "\ntiebeam_cluster_version 5") and page_has("/api/health", ""))
                 yield node
             finally:
                 node.kill()

@@ -328,7 +328,9 @@ impl MembershipView {
 
 /// Returns the newest cluster version of a program with these features.
 const fn supported_version(features: Features) -> ClusterVersion {
-    if features.contains(Features::CLUSTER_VERSION_4) {
+    if features.contains(Features::CLUSTER_VERSION_5) {
+        ClusterVersion::V5
+    } else if features.contains(Features::CLUSTER_VERSION_4) {
         ClusterVersion::V4
     } else if features.contains(Features::CLUSTER_VERSION_3) {
         ClusterVersion::V3
@@ -345,6 +347,7 @@ mod tests {
     fn each_cluster_version_has_a_feature_that_earlier_releases_lack() {
         assert_eq!(supported_version(Features(0x3f)), ClusterVersion::V2);
         assert_eq!(supported_version(Features(0xff)), ClusterVersion::V3);
+        assert_eq!(supported_version(Features(0x9ff)), ClusterVersion::V4);
         assert_eq!(supported_version(Features(u64::MAX)), ClusterVersion::NEWEST);
     }
 }

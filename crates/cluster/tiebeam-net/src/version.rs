@@ -76,6 +76,8 @@ impl Features {
     pub const LACKS_DURABLE: Self = Self(1024);
     /// The node answers path probes, changes the path of a connection, and exchanges reports about links.
     pub const PATHS: Self = Self(2048);
+    /// The node's program supports cluster version 5.
+    pub const CLUSTER_VERSION_5: Self = Self(4096);
     /// All features that this build supports.
     pub(crate) const OURS: Self = Self(
         Self::RENEWAL.0
@@ -87,7 +89,8 @@ impl Features {
             | Self::CHECKED_MESSAGES.0
             | Self::CLUSTER_VERSION_3.0
             | Self::CLUSTER_VERSION_4.0
-            | Self::PATHS.0,
+            | Self::PATHS.0
+            | Self::CLUSTER_VERSION_5.0,
     );
 
     /// Returns whether these features include all of `wanted`.
