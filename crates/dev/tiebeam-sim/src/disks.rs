@@ -45,7 +45,7 @@ impl Disks {
     /// As [`Disks::open`], but the disk loses only what wasn't synced.
     pub(crate) fn open_reliable(&self, node_ctx: &NodeContext) -> anyhow::Result<Storage> {
         let mut disks = lock(&self.0);
-        let disk = disks.entry(node_ctx.node()).or_default();
+        let disk = disks.entry(node_ctx.machine()).or_default();
         *disk = disk.crash(tiebeam_world::random());
         Self::open_disk(node_ctx, disk.clone(), false)
     }
@@ -53,6 +53,16 @@ impl Disks {
     /// Gives a node that isn't running an empty disk.
     pub(crate) fn erase(&self, node: NodeId) {
         lock(&self.0).remove(&node);
+    }
+
+    /// Returns a copy of a machine's disk as it is now.
+    pub(crate) fn snapshot(&self, machine: NodeId) -> MemDisk {
+        lock(&self.0).entry(machine).or_default().kill()
+    }
+
+    /// Gives a machine that isn't running another disk.
+    pub(crate) fn replace(&self, machine: NodeId, disk: MemDisk) {
+        lock(&self.0).insert(machine, disk);
     }
 
     fn open_disk(node_ctx: &NodeContext, disk: MemDisk, will_fail: bool) -> anyhow::Result<Storage> {

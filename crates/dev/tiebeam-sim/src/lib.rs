@@ -6,6 +6,7 @@
 //!   [`workload::Nodes`] starts each node as `tiebeam-node` does, with keys, topics and workflows on simulated disks.
 //! - [`chains`] runs one seed of features in combination, and follows each accepted item to its end.
 //! - [`reports`] runs one seed of long faults, and records the problems that the nodes list meanwhile.
+//! - [`machines`] runs one seed of restored, empty or copied disks, and looks for all acknowledged data.
 //! - [`interpose`] replaces the clocks and the entropy of the simulating thread, so that the same seed yields the same
 //!   run, byte for byte.
 //!
@@ -29,6 +30,7 @@ mod environment;
 pub mod faults;
 pub mod log;
 mod log_subscriber;
+pub mod machines;
 pub mod membership;
 pub mod network;
 mod node_context;

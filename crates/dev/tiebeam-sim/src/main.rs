@@ -14,7 +14,7 @@ use tiebeam_sim::chains::{self, LinkKind, Script, Step};
 use tiebeam_sim::log::Log;
 use tiebeam_sim::run::{Outcome, Plan, run};
 use tiebeam_sim::workload::{INTENDED_PANIC, WorkloadSet};
-use tiebeam_sim::{membership, reports};
+use tiebeam_sim::{machines, membership, reports};
 use tiebeam_world::lock;
 use tracing::Level;
 
@@ -73,6 +73,12 @@ struct Cli {
     /// Instead of workloads, hang disks and cut links for long, and check the listed problems and `can-stop`.
     #[arg(long, conflicts_with_all = ["workloads", "keys", "nodes", "cores", "faults", "chains"])]
     reports: bool,
+    /// Instead of workloads, restore, erase or copy the disks of nodes, and look for all acknowledged data.
+    #[arg(long, conflicts_with_all = ["workloads", "keys", "nodes", "cores", "faults", "chains", "reports"])]
+    machines: bool,
+    /// What happens to the machines. By default the seeds have each fault in turn.
+    #[arg(long, requires = "machines")]
+    only: Option<machines::Fault>,
     /// Log events of this level and above.
     #[arg(long, default_value = "info")]
     level: Level,
@@ -97,6 +103,11 @@ impl Cli {
         script
     }
 
+    /// Returns what happens to the machines with a seed.
+    fn machine_fault(&self, seed: u64) -> machines::Fault {
+        self.only.unwrap_or_else(|| machines::Fault::of_seed(seed))
+    }
+
     /// Returns the arguments of each run that `--seeds` makes with a seed.
     fn runs(&self, seed: u64) -> Vec<String> {
         if self.chains {
@@ -104,6 +115,9 @@ impl Cli {
         }
         if self.reports {
             return vec!["--reports".to_owned()];
+        }
+        if self.machines {
+            return vec![format!("--machines --only {}", self.machine_fault(seed))];
         }
         let sets = match self.workloads() {
             Some(set) => vec![set],
@@ -144,6 +158,7 @@ fn main() -> anyhow::Result<ExitCode> {
     match (cli.seed, cli.seeds) {
         (Some(seed), _) if cli.chains => run_chain(&cli, seed),
         (Some(seed), _) if cli.reports => run_reports(&cli, seed),
+        (Some(seed), _) if cli.machines => run_machines(&cli, seed),
         (Some(seed), _) => run_seed(&cli, seed),
         (None, Some(count)) => run_seeds(&cli, count),
         (None, None) => anyhow::bail!("pass --seed N or --seeds COUNT"),
@@ -218,6 +233,18 @@ fn run_reports(cli: &Cli, seed: u64) -> anyhow::Result<ExitCode> {
         Err(error) => Err(format!("{failures}\n{error:#}")),
     };
     print_result(cli, "reports", seed, &command, result, &log)
+}
+
+/// Changes the machines of one seed in this process.
+fn run_machines(cli: &Cli, seed: u64) -> anyhow::Result<ExitCode> {
+    let fault = cli.machine_fault(seed);
+    let command = repro_command(seed, &format!("--machines --only {fault}"));
+    watch_panics();
+    start_watchdog(command.clone());
+
+    let machines::Outcome { result, log, .. } = machines::run(seed, machines::Script::draw(seed, fault), cli.level);
+    let result = result.map(|summary| format!("{fault}, {summary}"));
+    print_result(cli, "machines", seed, &command, result, &log)
 }
 
 /// Prints the summary of a run, or its failure with the command that repeats it.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tiebeam_wire::{Incarnation, NodeId};
 
 use crate::environment::Environment;
+use crate::socket::node_at;
 
 /// One incarnation of a running node.
 #[derive(Clone, Debug)]
@@ -26,6 +27,11 @@ impl NodeContext {
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.system.node()
+    }
+
+    /// Returns the number of the node's machine. It differs from the node's id only for a copy.
+    pub(crate) fn machine(&self) -> NodeId {
+        node_at(self.cluster.local_addr())
     }
 
     /// Returns the node's incarnation.

@@ -77,7 +77,7 @@ impl SimNode {
         let runtime = runtime();
         let cluster = Arc::new(OnceLock::new());
         let limits = tiebeam_actor::SystemConfig { handler_stuck: DAY, ..tiebeam_actor::SystemConfig::default() };
-        let system = System::with_config(self.node, self.incarnation, limits);
+        let system = System::with_config(config.net.credentials.identity().node, self.incarnation, limits);
         let (nodes, env, started) = (Arc::clone(nodes), Arc::clone(env), Arc::clone(&cluster));
         {
             let _entered = runtime.enter();

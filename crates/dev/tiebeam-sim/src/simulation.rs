@@ -1,6 +1,6 @@
 //! Runs whole nodes on one thread and on virtual time, which jumps from event to event.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -41,6 +41,8 @@ pub struct Simulation {
     spares: usize,
     /// Over how many zones the nodes are spread in turn; 0 if they name none.
     zones: u64,
+    /// Whether each node is configured with the addresses of all founders, beside its seeds.
+    has_configured_founders: bool,
     work: Work,
     _traces: DefaultGuard,
 }
@@ -100,7 +102,17 @@ impl Simulation {
         let credentials = nodes.iter().map(|node| Ok((*node, credentials(&authority, *node, role(node))?)));
         let credentials = credentials.collect::<Result<_, AuthorityError>>()?;
         let hosts = nodes.iter().map(|node| (*node, SimNode::new(*node))).collect();
-        Ok(Self { env, nodes, hosts, credentials, spares: 0, zones: 0, work, _traces: traces })
+        Ok(Self {
+            env,
+            nodes,
+            hosts,
+            credentials,
+            spares: 0,
+            zones: 0,
+            has_configured_founders: false,
+            work,
+            _traces: traces,
+        })
     }
 
     /// Makes the last `spares` cores spares, which don't vote until they are added.
@@ -117,12 +129,27 @@ impl Simulation {
         self
     }
 
+    /// Configures each node with the addresses of all founders, as `cluster.cores` does.
+    #[must_use]
+    pub(crate) const fn with_configured_founders(mut self) -> Self {
+        self.has_configured_founders = true;
+        self
+    }
+
+    /// Adds a machine that has the id and the certificate of the node `original`, and an address of its own. The other
+    /// methods and the network know it by the number `machine`.
+    pub(crate) fn add_copy(&mut self, machine: NodeId, original: NodeId) {
+        self.credentials.insert(machine, self.credentials[&original].clone());
+        self.hosts.insert(machine, SimNode::new(machine));
+    }
+
     /// Starts a node with a new incarnation. Does nothing if the node is running.
     pub fn start(&mut self, node: NodeId) {
         let founders = self.cores().count() - self.spares;
-        let (now, founders) = (self.now(), self.cores().take(founders).collect());
+        let founders: BTreeSet<NodeId> = self.cores().take(founders).collect();
+        let now = self.now();
+        let incarnation = self.next_incarnation(node);
         let Some(host) = self.hosts.get_mut(&node).filter(|host| !host.is_up()) else { return };
-        let incarnation = Incarnation(host.incarnation.0 + 1);
         let cookie = Cookie::new("a secret of the simulation").expect("the cookie is long enough");
         let mut net = tiebeam_net::Config::new(address(node), incarnation, self.credentials[&node].clone(), cookie);
         net.advertise = Some(address(node));
@@ -131,6 +158,9 @@ impl Simulation {
         let removed = self.env.state().removed.clone();
         let remaining = self.nodes.iter().filter(|node| !removed.contains(node));
         config.seeds = remaining.take(SEED_NODES).map(|node| address(*node).into()).collect();
+        if self.has_configured_founders {
+            config.peers = founders.iter().map(|founder| (*founder, address(*founder).into())).collect();
+        }
         config.voters = Voters { version: 0, nodes: founders };
         config.zone = node.0.checked_rem(self.zones).map(|zone| format!("zone-{zone}")).unwrap_or_default();
         self.env.log(node, format!("starts as {incarnation}"));
@@ -138,6 +168,13 @@ impl Simulation {
         let work = Arc::clone(&self.work);
         host.start(now, config, &self.nodes, &self.env, move |node_ctx| work(node_ctx).boxed());
         self.env.state().current_node = NodeId(0);
+    }
+
+    /// A real incarnation comes from the wall clock, so it also exceeds those of the node's copies.
+    fn next_incarnation(&self, machine: NodeId) -> Incarnation {
+        let node_on = |machine: &NodeId| self.credentials.get(machine).map(|credentials| credentials.identity().node);
+        let hosts = self.hosts.values().filter(|host| node_on(&host.node) == node_on(&machine));
+        Incarnation(hosts.map(|host| host.incarnation.0).max().unwrap_or(0) + 1)
     }
 
     /// Starts a task on a node. Does nothing if the node isn't running.
@@ -277,8 +314,7 @@ impl Simulation {
 
     /// Returns all cores, running or not.
     pub fn cores(&self) -> impl Iterator<Item = NodeId> {
-        let of_role = self.credentials.iter().filter(|(_, credentials)| credentials.identity().role == Role::Core);
-        of_role.map(|(node, _)| *node)
+        self.nodes.iter().copied().filter(|node| self.credentials[node].identity().role == Role::Core)
     }
 
     /// Returns whether the node is running.
@@ -315,10 +351,8 @@ impl Simulation {
 
 impl Drop for Simulation {
     fn drop(&mut self) {
-        for node in self.nodes.iter().copied().collect::<Vec<_>>() {
-            if let Some(host) = self.hosts.get_mut(&node) {
-                host.crash(self.env.now());
-            }
+        for host in self.hosts.values_mut() {
+            host.crash(self.env.now());
         }
     }
 }

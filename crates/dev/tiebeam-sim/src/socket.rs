@@ -23,7 +23,7 @@ pub(crate) fn address(node: NodeId) -> SocketAddr {
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, a, b, c)), PORT)
 }
 
-fn node_at(address: SocketAddr) -> NodeId {
+pub(crate) fn node_at(address: SocketAddr) -> NodeId {
     let IpAddr::V4(ip) = address.ip() else { return NodeId(0) };
     let [_, a, b, c] = ip.octets();
     NodeId(u64::from_be_bytes([0, 0, 0, 0, 0, a, b, c]))

@@ -37,6 +37,7 @@ pub use keys::Keys;
 pub use links::Links;
 pub use members::Members;
 pub use nodes::Nodes;
+pub(crate) use nodes::config as node_config;
 pub use quorum::Quorum;
 pub use services::Services;
 pub use streams::Streams;

@@ -145,7 +145,7 @@ impl Nodes {
     }
 }
 
-pub(super) fn config(node_ctx: &NodeContext) -> Config {
+pub(crate) fn config(node_ctx: &NodeContext) -> Config {
     let mut config = Config::default();
     config.node.id = node_ctx.node().0;
     config.node.name = node_name(node_ctx.node());

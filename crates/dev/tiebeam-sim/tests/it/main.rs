@@ -4,6 +4,7 @@
 mod clocks;
 mod cut_links;
 mod interpose;
+mod machines;
 mod nodes;
 mod quorum;
 mod schedules;

@@ -2,11 +2,11 @@
 
 use std::process::{Command, Output};
 
-fn sim(arguments: &[&str]) -> Output {
+pub(crate) fn sim(arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_tiebeam-sim")).args(arguments).output().unwrap()
 }
 
-fn output_text(output: &Output) -> String {
+pub(crate) fn output_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
