@@ -22,11 +22,16 @@ usage: scripts/partition.sh [--project NAME | --dir DIR] COMMAND
   fill-disk NODE          fill the node's file system, if it is a small one
   hang-disk NODES [FOR]   let writes to the disks of testbed nodes wait, for 600 seconds
   release-disk NODES      let those writes go on
+  restore NODE [BEHIND]   take a snapshot of a running node's disk, and 3 seconds later kill the node and put the snapshot back;
+                          the node BEHIND is killed before those seconds, and heal starts both
+  late-volume NODES       restart nodes with empty data directories; heal restarts them with their data
+  reinstall NODE          kill a node and delete its data; heal starts it
+  copy NODE [BESIDE]      start a copy of a running node; with BESIDE, the copy and these nodes are cut off from the others
   heal                    undo everything that this script did
   status                  print what this script did and hasn't undone
 
 NODES are names separated by commas. Without --project (of docker-compose) or --dir (of tiebeam dev) it is the testbed if that runs, or
-else the cluster in .tiebeam/dev.
+else the cluster in .tiebeam/dev. The commands from hang-disk to copy need the testbed.
 USAGE
 }
 
@@ -145,6 +150,8 @@ undo() {
         echo "$node goes on"
         ;;
     fill-disk) rm -f "$detail" && echo "$node has room on its disk again" ;;
+    late-volume) mount_volume "$node" && echo "$node was started again with its data" ;;
+    copy) remove_copy "$detail" && echo "the copy of $node is gone" ;;
     delay) kill "$detail" ;;
     esac
 }
@@ -192,6 +199,71 @@ release_disk() {
     # It fails if the file system isn't frozen.
     if fsfreeze --unfreeze "$disk" 2>/dev/null; then echo "the disk of $1 answers again"; fi
     rm -f "$state/hung/$1"
+}
+
+# --- Snapshots, late volumes and copies. They change only file systems that testbed.sh has made.
+
+# Also ends a container that Docker is about to restart.
+power_off() { docker stop --time 0 "$(container_of "$1")" >/dev/null; }
+
+# Runs a command while nothing can be written to the disk that is mounted at $1.
+while_frozen() {
+    local disk=$1 status=0
+    shift
+    fsfreeze --freeze "$disk"
+    "$@" || status=$?
+    fsfreeze --unfreeze "$disk"
+    return "$status"
+}
+
+# Copies blocks, as a hypervisor does, so that the restored files have their former inodes and times.
+take_snapshot() {
+    local disk image=/run/$project/images/$1
+    disk=$(own_disk_of "$1")
+    while_frozen "$disk" cp --sparse=always "$image" "$image.snapshot"
+}
+
+restore_snapshot() {
+    local disk image=/run/$project/images/$1
+    disk=$(own_disk_of "$1")
+    umount "$disk"
+    mv "$image.snapshot" "$image"
+    mount -o loop,discard,noatime "$image" "$disk"
+}
+
+# Starts a node without its data. Its configuration stays, as in a container whose volume has only `node.dir`.
+start_without_volume() {
+    local disk
+    disk=$(own_disk_of "$1")
+    mv --no-target-directory "$disk/data" "$disk/data.late"
+    note late-volume "$1" -
+    docker start "$(container_of "$1")" >/dev/null
+}
+
+mount_volume() {
+    local disk
+    disk=$(own_disk_of "$1") && power_off "$1" && rm -rf "$disk/data" && mv "$disk/data.late" "$disk/data" &&
+        docker start "$(container_of "$1")" >/dev/null
+}
+
+copy_files() {
+    local disk
+    disk=$(own_disk_of "$1")
+    note copy "$1" "$project-copy-of-$1"
+    while_frozen "$disk" cp -a "$disk" "/run/$project/images/$project-copy-of-$1"
+}
+
+# Runs the copied files of the node $1 at the address $2.
+start_copy() {
+    local name=$project-copy-of-$1 image
+    image=$(docker inspect --format '{{.Image}}' "$(container_of "$1")")
+    docker run --detach --name "$name" --network "${project}_default" --ip "$2" --read-only --cap-drop ALL \
+        --volume "/run/$project/images/$name:/var/lib/tiebeam" "$image" node run --config /var/lib/tiebeam/node.toml >/dev/null
+}
+
+remove_copy() {
+    docker rm --force "$1" >/dev/null 2>&1 || true
+    rm -rf "/run/$project/images/${1:?}"
 }
 
 # --- Commands.
@@ -398,6 +470,61 @@ hang-disk)
 release-disk)
     a=$(nodes "${1:?release-disk needs a node}")
     for node in $a; do release_disk "$node"; done
+    ;;
+restore)
+    if [ $# -gt 2 ] || [[ ${1:-,} == *,* ]] || [ "$1" = "${2:-}" ]; then fail "expected one node, or two: restore core-2 core-3"; fi
+    a=$(nodes "$1${2:+,$2}")
+    for node in $a; do refuse_if_hung "$node"; done
+    take_snapshot "$1"
+    if [ $# = 2 ]; then
+        note kill "$2" -
+        power_off "$2"
+    fi
+    # The cluster acknowledges writes that the snapshot lacks.
+    sleep 3
+    note kill "$1" -
+    power_off "$1"
+    restore_snapshot "$1"
+    echo "$1 is down, and its disk is back at a snapshot${2:+, while $2 is down too}; start it with: scripts/partition.sh ${scope_option}heal"
+    ;;
+late-volume)
+    a=$(nodes "${1:?late-volume needs a node}")
+    for node in $a; do
+        refuse_if_hung "$node"
+        disk=$(own_disk_of "$node")
+        [ ! -e "$disk/data.late" ] || fail "$node runs without its data already; $(undone_by)"
+    done
+    for node in $a; do power_off "$node"; done
+    for node in $a; do start_without_volume "$node"; done
+    echo "$1 restarted with empty data directories; $(undone_by)"
+    ;;
+reinstall)
+    [[ ${1:-,} != *,* ]] || fail "expected one node: reinstall core-2"
+    nodes "$1" >/dev/null
+    refuse_if_hung "$1"
+    disk=$(own_disk_of "$1")
+    note kill "$1" -
+    power_off "$1"
+    rm -rf "$disk/data"
+    echo "$1 is down, and has lost its data; start it with: scripts/partition.sh ${scope_option}heal"
+    ;;
+copy)
+    [[ ${1:-,} != *,* ]] || fail "expected one node, and perhaps those on the side of its copy: copy core-2 core-3"
+    nodes "$1" >/dev/null
+    b=$(nodes "${2:-}")
+    refuse_if_hung "$1"
+    ! grep -qs '^copy' "$state/undo" || fail "a copy runs already; $(undone_by)"
+    copy_files "$1"
+    find_addresses
+    # Above the fixed addresses of the nodes, and below those that Docker gives out.
+    address[copy]=${address[$1]%.*}.120
+    if [ -n "$b" ]; then
+        open_chain
+        add_rules "copy $*" "copy $b" "$(others "$b")" -j DROP
+        add_rules "copy $*" "$(others "$b")" "copy $b" -j DROP
+    fi
+    start_copy "$1" "${address[copy]}"
+    echo "a copy of $1 runs${2:+, cut off with $2}; $(undone_by)"
     ;;
 heal) heal ;;
 status) print_status ;;

@@ -205,12 +205,20 @@ async fn inject(
     nodes: &Nodes,
     schedule: &[schedule::Fault],
 ) -> anyhow::Result<Vec<reports::Fault>> {
-    let began = tokio::time::Instant::now();
+    let mut began = tokio::time::Instant::now();
     let mut injected = Vec::new();
     for fault in schedule {
         tokio::time::sleep_until(began + fault.at).await;
+        if fault.replaces_disks() {
+            testbed.wait_until_ready().await?;
+        }
+
         let from = clock::now();
         let output = testbed.inject_fault(&fault.command).await?;
+        if fault.replaces_disks() {
+            // That has taken seconds, which must not shorten this fault or the later pauses.
+            began = tokio::time::Instant::now() - fault.at;
+        }
         println!("{:>4} s  {}", fault.at.as_secs(), output.split([';', '\n']).next().unwrap_or_default());
         let mut allowed: Vec<String> = Vec::new();
         if let Some(asked) = fault.stop_candidates.first() {
@@ -225,6 +233,11 @@ async fn inject(
         }
         tokio::time::sleep_until(began + fault.at + fault.lasts).await;
         testbed.heal().await?;
+        if fault.replaces_disks() {
+            testbed.wait_until_ready().await?;
+            began = tokio::time::Instant::now() - fault.at - fault.lasts;
+        }
+
         let refused_stops = fault.stop_candidates.len() - allowed.len();
         injected.push(reports::Fault { time: from..clock::now(), causes: fault.causes(nodes), stop, refused_stops });
     }

@@ -14,7 +14,8 @@ const LONG_ONE_IN: usize = 4;
 /// Long enough for an outage that must be explained, and for a stop.
 const LONG: Duration = Duration::from_secs(45);
 /// The kinds of the long faults, which take turns so that a short run has several.
-const LONG_KINDS: [Kind; 6] = [Kind::HangDisk, Kind::Cut, Kind::Isolate, Kind::HangDisk, Kind::Cut, Kind::Kill];
+const LONG_KINDS: [Kind; 7] =
+    [Kind::HangDisk, Kind::Cut, Kind::LateVolume, Kind::Isolate, Kind::HangDisk, Kind::Cut, Kind::Kill];
 /// Long enough to see that no problem remains.
 pub(crate) const QUIET: Duration = Duration::from_nanos(STALE_NANOS_MAX).saturating_add(Duration::from_secs(10));
 /// How long [`each_link`] cuts a link, and the time before each cut.
@@ -34,6 +35,14 @@ pub(crate) enum Kind {
     HangDisk,
     /// A single link, in one direction or both.
     Cut,
+    /// A core is put back to a snapshot that was taken while it ran, sometimes while another core is down.
+    Restore,
+    /// One, most or all cores start without their data, which returns afterwards.
+    LateVolume,
+    /// A core loses its data.
+    Reinstall,
+    /// The copy of a running core starts, sometimes in a split.
+    Copy,
 }
 
 /// The nodes that faults may hit.
@@ -65,6 +74,12 @@ impl Nodes {
 }
 
 impl Fault {
+    /// Returns whether a process starts with less data than its node has acknowledged. Two such faults in a row could
+    /// leave no majority with the data, so all nodes must be ready before and after it.
+    pub(crate) fn replaces_disks(&self) -> bool {
+        matches!(self.command[0].as_str(), "restore" | "late-volume" | "reinstall" | "copy")
+    }
+
     /// Returns what the command breaks.
     pub(crate) fn causes(&self, nodes: &Nodes) -> Vec<Cause> {
         let all = [&nodes.cores[..], &nodes.edges[..]].concat().join(",");
@@ -74,6 +89,10 @@ impl Fault {
         let words: Vec<_> = self.command.iter().map(String::as_str).collect();
         match words[..] {
             ["kill" | "pause", names] => each(names, Cause::Down),
+            ["restore" | "reinstall", ref names @ ..] => each(&names.join(","), Cause::Down),
+            ["late-volume", names] => each(names, Cause::EmptyDisk),
+            ["copy", name] => each(name, Cause::Copy),
+            ["copy", name, beside] => [each(name, Cause::Copy), partition(beside, &all)].concat(),
             ["hang-disk", names] => each(names, Cause::HungDisk),
             ["fill-disk", names] => each(names, Cause::FullDisk),
             ["cut" | "one-way", a, b] if !b.contains(',') => vec![Cause::Link(a.to_owned(), b.to_owned())],
@@ -131,6 +150,9 @@ pub(crate) fn draw(seed: u64, lasts: Duration, nodes: &Nodes, only: Option<Kind>
 
 fn long_fault(at: Duration, kind: Kind, nodes: &Nodes, random: &mut fastrand::Rng) -> Fault {
     let mut fault = Fault { at, lasts: LONG, command: command(kind, nodes, random), stop_candidates: nodes.linked() };
+    if fault.replaces_disks() {
+        return Fault { stop_candidates: Vec::new(), ..fault };
+    }
     // Cores stay first, because their stops are the risky ones.
     random.shuffle(&mut fault.stop_candidates[..nodes.cores.len()]);
     for cause in fault.causes(nodes) {
@@ -187,6 +209,12 @@ fn command(kind: Kind, nodes: &Nodes, random: &mut fastrand::Rng) -> Vec<String>
             random.shuffle(&mut ends);
             texts(&[if random.bool() { "cut" } else { "one-way" }, &ends[0], &ends[1]])
         }
+        Kind::Restore if random.bool() => texts(&["restore", &core, &shuffled[1]]),
+        Kind::Restore => texts(&["restore", &core]),
+        Kind::LateVolume => texts(&["late-volume", &shuffled[..random.usize(1..=cores.len())].join(",")]),
+        Kind::Reinstall => texts(&["reinstall", &core]),
+        Kind::Copy if random.bool() => texts(&["copy", &core, &shuffled[1..=minority.max(1)].join(",")]),
+        Kind::Copy => texts(&["copy", &core]),
     }
 }
 

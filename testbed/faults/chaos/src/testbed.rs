@@ -102,6 +102,11 @@ impl Testbed {
         self.inject_fault(&["heal".to_owned()]).await.map(drop)
     }
 
+    /// Returns when all nodes are ready. Their replicas have then caught up, and vote.
+    pub(crate) async fn wait_until_ready(&self) -> anyhow::Result<()> {
+        self.manage(&["wait"]).await
+    }
+
     /// Adds a node that runs `program`, a static binary, in place of tiebeam. Returns when it is ready.
     pub(crate) async fn add(&self, id: u64, name: &str, program: &Path) -> anyhow::Result<()> {
         let program = program.to_str().context("the path of this program is not UTF-8")?;

@@ -13,6 +13,10 @@ pub enum Cause {
     HungDisk(String),
     /// The node's disk had no room.
     FullDisk(String),
+    /// The node ran with an empty data directory.
+    EmptyDisk(String),
+    /// A copy of the node ran beside it.
+    Copy(String),
     /// The link between two nodes was cut, in one direction or both. Other nodes reached both.
     Link(String, String),
     /// The link between two nodes was cut with many others, so each may take the other for dead.
@@ -38,6 +42,8 @@ impl Cause {
         match (self, problem.kind.as_str()) {
             (Self::Down(node), "node_down")
             | (Self::HungDisk(node), "disk_hung")
+            | (Self::EmptyDisk(node), "founding_refused")
+            | (Self::Copy(node), "node_cloned" | "copy_not_admitted")
             | (Self::FullDisk(node), "disk_full" | "storage_full") => object == node,
             (Self::Link(a, b) | Self::Partition(a, b), "link_relayed" | "link_broken") => {
                 object == format!("{}/{}", a.min(b), a.max(b))
