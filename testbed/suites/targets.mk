@@ -45,7 +45,7 @@ TIMED_INTEGRATIONS := bench-models modules-integration rabbitmq-scale
 # Runs the tests of one package. With -p, cargo would compile their dependencies again, with fewer features.
 test-package = cargo nextest run --locked --tests --features $(FEATURES) -E 'package($(1))'
 export PATH := $(PATH):$(CURDIR)/target/tools/nextest/bin
-PREVIOUS_RELEASE := 1ddd6b3
+PREVIOUS_RELEASE := f10d5a0
 PREVIOUS := target/releases/$(PREVIOUS_RELEASE)/target/debug/tiebeam
 
 test-integrations: dist test-tools build-tests $(PREVIOUS) ## run all of the following, which install their large real parts; a part that can't be installed fails

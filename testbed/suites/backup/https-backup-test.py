@@ -202,7 +202,7 @@ def check_previous(site: Site, s3: S3, program: str) -> None:
     with Site(program, None, site.proxy, f"http://{s3.host}").node("previous", None) as node:
         node.command.run("kv", "put", "greeting", "hello")
         transfers = Transfers(node)
-        # That release may divide a transaction, so they end before its backup.
+        # A release before cluster version 4 may divide a transaction, so they end before its backup.
         with transfers.running():
             pass
         backup = node.back_up()
