@@ -1,6 +1,7 @@
 //! The handle of a node in its cluster.
 
 pub(crate) mod events;
+mod exclusions;
 mod first_epoch;
 mod frames;
 mod links;
@@ -11,7 +12,7 @@ mod voters;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
@@ -47,6 +48,7 @@ use tokio::sync::{Notify, mpsc, watch};
 use self::events::ReportedMembers;
 use crate::background::Background;
 use crate::config::{Config, EdgeTopology};
+use crate::exclusion::Exclusions;
 use crate::inspect::Inspect;
 use crate::inspect::traces::Traces;
 use crate::links::state::Links;
@@ -523,23 +525,7 @@ impl Cluster {
     /// [`DenyListFull`].
     #[doc(hidden)]
     pub fn ban(&self, node: NodeId) -> Result<(), DenyListFull> {
-        lock(&self.node.forgotten).insert(node);
-        self.node.view().known.remove(&node);
-        self.node.endpoint.deny_removed(node)
-    }
-
-    /// Records that consensus has removed this node, and logs it unless that was known.
-    #[doc(hidden)]
-    pub fn set_removed(&self) {
-        self.node.set_removed();
-    }
-
-    /// Returns whether this node knows that it was removed: by [`Cluster::set_removed`], or because a voter refuses it
-    /// after [`Cluster::forget`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_removed(&self) -> bool {
-        self.node.is_removed.load(Ordering::Relaxed)
+        self.node.ban(node)
     }
 
     /// Ends the effect of [`Cluster::forget`] on later calls of [`Cluster::deny`], for each node that `keep` refuses.
@@ -752,7 +738,8 @@ impl Node {
             on_demand_limits: OnDemandLimits::default(),
             visibility: Mutex::default(),
             forgotten: Mutex::default(),
-            is_removed: AtomicBool::new(false),
+            removal: Mutex::default(),
+            exclusions: Exclusions::default(),
             links: Links::default(),
             clones: Mutex::default(),
         }

@@ -41,6 +41,7 @@ mod cluster;
 mod config;
 mod context;
 mod deprecated;
+mod exclusion;
 mod first_epochs;
 mod gossip;
 mod lanes;
@@ -54,6 +55,7 @@ mod node_info;
 pub mod probe;
 mod reach;
 mod registries;
+mod removal;
 mod request;
 mod router;
 mod seed;
@@ -76,6 +78,8 @@ pub mod virtual_actors;
 
 pub use cluster::{Cluster, MemberEvents, StartError};
 pub use config::{Config, EdgeTopology};
+#[doc(hidden)]
+pub use exclusion::{Exclusion, Exclusions};
 pub use groups::{Group, Groups};
 pub use inspect::Inspect;
 pub use leases::{Fence, Lease, Leases};

@@ -96,7 +96,7 @@ async fn finish_dial(node: &Arc<Node>, dialled: Result<Candidate, Refusal>) -> O
         Err(refusal) if refusal.reason == Reason::DialledItself => Outcome::OwnAddress,
         Err(refusal) if refusal.reason.needs_operator() => {
             if let Some(peer) = &refusal.peer {
-                node.note_refusal(peer.node, &refusal);
+                node.note_refusal(peer, &refusal);
             }
             Outcome::Refused
         }

@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::ops::Deref;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 use tiebeam_actor::System;
 use tiebeam_crdt::ReplicaId;
-use tiebeam_net::{Endpoint, Features, Peer, Reason, Refusal, Service, Side};
+use tiebeam_net::{
+    DenyListEntry, DenyListFull, Endpoint, Features, Identity, Peer, Reason, Refusal, RemovalNotice, Service, Side,
+};
 use tiebeam_placement::leases::LeaseManager;
 use tiebeam_placement::virtual_actors::VirtualActorHosts;
 use tiebeam_placement::voters::VotersCell;
@@ -23,6 +25,7 @@ use tokio::sync::{Notify, mpsc, watch};
 use crate::background::Background;
 use crate::cluster::events::LiveMember;
 use crate::config::{Config, EdgeTopology};
+use crate::exclusion::{Exclusion, Exclusions};
 use crate::first_epochs::FirstEpochs;
 use crate::inspect::traces::Traces;
 use crate::links::state::Links;
@@ -33,6 +36,7 @@ use crate::mesh::session::Session;
 use crate::node_info::{LocalNodeInfo, published};
 use crate::quorum::QuorumState;
 use crate::registries::Registries;
+use crate::removal::{Removal, Surroundings, Verdict};
 
 /// A member that this node has heard of.
 #[derive(Debug)]
@@ -124,8 +128,8 @@ pub(crate) struct Node {
     pub(crate) visibility: Mutex<BTreeMap<NodeId, Visibility>>,
     /// Nodes that were removed permanently.
     pub(crate) forgotten: Mutex<BTreeSet<NodeId>>,
-    /// Whether this node knows that it was removed permanently.
-    pub(crate) is_removed: AtomicBool,
+    pub(crate) removal: Mutex<Removal>,
+    pub(crate) exclusions: Exclusions,
     pub(crate) links: Links,
     /// The clones of cores, each with the time of its last attempt to connect.
     pub(crate) clones: Mutex<BTreeMap<NodeId, (RefusedClone, Instant)>>,
@@ -138,19 +142,51 @@ impl Node {
         read_lock(&self.first_epochs).get(peer).is_some_and(|theirs| theirs != own)
     }
 
-    /// Records that this node was removed. Operators wait for the log line before they stop it.
-    pub(crate) fn set_removed(&self) {
-        if !self.is_removed.swap(true, Ordering::Relaxed) {
-            tracing::error!("this node was removed from the cluster for good");
-        }
+    /// Refuses `node` as a removed one, whatever deny list is set later.
+    pub(crate) fn ban(&self, node: NodeId) -> Result<(), DenyListFull> {
+        lock(&self.forgotten).insert(node);
+        self.view().known.remove(&node);
+        self.endpoint.deny_removed(node)
     }
 
-    /// Learns of this node's removal from a refusal by `peer`. The others may refuse it before it has read the decision.
+    /// Learns of this node's removal from the way in which a connection with `peer` has ended. The others may refuse it
+    /// before it has read the decision.
     ///
-    /// Only voters count: an edge or a spare may still have the bans of an earlier cluster with the same ids.
-    pub(crate) fn note_refusal(&self, peer: NodeId, refusal: &Refusal) {
-        if refusal.reason == Reason::Removed && refusal.by == Side::Peer && self.voters.now().nodes.contains(&peer) {
-            self.set_removed();
+    /// An edge doesn't count, since it may still have the bans of an earlier cluster. Nor does a core that this node
+    /// refuses itself: the cores that a recovery has given up may have given up the survivors in turn.
+    pub(crate) fn note_refusal(&self, peer: &Identity, refusal: &Refusal) {
+        let is_trusted = peer.role == Role::Core && !self.endpoint.is_revoked(&DenyListEntry::Node(peer.node));
+        if refusal.reason == Reason::Removed && refusal.by == Side::Peer && is_trusted {
+            lock(&self.removal).refused_by(peer.node, RemovalNotice::parse(&refusal.detail));
+        }
+        self.review_removal();
+    }
+
+    /// Records that `peer` has accepted a connection.
+    pub(crate) fn note_acceptance(&self, peer: NodeId) {
+        lock(&self.removal).accepted_by(peer);
+        self.review_removal();
+    }
+
+    /// Excludes this node if it was removed. It then refuses the nodes that were removed with it, which tells them.
+    pub(crate) fn review_removal(&self) {
+        // Held to the end, so that an earlier verdict can't overwrite a later one.
+        let mut removal = lock(&self.removal);
+        let voters = self.voters.now();
+        let reaches_other_voter = voters.nodes.iter().any(|voter| self.sessions().contains_key(voter));
+        let first_epoch = self.endpoint.first_epoch();
+
+        match removal.decide(&Surroundings { first_epoch, voters: &voters.nodes, reaches_other_voter }) {
+            Verdict::Member => self.exclusions.end(Exclusion::Removed),
+            Verdict::ProbablyRemoved => self.exclusions.begin(Exclusion::Removed),
+            Verdict::Removed(nodes) => {
+                self.exclusions.begin(Exclusion::Removed);
+                for other in nodes.into_iter().filter(|node| *node != self.me.node) {
+                    if let Err(error) = self.ban(other) {
+                        tracing::debug!(node = %other, %error, "removed node can't be added to the deny list");
+                    }
+                }
+            }
         }
     }
 

@@ -482,8 +482,8 @@ mod tests {
         let (old, new) = (renew(), renew());
         let mut denied = DenyList::default();
         denied.insert(DenyListEntry::Serial(old.serial().clone())).unwrap();
-        assert!(denied.denies(&old.leaf).is_some());
-        assert_eq!(denied.denies(&new.leaf), None);
+        assert!(denied.denies(&old.leaf, None).is_some());
+        assert_eq!(denied.denies(&new.leaf, None), None);
     }
 
     #[test]

@@ -76,7 +76,7 @@ impl CertificateWatcher {
                 }
                 // The sender lives as long as `self`.
                 _ = denied.changed() => {
-                    let refused = denied.borrow_and_update().denies(&self.leaf());
+                    let refused = denied.borrow_and_update().denies(&self.leaf(), self.local.first_epoch());
                     if let Some(refusal) = refused {
                         return self.close(refusal.reason, &refusal.detail);
                     }

@@ -5,6 +5,7 @@ use tiebeam_wire::NodeId;
 use crate::Serial;
 use crate::certificate::LeafCertificate;
 use crate::refusal::{Reason, Refusal};
+use crate::removal_notice::RemovalNotice;
 
 /// The maximum number of entries in a [`DenyList`]. A cluster has up to 500 members; an operator who must deny twenty
 /// times as many needs a new authority.
@@ -84,10 +85,12 @@ impl DenyList {
         }
     }
 
-    /// Returns the reason why a certificate is denied, or `None` if it isn't.
-    pub(crate) fn denies(&self, leaf: &LeafCertificate) -> Option<Refusal> {
+    /// Returns the reason why a certificate is denied, or `None` if it isn't. `first_epoch` is that of this node.
+    pub(crate) fn denies(&self, leaf: &LeafCertificate, first_epoch: Option<u64>) -> Option<Refusal> {
         if self.removed.contains(&leaf.identity.node) {
-            return Some(Refusal::local(Reason::Removed, format!("{} was removed from the cluster", leaf.identity)));
+            let notice = first_epoch.map(|first| RemovalNotice::new(first, &self.removed).to_string());
+            let detail = format!("{} was removed from the cluster{}", leaf.identity, notice.unwrap_or_default());
+            return Some(Refusal::local(Reason::Removed, detail));
         }
         let host = crate::hosted::host_of(leaf.identity.node, &leaf.identity.name);
         if self.nodes.contains(&leaf.identity.node) || host.is_some_and(|host| self.nodes.contains(&host)) {

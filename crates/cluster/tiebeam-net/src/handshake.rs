@@ -297,7 +297,7 @@ fn check_certificate(local: &LocalNode, leaf: &LeafCertificate, expected: Option
         let detail = format!("{peer} does not belong to cluster {:?}", local.identity.cluster);
         return Err(Refusal::local(Reason::WrongCluster, detail));
     }
-    if let Some(refusal) = local.denied.borrow().denies(leaf) {
+    if let Some(refusal) = local.denied.borrow().denies(leaf, local.first_epoch()) {
         return Err(refusal);
     }
     if let Some(expected) = expected.filter(|expected| *expected != peer.node) {

@@ -50,6 +50,7 @@ mod quic;
 mod refusal;
 mod refusal_log;
 mod relay;
+mod removal_notice;
 mod server_certificate;
 mod service;
 #[cfg(feature = "testkit")]
@@ -79,6 +80,8 @@ pub use pem::PemError;
 pub use probe::{PathProbe, PathProbes};
 pub use quic::Polled;
 pub use refusal::{Reason, Refusal, Side};
+#[doc(hidden)]
+pub use removal_notice::RemovalNotice;
 pub use server_certificate::{ServerCertificate, ServerCertificateError};
 pub use service::Service;
 pub use tier::Tier;

@@ -11,6 +11,7 @@ impl Cluster {
     #[doc(hidden)]
     pub fn set_first_epoch(&self, first: u64) {
         self.node.endpoint.set_first_epoch(first);
+        self.node.review_removal();
     }
 
     /// Records the first epoch that `core` has named after its handshake.

@@ -50,6 +50,7 @@ pub(super) fn start(node: &Arc<Node>, peer: Peer) {
     node.learn(member.clone());
     let member = Member { live: true, reach: Reach::Connected, ..member };
     register(node, &session);
+    node.note_acceptance(peer.node());
     {
         let mut view = node.view();
         view.dialler.connected(peer.node());
@@ -111,7 +112,7 @@ pub(super) fn end(node: &Node, session: &Session) {
     node.quorum.core_disconnected(peer.node());
     let end = peer.close_reason();
     if let Some(end) = &end {
-        node.note_refusal(peer.node(), end);
+        node.note_refusal(peer.identity(), end);
     }
     {
         let view = &mut *node.view();
