@@ -3,6 +3,7 @@
 //! the one for tests.
 
 mod dry_run;
+mod guarded;
 mod memory;
 mod real;
 mod reserving;
@@ -11,13 +12,14 @@ mod watched;
 
 use std::fmt::Debug;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub use dry_run::DryRunDisk;
 /// The former name of [`DryRunDisk`]. A type alias could not be called as a constructor.
 #[doc(hidden)]
 pub use dry_run::DryRunDisk as LookOnly;
+pub use guarded::GuardedDisk;
 pub use memory::MemoryDisk;
 pub use real::RealDisk;
 pub use reserving::ReservingDisk;
@@ -114,6 +116,11 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// Writes and syncs a byte in each locked directory, so that a volume that hangs has a
     /// [pending call](Disk::pending_call) even if nothing else uses it. The default does nothing.
     fn probe(&self) {}
+
+    /// Returns a file in use that was deleted or replaced, if there is one. Only a [`GuardedDisk`] finds any.
+    fn find_lost_file(&self) -> Option<PathBuf> {
+        None
+    }
 }
 
 /// An open file with positioned reads and writes.

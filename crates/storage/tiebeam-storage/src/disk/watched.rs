@@ -92,6 +92,10 @@ impl Disk for WatchedDisk {
         lock(&self.calls.0).pending.values().next().cloned()
     }
 
+    fn find_lost_file(&self) -> Option<PathBuf> {
+        self.disk.find_lost_file()
+    }
+
     fn probe(&self) {
         let paths = lock(&self.lock_files).clone();
         for path in paths {
