@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use tiebeam_cluster::Exclusions;
 use tiebeam_resilience::Backoff;
 use tiebeam_wire::{ClusterVersion, GroupId, NodeId, codec};
 use tiebeam_world::{ClusterClock, lock};
@@ -38,6 +39,12 @@ pub struct ClientError {
 
 /// How `last` begins if the request was too large. Programs construct [`ClientError`], so it can't gain a field.
 const TOO_LARGE: &str = "request is too large";
+
+/// How `last` begins if the client's own node is out of its cluster.
+const EXCLUDED: &str = "request refused";
+
+/// How long such a refusal takes. Many callers repeat a failed request at once, because it usually has waited.
+const EXCLUDED_PAUSE: Duration = Duration::from_millis(500);
 
 /// The reason of a transport's refusal that no further attempt can change.
 pub(crate) const LACKS_DURABLE: &str =
@@ -73,7 +80,7 @@ impl ClientError {
 impl fmt::Display for ClientError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { group, waited, last } = self;
-        match self.is_too_large() || self.is_missing_feature() {
+        match self.is_too_large() || self.is_missing_feature() || last.starts_with(EXCLUDED) {
             true => f.write_str(last),
             false => write!(f, "group {group} gave no answer within {waited:?}; last: {last}"),
         }
@@ -95,6 +102,7 @@ type Locator = Box<dyn Fn(&Route) -> Vec<NodeId> + Send + Sync>;
 #[derive(Clone)]
 pub struct Client {
     transport: Arc<dyn Transport>,
+    exclusions: Exclusions,
     /// Finds the current replicas of a group, if set.
     locator: Arc<OnceLock<Locator>>,
     leaders: Arc<Mutex<HashMap<GroupId, NodeId>>>,
@@ -138,7 +146,8 @@ enum Attempt {
 impl Client {
     /// Makes a client that asks through `transport`.
     pub fn new(transport: Arc<dyn Transport>) -> Self {
-        Self { transport, locator: Arc::default(), leaders: Arc::default(), retries: Arc::default() }
+        let exclusions = transport.exclusions();
+        Self { transport, exclusions, locator: Arc::default(), leaders: Arc::default(), retries: Arc::default() }
     }
 
     /// Makes this client and its clones ask `locator` for the current replicas of a group before each request, because
@@ -239,6 +248,7 @@ impl Client {
             let waited = || tiebeam_world::now().since(start);
             let request = envelope(route.group, kind, &body);
             let last = loop {
+                self.check_exclusions(route.group, kind, timeout).await?;
                 self.query(route, probe, timeout.saturating_sub(waited())).await?;
                 let Some(leader) = self.leader_hint(route.group) else { continue };
                 let left = timeout.saturating_sub(waited());
@@ -291,6 +301,7 @@ impl Client {
             let mut to = random_replica(&self.replicas(route));
             let mut round = 0;
             loop {
+                self.check_exclusions(route.group, Kind::Peek, timeout).await?;
                 let attempt = match to {
                     Some(node) => self.attempt(node, &body, ATTEMPT_TIMEOUT).await,
                     None => Attempt::Failed("group has no replicas".to_owned()),
@@ -364,6 +375,7 @@ impl Client {
             let mut to = self.leader_hint(route.group).or_else(|| self.replicas(route).first().copied());
             let (mut round, mut was_tried_before, mut reason) = (0_u32, false, None);
             loop {
+                self.check_exclusions(route.group, kind, timeout).await?;
                 let left = timeout.saturating_sub(tiebeam_world::now().since(start));
                 let attempt = match to {
                     Some(node) if !left.is_zero() => self.attempt(node, &request, left.min(attempt_timeout)).await,
@@ -406,6 +418,7 @@ impl Client {
     /// the group's answer or an error. Only the program knows whether it may send the request again.
     pub(crate) async fn forward(&self, addressed: NodeId, request: &Bytes) -> Result<Bytes, String> {
         let (group, kind, _) = open_envelope(request.clone()).ok_or("request has no valid envelope")?;
+        self.check_exclusions(group, kind, Duration::ZERO).await.map_err(|error| error.last)?;
         let replicas = self.replicas(&Route { group, replicas: vec![addressed] });
         let leader = if kind == Kind::Peek { None } else { self.leader_hint(group) };
         let mut to = leader.or_else(|| random_replica(&replicas)).ok_or("group has no replicas")?;
@@ -430,6 +443,19 @@ impl Client {
             return Ok(codec::encode(WIRE_VERSION, &reply).into());
         }
         Err("group has no known leader".to_owned())
+    }
+
+    /// Fails within `timeout` if this node is out of its cluster, and may not send a request of `kind`.
+    async fn check_exclusions(&self, group: GroupId, kind: Kind, timeout: Duration) -> Result<(), ClientError> {
+        let checked = match kind {
+            Kind::Propose | Kind::ProposeAll => self.exclusions.check_writes(),
+            _ => self.exclusions.check_reads(),
+        };
+        let Err(exclusion) = checked else { return Ok(()) };
+
+        let waited = timeout.min(EXCLUDED_PAUSE);
+        tiebeam_world::sleep(waited).await;
+        Err(ClientError { group, waited, last: format!("{EXCLUDED}: {exclusion}") })
     }
 
     async fn attempt(&self, node: NodeId, request: &Bytes, timeout: Duration) -> Attempt {

@@ -3,6 +3,7 @@
 mod batching;
 mod compact;
 mod error;
+mod exclusion;
 mod first_entry;
 mod force;
 mod join_point;

@@ -1,6 +1,7 @@
 //! All replicas of a node, and the requests of other nodes to them.
 
 mod disk;
+mod exclusion;
 mod force;
 mod health;
 mod memory;
@@ -137,7 +138,7 @@ impl Groups {
             disk_watch: Mutex::default(),
             probe_turn: Arc::default(),
             memory: Memory::default(),
-            recovery: Arc::default(),
+            recovery: Arc::new(Recovery::new(transport.exclusions())),
             heartbeats: HeartbeatBatcher::new(Arc::clone(&transport)),
             committed: Arc::new(Histogram::seconds()),
             active: Arc::default(),

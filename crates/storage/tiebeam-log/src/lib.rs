@@ -17,6 +17,7 @@
 //! | a replica meets an [`UnknownCommand`] | the same; it applies no later entry |
 //! | a disk is full, or the process has too many open files | the replica takes no entries and transfers leadership; it continues when there is room; [`Groups::blocked`] returns the reason |
 //! | a disk hangs, as [`Groups::tick`] finds | the node transfers all leaderships and accepts none, until the disk answers; [`Groups::hung_disk`] names the call |
+//! | the node is out of its cluster ([`Groups::exclusions`]) | its replicas and clients refuse all requests; if it has only lost its files, they refuse commands and still serve reads |
 //! | a snapshot can't be written | the log keeps its entries, and the replica tries again |
 //! | a state machine has [`ExternalData`] | a replica has the data of a snapshot on its disk before it writes or installs that snapshot |
 //! | a state machine is a [`StoredState`] | its rows go to files at each snapshot; the replica stops if one can't be read |
@@ -73,6 +74,7 @@ mod stored;
 pub mod testkit;
 mod transport;
 mod type_config;
+mod verify;
 
 pub use client::{Answer, Client, ClientError, Route};
 pub use config::{Founding, GROUPS_MAX, GroupConfig, Snapshots};
@@ -93,3 +95,4 @@ pub use stored::StoredState;
 pub use transport::{
     Asker, Channel, ExternalTransport, Handler, LossHandler, Transport, TransportError, forward_requests,
 };
+pub use verify::{VerifyDepth, find_damage};

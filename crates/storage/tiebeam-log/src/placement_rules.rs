@@ -15,6 +15,8 @@ pub(crate) struct PlacementRules {
     pub(crate) caller_spreads_leaders: AtomicBool,
     /// Whether the node accepts no leadership and no new vote, because a call of its disk hangs.
     pub(crate) has_hung_disk: AtomicBool,
+    /// See [`Groups::set_nodes_with_files`](crate::Groups::set_nodes_with_files).
+    pub(crate) nodes_with_files: Mutex<Option<BTreeSet<NodeId>>>,
     /// When the node last gave up all its leaderships.
     pub(crate) stepped_down_at: Mutex<Option<Instant>>,
 }

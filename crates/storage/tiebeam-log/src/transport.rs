@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use tiebeam_cluster::Exclusions;
 use tiebeam_wire::{ClusterVersion, NodeId, Role};
 use tiebeam_world::ClusterClock;
 
@@ -83,6 +84,12 @@ pub trait Transport: Send + Sync + 'static {
     /// Returns the cluster's version after asking for it, if this transport doesn't learn it by itself.
     fn fetch_cluster_version(&self, _timeout: Duration) -> BoxFuture<'_, Result<ClusterVersion, TransportError>> {
         Box::pin(std::future::ready(Ok(self.cluster_version())))
+    }
+
+    /// Returns the reasons for which this node doesn't serve. Default: a new, empty set.
+    #[doc(hidden)]
+    fn exclusions(&self) -> Exclusions {
+        Exclusions::default()
     }
 
     /// Returns whether a node is known to have the data of another cluster. Default: none is.

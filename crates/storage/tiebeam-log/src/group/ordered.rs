@@ -69,7 +69,7 @@ impl Replica {
     ) -> BoxFuture<'_, Result<Option<Appended<'_>>, Stalled>> {
         async move {
             let leadership = self.leadership();
-            let is_usable = self.parts.recovery.check_founding().is_ok() && !self.is_blocked();
+            let is_usable = self.check_writes().is_ok() && !self.is_blocked();
             if leadership.leader != Some(self.parts.node) || !is_usable || command.len() > COMMAND_BYTES_MAX {
                 return Ok(None);
             }

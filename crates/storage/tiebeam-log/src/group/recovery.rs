@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tiebeam_cluster::{Exclusion, Exclusions};
 use tiebeam_metrics::Scrape;
 use tiebeam_resilience::Backoff;
 use tiebeam_wire::{ClusterVersion, GroupId, NodeId, codec};
@@ -24,10 +25,6 @@ const MAJORITY_INTERVAL: Duration = Duration::from_secs(5);
 /// questions of thousands of replicas may be what makes it slow.
 const SLOW_LEADER: Backoff = Backoff { first: Duration::from_millis(500), max: Duration::from_secs(30) };
 
-const SECOND_FOUNDING: &str = "this node has founded the cluster a second time, because it has lost its data and is \
-    the only one in its cluster.cores; hint: stop it, move its directory aside, and add the other cores to its \
-    cluster.cores";
-
 /// The recovery of all replicas of a node.
 #[derive(Default)]
 pub(crate) struct Recovery {
@@ -36,8 +33,8 @@ pub(crate) struct Recovery {
     pending_of_start: AtomicU64,
     /// Whether the node has opened the replicas that it had at its start.
     has_opened_all: AtomicBool,
-    /// Whether the node has founded `meta` alone, and another node has turned out to have an earlier one.
-    has_founded_again: AtomicBool,
+    /// The reasons for which all replicas of the node refuse their work.
+    pub(crate) exclusions: Exclusions,
     /// The time from opening the log until the latest replica that it had was recovered.
     took: Mutex<Duration>,
 }
@@ -70,26 +67,28 @@ impl Drop for Pending {
 }
 
 impl Recovery {
+    pub(crate) fn new(exclusions: Exclusions) -> Self {
+        Self { exclusions, ..Self::default() }
+    }
+
     pub(crate) fn finish_opening(&self) {
         self.has_opened_all.store(true, Ordering::Release);
     }
 
     /// Makes all replicas of the node refuse their work until it stops, because their data isn't the cluster's.
     pub(super) fn record_second_founding(&self) {
-        if !self.has_founded_again.swap(true, Ordering::AcqRel) {
-            tracing::error!("{SECOND_FOUNDING}");
-        }
+        self.exclusions.begin(Exclusion::SecondFounding);
     }
 
-    /// Fails after [`Recovery::record_second_founding`].
-    pub(super) fn check_founding(&self) -> Result<(), &'static str> {
-        if self.has_founded_again.load(Ordering::Acquire) { Err(SECOND_FOUNDING) } else { Ok(()) }
+    /// Fails if the node's data isn't the cluster's, or the node is no member any more.
+    pub(super) fn check_founding(&self) -> Result<(), String> {
+        self.exclusions.check_reads().map_err(|exclusion| exclusion.to_string())
     }
 
     /// Returns why the node's start isn't complete, if it isn't.
     pub(crate) fn unfinished_start(&self) -> Option<String> {
         if let Err(reason) = self.check_founding() {
-            return Some(reason.to_owned());
+            return Some(reason);
         }
         let has_opened_all = self.has_opened_all.load(Ordering::Acquire);
         match self.pending_of_start.load(Ordering::Relaxed) {

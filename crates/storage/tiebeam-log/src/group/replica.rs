@@ -226,7 +226,7 @@ impl Replica {
             if command.len() > COMMAND_BYTES_MAX {
                 return Err(ProposeError::TooLarge { group: self.id, size: command.len() });
             }
-            self.parts.recovery.check_founding().map_err(|reason| self.stopped(&reason))?;
+            self.check_writes().map_err(|reason| self.stopped(&reason))?;
             if let Some(blocked) = self.parts.wal.blocked() {
                 // The disk of another node may work.
                 self.transfer_leadership().await;

@@ -100,7 +100,7 @@ impl Replica {
 
     fn can_write(&self) -> bool {
         let has_working_disk = !self.is_blocked() && !self.parts.rules.has_hung_disk.load(Ordering::Relaxed);
-        self.takes_part() && self.leadership().stopped.is_none() && has_working_disk
+        self.takes_part() && self.leadership().stopped.is_none() && has_working_disk && !self.leaves_leading_to_others()
     }
 
     async fn serve_append(&self, append: AppendEntriesRequest<RaftTypes>, from: NodeId) -> Result<Bytes, String> {

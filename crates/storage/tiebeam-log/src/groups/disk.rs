@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join};
 use futures::{FutureExt, StreamExt, stream};
+use tiebeam_cluster::Exclusion;
 use tiebeam_storage::Blocked;
 use tiebeam_storage::disk::{Disk, PendingCall};
 use tiebeam_wire::GroupId;
@@ -53,7 +54,7 @@ impl Groups {
     /// Returns whether the log and each volume complete a write within `timeout`.
     pub fn probe_disk(&self, timeout: Duration) -> BoxFuture<'_, bool> {
         let probe = async move {
-            if self.blocked().is_some() {
+            if self.blocked().is_some() || self.exclusions().current().is_some() {
                 return false;
             }
             // The thread keeps the turn, so that a hung disk takes only one thread.
@@ -103,13 +104,16 @@ impl Groups {
             _ => {}
         }
         if hang.is_some() {
-            self.give_up_leaderships();
+            self.give_up_leaderships(self.inner.replicas());
+        } else if self.exclusions().contains(Exclusion::FilesLost) {
+            let mut replicas = self.inner.replicas();
+            replicas.retain(|replica| replica.leaves_leading_to_others());
+            self.give_up_leaderships(replicas);
         }
     }
 
-    /// Begins to transfer all leaderships, unless the last attempt is still under way.
-    fn give_up_leaderships(&self) {
-        let replicas = self.inner.replicas();
+    /// Begins to transfer the leaderships of `replicas`, unless the last attempt is still under way.
+    fn give_up_leaderships(&self, replicas: Vec<Arc<Replica>>) {
         let mut watch = lock(&self.inner.disk_watch);
         if watch.transfers.as_ref().is_none_or(Task::is_finished) {
             let transfer = |replica: Arc<Replica>| async move {

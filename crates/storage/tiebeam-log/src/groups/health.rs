@@ -18,11 +18,12 @@ impl Groups {
     }
 
     /// Returns the groups whose replicas here haven't caught up since they were opened, don't vote yet, lag, or are
-    /// installing a snapshot; all groups while the disk is full or hangs. Wakes none of them.
+    /// installing a snapshot; all groups while the disk is full or hangs, or the node is out of its cluster. Wakes
+    /// none of them.
     #[must_use]
     pub fn catching_up(&self) -> Vec<GroupId> {
         let mut replicas = self.inner.replicas();
-        if self.blocked().is_none() {
+        if self.blocked().is_none() && self.exclusions().current().is_none() {
             replicas.retain(|replica| {
                 !replica.is_recovered()
                     || replica.lag() >= REPLICA_LAG_MAX

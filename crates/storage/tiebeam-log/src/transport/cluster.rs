@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use tiebeam_cluster::{Cluster, MemberEvent, RequestError, Service};
+use tiebeam_cluster::{Cluster, Exclusions, MemberEvent, RequestError, Service};
 use tiebeam_wire::{ClusterVersion, NodeId};
 use tiebeam_world::ClusterClock;
 
@@ -67,6 +67,10 @@ impl Transport for Cluster {
         let first_voter = || self.voters().nodes.iter().next().copied().unwrap_or_else(|| self.node());
         let known = tiebeam_world::timeout(timeout, self.known_version());
         known.map(move |version| version.map_err(|_| TransportError::Unreachable(first_voter()))).boxed()
+    }
+
+    fn exclusions(&self) -> Exclusions {
+        Self::exclusions(self).clone()
     }
 
     fn is_foreign(&self, node: NodeId) -> bool {
