@@ -20,6 +20,9 @@ pub enum Outage {
     /// It finishes its last answers.
     #[error("node is stopping")]
     Stopping,
+    /// It was removed, has the data of another cluster, or has lost its files.
+    #[error("node is out of its cluster, and `tiebeam node health` says why")]
+    Excluded,
 }
 
 /// Whether a node can serve. Each listener follows it, so that clients don't take silence for a lack of news. Cheap to

@@ -229,6 +229,9 @@ impl AdminBackend {
     fn check_health(&self, describe: fn(&Unready) -> String) -> Health {
         let mut reasons = Vec::new();
         let mut live = true;
+        // This comes first, because other members get only the beginning of the reasons.
+        let exclusion = self.handle.cluster().exclusions().current().map(|exclusion| exclusion.to_string());
+        reasons.extend(exclusion.iter().cloned());
         reasons.extend(self.is_stopping.load(Ordering::Relaxed).then(|| "node is about to leave".to_owned()));
         if let Some(groups) = self.hosted_groups().filter(|groups| !serves_despite_hang(self.context(), groups)) {
             if groups.hung_disk().is_some() && !groups.hangs_beside_log() {
@@ -265,7 +268,7 @@ impl AdminBackend {
         if let more @ 1.. = stopped.len().saturating_sub(STOPPED_REPLICAS_MAX) {
             reasons.push(format!("{more} more replicas are stopped"));
         }
-        reasons.extend(self.hosted_groups().and_then(Groups::unfinished_start));
+        reasons.extend(self.hosted_groups().and_then(Groups::unfinished_start).filter(|_| exclusion.is_none()));
         if let Some(failure) = self.handle.cluster().failure() {
             live = false;
             reasons.push(describe(&Unready::new("a task of the cluster has failed").because(failure)));

@@ -268,6 +268,7 @@ fn may_be_without_owner(name: &std::ffi::OsStr) -> bool {
         || [FOUNDERS_FILE, FIRST_EPOCH_FILE, LOST_EPOCH_FILE, ASSIGNMENTS_FILE, CLAIMS_FILE].contains(&file)
         || [RUNNING_FILE, STOPPED_FILE, TIER_FILE, SERVICES_DIR].contains(&file)
         || name.starts_with(tiebeam_storage::DAMAGED_DIR_PREFIX)
+        || [REPAIRING_FILE, REPAIRED_FILE, VERIFY_FILE].contains(&file)
         || VOLUME_ENTRIES.contains(&&*name)
         || VOLUME_ENTRY_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
 }
@@ -316,7 +317,7 @@ pub fn verify(dir: &Path) -> Result<(), DataDirError> {
 /// # Errors
 /// Fails as [`tiebeam_storage::set_aside`] does, and if a newer program has written the data, which is then no damage.
 pub fn set_aside(dir: &Path) -> std::io::Result<Option<PathBuf>> {
-    let mut others = vec![TOPICS_DIR, FIRST_EPOCH_FILE, tiebeam_log::SECOND_FOUNDING_FILE];
+    let mut others = vec![TOPICS_DIR, FIRST_EPOCH_FILE, REMOVED_FILE, tiebeam_log::SECOND_FOUNDING_FILE];
     match verify(dir) {
         Ok(()) => {}
         Err(newer @ DataDirError::TooNew { .. }) => return Err(std::io::Error::other(newer)),
@@ -384,6 +385,13 @@ pub(crate) const FIRST_EPOCH_FILE: &str = "first-epoch";
 /// The two names of the empty file that tells whether the last stop was clean.
 pub(crate) const RUNNING_FILE: &str = "running";
 pub(crate) const STOPPED_FILE: &str = "stopped";
+/// The file with the id of a node that was removed, and with those that it knows to be removed too.
+pub(crate) const REMOVED_FILE: &str = "removed";
+/// The two names of the empty file that tells of an automatic repair; see `repair`.
+pub(crate) const REPAIRING_FILE: &str = "repairing";
+pub(crate) const REPAIRED_FILE: &str = "repaired";
+/// The empty file that makes the next start verify all state files; see `log_files`.
+pub(crate) const VERIFY_FILE: &str = "verify";
 /// The file with the feature of a core that isn't whole; see `tier_file`.
 pub(crate) const TIER_FILE: &str = "feature";
 /// The entries of the agent and of topics. A program without those subsystems may find them too.

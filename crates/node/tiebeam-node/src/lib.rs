@@ -59,6 +59,7 @@ mod https;
 mod issuer;
 mod known_cores;
 pub mod local;
+mod log_files;
 mod lost_cores;
 mod memory_guard;
 #[cfg(all(feature = "durable", any(test, not(feature = "node"))))]
@@ -71,6 +72,7 @@ mod problems;
 mod process;
 mod program;
 mod program_metrics;
+mod repair;
 #[cfg(feature = "durable")]
 mod replica_sets;
 mod retry;

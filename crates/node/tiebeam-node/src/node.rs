@@ -11,7 +11,7 @@ use tiebeam_admin::Bound;
 use tiebeam_cluster::Cluster;
 use tiebeam_log::{Groups, Starts};
 use tiebeam_net::{Credentials, Validity};
-use tiebeam_storage::disk::{Disk, RealDisk, WatchedDisk};
+use tiebeam_storage::disk::{Disk, GuardedDisk, WatchedDisk};
 use tiebeam_storage::{SnapshotStore, Wal};
 use tiebeam_subsystem::{Context, Replicas, Tree};
 #[cfg(feature = "durable")]
@@ -27,16 +27,14 @@ use crate::error::{ReloadError, StartError};
 use crate::foundation::Foundation;
 use crate::handle::Handle;
 use crate::https::{Https, Renewal};
+use crate::log_files::{self, LogFiles};
 use crate::probes::Probes;
 #[cfg(feature = "node")]
 use crate::subsystems::Listeners;
 use crate::subsystems::{LifeCycle, SettingsCopy, Setup, Subsystems};
 use crate::temporary_dir::TemporaryDir;
 use crate::tier::TIER;
-use crate::{certificates, discovery, first_epoch_file, known_cores, lost_cores, process, tier_file};
-
-/// The size of the files of the node's log. Partitions keep entries in the newest four, and each start reads them.
-const LOG_SEGMENT_BYTES: u64 = 32 * 1024 * 1024;
+use crate::{certificates, discovery, first_epoch_file, known_cores, lost_cores, process, repair, tier_file};
 
 /// A running node. Stop it with [`Node::stop`]. If it is only dropped, its supervision tree stops, but its replicas and
 /// connections stay until the runtime ends.
@@ -140,6 +138,7 @@ impl Node {
     /// Returns once the node listens and its own groups are open. Applications start in the background, and are retried
     /// if they fail. At its first start, a node without `cluster.cores` waits up to 30 s for a seed to answer.
     /// The only founder of a cluster then listens up to 3 s for cores that it may have had before it lost its data.
+    /// A core with damaged data waits up to 30 s for the other cores, and sets that data aside if they have all of it.
     ///
     /// # Errors
     /// Returns [`StartError`] with the cause. Nothing is left running then.
@@ -202,14 +201,10 @@ impl Node {
         }
         let incarnation = claim.incarnation;
         // An edge has no groups, but the log also locks the directory against other processes.
-        let disk = Arc::new(WatchedDisk::new(Arc::new(RealDisk)));
-        let mut wal = tiebeam_storage::Config::new(&config.node.dir);
-        wal.cache_bytes_max =
-            process::log_cache_bytes(tiebeam_resources::process::memory_bytes_max().unwrap_or(u64::MAX));
-        wal.segment_bytes_max = LOG_SEGMENT_BYTES;
-        let (wal, recovered) = Wal::open(wal, disk.clone())?;
-        tracing::info!(?recovered, "storage open");
-        let snapshots = SnapshotStore::open(&config.node.dir, disk.clone())?;
+        let guarded = Arc::new(GuardedDisk::default());
+        let disk: Arc<dyn Disk> = Arc::new(WatchedDisk::new(guarded.clone()));
+        repair::finish_interrupted(&config.node.dir)?;
+        let opened = log_files::open(&config.node.dir, &disk)?;
         let unwritable = |source| DataDirError::Unwritable { dir: config.node.dir.clone(), source };
         let starts = Starts::load(&config.node.dir, disk.clone(), incarnation).map_err(unwritable)?;
 
@@ -221,14 +216,18 @@ impl Node {
             let denied = cluster.net.denied.insert_removed(core);
             denied.map_err(|error| unwritable(std::io::Error::other(error)))?;
         }
-        let first_epoch = first_epoch_file::load(&config.node.dir, &wal.groups()).map_err(unwritable)?;
+        let first_epoch = first_epoch_file::load(&config.node.dir, &opened.groups()).map_err(unwritable)?;
         let cluster = Cluster::start_with_first_epoch(cluster, system.clone(), first_epoch).await?;
-        let parts = Simulated { system, cluster: cluster.clone(), disk, wal, snapshots, starts };
         let start = async {
+            let (LogFiles { wal, snapshots }, repair) = repair::unless_intact(opened, &config, &cluster, &disk).await?;
+            if config.role() == Role::Core {
+                guarded.guard_log(&config.node.dir).map_err(unwritable)?;
+            }
+            let parts = Simulated { system, cluster: cluster.clone(), disk, wal, snapshots, starts };
             if others == OtherCores::Possible && !parts.wal.groups().contains(&GroupId::META) {
                 discovery::look_before_founding(&config, &cluster).await?;
             }
-            Self::compose(
+            let node = Self::compose(
                 &config,
                 apps,
                 parts,
@@ -236,7 +235,11 @@ impl Node {
                 #[cfg(feature = "node")]
                 listeners,
             )
-            .await
+            .await?;
+            if let Some(repair) = repair {
+                node.handle.context.events.record_system(repair.event());
+            }
+            Ok(node)
         };
         let started = Box::pin(start).await;
         if started.is_err() {

@@ -11,6 +11,7 @@ mod disks;
 mod durable;
 mod epoch;
 mod event_forwarder;
+mod exclusion;
 #[cfg(feature = "node")]
 mod gateway;
 #[cfg(feature = "graph")]
@@ -54,6 +55,7 @@ use self::disks::Disks;
 pub(crate) use self::disks::{can_commit, serves_despite_hang};
 use self::epoch::EpochFollower;
 use self::event_forwarder::EventForwarder;
+use self::exclusion::ExclusionWatch;
 #[cfg(feature = "node")]
 pub use self::kafka::KafkaSection;
 use self::keys::KeyStore;
@@ -61,6 +63,7 @@ use self::layout::LayoutController;
 use self::logs::Logs;
 use self::recovery::Recovery;
 pub(crate) use self::recovery::only_founder;
+pub(crate) use self::recovery::whole_replicas;
 use self::rights::RightsCopy;
 pub(crate) use self::settings::SettingsCopy;
 #[cfg(feature = "node")]
@@ -131,6 +134,7 @@ impl Subsystems {
         all.push(Box::new(recovery.clone()));
         all.push(Box::new(Disks::new(context, replicas.clone())));
         all.push(Box::new(EpochFollower::new(handle, lost, setup.running.clone())));
+        all.push(Box::new(ExclusionWatch::open(&setup)?));
         all.push(Box::new(MetricService::new(&config.metrics, context, handle.telemetry().clone())));
         all.push(Box::new(handle.alerts().clone()));
         all.push(Box::new(export.clone()));

@@ -29,6 +29,9 @@ pub(super) async fn follow(context: &Context, replicas: Option<&Replicas>, tick:
 
 async fn find(context: &Context, replicas: Option<&Replicas>) -> Option<Outage> {
     let Context { cluster, kv, .. } = context;
+    if cluster.exclusions().current().is_some() {
+        return Some(Outage::Excluded);
+    }
     let groups = replicas.map(Replicas::groups);
     if groups.is_some_and(|groups| groups.hung_disk().is_some() && !serves_despite_hang(context, groups)) {
         return Some(Outage::DiskHung);

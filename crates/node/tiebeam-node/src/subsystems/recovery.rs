@@ -10,6 +10,7 @@ pub(crate) mod only_founder;
 mod plan;
 mod single_replicas;
 mod survivor;
+pub(crate) mod whole_replicas;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

@@ -2,7 +2,8 @@
 //!
 //! Such cores refuse each other's requests. They compare first epochs in their handshake, or here if one knew none then.
 //! Both keep their data, because only the operator knows which cluster is wanted. The older one may be a leftover, or
-//! the newer one may have been founded by cores that started with the wrong disks.
+//! the newer one may have been founded by cores that started with the wrong disks. A core stops serving while most of
+//! its voters belong to the other cluster, which one stray core never causes.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use serde_json::json;
+use tiebeam_cluster::{Cluster, Exclusion};
 use tiebeam_events::Event;
 use tiebeam_kv::{EPOCH_QUERY, Epoch, KvState};
 use tiebeam_log::StateMachine;
@@ -58,6 +60,20 @@ pub(super) async fn report(context: &Context, replicas: &Replicas, dir: Option<&
                 record(context, &core.name, theirs, own);
             }
         }
+        exclude_if_outnumbered(cluster, replicas);
+    }
+}
+
+/// Only the cores that are up count, so that this one can recover its cluster once they are stopped.
+fn exclude_if_outnumbered(cluster: &Cluster, replicas: &Replicas) {
+    let voters = replicas.groups().status_of(GroupId::META).map(|meta| meta.members).unwrap_or_default();
+    let mut foreign = cluster.members();
+    foreign.retain(|member| member.live && voters.contains(&member.node) && cluster.is_foreign(member.node));
+
+    if 2 * foreign.len() > voters.len() {
+        cluster.exclusions().begin(Exclusion::ForeignData);
+    } else {
+        cluster.exclusions().end(Exclusion::ForeignData);
     }
 }
 

@@ -1,0 +1,75 @@
+//! Opens the log and the snapshots of a node, and tells damage from other errors.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::{fs, io};
+
+use tiebeam_log::VerifyDepth;
+use tiebeam_storage::disk::Disk;
+use tiebeam_storage::{OpenError, SnapshotStore, Wal};
+use tiebeam_wire::GroupId;
+
+use crate::data_dir::{self, VERIFY_FILE};
+use crate::error::StartError;
+use crate::process;
+
+/// The size of the files of the node's log. Partitions keep entries in the newest four, and each start reads them.
+const LOG_SEGMENT_BYTES: u64 = 32 * 1024 * 1024;
+
+/// The open log and snapshots of a node.
+pub(crate) struct LogFiles {
+    pub(crate) wal: Wal,
+    pub(crate) snapshots: SnapshotStore,
+}
+
+/// What a start has found in the data directory.
+pub(crate) enum Opened {
+    Intact(LogFiles),
+    /// A file is corrupt or missing, as the error says. The log is closed again.
+    Damaged(StartError),
+}
+
+impl Opened {
+    /// Returns the groups that are known to have data. Damaged data belongs to a cluster all the same.
+    pub(crate) fn groups(&self) -> Vec<GroupId> {
+        match self {
+            Self::Intact(files) => files.wal.groups(),
+            Self::Damaged(_) => vec![GroupId::META],
+        }
+    }
+}
+
+/// Opens the files in `dir`, and verifies what the replicas will read. Blocks.
+pub(crate) fn open(dir: &Path, disk: &Arc<dyn Disk>) -> Result<Opened, StartError> {
+    let mut config = tiebeam_storage::Config::new(dir);
+    let memory_bytes = tiebeam_resources::process::memory_bytes_max().unwrap_or(u64::MAX);
+    config.cache_bytes_max = process::log_cache_bytes(memory_bytes);
+    config.segment_bytes_max = LOG_SEGMENT_BYTES;
+
+    let (wal, recovered) = match Wal::open(config, Arc::clone(disk)) {
+        Err(damage @ (OpenError::Corrupt { .. } | OpenError::MissingSegment { .. })) => {
+            return Ok(Opened::Damaged(damage.into()));
+        }
+        opened => opened?,
+    };
+    let snapshots = SnapshotStore::open(dir, Arc::clone(disk))?;
+
+    let request = dir.join(VERIFY_FILE);
+    let depth = if request.exists() { VerifyDepth::Everything } else { VerifyDepth::Opening };
+    if let Some(damage) = tiebeam_log::find_damage(&wal, &snapshots, depth) {
+        return Ok(Opened::Damaged(damage.into()));
+    }
+    if depth == VerifyDepth::Everything
+        && let Err(error) = fs::remove_file(&request)
+    {
+        tracing::debug!(%error, "next start verifies all files again");
+    }
+
+    tracing::info!(?recovered, "storage open");
+    Ok(Opened::Intact(LogFiles { wal, snapshots }))
+}
+
+/// Makes the next start read every byte of the state files. They may be too large to be read at each start.
+pub(crate) fn request_verification(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    data_dir::replace_file_on(disk, dir, VERIFY_FILE, b"")
+}
