@@ -4,6 +4,7 @@ pub(crate) mod events;
 mod exclusions;
 mod first_epoch;
 mod frames;
+mod incarnations;
 mod links;
 mod tiers;
 mod version;

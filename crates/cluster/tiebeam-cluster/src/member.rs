@@ -43,7 +43,7 @@ impl Member {
     }
 }
 
-/// Describes a second process with the id of a running core. It is refused until that core is down.
+/// Describes a second process with the id of a running node. It is refused until that node is down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RefusedClone {

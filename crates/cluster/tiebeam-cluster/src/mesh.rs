@@ -8,6 +8,7 @@
 
 pub(crate) mod clones;
 pub(crate) mod dialler;
+pub(crate) mod displaced;
 mod inbound;
 mod lifecycle;
 mod loss;
@@ -100,7 +101,13 @@ async fn finish_dial(node: &Arc<Node>, dialled: Result<Candidate, Refusal>) -> O
             }
             Outcome::Refused
         }
-        Err(_) => Outcome::Failed,
+        Err(refusal) => {
+            // The refusal may overtake the peer's hello.
+            if let Some(core) = refusal.peer.as_ref().filter(|peer| peer.role == Role::Core) {
+                displaced::note_verdict(node, core.node, Err(&refusal));
+            }
+            Outcome::Failed
+        }
     }
 }
 
@@ -158,6 +165,7 @@ async fn establish(node: &Arc<Node>, mut candidate: Candidate) -> Result<(), Ref
     };
     if let Some(core) = core {
         clones::note_verdict(node, core, &joined);
+        displaced::note_verdict(node, peer, joined.as_ref().copied());
     }
     if let Err(refusal) = &joined {
         log_refusal(peer, refusal);
@@ -186,7 +194,7 @@ async fn start_session(node: &Arc<Node>, peer: Peer) -> Result<(), Refusal> {
 
 /// Returns a description of the later incarnation, if one is known.
 fn superseded_by(node: &Node, peer: NodeId, incarnation: Incarnation) -> Option<String> {
-    let latest = node.latest_incarnation(peer).filter(|latest| *latest > incarnation)?;
+    let latest = displaced::successor(node, ReplicaId::new(peer, incarnation))?;
     Some(format!("{peer} {incarnation} is outdated, {latest} is known"))
 }
 

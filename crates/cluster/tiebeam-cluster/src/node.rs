@@ -131,7 +131,7 @@ pub(crate) struct Node {
     pub(crate) removal: Mutex<Removal>,
     pub(crate) exclusions: Exclusions,
     pub(crate) links: Links,
-    /// The clones of cores, each with the time of its last attempt to connect.
+    /// The clones of nodes, each with the time of its last attempt to connect.
     pub(crate) clones: Mutex<BTreeMap<NodeId, (RefusedClone, Instant)>>,
 }
 

@@ -54,7 +54,7 @@ impl Cluster {
         session.peer.identity().role == Role::Core && session.supports_paths && !is_off
     }
 
-    /// Returns the clones of running cores that keep trying to connect to this node.
+    /// Returns the clones of running nodes that keep trying to connect to this node.
     #[must_use]
     pub fn clones(&self) -> Vec<RefusedClone> {
         clones::recent(self.inner())

@@ -10,6 +10,7 @@ use tiebeam_world::lock;
 use tokio::sync::Notify;
 
 use super::reports::{PathFault, Reports};
+use crate::mesh::displaced::Displacements;
 
 #[derive(Debug, Default)]
 pub(crate) struct Links {
@@ -24,6 +25,7 @@ pub(crate) struct Links {
     pub(crate) dialling: Mutex<BTreeSet<NodeId>>,
     /// The cores that take this node for a clone, each with the time of its last refusal.
     pub(crate) refusals_as_clone: Mutex<BTreeMap<ReplicaId, Instant>>,
+    pub(crate) displacements: Mutex<Displacements>,
     pub(crate) forwarded_bytes: AtomicU64,
     pub(crate) dropped_datagrams: AtomicU64,
 }

@@ -1,4 +1,4 @@
-//! Keeps the clone of a running core, for example a copied virtual machine, from displacing it.
+//! Keeps the clone of a running node, for example a copied virtual machine, from displacing it.
 //!
 //! A clone has a later incarnation, as after a restart, but an outdated disk. The difference is that the earlier
 //! incarnation still answers.
@@ -13,6 +13,7 @@ use tiebeam_net::{Candidate, Peer, Reason, Refusal, Side};
 use tiebeam_wire::Role;
 use tiebeam_world::lock;
 
+use super::displaced;
 use crate::member::RefusedClone;
 use crate::node::Node;
 
@@ -27,16 +28,34 @@ pub(super) async fn check(node: &Node, candidate: &Candidate) -> Result<(), (Rea
     if is_fenced_from(node, ReplicaId::new(id, candidate.incarnation())) {
         return Err((Reason::Duplicate, format!("cores take this process for a clone of {}", node.me.node)));
     }
-    if candidate.identity().role != Role::Core {
-        return Ok(());
+    check_not_displaced(node, candidate)?;
+
+    // Edges change their addresses often, and a node that has just started knows only those of cores.
+    if candidate.identity().role == Role::Core || node.voters.now().nodes.contains(&id) {
+        wait_for_known_address(node, candidate).await;
     }
-    wait_for_known_address(node, candidate).await;
     if !detect(node, candidate).await {
         return Ok(());
     }
     // A close discards unsent data, and the clone must learn from the hello who refuses it.
     tiebeam_world::sleep(node.config.probe_interval()).await;
     Err((Reason::AlreadyRunning, format!("{id} is running at another address; hint: stop its clone")))
+}
+
+/// Refuses an original whose clone got in during a split and still runs. The reason lets it wait, see [`displaced`].
+fn check_not_displaced(node: &Node, candidate: &Candidate) -> Result<(), (Reason, String)> {
+    let id = candidate.identity().node;
+    let replica = ReplicaId::new(id, candidate.incarnation());
+    if !displaced::has_running_successor(node, replica) {
+        return Ok(());
+    }
+
+    // A core that still has the original reports the other process, which is the one to stop.
+    if !node.is_reached_by_a_core(replica) {
+        let refused = RefusedClone { node: id, address: candidate.direct_path().address() };
+        lock(&node.clones).insert(id, (refused, tiebeam_world::now()));
+    }
+    Err((Reason::Duplicate, format!("a later incarnation of {id} is running")))
 }
 
 /// Remembers whether `core` takes this node for a clone, from the result of a handshake with it.
@@ -81,12 +100,13 @@ async fn wait_for_known_address(node: &Node, candidate: &Candidate) {
 async fn detect(node: &Node, candidate: &Candidate) -> bool {
     let id = candidate.identity().node;
     let clone = RefusedClone { node: id, address: candidate.direct_path().address() };
-    let Some(earlier) = node.latest_incarnation(id).filter(|known| *known < candidate.incarnation()) else {
-        // Another core may have admitted the clone first, and reported its incarnation.
+    // The connection comes first: a core on the other side of a split may have let the clone in, and reported it.
+    let original = node.sessions().get(&id).map(|session| session.peer.clone());
+    let known = original.as_ref().map(Peer::incarnation).or_else(|| node.latest_incarnation(id));
+    let Some(earlier) = known.filter(|known| *known < candidate.incarnation()) else {
         lock(&node.clones).retain(|_, (refused, _)| *refused != clone);
         return false;
     };
-    let original = node.sessions().get(&id).map(|session| session.peer.clone());
     let is_clone = if recent(node).contains(&clone) {
         // A clone tries again and again, and must not get in while the original pauses or reconnects.
         original.is_some() || node.is_reached_by_a_core(ReplicaId::new(id, earlier))

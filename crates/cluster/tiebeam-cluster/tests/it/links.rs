@@ -112,7 +112,12 @@ impl Network {
 
     /// Starts a later incarnation of core 2 on machine 9.
     async fn start_core_2_elsewhere(self: &Arc<Self>) -> Cluster {
-        let mut config = self.config(9, 2, Role::Core);
+        self.start_clone(2, Role::Core).await
+    }
+
+    /// Starts a later incarnation of a node on machine 9.
+    async fn start_clone(self: &Arc<Self>, node: u64, role: Role) -> Cluster {
+        let mut config = self.config(9, node, role);
         config.net.incarnation = Incarnation(2);
         start(config).await
     }
@@ -366,4 +371,86 @@ async fn starting_core_prefers_the_process_at_the_known_address() {
     sleep(SETTLE).await;
     assert_eq!(live_incarnation(&first, 2), Some(1));
     assert_eq!(first.clones().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn newcomer_displaces_no_running_node_whatever_their_roles() {
+    for (id, role) in [(4, Role::Edge), (4, Role::Core), (2, Role::Edge)] {
+        let network = Arc::new(Network::default());
+        let nodes = network.start(|_| {}).await;
+        let mut events = nodes.each_ref().map(changes);
+
+        network.start_clone(id, role).await;
+        sleep(SETTLE).await;
+
+        assert!(events.iter_mut().all(is_quiet), "{role} with id {id}");
+        let refused: Vec<_> = nodes[0].clones().iter().map(|clone| (clone.node, clone.address)).collect();
+        assert_eq!(refused, [(NodeId(id), address(9))]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn edge_that_restarts_elsewhere_does_not_wait_for_the_idle_timeout() {
+    let network = Arc::new(Network::default());
+    let nodes = network.start(|config| config.net.idle_timeout = Duration::from_secs(600)).await;
+    let mut events = changes(&nodes[0]);
+
+    network.isolate(4);
+    network.start_clone(4, Role::Edge).await;
+
+    assert_eq!(next(&mut events).await, "down n4 i1");
+    assert_eq!(next(&mut events).await, "up n4 i2");
+}
+
+#[tokio::test(start_paused = true)]
+async fn edge_that_was_displaced_during_a_split_asks_for_a_restart_once_its_clone_is_gone() {
+    let network = Arc::new(Network::default());
+    let [core, _, _, original] = network.start(|_| {}).await;
+    network.isolate(4);
+    let clone = network.start_clone(4, Role::Edge).await;
+    sleep(SETTLE).await;
+
+    network.heal();
+    sleep(SETTLE * 3).await;
+    assert_eq!(live_incarnation(&core, 4), Some(2));
+    assert_eq!(core.clones().len(), 1);
+    assert!(!original.is_displaced());
+
+    clone.shutdown().await;
+    sleep(SETTLE * 2).await;
+    assert!(original.is_displaced());
+}
+
+/// Core 3 has let the clone in, and tells core 1 of its incarnation when the split ends.
+#[tokio::test(start_paused = true)]
+async fn core_keeps_the_original_although_the_other_side_of_a_split_has_its_clone() {
+    let network = Arc::new(Network::default());
+    let [first, original, third, _] = network.start(|_| {}).await;
+    for here in [1, 2, 4] {
+        network.limit(here, 3, 0);
+        network.limit(here, 9, 0);
+    }
+    network.start_core_2_elsewhere().await;
+    sleep(SETTLE).await;
+    assert_eq!(live_incarnation(&third, 2), Some(2));
+
+    network.limit(1, 3, ETHERNET_BYTES);
+    sleep(SETTLE * 2).await;
+    network.heal();
+    sleep(SETTLE * 3).await;
+
+    assert_eq!(live_incarnation(&first, 2), Some(1));
+    assert!(!original.is_displaced());
+}
+
+#[tokio::test(start_paused = true)]
+async fn original_of_an_admitted_copy_is_refused_by_a_core_that_has_not_met_the_copy() {
+    let network = Arc::new(Network::default());
+    let [first, original, ..] = network.start(|_| {}).await;
+
+    first.refuse_incarnations_before(NodeId(2), Incarnation(2));
+    sleep(SETTLE * 2).await;
+
+    assert_eq!(live_incarnation(&first, 2), None);
+    assert!(original.is_displaced());
 }
