@@ -21,6 +21,7 @@ MUTATIONS = [
     ("ignore-checksum", "damaged records are read", "tiebeam-storage", "flipped_bit_in_a_closed_log_is_found_and_named"),
     ("replace-newer-snapshot", "an older snapshot replaces a newer one", "tiebeam-storage", "outdated_draft_is_not_committed"),
     ("vote-without-memory", "a replica votes after it has lost its disk", "tiebeam-log", "replica_that_lost_its_disk_does_not_vote"),
+    ("trust-copied-directory", "a copy of a core's directory votes beside the original", "tiebeam-log", "copy_takes_no_part_until_both_other_voters_admit_it"),
     ("read-without-majority", "a leader answers reads without asking a majority", "tiebeam-log", "leader_that_is_cut_off_answers_no_reads"),
     ("forget-sequence", "a partition forgets what a producer has sent", "tiebeam-topics", "records_are_kept_once_and_in_order_though_answers_are_lost"),
     ("segment-without-sync", "the log is purged before its records are on the disk in segments", "tiebeam-topics", "power_loss_at_every_moment_of_a_migration_keeps_the_records"),

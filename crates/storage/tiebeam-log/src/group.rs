@@ -2,6 +2,7 @@
 
 mod batching;
 mod compact;
+mod copied;
 mod error;
 mod exclusion;
 mod first_entry;

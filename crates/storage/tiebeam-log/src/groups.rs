@@ -26,6 +26,7 @@ pub use self::force::{ReplicaLog, ReplicaLogState};
 use self::memory::Memory;
 use crate::StateMachine;
 use crate::active_replicas::ActiveReplicas;
+use crate::admission::AwaitedAdmission;
 use crate::config::{GROUPS_MAX, GroupConfig};
 use crate::elections::Elections;
 use crate::group::{ChangeError, Group, GroupStatus, Holders, OpenError, Parts, Recovery, Replica};
@@ -111,12 +112,18 @@ impl Groups {
         wal: Arc<Wal>,
         snapshots: SnapshotStore,
         transport: Arc<dyn Transport>,
-        starts: Starts,
+        mut starts: Starts,
     ) -> Self {
-        let (held, starts) = (wal.groups(), Arc::new(starts));
+        let held = wal.groups();
+        starts.admission.begin(&*transport, &held);
+        let starts = Arc::new(starts);
         let groups = Self::start_with(node, wal, snapshots, Arc::clone(&transport), Some(Arc::clone(&starts)));
         let weak = Arc::downgrade(&groups.inner);
-        let verify = async move { starts.verify(transport, held, || weak.upgrade().map(|inner| inner.peers())).await };
+        let verify = async move {
+            let peers = || weak.upgrade().map(|inner| inner.peers());
+            let stored = || weak.upgrade().map(|inner| inner.wal.groups());
+            futures::future::join(starts.verify(transport, held, peers), starts.admission.finish(stored)).await;
+        };
         let task = tiebeam_world::spawn("log.starts", verify).into_guard();
         *lock(&groups.inner.verification) = Some(task);
         groups
@@ -328,7 +335,15 @@ impl Groups {
     /// Returns why the other nodes can't rely on this one yet, if so: replicas are being opened, or are catching up.
     #[must_use]
     pub fn unfinished_start(&self) -> Option<String> {
-        self.inner.recovery.unfinished_start()
+        let unadmitted = self.inner.starts.as_ref().and_then(|starts| starts.admission.unfinished_start());
+        unadmitted.or_else(|| self.inner.recovery.unfinished_start())
+    }
+
+    /// Returns what this node waits for, if its data directory is a [copy](Starts::mark_as_copy) that too few voters
+    /// have admitted.
+    #[must_use]
+    pub fn awaited_admission(&self) -> Option<AwaitedAdmission> {
+        self.inner.starts.as_ref()?.admission.awaited()
     }
 
     /// Waits until this node has taken over the leadership of a group. Returns all such groups since the last call,
@@ -415,6 +430,13 @@ impl Inner {
                 return futures::future::ready(Err("this node records no starts".to_owned())).boxed();
             };
             return async move { starts.answer(asker.node, &body).await }.boxed();
+        }
+        if kind == Kind::Admit
+            && channel == Channel::Raft
+            && let Some(starts) = self.starts.clone()
+        {
+            let transport = Arc::clone(&self.transport);
+            return async move { Ok(starts.admission.answer(&*transport, asker.node, &body).await) }.boxed();
         }
         let replica = read_lock(&self.open).get(&group).cloned();
         let Some(replica) = replica else {

@@ -25,6 +25,7 @@
 //! | a node gets a replica of a group a second time | the new replica never helps a stale one to a majority of an earlier membership |
 //! | [`Groups::keep_in_memory`] | the replica is empty after each start, and rejoins in the same way |
 //! | a disk was restored from an older copy, and another node knows of a later start | the same ([`Groups::start_verified`]) |
+//! | [`Starts::mark_as_copy`] | each replica waits until a majority of the other voters has admitted the copy; they refuse the original from then on |
 //! | repeated calls of [`Groups::set_holders`] and [`Groups::move_replicas`] | exactly the named nodes become voters |
 //! | [`Groups::force_voter`] | a group that has lost its majority for good continues from one replica, and loses what that one lacks |
 //! | [`Groups::transfer_leadership`] | other nodes take over leadership before this node stops, so that no election is needed |
@@ -42,6 +43,7 @@
 //! Further reading: Ongaro, "Consensus: Bridging Theory and Practice" (2014); openraft's own `docs` module.
 
 mod active_replicas;
+mod admission;
 mod checkpoints;
 mod client;
 mod commit_delay;
@@ -62,6 +64,7 @@ mod peek_waiters;
 mod placement_rules;
 mod raft_logging;
 mod raft_task;
+mod record_file;
 mod shared_state;
 mod snapshot;
 mod snapshot_candidates;
@@ -76,6 +79,7 @@ mod transport;
 mod type_config;
 mod verify;
 
+pub use admission::{ADMITTED_FILE, AwaitedAdmission, COPIED_FILE};
 pub use client::{Answer, Client, ClientError, Route};
 pub use config::{Founding, GROUPS_MAX, GroupConfig, Snapshots};
 #[allow(deprecated, reason = "programs written against a release use these names")]

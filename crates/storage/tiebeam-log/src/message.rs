@@ -60,6 +60,8 @@ pub(crate) enum Kind {
     /// Proposes a list of commands, each as an entry of its own. The answer lists the replies to the first ones; the
     /// others were not appended. From cluster version 4 on.
     ProposeAll = 33,
+    /// Asks the receiver to admit the sender, whose data directory is a copy. Older programs refuse this.
+    Admit = 50,
 }
 
 impl Kind {
@@ -87,6 +89,7 @@ impl Kind {
             Self::Voters,
             Self::StoreFile,
             Self::ProposeAll,
+            Self::Admit,
         ];
         all.into_iter().find(|kind| *kind as u8 == byte)
     }

@@ -23,12 +23,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tiebeam_storage::disk::Disk;
-use tiebeam_wire::checksum::crc32c;
 use tiebeam_wire::{GroupId, Incarnation, NodeId, codec};
 use tiebeam_world::blocking_io;
 use tokio::sync::{Mutex, watch};
 
+use crate::admission::Admission;
 use crate::message::{Kind, WIRE_VERSION, envelope};
+use crate::record_file::{decode, encode, read, replace};
 use crate::transport::{Channel, Transport, TransportError};
 
 /// The name of the file in the node's data directory.
@@ -37,9 +38,6 @@ pub const STARTS_FILE: &str = "starts";
 /// The name of an empty file in the data directory of a node that has founded its cluster a second time. While the
 /// file exists, the node's replicas refuse all work.
 pub const SECOND_FOUNDING_FILE: &str = "second-founding";
-
-/// Version of [`Record`] on the disk.
-const VERSION: u8 = 1;
 
 /// How long a node waits for further answers after the first one.
 const GRACE: Duration = Duration::from_millis(500);
@@ -83,6 +81,7 @@ pub struct Starts {
     pub(crate) is_verified: watch::Sender<bool>,
     /// Whether [`SECOND_FOUNDING_FILE`] exists.
     has_founded_again: AtomicBool,
+    pub(crate) admission: Admission,
 }
 
 impl Starts {
@@ -108,7 +107,20 @@ impl Starts {
         };
         let is_verified = watch::Sender::new(false);
         let has_founded_again = disk.list(&dir)?.iter().any(|name| name == SECOND_FOUNDING_FILE).into();
-        Ok(Self { dir, disk, start: start.0, record: Mutex::new(record), is_verified, has_founded_again })
+        let admission = Admission::load(&dir, Arc::clone(&disk), start)?;
+        Ok(Self { dir, disk, start: start.0, record: Mutex::new(record), is_verified, has_founded_again, admission })
+    }
+
+    /// Records durably that the data directory is a copy, or was moved. Each of its replicas then neither votes nor
+    /// takes entries until a majority of the other voters of its group has admitted the copy.
+    ///
+    /// # Errors
+    /// Returns the error of the disk.
+    pub fn mark_as_copy(&self) -> io::Result<()> {
+        if tiebeam_world::mutation("trust-copied-directory") {
+            return Ok(());
+        }
+        self.admission.mark_as_copy()
     }
 
     pub(crate) fn has_founded_again(&self) -> bool {
@@ -172,6 +184,7 @@ impl Starts {
         held: Vec<GroupId>,
         peers: impl Fn() -> Option<BTreeSet<NodeId>>,
     ) {
+        self.admission.until_within_reach().await;
         let Some(latest) = self.latest_known_to(&*transport, &peers).await else { return };
         while let Err(error) = self.record_start(latest, &held).await {
             tracing::error!(%error, "start of this node can't be recorded, trying again");
@@ -242,7 +255,7 @@ impl Starts {
         change(&mut changed);
         if changed != *record {
             let (dir, disk, bytes) = (self.dir.clone(), Arc::clone(&self.disk), encode(&changed));
-            blocking_io(move || replace(&dir, &bytes, &*disk)).await?;
+            blocking_io(move || replace(&dir, STARTS_FILE, &bytes, &*disk)).await?;
             *record = changed;
         }
         Ok(())
@@ -264,38 +277,6 @@ async fn announce(transport: &dyn Transport, peers: &[NodeId], start: Option<u64
         }
     };
     futures::future::join_all(peers.iter().map(ask)).await.into_iter().flatten().collect()
-}
-
-/// Writes a record as `[version][record][crc32c: u32 le]`.
-fn encode(record: &Record) -> Vec<u8> {
-    let mut bytes = codec::encode(VERSION, record);
-    bytes.extend(crc32c(&bytes).to_le_bytes());
-    bytes
-}
-
-fn decode(bytes: &[u8]) -> Result<Record, String> {
-    let (record, checksum) = bytes.split_last_chunk::<4>().ok_or("it is too short")?;
-    if crc32c(record) != u32::from_le_bytes(*checksum) {
-        return Err("its checksum is wrong".to_owned());
-    }
-    codec::decode_any_size(VERSION, record).map_err(|error| error.to_string())
-}
-
-fn read(path: &Path, disk: &dyn Disk) -> io::Result<Vec<u8>> {
-    let file = disk.open(path)?;
-    let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
-    file.read_at(&mut bytes, 0)?;
-    Ok(bytes)
-}
-
-/// Writes a new file and renames it over the old one, so that a crash leaves one of the two intact.
-fn replace(dir: &Path, bytes: &[u8], disk: &dyn Disk) -> io::Result<()> {
-    let new = dir.join(format!("{STARTS_FILE}.new"));
-    let file = disk.create(&new)?;
-    file.write_at(bytes, 0)?;
-    file.sync_data()?;
-    disk.rename(&new, &dir.join(STARTS_FILE))?;
-    disk.sync_dir(dir)
 }
 
 #[cfg(test)]

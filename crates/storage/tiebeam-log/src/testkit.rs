@@ -45,6 +45,8 @@ struct State {
     version: Option<ClusterVersion>,
     clocks: HashMap<NodeId, ClusterClock>,
     answer_delay: Option<Duration>,
+    /// The pairs of a node and another one whose earlier starts it refuses, since the first one was cut off last.
+    replaced: HashSet<(NodeId, NodeId)>,
     requests: u64,
     request_bytes: u64,
 }
@@ -73,6 +75,7 @@ impl Mesh {
         let losses = {
             let mut state = self.state.lock().unwrap();
             state.disconnected.insert(node);
+            state.replaced.retain(|(by, _)| *by != node);
             state.losses.clone()
         };
         for (other, lost) in losses.iter().filter(|(other, _)| **other != node) {
@@ -102,6 +105,12 @@ impl Mesh {
     pub fn delivered(&self) -> (u64, u64) {
         let state = self.state.lock().unwrap();
         (state.requests, state.request_bytes)
+    }
+
+    /// Returns whether `node` has told its transport to refuse the original of `copy`, since it was last cut off.
+    #[must_use]
+    pub fn refuses_original(&self, node: NodeId, copy: NodeId) -> bool {
+        self.state.lock().unwrap().replaced.contains(&(node, copy))
     }
 
     /// Reconnects `node` after [`Mesh::cut_off`].
@@ -153,6 +162,10 @@ impl Transport for NodeTransport {
 
     fn cluster_version(&self) -> ClusterVersion {
         self.mesh.state.lock().unwrap().version.unwrap_or(ClusterVersion::NEWEST)
+    }
+
+    fn refuse_starts_before(&self, node: NodeId, _start: Incarnation) {
+        self.mesh.state.lock().unwrap().replaced.insert((self.node, node));
     }
 
     fn clock(&self) -> ClusterClock {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tiebeam_cluster::Exclusions;
-use tiebeam_wire::{ClusterVersion, NodeId, Role};
+use tiebeam_wire::{ClusterVersion, Incarnation, NodeId, Role};
 use tiebeam_world::ClusterClock;
 
 pub use self::external::{ExternalTransport, forward_requests};
@@ -97,6 +97,10 @@ pub trait Transport: Send + Sync + 'static {
     fn is_foreign(&self, _node: NodeId) -> bool {
         false
     }
+
+    /// Refuses all starts of a node before `start`, whose copy has taken its place. Default: a node has one process.
+    #[doc(hidden)]
+    fn refuse_starts_before(&self, _node: NodeId, _start: Incarnation) {}
 
     /// Returns the clock of the cluster behind this transport. Default: this machine's own.
     fn clock(&self) -> ClusterClock {

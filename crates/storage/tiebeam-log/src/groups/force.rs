@@ -33,7 +33,7 @@ pub struct ReplicaLog {
 pub enum ReplicaLogState {
     /// It runs, or hibernates.
     Open,
-    /// It runs, but its log is an older copy, so it doesn't vote.
+    /// It runs, but its log is an older copy, or a copy that isn't admitted, so it doesn't vote.
     Outdated,
     /// It is on the disk, but the node hasn't opened it.
     Closed,
@@ -59,10 +59,14 @@ impl Groups {
             let log = move |group: GroupId| {
                 let store = Store::new(groups.inner.storage(group).0.group(group), 1);
                 let (last, committed) = store.last_and_committed()?;
+                let is_unadmitted =
+                    groups.inner.starts.as_ref().is_some_and(|starts| starts.admission.is_pending(group));
                 let state = match open.get(&group) {
                     None => ReplicaLogState::Closed,
                     Some(replica) if replica.leadership().stopped.is_some() => ReplicaLogState::Stopped,
-                    Some(replica) if outdated.contains(&group) || replica.may_have_old_membership() => {
+                    Some(replica)
+                        if is_unadmitted || outdated.contains(&group) || replica.may_have_old_membership() =>
+                    {
                         ReplicaLogState::Outdated
                     }
                     Some(_) => ReplicaLogState::Open,

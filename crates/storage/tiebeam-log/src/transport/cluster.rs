@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_cluster::{Cluster, Exclusions, MemberEvent, RequestError, Service};
-use tiebeam_wire::{ClusterVersion, NodeId};
+use tiebeam_wire::{ClusterVersion, Incarnation, NodeId};
 use tiebeam_world::ClusterClock;
 
 use super::{Asker, Channel, Handler, LossHandler, Transport, TransportError};
@@ -75,6 +75,10 @@ impl Transport for Cluster {
 
     fn is_foreign(&self, node: NodeId) -> bool {
         Self::is_foreign(self, node)
+    }
+
+    fn refuse_starts_before(&self, node: NodeId, start: Incarnation) {
+        self.refuse_incarnations_before(node, start);
     }
 
     fn clock(&self) -> ClusterClock {
