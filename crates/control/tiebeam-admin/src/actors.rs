@@ -85,7 +85,9 @@ async fn control(call: Call, request: ControlActor) -> Result<(), Problem> {
 
 /// Finds a node by its name or id. With none, returns this node.
 fn member(call: &Call, of: Option<&str>) -> Result<NodeId, Problem> {
-    call.source().member(of).ok_or_else(|| Problem::not_found(format!("there is no node {:?}", of.unwrap_or_default())))
+    call.source()
+        .member(of)?
+        .ok_or_else(|| Problem::not_found(format!("there is no node {:?}", of.unwrap_or_default())))
 }
 
 fn parse_pid(pid: &str) -> Result<Pid, Problem> {

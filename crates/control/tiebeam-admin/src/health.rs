@@ -37,7 +37,7 @@ async fn problems(call: Call, _: ListProblems) -> Result<ProblemList, Problem> {
 }
 
 async fn can_stop(call: Call, CanStopNode { node, .. }: CanStopNode) -> Result<StopCheck, Problem> {
-    if let Some(member) = call.source().member(Some(&node)) {
+    if let Some(member) = call.source().member(Some(&node))? {
         return Ok(call.source().can_stop(member).await);
     }
     let health = call.source().cluster_health().await;

@@ -29,7 +29,9 @@ async fn versions(call: Call, request: ListSettingVersions) -> Result<Vec<Settin
 }
 
 async fn live_value(call: Call, GetLiveSetting { path, node, .. }: GetLiveSetting) -> Result<Value, Problem> {
-    if let Some(node) = node.filter(|node| call.source().member(Some(node)) != call.source().member(None)) {
+    if let Some(node) = node
+        && call.source().member(Some(&node))? != call.source().member(None)?
+    {
         return Err(Problem::not_found(format!("this node doesn't have the values of {node:?}; hint: ask that node")));
     }
     call.keys().live_value(&path)

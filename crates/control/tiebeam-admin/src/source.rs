@@ -76,7 +76,10 @@ pub trait Source: Send + Sync + 'static {
         Vec::new()
     }
     /// Finds a node by its name or id. With none, returns this node.
-    fn member(&self, of: Option<&str>) -> Option<NodeId>;
+    ///
+    /// # Errors
+    /// Status 409 if the name is ambiguous.
+    fn member(&self, of: Option<&str>) -> Result<Option<NodeId>, Problem>;
     /// Transfers the leadership of this node's groups to other nodes.
     fn transfer_leadership(&self) -> BoxFuture<'_, ()>;
     /// Adds, replaces or removes a core node. Returns the reason if that is refused.

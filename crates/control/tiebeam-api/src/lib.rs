@@ -27,6 +27,7 @@ mod loss;
 mod metric;
 pub mod model;
 mod nesting;
+pub mod node_name;
 pub mod openapi;
 pub mod operation;
 pub mod operations;

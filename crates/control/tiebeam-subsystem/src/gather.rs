@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_admin::Problem;
 use tiebeam_api::UnansweredNode;
+use tiebeam_api::node_name::{AmbiguousName, NamedNode, find_node};
 use tiebeam_cluster::{Cluster, Member, PeerIdentity, RequestError, Service};
 
 /// How long a node may take to answer.
@@ -46,15 +47,24 @@ pub fn serve<Q, A, F>(
 /// Returns the member with this name or id; with none, all members.
 ///
 /// # Errors
-/// Status 404 if there is no such member.
+/// Status 404 if there is no such member, and 409 if the name is ambiguous.
 pub fn select(cluster: &Cluster, node: Option<&str>) -> Result<Vec<Member>, Problem> {
-    let mut members = cluster.members();
-    let Some(node) = node else { return Ok(members) };
-    members.retain(|member| member.name == node || member.node.0.to_string() == node);
-    if members.is_empty() {
-        return Err(Problem::not_found(format!("there is no node {node:?}; hint: tiebeam cluster members lists them")));
+    let Some(node) = node else { return Ok(cluster.members()) };
+    match find(cluster, node).map_err(Problem::conflict)? {
+        Some(member) => Ok(vec![member]),
+        None => Err(Problem::not_found(format!("there is no node {node:?}; hint: tiebeam cluster members lists them"))),
     }
-    Ok(members)
+}
+
+/// Returns the member that a name or an id means, as [`find_node`] decides.
+///
+/// # Errors
+/// [`AmbiguousName`].
+pub fn find(cluster: &Cluster, name_or_id: &str) -> Result<Option<Member>, AmbiguousName> {
+    let members = cluster.members();
+    let named = members.iter().map(|member| NamedNode::new(member.node.0, &member.name, member.live));
+    let id = find_node(name_or_id, named)?;
+    Ok(members.into_iter().find(|member| Some(member.node.0) == id))
 }
 
 /// Sends each member its request, and yields the answers as they arrive.

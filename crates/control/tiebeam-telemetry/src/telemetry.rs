@@ -123,8 +123,14 @@ impl Telemetry {
         from: Option<&str>,
         request: &Request,
     ) -> Result<Answers<T>, QueryError> {
-        let unknown = |_| QueryError::UnknownNode(from.unwrap_or_default().to_owned());
-        let members = gather::select(&self.cluster, from).map_err(unknown)?;
+        let members = match from {
+            Some(node) => {
+                let member =
+                    gather::find(&self.cluster, node).map_err(|error| QueryError::Invalid(error.to_string()))?;
+                vec![member.ok_or_else(|| QueryError::UnknownNode(node.to_owned()))?]
+            }
+            None => self.cluster.members(),
+        };
         let requests = members.into_iter().map(|member| (member, request.clone())).collect();
         Ok(gather::ask_each(&self.cluster, Service::METRICS, requests))
     }

@@ -14,6 +14,7 @@ use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use tiebeam_admin_client::ErrorKind;
 use tiebeam_api::deployment::{AppliedView, DeploymentDetails, DeploymentView, HostView, LogLineView};
+use tiebeam_api::node_name::{NamedNode, find_node};
 use tiebeam_api::operations::{
     ApplyServiceSpec, DeleteDeployment, GetDeployment, GetDeploymentLogs, ListDeploymentAddresses, ListDeployments,
     ListHosts, ReleaseInstances, RestartDeployment, RollBackDeployment, ScaleDeployment,
@@ -181,7 +182,7 @@ fn execute(node: &Node, command: DeployCommand, output: Output) -> Result<()> {
         DeployCommand::Scale { name, count, wait } => (node.send(ScaleDeployment::new(&name, count))?, name, wait),
         DeployCommand::Restart { name, wait } => (node.send(RestartDeployment::new(&name))?, name, wait),
         DeployCommand::Release { name, from, instance, target, wait } => {
-            let (from, target) = release_nodes(node.send(ListHosts::new())?, &from, target.as_deref())?;
+            let (from, target) = release_nodes(&node.send(ListHosts::new())?, &from, target.as_deref())?;
             (node.send(ReleaseInstances::new(&name, from).instance(instance).target(target))?, name, wait)
         }
         DeployCommand::RollBack { name, version, wait } => {
@@ -237,18 +238,24 @@ fn apply(node: &Node, file: &Path) -> Result<(AppliedView, String)> {
 }
 
 /// Returns the ids of the node that released instances leave, and of their target.
-fn release_nodes(mut hosts: Vec<HostView>, from: &str, target: Option<&str>) -> Result<(u64, Option<u64>)> {
-    // A replacement may have the name of the node that is lost.
-    hosts.sort_by_key(|host| host.up);
-    let from = host_id(&hosts, from)?;
-    hosts.reverse();
-    Ok((from, target.map(|target| host_id(&hosts, target)).transpose()?))
+fn release_nodes(hosts: &[HostView], from: &str, target: Option<&str>) -> Result<(u64, Option<u64>)> {
+    // The data is on the node that is lost, and its replacement may have its name.
+    let lost = find_node(from, hosts.iter().filter(|host| !host.up).map(named))?;
+    let from = match lost {
+        Some(lost) => lost,
+        None => host_id(hosts, from)?,
+    };
+    Ok((from, target.map(|target| host_id(hosts, target)).transpose()?))
+}
+
+fn named(host: &HostView) -> NamedNode<'_> {
+    NamedNode::new(host.node, &host.name, host.up)
 }
 
 /// Returns the id of a node. The status names one that the orchestrator hasn't heard from by its id, such as `n4`.
 fn host_id(hosts: &[HostView], name_or_id: &str) -> Result<u64> {
-    if let Some(host) = hosts.iter().find(|host| host.name == name_or_id) {
-        return Ok(host.node);
+    if let Some(id) = find_node(name_or_id, hosts.iter().map(named))? {
+        return Ok(id);
     }
     let id = name_or_id.strip_prefix('n').unwrap_or(name_or_id).parse().ok();
     id.with_context(|| format!("there is no node {name_or_id:?}; hint: name it by its id"))
@@ -395,7 +402,8 @@ mod tests {
     #[test]
     fn release_goes_from_a_lost_node_to_its_replacement_of_the_same_name() {
         let hosts = serde_json::json!([{ "node": 5, "name": "db", "up": true }, { "node": 4, "name": "db" }]);
-        assert_eq!(release_nodes(serde_json::from_value(hosts).unwrap(), "db", Some("db")).unwrap(), (4, Some(5)));
+        let hosts: Vec<HostView> = serde_json::from_value(hosts).unwrap();
+        assert_eq!(release_nodes(&hosts, "db", Some("db")).unwrap(), (4, Some(5)));
     }
 
     #[test]

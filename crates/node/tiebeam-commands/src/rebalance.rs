@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use tiebeam_admin_client::ErrorKind;
+use tiebeam_api::node_name::{NamedNode, find_node};
 use tiebeam_api::operations::{
     CancelDrain, CancelHostDrain, DrainCore, DrainHost, GetCluster, GetRebalance, ListHosts, Rebalance,
 };
@@ -65,8 +66,8 @@ pub fn drain(DrainArgs { node, target, wait, cancel }: DrainArgs) -> Result<Exit
     let node = node.node()?;
     let run = || {
         let members = node.send(GetCluster::new())?.members;
-        let named = members.iter().find(|member| member.name == target).map(|member| member.id);
-        let id = target.parse().ok().or(named);
+        let named = members.iter().map(|member| NamedNode::new(member.id, &member.name, member.up));
+        let id = find_node(&target, named)?.or_else(|| target.parse().ok());
         let unknown = || format!("there is no node {target:?}; hint: tiebeam cluster members");
         let id = id.with_context(unknown)?;
         let role = members.iter().find(|member| member.id == id).map(|member| &*member.role);

@@ -53,6 +53,9 @@ const STOPPED_REPLICAS_MAX: usize = 32;
 const NO_MAJORITY: &str = "this node reaches no majority of the voters; hint: start the cores that are down; if a \
                            majority never comes back, `tiebeam cluster recover` continues without them";
 
+/// Why cores refuse a node as outdated, and what to do.
+const DISPLACED: &str = "cores refuse this node, because a later start with its id is known; hint: restart it";
+
 /// Implements the admin API's [`Source`] for a node.
 pub(crate) struct AdminBackend {
     name: String,
@@ -269,6 +272,10 @@ impl AdminBackend {
             reasons.push(format!("{more} more replicas are stopped"));
         }
         reasons.extend(self.hosted_groups().and_then(Groups::unfinished_start).filter(|_| exclusion.is_none()));
+        if self.handle.cluster().is_displaced() {
+            live = false;
+            reasons.push(DISPLACED.to_owned());
+        }
         if let Some(failure) = self.handle.cluster().failure() {
             live = false;
             reasons.push(describe(&Unready::new("a task of the cluster has failed").because(failure)));
@@ -569,10 +576,10 @@ impl Source for AdminBackend {
         self.handle.cluster().services()
     }
 
-    fn member(&self, of: Option<&str>) -> Option<NodeId> {
-        let Some(of) = of else { return Some(self.node()) };
-        let members = self.handle.cluster().members();
-        members.iter().find(|member| member.name == of || member.node.0.to_string() == of).map(|member| member.node)
+    fn member(&self, of: Option<&str>) -> Result<Option<NodeId>, Problem> {
+        let Some(of) = of else { return Ok(Some(self.node())) };
+        let member = tiebeam_subsystem::gather::find(self.handle.cluster(), of).map_err(Problem::conflict)?;
+        Ok(member.map(|member| member.node))
     }
 
     fn cluster(&self) -> BoxFuture<'_, ClusterView> {

@@ -267,6 +267,7 @@ fn may_be_without_owner(name: &std::ffi::OsStr) -> bool {
         .contains(&file)
         || [FOUNDERS_FILE, FIRST_EPOCH_FILE, LOST_EPOCH_FILE, ASSIGNMENTS_FILE, CLAIMS_FILE].contains(&file)
         || [RUNNING_FILE, STOPPED_FILE, TIER_FILE, SERVICES_DIR].contains(&file)
+        || [LOCATION_FILE, tiebeam_log::COPIED_FILE, tiebeam_log::ADMITTED_FILE].contains(&file)
         || name.starts_with(tiebeam_storage::DAMAGED_DIR_PREFIX)
         || [REPAIRING_FILE, REPAIRED_FILE, VERIFY_FILE].contains(&file)
         || VOLUME_ENTRIES.contains(&&*name)
@@ -382,6 +383,8 @@ pub(crate) const LOST_FILE: &str = "lost-cores";
 pub(crate) const LOST_EPOCH_FILE: &str = "lost-cores-epoch";
 /// The file with the first epoch of the cluster whose data a core has; see `first_epoch_file`.
 pub(crate) const FIRST_EPOCH_FILE: &str = "first-epoch";
+/// The file that records where a core's directory is; see `location`.
+pub(crate) const LOCATION_FILE: &str = "location";
 /// The two names of the empty file that tells whether the last stop was clean.
 pub(crate) const RUNNING_FILE: &str = "running";
 pub(crate) const STOPPED_FILE: &str = "stopped";

@@ -59,6 +59,7 @@ mod https;
 mod issuer;
 mod known_cores;
 pub mod local;
+mod location;
 mod log_files;
 mod lost_cores;
 mod memory_guard;

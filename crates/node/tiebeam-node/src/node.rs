@@ -207,6 +207,9 @@ impl Node {
         let opened = log_files::open(&config.node.dir, &disk)?;
         let unwritable = |source| DataDirError::Unwritable { dir: config.node.dir.clone(), source };
         let starts = Starts::load(&config.node.dir, disk.clone(), incarnation).map_err(unwritable)?;
+        if config.role() == Role::Core {
+            crate::location::check(&config.node.dir, &starts).map_err(unwritable)?;
+        }
 
         let system = System::new(config.id(), incarnation);
         let host = Host { claim, http, https, validity: credentials.validity() };

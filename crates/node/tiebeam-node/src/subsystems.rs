@@ -1,5 +1,6 @@
 //! Lists the subsystems that every node has. `durable` and `whole` list those of the features `durable` and `node`.
 
+mod admission;
 mod apps;
 mod background;
 #[cfg(feature = "node")]
@@ -46,6 +47,7 @@ use tiebeam_http::otlp::{MetricsClient, Signal, SpanExport};
 use tiebeam_subsystem::{Context, Replicas, Subsystem, Tree};
 use tiebeam_telemetry::{Export, MetricService};
 
+use self::admission::Admission;
 use self::apps::Apps;
 use self::background::Background;
 use self::caches::CacheHost;
@@ -132,6 +134,7 @@ impl Subsystems {
         all.push(Box::new(ClusterEvents::new(context, replicas.clone())));
         all.push(Box::new(LayoutController::new(handle, replicas.clone(), replace_after)));
         all.push(Box::new(recovery.clone()));
+        all.push(Box::new(Admission::new(context, replicas.clone())));
         all.push(Box::new(Disks::new(context, replicas.clone())));
         all.push(Box::new(EpochFollower::new(handle, lost, setup.running.clone())));
         all.push(Box::new(ExclusionWatch::open(&setup)?));

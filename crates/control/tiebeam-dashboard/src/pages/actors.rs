@@ -35,7 +35,7 @@ const RELATED_ACTORS_MAX: usize = 200;
 pub(super) async fn list(context: &Context, address: &Address) -> Result<View, PageError> {
     let name = address.get("node");
     let no_node = || PageError::NotFound(format!("there is no node {:?}", name.unwrap_or_default()));
-    let node = context.source().member(name).ok_or_else(no_node)?;
+    let node = context.source().member(name)?.ok_or_else(no_node)?;
     let inspect = context.source().actors();
     if address.get("by") == Some("crashes") {
         let crashes = inspect.crashes(node).await.map_err(|error| page_error(&error))?;
