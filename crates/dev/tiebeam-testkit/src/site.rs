@@ -42,7 +42,8 @@ impl Site {
         self.named_node(id, &format!("{role}-{id}"), role)
     }
 
-    pub(crate) fn named_node(&self, id: u64, name: &str, role: Role) -> NodeFile {
+    /// As [`Site::node`], with any name.
+    pub fn named_node(&self, id: u64, name: &str, role: Role) -> NodeFile {
         let name = name.to_owned();
         let cluster = CLUSTER.to_owned();
         let issued = self.authority.issue(Identity { node: NodeId(id), name: name.clone(), role, cluster }).unwrap();

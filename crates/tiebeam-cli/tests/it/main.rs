@@ -32,6 +32,7 @@ mod flights;
 mod health;
 mod http;
 mod https;
+mod identity;
 mod init;
 mod join;
 mod kafka_cluster;
