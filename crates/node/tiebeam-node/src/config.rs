@@ -10,6 +10,7 @@ mod features;
 mod known_keys;
 #[cfg(feature = "node")]
 pub(crate) mod listener;
+mod node_keys;
 mod otlp;
 mod read;
 #[cfg(test)]
@@ -44,6 +45,7 @@ pub use tiebeam_workflow_host::TasksSection;
 pub use self::check::NAME_BYTES_MAX;
 #[cfg(feature = "node")]
 pub(crate) use self::environment::HOSTED_VARIABLE;
+use self::node_keys::NodeKeys;
 pub use self::otlp::{OtlpHeadersSection, TracesSection};
 pub use self::read::ConfigError;
 pub(crate) use self::read::ConfigSource;
@@ -130,7 +132,7 @@ impl fmt::Debug for Config {
 
 /// The identity of the node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(from = "NodeKeys", into = "NodeKeys")]
 pub struct NodeSection {
     /// Id of the node, from 1. Ids are unique and never reused.
     pub id: u64,
@@ -142,7 +144,7 @@ pub struct NodeSection {
     /// most 64 bytes. Default none.
     pub zone: String,
     /// Names and values by which deployments select nodes: `NAME = "VALUE"`. At most 64, each of at most 256 bytes.
-    /// Default none.
+    /// Default none. A [temporary](Self::is_temporary) edge also has `tiebeam-temporary = "true"`.
     pub labels: BTreeMap<String, String>,
     /// Data directory. Default `/var/lib/tiebeam`.
     pub dir: PathBuf,

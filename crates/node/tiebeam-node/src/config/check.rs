@@ -158,6 +158,9 @@ impl Config {
             let authority = self.join.authority.display().to_string();
             return invalid_value("join.authority", &authority, "only a core node issues certificates");
         }
+        if self.role() == Role::Core && self.node.is_temporary() {
+            return invalid_value("node.temporary", "true", "only an edge can be temporary, since a core keeps data");
+        }
         Ok(())
     }
 

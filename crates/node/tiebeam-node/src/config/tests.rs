@@ -130,6 +130,21 @@ fn environment_overrides_the_file() {
 }
 
 #[test]
+fn only_an_edge_can_be_temporary() {
+    let temporary = ("TIEBEAM_NODE_TEMPORARY", "true");
+    let error = parse(VALID, &[temporary]).unwrap_err();
+    assert!(error.contains("node.temporary is \"true\": only an edge can be temporary"), "{error}");
+
+    let edge = VALID.replace("id = 1", "id = 7").replace("\"core\"", "\"edge\"");
+    assert!(!parse(&edge, &[]).unwrap().node.is_temporary());
+    let config = parse(&edge, &[temporary]).unwrap();
+    assert!(config.node.is_temporary());
+
+    let written = toml::to_string(&config.node).unwrap();
+    assert!(written.contains("\ntemporary = true") && !written.contains("tiebeam-temporary"), "{written}");
+}
+
+#[test]
 fn cores_are_given_by_address_or_name() {
     let shown = |config: Config| config.cores().iter().map(|(id, at)| format!("{id} {at}")).collect::<Vec<_>>();
     let with_cores = |text| parse(VALID, &[("TIEBEAM_CLUSTER_CORES", text)]);
