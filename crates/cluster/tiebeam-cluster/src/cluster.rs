@@ -1,5 +1,6 @@
 //! The handle of a node in its cluster.
 
+mod departures;
 pub(crate) mod events;
 mod exclusions;
 mod first_epoch;
@@ -226,6 +227,7 @@ impl Cluster {
         self.run_registries();
         node.tasks.spawn("cluster.accept", mesh::accept(Arc::clone(node)));
         node.tasks.spawn("cluster.dial", mesh::dial(Arc::clone(node)));
+        node.tasks.spawn("cluster.departures", crate::departures::run(Arc::clone(node)));
         node.tasks.spawn("cluster.node_info", published::publish(Arc::clone(node)));
         node.tasks.spawn("cluster.quorum", quorum::run(Arc::clone(node)));
         node.tasks.spawn("cluster.relay", mesh::relay::forward_outgoing(Arc::clone(node)));
@@ -365,7 +367,8 @@ impl Cluster {
     }
 
     /// Returns all known nodes in order of their ids, including this one. A node that a deployment runs is listed only
-    /// while it is live, since nobody expects it back.
+    /// while it is live, since nobody expects it back. An edge that has stopped in order, or is temporary, is listed
+    /// for about 30 s more.
     #[must_use]
     pub fn members(&self) -> Vec<Member> {
         let view = self.node.view();

@@ -40,6 +40,7 @@ mod background;
 mod cluster;
 mod config;
 mod context;
+mod departures;
 mod deprecated;
 mod exclusion;
 mod first_epochs;

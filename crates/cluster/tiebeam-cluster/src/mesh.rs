@@ -199,7 +199,7 @@ fn superseded_by(node: &Node, peer: NodeId, incarnation: Incarnation) -> Option<
 }
 
 fn pair_lock(node: &Node, peer: NodeId) -> Arc<tokio::sync::Mutex<()>> {
-    // There is one entry for each node that ever proved its id, so that the number of certificates limits the entries.
+    // There is one entry for each node that has proved its id and hasn't departed.
     Arc::clone(lock(&node.pair_locks).entry(peer).or_default())
 }
 

@@ -49,8 +49,8 @@ pub(crate) struct KnownMember {
 /// The nodes that this one knows, and how they are reached.
 #[derive(Debug)]
 pub(crate) struct MembershipView {
-    /// All nodes that were connected or reported by gossip, except this one. At the member limit, the unreachable one
-    /// with the oldest news is removed.
+    /// All nodes that were connected or reported by gossip, except this one. An edge is removed when it has
+    /// [departed](crate::departures), and at the member limit the unreachable node with the oldest news.
     pub(crate) known: BTreeMap<NodeId, KnownMember>,
     /// The nodes with a direct connection.
     pub(crate) connected: BTreeMap<NodeId, Member>,
@@ -60,6 +60,8 @@ pub(crate) struct MembershipView {
     pub(crate) live: BTreeMap<NodeId, LiveMember>,
     /// The known nodes that have shut down in order, each with the incarnation that did.
     pub(crate) left: BTreeMap<NodeId, Incarnation>,
+    /// The known edges that were lost and had said that they are temporary, each with the incarnation that did.
+    pub(crate) temporary: BTreeMap<NodeId, Incarnation>,
     /// The serial of the latest appearance in `live`.
     pub(crate) serial: u64,
     /// When a member last appeared or disappeared, or was heard of for the first time.
@@ -321,6 +323,7 @@ impl MembershipView {
             through_cores: BTreeMap::new(),
             live: BTreeMap::new(),
             left: BTreeMap::new(),
+            temporary: BTreeMap::new(),
             serial: 0,
             changed_at: tiebeam_world::now(),
             dialler,
@@ -332,6 +335,11 @@ impl MembershipView {
     pub(crate) fn reached_through_cores(&self, node: NodeId) -> Option<&Member> {
         let known = self.known.get(&node).map(|known| known.member.incarnation);
         self.through_cores.get(&node).filter(|member| known.is_none_or(|known| known <= member.incarnation))
+    }
+
+    /// Returns whether the absence of an incarnation is no fault: it has shut down in order, or is temporary.
+    pub(crate) fn may_be_absent(&self, replica: ReplicaId) -> bool {
+        [&self.left, &self.temporary].iter().any(|nodes| nodes.get(&replica.node) == Some(&replica.incarnation))
     }
 
     /// Returns a node that is reachable in any way.

@@ -112,10 +112,10 @@ impl Registries {
         }
         match (before, now) {
             (_, Some(now @ Visibility::Connected(_))) => {
-                new_incarnation_events(replica(now), Event::Up).for_each(|event| self.handle_event(node, &event));
+                self.add_incarnation(node, replica(now), Event::Up);
             }
             (_, Some(now @ Visibility::ThroughCores(_))) => {
-                new_incarnation_events(replica(now), Event::Visible).for_each(|event| self.handle_event(node, &event));
+                self.add_incarnation(node, replica(now), Event::Visible);
             }
             (Some(before), None) => self.handle_event(node, &Event::Down(replica(before))),
             (None, None) => {}
@@ -123,6 +123,26 @@ impl Registries {
         if let Some(by) = self.forwarding.choose_core(node) {
             self.handle_event(node, &Event::ForwardedBy(by));
         }
+    }
+
+    /// Applies the appearance of an incarnation, and forgets the earlier ones of its node if there were any. That mark
+    /// stays in each shard of each registry for ever, which would be 10 kB for each edge that has run only once.
+    fn add_incarnation(&self, node: &Node, replica: ReplicaId, appeared: fn(ReplicaId) -> Event) {
+        let known = self.node_info.read(|state| state.incarnations_of(replica.node));
+        if known.first().is_some_and(|first| *first < replica.incarnation) {
+            new_incarnation_events(replica, appeared).for_each(|event| self.handle_event(node, &event));
+        } else {
+            self.handle_event(node, &appeared(replica));
+        }
+    }
+
+    /// Removes the entries of an edge that has [departed](crate::departures).
+    pub(crate) fn remove_entries_of(&self, node: &Node, edge: ReplicaId) {
+        (groups::OPERATIONS.remove_entries_of)(node, edge);
+        (names::OPERATIONS.remove_entries_of)(node, edge);
+        (presence::OPERATIONS.remove_entries_of)(node, edge);
+        (tiebeam_services::OPERATIONS.remove_entries_of)(node, edge);
+        self.node_info.remove_entries_of(node, edge);
     }
 
     /// Removes the entries of this node's actors from all registries that others use to find them.

@@ -114,6 +114,13 @@ impl CausalContext {
         }
     }
 
+    /// Records that `last` and all earlier writes of its replica were seen.
+    pub(crate) fn insert_up_to(&mut self, last: Dot) {
+        if !self.is_forgotten(last.replica) {
+            self.dots.insert_range(last.replica, 1, last.counter);
+        }
+    }
+
     /// Adds everything that `other` has seen.
     pub fn merge(&mut self, other: &Self) {
         for (node, incarnation) in &other.forgotten {
@@ -187,6 +194,12 @@ impl CausalContext {
     #[must_use]
     pub fn last(&self, replica: ReplicaId) -> u64 {
         self.dots.0.get(&replica).map_or(0, Ranges::last)
+    }
+
+    /// Returns the incarnations of `node` of which writes were seen and that aren't forgotten, in order.
+    pub fn incarnations_of(&self, node: NodeId) -> impl Iterator<Item = Incarnation> + '_ {
+        let all = ReplicaId::new(node, Incarnation(0))..=ReplicaId::new(node, Incarnation(u64::MAX));
+        self.dots.0.range(all).map(|(replica, _)| replica.incarnation)
     }
 
     /// Returns the number up to which all writes of `replica` were seen; 0 if the first is missing.

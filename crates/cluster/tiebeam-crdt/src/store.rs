@@ -99,6 +99,23 @@ impl<K: Ord + Clone, V: Value> DotStore<K, V> {
         delta
     }
 
+    /// Returns whether a value that `replica` has written is stored.
+    #[must_use]
+    pub fn has_values_of(&self, replica: ReplicaId) -> bool {
+        self.dots.range(Dot::new(replica, 0)..=Dot::new(replica, u64::MAX)).next().is_some()
+    }
+
+    /// Returns the delta that removes the values that `replica` has written so far. In contrast to
+    /// [`DotStore::forget`], the replica can write again, and the context doesn't grow.
+    #[must_use]
+    pub fn remove_values_of(&self, replica: ReplicaId) -> Self {
+        let mut delta = Self::default();
+        if self.has_values_of(replica) {
+            delta.context.insert_up_to(Dot::new(replica, self.context.last(replica)));
+        }
+        delta
+    }
+
     /// Returns the delta with which `replica` writes `value` under `key` and replaces the writes in `superseded`.
     pub(crate) fn write_delta(
         &self,

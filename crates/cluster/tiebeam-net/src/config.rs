@@ -315,6 +315,8 @@ pub struct Config {
     pub socket_buffer_bytes: usize,
     /// The subsystems of this node's program. Default: all.
     pub tier: Tier,
+    /// Whether this edge tells its peers that it may disappear without notice. Default false.
+    pub is_temporary: bool,
     /// Replaces the UDP socket, for simulation. Default: a socket is bound.
     pub datagrams: Option<Arc<dyn Datagrams>>,
 }
@@ -339,6 +341,7 @@ impl Config {
             requests_max: 4096,
             socket_buffer_bytes: 8 * 1024 * 1024,
             tier: Tier::Node,
+            is_temporary: false,
             datagrams: None,
         }
     }

@@ -91,7 +91,12 @@ impl Endpoint {
     /// # Errors
     /// [`BindError`]; then nothing is left running.
     pub fn bind(config: Config) -> Result<Self, BindError> {
-        let support = ProtocolSupport { features: config.tier.hello_features(), ..ProtocolSupport::OURS };
+        let mut features = config.tier.hello_features();
+        if config.is_temporary {
+            features.0 |= crate::Features::TEMPORARY.0;
+        }
+
+        let support = ProtocolSupport { features, ..ProtocolSupport::OURS };
         Self::bind_as(config, support, |_| {})
     }
 

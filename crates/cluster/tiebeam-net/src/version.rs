@@ -78,6 +78,8 @@ impl Features {
     pub const PATHS: Self = Self(2048);
     /// The node's program supports cluster version 5.
     pub const CLUSTER_VERSION_5: Self = Self(4096);
+    /// The node is an edge that may disappear without notice.
+    pub const TEMPORARY: Self = Self(8192);
     /// All features that this build supports.
     pub(crate) const OURS: Self = Self(
         Self::RENEWAL.0
@@ -115,7 +117,7 @@ impl fmt::Debug for Features {
 pub struct AgreedProtocol {
     /// The highest version that both support.
     pub version: u8,
-    /// The features that both support, and the bits that say what the peer lacks.
+    /// The features that both support, and the bits that describe the peer.
     pub features: Features,
 }
 
@@ -132,7 +134,8 @@ impl ProtocolSupport {
     /// Returns what two nodes use with each other, or `None` if they have no common version.
     pub(crate) fn agree(self, other: Self) -> Option<AgreedProtocol> {
         let version = self.versions.common(other.versions)?;
-        let understood = Features(self.features.0 | Features::LACKS_NODE.0 | Features::LACKS_DURABLE.0);
+        let about_peer = Features::LACKS_NODE.0 | Features::LACKS_DURABLE.0 | Features::TEMPORARY.0;
+        let understood = Features(self.features.0 | about_peer);
         Some(AgreedProtocol { version, features: understood.common(other.features) })
     }
 }

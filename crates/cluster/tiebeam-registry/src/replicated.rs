@@ -12,8 +12,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_actor::Pid;
 use tiebeam_crdt::replicator::{Config, Event, EventError, Expulsion, Output, ShardId, UpdateError};
-use tiebeam_crdt::{Change, Hlc, ReplicaId, Replicator, Timestamped};
-use tiebeam_wire::{Incarnation, Instant, codec};
+use tiebeam_crdt::{Change, Hlc, LwwMap, ReplicaId, Replicator, Timestamped};
+use tiebeam_wire::{Incarnation, Instant, NodeId, codec};
 use tiebeam_world::lock;
 use tokio::sync::Notify;
 
@@ -166,14 +166,14 @@ impl<S: RegistrySchema> RegistryState<S> {
 
     pub(crate) fn handle(&mut self, now: Instant, wall_ms: u64, event: Event) -> Result<(), EventError> {
         let handled = self.replicator.handle(now, event);
-        self.process_outputs(wall_ms);
+        self.process_outputs(now, wall_ms);
         self.withdraw_lost(now, wall_ms);
         handled
     }
 
     pub(crate) fn handle_timeout(&mut self, now: Instant, wall_ms: u64) {
         self.replicator.handle_timeout(now);
-        self.process_outputs(wall_ms);
+        self.process_outputs(now, wall_ms);
     }
 
     /// Registers an entry for an actor of this node, and replaces this node's former entry with the same key. Returns
@@ -199,7 +199,7 @@ impl<S: RegistrySchema> RegistryState<S> {
             self.remove_owned_key(former, key);
         }
         self.keys_by_actor.entry(pid).or_default().insert(key.clone());
-        self.process_outputs(wall_ms);
+        self.process_outputs(now, wall_ms);
         Ok(self.watched_actors.insert(pid))
     }
 
@@ -210,7 +210,7 @@ impl<S: RegistrySchema> RegistryState<S> {
         let shard = self.shard_of(key);
         // Only an expelled replica refuses this, and its entries have been removed by the other nodes.
         let _ = self.replicator.update(now, shard, |map, me| Ok(map.withdraw(me, key)));
-        self.process_outputs(wall_ms);
+        self.process_outputs(now, wall_ms);
         true
     }
 
@@ -229,6 +229,27 @@ impl<S: RegistrySchema> RegistryState<S> {
         for key in self.keys_by_actor.get(&pid).cloned().unwrap_or_default() {
             self.withdraw(now, wall_ms, &key);
         }
+    }
+
+    /// Removes the entries of another node, here and eventually everywhere. If it still runs, it restores them.
+    pub(crate) fn remove_entries_of(&mut self, now: Instant, wall_ms: u64, replica: ReplicaId) {
+        for shard in (0..self.config.shards).map(ShardId) {
+            // Only an expelled replica refuses a removal, and no node listens to it.
+            let _ = self.replicator.update(now, shard, |map, _| Ok(map.remove_values_of(replica)));
+            self.process_outputs(now, wall_ms);
+        }
+    }
+
+    /// Returns whether an entry of `replica` is stored, visible or not.
+    #[must_use]
+    pub fn has_entries_of(&self, replica: ReplicaId) -> bool {
+        self.shards().any(|shard| shard.has_values_of(replica))
+    }
+
+    /// Returns the incarnations of `node` that have ever registered something, unless they are forgotten.
+    #[must_use]
+    pub fn incarnations_of(&self, node: NodeId) -> BTreeSet<Incarnation> {
+        self.shards().flat_map(|shard| shard.context().incarnations_of(node)).collect()
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
@@ -259,11 +280,14 @@ impl<S: RegistrySchema> RegistryState<S> {
     }
 
     /// Handles the outputs of the replicator that need no IO.
-    fn process_outputs(&mut self, wall_ms: u64) {
+    fn process_outputs(&mut self, now: Instant, wall_ms: u64) {
         while let Some(output) = self.replicator.take() {
             match output {
                 Output::Send { to, bytes } => self.outbox.push_back((to, bytes)),
-                Output::Changed { change: Change { key, after, .. }, .. } => {
+                Output::Changed { change: Change { key, before, after }, .. } => {
+                    if after.is_none() && before.is_some_and(|removed| self.restore(now, &key, removed)) {
+                        continue;
+                    }
                     if let Some(after) = &after {
                         // The clock counts timestamps that are too far ahead, but doesn't follow them.
                         let _ = self.clock.observe(wall_ms, after.timestamp);
@@ -276,6 +300,24 @@ impl<S: RegistrySchema> RegistryState<S> {
                 Output::Synced(_) => {}
             }
         }
+    }
+
+    /// Writes an entry of this node again that another node has removed, because it took this one for departed. Returns
+    /// whether it did. The entry keeps its timestamp, so that it wins and loses the same conflicts as before.
+    fn restore(&mut self, now: Instant, key: &S::Key, removed: Timestamped<S::Value>) -> bool {
+        if self.owner(key) != Some(S::owner(key, &removed.value)) {
+            return false;
+        }
+
+        let Timestamped { timestamp, value } = removed;
+        let shard = self.shard_of(key);
+        let restored = self.replicator.update(now, shard, |map, me| map.put_beside(me, timestamp, key.clone(), value));
+        tracing::debug!(kind = S::NAME, ?key, ?restored, "another node has removed an entry of this one");
+        restored.is_ok()
+    }
+
+    fn shards(&self) -> impl Iterator<Item = &LwwMap<S::Key, S::Value>> {
+        (0..self.config.shards).filter_map(|shard| self.replicator.shard(ShardId(shard)))
     }
 
     fn record_loss(&mut self, key: &S::Key, after: &S::Value) {
@@ -414,6 +456,12 @@ impl<S: RegistrySchema> ReplicatedRegistry<S> {
         self.apply_and_wake(node, |state| state.withdraw_all(now, wall_ms));
     }
 
+    /// Removes the entries of another node, here and eventually everywhere. If it still runs, it restores them.
+    pub fn remove_entries_of(&self, node: &S::Node, replica: ReplicaId) {
+        let (now, wall_ms) = clocks();
+        self.apply_and_wake(node, |state| state.remove_entries_of(now, wall_ms, replica));
+    }
+
     fn ended(&self, node: &S::Node, pid: Pid) {
         let (now, wall_ms) = clocks();
         self.apply_and_wake(node, |state| state.ended(now, wall_ms, pid));
@@ -445,6 +493,8 @@ pub struct RegistryOperations<N: ?Sized> {
     pub handle: fn(&N, Event),
     /// Calls [`ReplicatedRegistry::withdraw_all`].
     pub withdraw_all: fn(&N),
+    /// Calls [`ReplicatedRegistry::remove_entries_of`].
+    pub remove_entries_of: fn(&N, ReplicaId),
 }
 
 impl<N: NodeContext + ?Sized> RegistryOperations<N> {
@@ -455,6 +505,7 @@ impl<N: NodeContext + ?Sized> RegistryOperations<N> {
             run: |node| Box::pin(run::<S>(node)),
             handle: |node, event| S::registry(node).handle(node, event),
             withdraw_all: |node| S::registry(node).withdraw_all(node),
+            remove_entries_of: |node, replica| S::registry(node).remove_entries_of(node, replica),
         }
     }
 }

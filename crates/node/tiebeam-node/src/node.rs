@@ -521,6 +521,7 @@ fn cluster_config(
     let (cookie, previous) = config.cookies()?;
     let mut net = tiebeam_net::Config::new(config.listen.quic, incarnation, credentials, cookie);
     net.tier = TIER;
+    net.is_temporary = config.node.is_temporary();
     net.cookie_previous = previous;
     net.denied = config.deny_list().map_err(|error| StartError::Revoked(Box::new(error)))?;
     net.socket_buffer_bytes = config.listen.buffer_bytes;

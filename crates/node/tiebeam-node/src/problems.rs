@@ -217,11 +217,16 @@ impl Monitor {
         let _round = self.last_round.lock().await;
         // The first round finds the edge and the newest ledger, and the second one spreads the change.
         self.run_round(backend).await;
-        let is_dismissed = lock(&self.state).ledger.down_edges.dismiss(edge);
-        if is_dismissed {
-            self.run_round(backend).await;
+        let dismissed = lock(&self.state).ledger.down_edges.dismiss(edge);
+        if dismissed.is_empty() {
+            return false;
         }
-        is_dismissed
+
+        for (edge, incarnation) in dismissed {
+            self.context.cluster.dismiss(edge, incarnation);
+        }
+        self.run_round(backend).await;
+        true
     }
 
     fn run_round<'a>(&'a self, backend: &'a AdminBackend) -> BoxFuture<'a, ()> {
@@ -285,7 +290,7 @@ impl Monitor {
         let mut report = NodeReport { outcomes, left: Vec::new(), ledger: None };
         if self.is_voter(cluster.node()) {
             let mut left = cluster.members();
-            left.retain(|member| cluster.has_left(member.node, member.incarnation));
+            left.retain(|member| cluster.may_be_absent(member.node, member.incarnation));
             report.left = left.iter().map(|member| (member.node.0, member.incarnation.0)).collect();
             let state = lock(&self.state);
             report.ledger = (state.ledger.version > version).then(|| state.ledger.clone());
@@ -304,6 +309,7 @@ impl Monitor {
         let ledger = &mut state.ledger;
         ledger.groups = reported.health.groups.len() as u32;
         ledger.down_edges.update(&reported.view.members, left, &layout.layout().removed);
+        ledger.down_edges.remove_departed(|edge| cluster.has_departed(edge));
         ledger.down_edges.problems().for_each(|problem| findings.add(problem));
         if cluster.quorum_status() != QuorumStatus::Majority {
             findings.suspect_own_network(&self.context.name);

@@ -201,7 +201,8 @@ impl LayoutManager {
     pub async fn remove(&self, node: NodeId) -> Result<(), ChangeError> {
         self.check_removal(node).await?;
         let is_member = self.cluster.members().iter().any(|member| member.node == node);
-        self.change(|layout, up| match layout.is_or_was_core(node) || is_member {
+        let is_known = is_member || self.cluster.has_departed(node);
+        self.change(|layout, up| match layout.is_or_was_core(node) || is_known {
             true => layout.remove(node, up),
             false => Err(InvalidChange::Unknown(node)),
         })

@@ -83,10 +83,12 @@ impl CodeHosts {
         absent.retain(|member| !member.live || member.info.readiness != Readiness::Ready);
         let mut found = Vec::new();
         for (name, offer) in lock(&self.offers).iter() {
-            if let Some(peer) = offer.awaited_by(node, now())
-                && let Some(peer) = absent.iter().find(|member| member.node == peer)
-            {
-                found.push((name.clone(), peer.name.clone()));
+            let Some(peer) = offer.awaited_by(node, now()) else { continue };
+            if let Some(member) = absent.iter().find(|member| member.node == peer) {
+                found.push((name.clone(), member.name.clone()));
+            } else if self.cluster.has_departed(peer) {
+                // A slow restart takes longer than an edge remains a member.
+                found.push((name.clone(), format!("edge {}", peer.0)));
             }
         }
         found

@@ -61,6 +61,10 @@ impl Reports {
         self.latest.get(&node).map(|(_, report)| report)
     }
 
+    pub(crate) fn remove(&mut self, node: NodeId) {
+        self.latest.remove(&node);
+    }
+
     /// Returns whether `core` has reported nothing that speaks against it as a relay towards `to`.
     pub(crate) fn can_relay_to(&self, core: NodeId, to: NodeId) -> bool {
         self.get(core).is_none_or(|report| !report.is_relay_off && !report.faults.contains_key(&to))

@@ -35,6 +35,13 @@ impl Links {
         lock(&self.faults).get(&to).copied()
     }
 
+    /// Drops all that is known about the paths of a node that has departed.
+    pub(crate) fn remove_node(&self, node: NodeId) {
+        self.set_fault(node, None);
+        lock(&self.reports).remove(node);
+        lock(&self.last_relays).remove(&node);
+    }
+
     /// Records or clears the fault of the path to a node. Returns whether that is a change.
     pub(crate) fn set_fault(&self, to: NodeId, fault: Option<PathFault>) -> bool {
         let before = match fault {

@@ -103,6 +103,11 @@ impl Dialler {
         }
     }
 
+    /// Stops dialling `node`, except at addresses of the configuration.
+    pub(crate) fn remove_node(&mut self, node: NodeId) {
+        self.targets.retain(|_, target| target.is_configured || !target.belongs_to(node));
+    }
+
     /// Makes an address due at once, because its node is reported to be back.
     pub(crate) fn retry_now(&mut self, now: Instant, address: SocketAddr) {
         if let Some(target) = self.targets.get_mut(&address) {

@@ -121,6 +121,10 @@ pub(super) fn end(node: &Node, session: &Session) {
             view.left.retain(|node, _| view.known.contains_key(node));
             view.left.insert(peer.node(), peer.incarnation());
         }
+        if peer.identity().role == Role::Edge && peer.agreed().features.contains(Features::TEMPORARY) {
+            view.temporary.retain(|node, _| view.known.contains_key(node));
+            view.temporary.insert(peer.node(), peer.incarnation());
+        }
         view.dialler.disconnected(tiebeam_world::now(), peer.node(), tiebeam_world::random());
     }
     node.publish_reachability(peer.node());

@@ -26,23 +26,34 @@ const ROUNDS_PER_RELAY_PROBE: u32 = 4;
 const SMALL_PROBES: usize = 4;
 /// How many searches in a row must find the direct path before it replaces a relay, so that a lossy one doesn't flap.
 const SUCCESSES_MIN: u32 = 4;
+/// For each this many members, one round passes between two measurements of the loss on an edge's path.
+const MEMBERS_PER_IDLE_ROUND: u32 = 8;
 
 /// Keeps a connection on a path that works. Runs for ever.
 pub(super) async fn maintain(node: &Node, peer: &Peer) {
     let to = peer.node();
     let mut successes = 0;
     let mut loss = LossMeter::default();
+    let mut has_answered = true;
     loop {
-        if !peer.path().is_relayed() && node.links.fault(to).is_none() && loss.is_good() {
-            peer.path_suspected().await;
-        }
+        let probe = if has_answered && !loss.is_good() {
+            next_loss_probe(node, peer).await
+        } else {
+            if !peer.path().is_relayed() && node.links.fault(to).is_none() && loss.is_good() {
+                peer.path_suspected().await;
+            }
+            node.endpoint.probes().full(to)
+        };
+
         let direct = peer.direct_path();
         let sample = node.endpoint.probes().small(to);
         node.endpoint.send_probe(&sample, direct);
-        let fault = find_fault(node, to, direct).await;
-        if fault.is_none() {
+        let fault = find_fault(node, to, direct, &probe).await;
+        has_answered = fault.is_none();
+        if has_answered {
             loss.add(sample);
         }
+
         match fault {
             None if loss.is_lossy() => avoid_loss(node, peer, &loss).await,
             None if peer.path().is_relayed() && successes + 1 < SUCCESSES_MIN => successes += 1,
@@ -52,6 +63,25 @@ pub(super) async fn maintain(node: &Node, peer: &Peer) {
                 avoid_fault(node, peer, PathFault { is_lossy: loss.is_lossy(), ..fault }).await;
             }
         }
+    }
+}
+
+/// Waits until the loss of a path that works is measured again, and returns the probe for that search.
+///
+/// An overloaded node drops datagrams of all its peers. If they all then probed it at the full rate and size, that
+/// load would keep the losses going. So the rate falls with the size of the cluster, except between cores.
+async fn next_loss_probe(node: &Node, peer: &Peer) -> PathProbe {
+    let is_between_cores = node.me.role == Role::Core && peer.identity().role == Role::Core;
+    let members = u32::try_from(node.view().live.len()).unwrap_or(u32::MAX);
+    let idle_rounds = if is_between_cores { 0 } else { members / MEMBERS_PER_IDLE_ROUND };
+    let pause = node.config.probe_interval() * idle_rounds;
+    let is_suspected = tiebeam_world::timeout(pause, peer.path_suspected()).await.is_ok();
+
+    // QUIC notices a shrunken MTU by its own losses, but only on the path that it uses.
+    if is_suspected || peer.path().is_relayed() {
+        node.endpoint.probes().full(peer.node())
+    } else {
+        node.endpoint.probes().small(peer.node())
     }
 }
 
@@ -120,7 +150,7 @@ async fn find_sound_relay(node: &Node, to: NodeId) -> Option<NodeId> {
 
 /// Tests the paths to a node that is being dialled at `address`. Returns whether to dial it through a relay.
 pub(super) async fn needs_relay(node: &Node, to: NodeId, address: SocketAddr) -> bool {
-    let fault = find_fault(node, to, NetworkPath::direct(address)).await;
+    let fault = find_fault(node, to, NetworkPath::direct(address), &node.endpoint.probes().full(to)).await;
     // Nothing would clear the fault of an edge that is never dialled again.
     let is_redialled = node.incarnation_through_cores(to).is_none();
     // Hold the lock on the sessions: from the start of a session, `maintain` owns the fault.
@@ -149,14 +179,13 @@ pub(crate) async fn close_relayed(node: &Node) {
     }
 }
 
-/// Searches for a path to a node. Returns `None` as soon as the direct one has answered.
-async fn find_fault(node: &Node, to: NodeId, direct: NetworkPath) -> Option<PathFault> {
-    let full = node.endpoint.probes().full(to);
+/// Searches for a path to a node. Returns `None` as soon as `probe` has returned on the direct one.
+async fn find_fault(node: &Node, to: NodeId, direct: NetworkPath, probe: &PathProbe) -> Option<PathFault> {
     let small: [PathProbe; SMALL_PROBES] = std::array::from_fn(|_| node.endpoint.probes().small(to));
     let mut relayed = BTreeMap::new();
     let mut first_relayed_answer: Option<u32> = None;
     for round in 1.. {
-        node.endpoint.send_probe(&full, direct);
+        node.endpoint.send_probe(probe, direct);
         // Most suspicions end in the first round, without the cost of these.
         if round == 2 {
             small.iter().for_each(|probe| node.endpoint.send_probe(probe, direct));
@@ -165,7 +194,7 @@ async fn find_fault(node: &Node, to: NodeId, direct: NetworkPath) -> Option<Path
             probe_relays(node, to, &mut relayed);
         }
         tiebeam_world::sleep(node.config.probe_interval()).await;
-        if full.is_answered() {
+        if probe.is_answered() {
             return None;
         }
         if relayed.values().any(PathProbe::is_answered) {

@@ -23,6 +23,10 @@ enum Step {
         node: usize,
         serial: u64,
     },
+    /// The next node takes this one for departed.
+    RemoveEntries {
+        node: usize,
+    },
     /// Disconnects a node from the others.
     Cut {
         node: usize,
@@ -43,6 +47,7 @@ fn step() -> impl Strategy<Value = Step> {
             .prop_map(|(node, name, serial)| Step::Register { node, name, serial }),
         1 => (node.clone(), name).prop_map(|(node, name)| Step::Unregister { node, name }),
         1 => (node.clone(), serial).prop_map(|(node, serial)| Step::End { node, serial }),
+        1 => node.clone().prop_map(|node| Step::RemoveEntries { node }),
         1 => node.clone().prop_map(|node| Step::Cut { node }),
         1 => node.prop_map(|node| Step::Heal { node }),
         4 => (2..5_usize).prop_map(|lose| Step::Deliver { lose }),
@@ -89,6 +94,7 @@ impl World {
             Step::End { node, serial } => {
                 self.nodes[node].ended(now, ms, pid(node, serial));
             }
+            Step::RemoveEntries { node } => self.nodes[(node + 1) % 3].remove_entries_of(now, ms, replica(node)),
             Step::Cut { node } => self.cut(node),
             Step::Heal { node } => self.heal(node),
             Step::Deliver { lose } => self.deliver(Some(lose)),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use tiebeam_api::problems::ClusterProblem;
 use tiebeam_api::{MemberView, ProblemKind};
-use tiebeam_wire::NodeId;
+use tiebeam_wire::{Incarnation, NodeId};
 
 /// The number of edges that are remembered. Beyond it, those that are no longer members are forgotten.
 const DOWN_EDGES_MAX: usize = 4_096;
@@ -18,12 +18,13 @@ pub(super) struct DownEdges(BTreeMap<u64, DownEdge>);
 struct DownEdge {
     name: String,
     incarnation: u64,
-    /// Whether it ought to run: it has neither left in order, nor was it replaced or dismissed.
+    /// Whether it ought to run: it isn't temporary, hasn't left in order, and was neither replaced nor dismissed.
     is_expected: bool,
 }
 
 impl DownEdges {
-    /// Follows the `members`. `left` has the ids and incarnations of the nodes that have stopped in order.
+    /// Follows the `members`. `left` has the ids and incarnations of the nodes that have stopped in order, or are
+    /// temporary.
     pub(super) fn update(&mut self, members: &[MemberView], left: &[(u64, u64)], removed: &BTreeSet<NodeId>) {
         for MemberView { id, name, incarnation, up, role, .. } in members {
             if *up {
@@ -43,14 +44,19 @@ impl DownEdges {
         }
     }
 
-    /// Stops expecting the edge with this name or id, until it is up again. Returns whether it is down.
-    pub(super) fn dismiss(&mut self, name: &str) -> bool {
-        let mut is_down = false;
-        for (_, edge) in self.0.iter_mut().filter(|(id, edge)| edge.name == name || id.to_string() == name) {
+    /// Forgets the edges that have left the members of all nodes.
+    pub(super) fn remove_departed(&mut self, has_departed: impl Fn(NodeId) -> bool) {
+        self.0.retain(|id, _| !has_departed(NodeId(*id)));
+    }
+
+    /// Stops expecting the edges with this name or id, until they are up again. Returns those that are down.
+    pub(super) fn dismiss(&mut self, name: &str) -> Vec<(NodeId, Incarnation)> {
+        let mut dismissed = Vec::new();
+        for (id, edge) in self.0.iter_mut().filter(|(id, edge)| edge.name == name || id.to_string() == name) {
             edge.is_expected = false;
-            is_down = true;
+            dismissed.push((NodeId(*id), Incarnation(edge.incarnation)));
         }
-        is_down
+        dismissed
     }
 
     pub(super) fn problems(&self) -> impl Iterator<Item = ClusterProblem> {
@@ -83,9 +89,19 @@ mod tests {
         let edges = &mut DownEdges::default();
         assert_eq!(count_after(edges, &[down(1)], &[]), 1);
         assert_eq!(count_after(edges, &[], &[]), 1);
-        assert!(edges.dismiss("e") && !edges.dismiss("f"));
+        assert_eq!(edges.dismiss("e"), [(NodeId(4), Incarnation(1))]);
+        assert!(edges.dismiss("f").is_empty());
         assert_eq!(count_after(edges, &[down(1)], &[]), 0);
         assert_eq!(count_after(edges, &[down(2)], &[]), 1, "it came back and died again");
+    }
+
+    /// The ledger goes to each voter in each round, so it must not grow with the edges that ever ran.
+    #[test]
+    fn nothing_is_kept_of_a_departed_edge() {
+        let edges = &mut DownEdges::default();
+        assert_eq!(count_after(edges, &[down(1), MemberView { id: 5, ..down(1) }], &[]), 2);
+        edges.remove_departed(|edge| edge == NodeId(4));
+        assert!(edges.0.keys().eq(&[5]));
     }
 
     #[test]

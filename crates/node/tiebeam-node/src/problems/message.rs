@@ -36,7 +36,8 @@ pub(super) enum Freshness {
 #[derive(Serialize, Deserialize)]
 pub(super) struct NodeReport {
     pub(super) outcomes: Vec<Outcome>,
-    /// The ids and incarnations of the nodes that have told this voter of their orderly stop.
+    /// The ids and incarnations of the nodes that have told this voter of their orderly stop, or that are temporary
+    /// and lost.
     pub(super) left: Vec<(u64, u64)>,
     /// This voter's ledger, if it is newer than the reporter's.
     pub(super) ledger: Option<Ledger>,

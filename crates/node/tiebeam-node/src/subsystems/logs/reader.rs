@@ -85,6 +85,7 @@ impl LogReader {
             }
         }
         page.unanswered.sort_by(|a, b| a.node.cmp(&b.node));
+        self.positions.retain(|node, _| !self.cluster.has_departed(*node));
         (page.cursor, self.limit) = (cursor(&self.positions), LINES_MAX);
         Ok(page)
     }
