@@ -23,7 +23,14 @@ pub(crate) async fn run(cluster: Cluster, status: Arc<AdminBackend>) {
     let tick = Notify::new();
     let outages = outages::follow(status.context(), status.subsystems().replicas.as_ref(), &tick);
     let problems = status.monitor().follow(&status, &tick);
-    futures::future::join4(status.finish_start_of_spare(), report(&cluster, &status, &tick), outages, problems).await;
+    let reports = report(&cluster, &status, &tick);
+    futures::future::join5(status.finish_start_of_spare(), reports, outages, problems, watch_processor(&status)).await;
+}
+
+async fn watch_processor(status: &AdminBackend) {
+    if let Some(replicas) = &status.subsystems().replicas {
+        replicas.groups().watch_processor(tiebeam_resources::process::cpu_time).await;
+    }
 }
 
 async fn report(cluster: &Cluster, status: &AdminBackend, tick: &Notify) {

@@ -6,7 +6,9 @@ mod force;
 mod health;
 mod memory;
 mod placement;
+mod processor;
 mod remove;
+mod timer_delays;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -24,6 +26,7 @@ use tiebeam_world::{TaskGuard, lock, read_lock, write_lock};
 use self::disk::DiskWatch;
 pub use self::force::{ReplicaLog, ReplicaLogState};
 use self::memory::Memory;
+use self::processor::ProcessorWatch;
 use crate::StateMachine;
 use crate::active_replicas::ActiveReplicas;
 use crate::admission::AwaitedAdmission;
@@ -70,6 +73,7 @@ struct Inner {
     wal: Arc<Wal>,
     snapshots: SnapshotStore,
     disk_watch: Mutex<DiskWatch>,
+    processor_watch: Mutex<ProcessorWatch>,
     /// Held while the disk is probed.
     probe_turn: Arc<tokio::sync::Mutex<()>>,
     memory: Memory,
@@ -143,6 +147,7 @@ impl Groups {
             wal,
             snapshots,
             disk_watch: Mutex::default(),
+            processor_watch: Mutex::default(),
             probe_turn: Arc::default(),
             memory: Memory::default(),
             recovery: Arc::new(Recovery::new(transport.exclusions())),
@@ -424,6 +429,9 @@ impl Inner {
         };
         if kind == Kind::Heartbeats && channel == Channel::Raft {
             return self.serve_heartbeats(asker.node, &body);
+        }
+        if kind == Kind::TimerDelay && channel == Channel::Raft {
+            return futures::future::ready(Ok(self.serve_timer_delay())).boxed();
         }
         if kind == Kind::Start && channel == Channel::Raft {
             let Some(starts) = self.starts.clone() else {

@@ -17,6 +17,9 @@ pub const COMMAND_BYTES_MAX: usize = codec::VALUE_BYTES_MAX - 64 * 1024;
 /// Room for a vote, a heartbeat, or an append with one small command.
 const SMALL_REQUEST_BYTES: usize = 256;
 
+/// The body of [`Kind::IsAvailable`] before a transfer of the leadership that isn't necessary.
+pub(crate) const TO_LEAD: &[u8] = &[1];
+
 /// The kind of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
@@ -44,7 +47,8 @@ pub(crate) enum Kind {
     Quiesce = 14,
     /// Asks a quiesced replica to resume.
     Wake = 15,
-    /// Asks whether the replica takes part in the group and can take entries.
+    /// Asks whether the replica takes part in the group and can take entries. With the body [`TO_LEAD`], which
+    /// older programs ignore, it must also be willing to lead.
     IsAvailable = 16,
     /// Asks for the sender's latest start that the receiver knows. May announce a new start, which the receiver then
     /// records.
@@ -60,6 +64,8 @@ pub(crate) enum Kind {
     /// Proposes a list of commands, each as an entry of its own. The answer lists the replies to the first ones; the
     /// others were not appended. From cluster version 4 on.
     ProposeAll = 33,
+    /// Asks how late the node's timers are at worst, in milliseconds. Older programs refuse this.
+    TimerDelay = 40,
     /// Asks the receiver to admit the sender, whose data directory is a copy. Older programs refuse this.
     Admit = 50,
 }
@@ -89,6 +95,7 @@ impl Kind {
             Self::Voters,
             Self::StoreFile,
             Self::ProposeAll,
+            Self::TimerDelay,
             Self::Admit,
         ];
         all.into_iter().find(|kind| *kind as u8 == byte)

@@ -3,8 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use tiebeam_wire::{GroupId, Instant, NodeId};
+use tiebeam_world::lock;
+
+/// How long a node refuses leaderships after it was starved. A processor's quota may suffice for a follower, so the
+/// node looks healthy as soon as it no longer leads.
+const STARVATION_MEMORY: Duration = Duration::from_mins(5);
 
 /// Shared by all replicas of a node.
 #[derive(Debug, Default)]
@@ -19,4 +25,19 @@ pub(crate) struct PlacementRules {
     pub(crate) nodes_with_files: Mutex<Option<BTreeSet<NodeId>>>,
     /// When the node last gave up all its leaderships.
     pub(crate) stepped_down_at: Mutex<Option<Instant>>,
+    /// When the node was last starved of processor time.
+    starved_at: Mutex<Option<Instant>>,
+}
+
+impl PlacementRules {
+    /// Records that the node is starved. It counts as stepped down, so that the caller plans no leaders for it.
+    pub(crate) fn note_starvation(&self, now: Instant) {
+        *lock(&self.starved_at) = Some(now);
+        *lock(&self.stepped_down_at) = Some(now);
+    }
+
+    /// Returns whether the node was starved lately. It then takes a leadership only from a node that must give it up.
+    pub(crate) fn was_starved(&self, now: Instant) -> bool {
+        lock(&self.starved_at).is_some_and(|starved| now.since(starved) < STARVATION_MEMORY)
+    }
 }

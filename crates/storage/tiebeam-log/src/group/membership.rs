@@ -698,19 +698,23 @@ impl Replica {
         is_possible
     }
 
-    /// Returns whether `node` is available and has almost all entries.
+    /// Returns whether `node` is available, is willing to lead, and has almost all entries.
     async fn could_lead(&self, node: NodeId) -> bool {
         let (has, last) = self.progress(node);
         let has_entries = match self.is_quiesced() {
             true => !self.is_absent(node),
             false => has.is_some_and(|has| has + LAG_MAX >= last),
         };
-        has_entries && self.is_available(node).await
+        has_entries && self.confirms_availability(node, crate::message::TO_LEAD).await
     }
 
     /// Returns whether the replica on `node` can take entries. One whose disk has failed or is empty still answers.
     async fn is_available(&self, node: NodeId) -> bool {
-        let request = envelope(self.id, Kind::IsAvailable, &[]);
+        self.confirms_availability(node, &[]).await
+    }
+
+    async fn confirms_availability(&self, node: NodeId, purpose: &[u8]) -> bool {
+        let request = envelope(self.id, Kind::IsAvailable, purpose);
         let answer = self.parts.transport.request(node, Channel::Raft, request, ASK_TIMEOUT).await;
         answer.is_ok_and(|answer| codec::decode(WIRE_VERSION, &answer).unwrap_or(false))
     }

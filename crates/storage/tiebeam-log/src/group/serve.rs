@@ -21,7 +21,7 @@ use tiebeam_world::{blocking_io, error_chain, lock};
 
 use super::error::ProposeError;
 use super::replica::{LINEARIZE_TIMEOUT, Replica};
-use crate::message::{GroupReply, Kind, SnapshotChunk, WIRE_VERSION};
+use crate::message::{GroupReply, Kind, SnapshotChunk, TO_LEAD, WIRE_VERSION};
 use crate::raft_logging::filtered;
 use crate::snapshot::{IncomingSnapshot, Snapshot, SnapshotData, openraft_snapshot};
 use crate::store::to_disk;
@@ -54,6 +54,9 @@ impl Replica {
         match kind {
             Kind::HasLog => Ok(codec::encode(WIRE_VERSION, &!self.store().is_blank()).into()),
             Kind::Applied => Ok(codec::encode(WIRE_VERSION, &*self.shared.applied().borrow()).into()),
+            Kind::IsAvailable if body == TO_LEAD && self.parts.rules.was_starved(tiebeam_world::now()) => {
+                Ok(codec::encode(WIRE_VERSION, &false).into())
+            }
             Kind::IsAvailable => Ok(codec::encode(WIRE_VERSION, &self.can_write()).into()),
             Kind::NeverHadLog => Ok(codec::encode(WIRE_VERSION, &self.never_had_log()).into()),
             Kind::Voters => Ok(codec::encode(WIRE_VERSION, &self.voters()).into()),

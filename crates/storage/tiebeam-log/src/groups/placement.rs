@@ -29,7 +29,7 @@ impl Groups {
         self.inner.rules.caller_spreads_leaders.store(true, Ordering::Relaxed);
     }
 
-    /// Returns when [`Groups::transfer_leadership`] was last called.
+    /// Returns when [`Groups::transfer_leadership`] was last called, or the node was last starved.
     #[must_use]
     pub fn stepped_down_at(&self) -> Option<Instant> {
         *lock(&self.inner.rules.stepped_down_at)
