@@ -124,13 +124,20 @@ names() { cut -d = -f 2 "$state/nodes"; }
 # The first five are in the file of cluster/compose, also if their nodes don't run.
 volume_names() { { printf '%s\n' core-{1,2,3} edge-{1,2}; names; } | sort -u; }
 
+# Prints the container of the oldest node that passes these filters, because a new one may be about to leave.
+oldest_node() { docker ps --quiet --filter "label=com.docker.compose.project=$project" --filter label=tiebeam.role "$@" | tail -n 1; }
+
 # Runs the image's own binary on this machine, which reaches the containers by their addresses.
 admin() {
     local node
     [ -f "$extension" ] || fail "the testbed doesn't run; hint: make testbed-up"
-    # Ask the oldest node, because a new one may be about to leave.
-    node=$(docker ps --quiet --filter "label=com.docker.compose.project=$project" --filter label=tiebeam.role=core \
-        --filter "${TESTBED_NODE:+label=com.docker.compose.service=}${TESTBED_NODE:-health=healthy}" | tail -n 1)
+    if [ -n "${TESTBED_NODE:-}" ]; then
+        node=$(oldest_node --filter "label=com.docker.compose.service=$TESTBED_NODE")
+    else
+        node=$(oldest_node --filter label=tiebeam.role=core --filter health=healthy)
+        # A core without a majority isn't healthy, but it runs and can say why.
+        [ -n "$node" ] || node=$(oldest_node --filter label=tiebeam.role=core --filter status=running)
+    fi
     [ -n "$node" ] || fail "${TESTBED_NODE:-every core node of the testbed} is down; hint: scripts/partition.sh status"
     node=$(docker inspect --format '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' "$node")
     "$state/tiebeam" --to "$node" --identity "$state/ca/admin.pem" "$@"

@@ -11,7 +11,9 @@ mod ledger;
 mod message;
 mod nodes;
 mod pipelines;
+mod starvation;
 mod stop;
+mod witnesses;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -33,6 +35,7 @@ use tokio::sync::Notify;
 use self::findings::Findings;
 use self::ledger::Ledger;
 use self::message::{Freshness, NodeReport, Request};
+use self::witnesses::RunningNodes;
 use crate::admin_backend::AdminBackend;
 use crate::probes::Probes;
 use crate::subsystems::Subsystems;
@@ -69,6 +72,7 @@ impl Monitor {
     pub(crate) fn new(context: &Context, subsystems: &Subsystems, probes: Arc<Probes>) -> Self {
         let mut checks: Vec<_> = subsystems.iter().flat_map(Subsystem::checks).collect();
         checks.extend(nodes::checks(probes));
+        checks.push(starvation::check(subsystems.replicas.clone(), &context.name));
         checks.push(pipelines::check(context.system.clone(), &context.name));
         checks.push(crate::chaos::check(context.settings.clone()));
         let state = Mutex::new(State { ledger: Ledger::default(), refreshed: now() });
@@ -151,7 +155,8 @@ impl Monitor {
             Request::List(freshness) => json!(self.list_here(backend, freshness).await),
             Request::Dismiss(edge) => json!(self.dismiss_here(backend, &edge).await),
             Request::CanStop(node) => json!(stop::check(backend, node).await),
-            Request::Report { version } => json!(self.report(version).await),
+            Request::Report { version, missed } => json!(self.report(version, &missed).await),
+            Request::Ping => Value::Null,
             Request::Adopt(ledger) if from == Role::Core => {
                 self.adopt(ledger);
                 Value::Null
@@ -234,7 +239,8 @@ impl Monitor {
             let cluster = &self.context.cluster;
             let members = cluster.members();
             let ((state, mut findings), reports) =
-                join(self.check_cluster(backend, members.clone()), self.ask_nodes(members)).await;
+                join(self.check_cluster(backend, members.clone()), self.ask_nodes(members.clone())).await;
+            let mut running = RunningNodes::default();
             let mut left = Vec::new();
             let mut voters = Vec::new();
             for (member, report) in reports {
@@ -247,6 +253,7 @@ impl Monitor {
                 };
                 findings.add_outcomes(Some(member.node), report.outcomes);
                 left.extend(report.left);
+                running.add(&report.reached, &members);
                 if member.node != cluster.node() && self.is_voter(member.node) {
                     if let Some(newer) = report.ledger {
                         self.adopt(newer);
@@ -254,7 +261,7 @@ impl Monitor {
                     voters.push(member);
                 }
             }
-            let share = Request::Adopt(self.update_ledger(&state, findings, &left));
+            let share = Request::Adopt(self.update_ledger(&state, findings, &left, &running));
             if self.is_voter(cluster.node()) {
                 // A voter that misses this gets the ledger of the next round.
                 join_all(voters.iter().map(|voter| gather::ask::<()>(cluster, Service::PROBLEMS, voter, &share))).await;
@@ -274,8 +281,9 @@ impl Monitor {
 
     /// Asks all members that are up at once, so that silent ones delay the round only once.
     async fn ask_nodes(&self, mut members: Vec<Member>) -> Vec<(Member, Result<NodeReport, String>)> {
+        let missed = witnesses::missed(&self.context, &members);
+        let request = &Request::Report { version: lock(&self.state).ledger.version, missed };
         members.retain(|member| member.live);
-        let request = &Request::Report { version: lock(&self.state).ledger.version };
         let reports = members.into_iter().map(|member| async move {
             let report = gather::ask(&self.context.cluster, Service::PROBLEMS, &member, request).await;
             (member, report)
@@ -283,11 +291,12 @@ impl Monitor {
         join_all(reports).await
     }
 
-    /// Runs this node's checks for a reporter whose ledger has `version`.
-    async fn report(&self, version: u64) -> NodeReport {
+    /// Runs this node's checks for a reporter whose ledger has `version`, and looks for the nodes that it has `missed`.
+    async fn report(&self, version: u64, missed: &[NodeId]) -> NodeReport {
         let cluster = &self.context.cluster;
-        let outcomes = findings::check_node(&self.checks, &self.context.name).await;
-        let mut report = NodeReport { outcomes, left: Vec::new(), ledger: None };
+        let checks = findings::check_node(&self.checks, &self.context.name);
+        let (outcomes, reached) = join(checks, witnesses::reach(cluster, missed)).await;
+        let mut report = NodeReport { outcomes, left: Vec::new(), ledger: None, reached };
         if self.is_voter(cluster.node()) {
             let mut left = cluster.members();
             left.retain(|member| cluster.may_be_absent(member.node, member.incarnation));
@@ -299,7 +308,13 @@ impl Monitor {
     }
 
     /// Enters the results of a round, records the events that are due, and returns the new ledger.
-    fn update_ledger(&self, reported: &ClusterState, mut findings: Findings, left: &[(u64, u64)]) -> Ledger {
+    fn update_ledger(
+        &self,
+        reported: &ClusterState,
+        mut findings: Findings,
+        left: &[(u64, u64)],
+        running: &RunningNodes,
+    ) -> Ledger {
         let Context { cluster, events, layout, .. } = &self.context;
         let now_ms = u64::try_from(cluster.clock().now_ms()).unwrap_or(0);
         // A minority takes the others for down. It records no events, and adopts their ledger when it returns.
@@ -308,12 +323,13 @@ impl Monitor {
         state.refreshed = now();
         let ledger = &mut state.ledger;
         ledger.groups = reported.health.groups.len() as u32;
-        ledger.down_edges.update(&reported.view.members, left, &layout.layout().removed);
+        ledger.down_edges.update(&running.mark_up(&reported.view.members), left, &layout.layout().removed);
         ledger.down_edges.remove_departed(|edge| cluster.has_departed(edge));
         ledger.down_edges.problems().for_each(|problem| findings.add(problem));
         if cluster.quorum_status() != QuorumStatus::Majority {
             findings.suspect_own_network(&self.context.name);
         }
+        running.correct(&mut findings, &self.context.name);
         ledger.update(findings, now_ms);
         if speaks_for_cluster {
             ledger.version = ledger.version.saturating_add(1);

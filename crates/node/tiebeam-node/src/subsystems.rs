@@ -62,6 +62,7 @@ use self::exclusion::ExclusionWatch;
 pub use self::kafka::KafkaSection;
 use self::keys::KeyStore;
 use self::layout::LayoutController;
+pub(crate) use self::links::broken_link;
 use self::logs::Logs;
 use self::recovery::Recovery;
 pub(crate) use self::recovery::only_founder;

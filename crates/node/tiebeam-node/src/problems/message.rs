@@ -16,8 +16,14 @@ pub(super) enum Request {
     Dismiss(String),
     /// Asks the reporter whether a node can stop.
     CanStop(NodeId),
-    /// Asks for a [`NodeReport`]. The sender's ledger has `version`.
-    Report { version: u64 },
+    /// Asks for a [`NodeReport`]. The sender's ledger has `version`, and it doesn't reach the nodes in `missed`.
+    Report {
+        version: u64,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        missed: Vec<NodeId>,
+    },
+    /// Asks for any answer.
+    Ping,
     /// Gives a voter the result of a round.
     Adopt(Ledger),
 }
@@ -41,6 +47,9 @@ pub(super) struct NodeReport {
     pub(super) left: Vec<(u64, u64)>,
     /// This voter's ledger, if it is newer than the reporter's.
     pub(super) ledger: Option<Ledger>,
+    /// The nodes that the reporter misses, and that have just answered this one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) reached: Vec<NodeId>,
 }
 
 #[cfg(test)]
@@ -72,5 +81,7 @@ mod tests {
         let report =
             r#"{"outcomes":[{"check":"c","problems":[PROBLEM],"is_complete":true}],"left":[[4,2]],"ledger":null}"#;
         assert_round_trip::<NodeReport>(&report.replace("PROBLEM", problem));
+        assert_round_trip::<Vec<Request>>(r#"[{"report":{"version":7,"missed":[2]}},"ping"]"#);
+        assert_round_trip::<NodeReport>(r#"{"outcomes":[],"left":[],"ledger":null,"reached":[2]}"#);
     }
 }

@@ -20,6 +20,8 @@ const MTU_TOO_SMALL: ProblemType = ProblemType::warning("mtu_too_small", "link",
 const LOSSY: ProblemType = ProblemType::warning("link_lossy", "link", Area::Nodes);
 const CLONED: ProblemType = ProblemType::critical("node_cloned", "node", Area::Nodes);
 
+const REMEDY: &str = "let UDP pass between them in both directions; tiebeam cluster links shows all links";
+
 /// How long a link must be broken until it is a problem. Links look broken for a moment while a node joins or dies.
 const FAILURE_TIME_MIN: Duration = Duration::from_secs(5);
 
@@ -83,12 +85,11 @@ fn link_problems(link: &LinkView) -> Vec<ClusterProblem> {
     ends.sort_unstable();
     let object = ends.join("/");
     let both = ends.join(" and ");
-    let remedy = "let UDP pass between them in both directions; tiebeam cluster links shows all links";
     let mut problems = Vec::new();
     if let Some(via) = &link.via {
-        problems.push(RELAYED.of(&object, format!("{both} reach each other only through {via}"), remedy));
+        problems.push(RELAYED.of(&object, format!("{both} reach each other only through {via}"), REMEDY));
     } else if link.state == LinkStatus::Broken {
-        problems.push(BROKEN.of(&object, format!("{both} are up, but can't reach each other"), remedy));
+        problems.push(broken_link(&link.from, &link.to));
     }
     if link.is_lossy {
         let what = format!("the path between {both} loses many datagrams");
@@ -99,6 +100,13 @@ fn link_problems(link: &LinkView) -> Vec<ClusterProblem> {
         problems.push(MTU_TOO_SMALL.of(object, what, "raise its MTU to at least 1,280 bytes"));
     }
     problems
+}
+
+/// Describes the link between two nodes that run and don't reach each other.
+pub(crate) fn broken_link(one: &str, other: &str) -> ClusterProblem {
+    let first = one.min(other);
+    let second = one.max(other);
+    BROKEN.of(format!("{first}/{second}"), format!("{first} and {second} are up, but can't reach each other"), REMEDY)
 }
 
 /// The names of the members.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tiebeam_api::operations::DismissNode;
 use tiebeam_api::problems::ClusterProblem;
+use tiebeam_net::DenyListEntry;
 use tiebeam_node::Node;
 use tiebeam_node::cluster::Service;
 use tiebeam_testkit::{TestCluster, scrape_metrics, until};
@@ -56,6 +57,32 @@ async fn killed_edge_is_the_same_problem_on_all_nodes_until_it_is_dismissed() {
     admin.send(DismissNode::new("core-3")).await.unwrap_err();
     admin.send(DismissNode::new("edge-2")).await.unwrap();
     until_down(cluster.node("core-3"), &[]).await;
+    let lists_edge = |node: &Node| node.handle().cluster().members().iter().any(|member| member.name == "edge-2");
+    until("the dismissed edge is no member", async || !cluster.running().any(lists_edge)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn broken_link_without_a_relay_is_named_and_its_ends_are_not_down() {
+    let mut cluster = TestCluster::new(3, 1);
+    for name in ["core-1", "core-2", "core-3", "edge-1"] {
+        cluster.start_node(name, Vec::new()).await;
+    }
+    let sees_all = |node: &Node| node.handle().cluster().members().iter().filter(|member| member.live).count() == 4;
+    until("all are ready", async || cluster.running().all(|node| node.health().ready && sees_all(node))).await;
+
+    cluster.kill("core-3");
+    let second = cluster.node("core-2").handle().cluster().node();
+    cluster.node("core-1").handle().cluster().revoke(DenyListEntry::Node(second)).unwrap();
+
+    for name in ["edge-1", "core-1", "core-2"] {
+        until(&format!("{name} names both faults"), async || {
+            let mut problems = cluster.node(name).problems().await.problems;
+            problems.retain(|problem| matches!(problem.kind.as_str(), "node_down" | "link_broken"));
+            let listed = problems.iter().map(|problem| format!("{} {}", problem.kind, problem.object.name));
+            listed.eq(["link_broken core-1/core-2", "node_down core-3"])
+        })
+        .await;
+    }
 }
 
 /// Fails if a reader takes a replica that gets no more records for an idle topic.
