@@ -63,7 +63,7 @@ enum ClusterCommand {
     /// Print which nodes reach which, as a matrix, and each link that is relayed or broken.
     #[command(after_help = "Example: tiebeam cluster links")]
     Links,
-    /// Stop reporting an edge that is down as a problem. Unlike a removed node, it may come back.
+    /// Take an edge that is down out of the problems and the members. Unlike a removed node, it may come back.
     #[command(after_help = "Example: tiebeam cluster dismiss edge-2")]
     Dismiss {
         /// The id or the name of the edge.

@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use crate::host::{is_quiet, net, next, until};
 
 /// Longer than any timeout of a connection.
-const SETTLE: Duration = Duration::from_secs(6);
+pub(crate) const SETTLE: Duration = Duration::from_secs(6);
 const ETHERNET_BYTES: usize = 1452;
 /// With a round trip of nanoseconds, QUIC's pacer asks for a delay of zero, and paused time never moves on.
 const LATENCY: Duration = Duration::from_millis(1);
@@ -27,12 +27,14 @@ type Datagram = (SocketAddr, Vec<u8>);
 
 /// Machines are numbered, and run the node with their number unless a test says otherwise.
 #[derive(Debug, Default)]
-struct Network {
+pub(crate) struct Network {
     inboxes: Mutex<BTreeMap<u16, mpsc::UnboundedSender<Datagram>>>,
     /// The largest datagram that passes from one machine to another.
     limits: Mutex<BTreeMap<(u16, u16), usize>>,
     /// The directions that lose a fifth of their datagrams, each with the state of its own random numbers.
     lossy: Mutex<BTreeMap<(u16, u16), u64>>,
+    /// The bytes that were sent to each machine, lost ones included.
+    bytes_to: Mutex<BTreeMap<u16, usize>>,
 }
 
 #[derive(Debug)]
@@ -48,6 +50,7 @@ impl Datagrams for Socket {
     }
 
     fn send(&self, to: SocketAddr, datagram: &[u8]) {
+        *lock(&self.network.bytes_to).entry(to.port()).or_default() += datagram.len();
         if let Some(random) = lock(&self.network.lossy).get_mut(&(self.machine, to.port())) {
             *random = *random * 48_271 % 0x7fff_ffff;
             if random.is_multiple_of(5) {
@@ -68,25 +71,32 @@ impl Datagrams for Socket {
 }
 
 impl Network {
-    fn limit(&self, one: u16, other: u16, bytes: usize) {
+    pub(crate) fn limit(&self, one: u16, other: u16, bytes: usize) {
         lock(&self.limits).extend([((one, other), bytes), ((other, one), bytes)]);
     }
 
-    fn isolate(&self, machine: u16) {
+    pub(crate) fn isolate(&self, machine: u16) {
         (1..10).for_each(|other| self.limit(machine, other, 0));
     }
 
-    fn heal(&self) {
+    pub(crate) fn heal(&self) {
         lock(&self.limits).clear();
         lock(&self.lossy).clear();
     }
 
-    fn make_lossy(&self, one: u16, other: u16) {
+    pub(crate) fn make_lossy(&self, one: u16, other: u16) {
         lock(&self.lossy).extend([((one, other), 1), ((other, one), 7)]);
     }
 
+    /// Lets `time` pass, and returns how many bytes were sent to `machine` meanwhile.
+    pub(crate) async fn bytes_to(&self, machine: u16, time: Duration) -> usize {
+        lock(&self.bytes_to).clear();
+        sleep(time).await;
+        lock(&self.bytes_to).get(&machine).copied().unwrap_or(0)
+    }
+
     /// Returns the default configuration of a node that knows cores 1 to 3.
-    fn config(self: &Arc<Self>, machine: u16, node: u64, role: Role) -> Config {
+    pub(crate) fn config(self: &Arc<Self>, machine: u16, node: u64, role: Role) -> Config {
         let (sender, in_transit) = mpsc::unbounded_channel();
         let (arrived, inbox) = mpsc::unbounded_channel();
         drop(tiebeam_world::spawn("test.network", delay(in_transit, arrived)));
@@ -99,7 +109,7 @@ impl Network {
     }
 
     /// Starts cores 1 to 3 and edge 4.
-    async fn start(self: &Arc<Self>, change: fn(&mut Config)) -> [Cluster; 4] {
+    pub(crate) async fn start(self: &Arc<Self>, change: fn(&mut Config)) -> [Cluster; 4] {
         let mut nodes = Vec::new();
         for (machine, role) in (1_u16..).zip([Role::Core, Role::Core, Role::Core, Role::Edge]) {
             let mut config = self.config(machine, machine.into(), role);
@@ -138,7 +148,7 @@ fn address(machine: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], machine))
 }
 
-async fn start(config: Config) -> Cluster {
+pub(crate) async fn start(config: Config) -> Cluster {
     let system = System::new(config.net.credentials.identity().node, config.net.incarnation);
     let cluster = Cluster::start(config, system).await.unwrap();
     let echo = |_: PeerIdentity, body: Bytes| async move { Ok(body) }.boxed();
@@ -299,6 +309,26 @@ async fn lossy_link_is_reported_and_relayed_while_the_detour_is_better() {
     sleep(SETTLE * 4).await;
     assert_all_report(&nodes, &[]).await;
     assert!(nodes[3].links().iter().all(|link| !link.is_lossy));
+}
+
+/// An overloaded core loses datagrams of all its peers. Their probes must not keep it overloaded.
+#[tokio::test(start_paused = true)]
+async fn measuring_many_lossy_paths_takes_little_traffic() {
+    let network = Arc::new(Network::default());
+    let mut nodes = Vec::new();
+    for machine in [1].into_iter().chain(10..26_u16) {
+        let mut config = network.config(machine, machine.into(), if machine == 1 { Role::Core } else { Role::Edge });
+        config.peers.truncate(1);
+        config.net.idle_timeout = Duration::from_secs(600);
+        nodes.push(start(config).await);
+    }
+    sleep(SETTLE).await;
+
+    (10..26).for_each(|edge| network.make_lossy(1, edge));
+    sleep(Duration::from_secs(40)).await;
+    let bytes = network.bytes_to(1, Duration::from_secs(5)).await;
+    assert!(nodes[0].links().iter().any(|link| link.is_lossy));
+    assert!(bytes < 5 * 120_000, "{bytes} bytes in 5 s");
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,6 +3,7 @@
 
 mod actors;
 mod credentials;
+mod departures;
 mod edges;
 mod groups;
 mod host;

@@ -231,3 +231,27 @@ fn new_incarnation_removes_the_entries_of_earlier_ones() {
     let stats = state.replicator.stats();
     assert_eq!((state.entries.get(&name, &()), stats.held, stats.forgotten), (None, 0, 1));
 }
+
+#[test]
+fn node_that_was_taken_for_departed_restores_its_entries() {
+    let name = "clerk".to_owned();
+    let mut world = World::new();
+    let run = |world: &mut World, step: Step| {
+        world.apply(&step);
+        for _ in 0..10 {
+            world.ms += 2_500;
+            world.deliver(None);
+            world.settle();
+        }
+    };
+    run(&mut world, Step::Register { node: 0, name: 0, serial: 1 });
+    run(&mut world, Step::Cut { node: 0 });
+
+    run(&mut world, Step::RemoveEntries { node: 0 });
+    let stats = world.nodes[2].replicator.stats();
+    assert_eq!((stats.held, stats.forgotten), (0, 0));
+
+    run(&mut world, Step::Heal { node: 0 });
+    assert!(world.nodes.iter().all(|state| state.entries.get(&name, &()) == Some(&pid(0, 1))));
+    assert!(world.lost.is_empty());
+}
