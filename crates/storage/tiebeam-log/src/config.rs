@@ -60,7 +60,7 @@ pub struct GroupConfig {
     pub founding: Founding,
     /// How long a group must be idle until its replicas quiesce: they send no heartbeats until the next request. If the
     /// leader's node is lost meanwhile, the election starts one heartbeat later than usual. After as long again they
-    /// hibernate, which frees most of their memory. While a node has many active replicas, its groups quiesce sooner.
+    /// hibernate, which frees most of their memory, and the next request costs an election. While a node has many active replicas, its groups quiesce sooner.
     /// None: they never quiesce. Default 5 s.
     pub rest_after: Option<Duration>,
 }
@@ -94,17 +94,12 @@ impl GroupConfig {
     }
 
     /// Returns the configuration of the Raft core of `group`. It never becomes a candidate by itself.
-    /// With `keeps_leading`, it continues the term in which it led.
-    pub(crate) fn raft(
-        &self,
-        group: GroupId,
-        keeps_leading: bool,
-    ) -> Result<Arc<openraft::Config>, openraft::ConfigError> {
+    pub(crate) fn raft(&self, group: GroupId) -> Result<Arc<openraft::Config>, openraft::ConfigError> {
         let ms = |d: Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
         let config = openraft::Config {
             cluster_name: group.to_string(),
-            // openraft drops the answer to a heartbeat after this time, and a leader without answers serves nothing. So
-            // it is as long as a vote may take.
+            // A heartbeat times out after this time, and a leader without answers serves nothing. So it is as long as a
+            // vote may take.
             heartbeat_interval: ms(self.election_timeout.0).saturating_sub(1).max(ms(self.heartbeat_interval)),
             election_timeout_min: ms(self.election_timeout.0),
             election_timeout_max: ms(self.election_timeout.1),
@@ -115,10 +110,10 @@ impl GroupConfig {
             max_in_snapshot_log_to_keep: u64::MAX,
             // The replicas run the timers themselves.
             enable_tick: false,
+            enable_elect: false,
             enable_pre_vote: Some(true),
-            // A leader that continues after a crash doesn't know which entries it had committed, and has no new blank
-            // entry as a barrier. Its reads could miss acknowledged writes (Raft thesis 6.4; upstream 1511).
-            enable_leader_restore: Some(keeps_leading),
+            // A replica first finds out whether it may lead.
+            enable_leader_restore: Some(false),
             ..openraft::Config::default()
         };
         config.validate().map(Arc::new)

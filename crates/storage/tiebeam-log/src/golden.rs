@@ -12,8 +12,8 @@ use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use openraft::errors::{Fatal, RaftError};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
+    VoteResponse,
 };
 use openraft::vote::RaftLeaderId;
 use serde::Serialize;
@@ -21,6 +21,7 @@ use serde::de::DeserializeOwned;
 use tiebeam_wire::{GroupId, codec};
 
 use crate::message::{Kind, SnapshotChunk, WIRE_VERSION, encode_request};
+use crate::raft_wire::{AppendAnswer, Candidacy};
 use crate::snapshot::Meta;
 use crate::store::{entry_from_disk, from_disk, to_disk, vote_from_disk, vote_to_disk};
 use crate::type_config::{Command, Entry, LogId, RaftTypes, StoredMembership, Vote};
@@ -151,11 +152,7 @@ fn requests_match_golden_bytes() {
     let heartbeat =
         AppendEntriesRequest::<RaftTypes> { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
     differences.on_wire("heartbeat", &heartbeat, "01080101000000");
-    let request = VoteRequest::<RaftTypes> {
-        vote: Vote::new(9, 2),
-        last_log_id: Some(log_id(8, 1, 70_002)),
-        leadership_transfer: true,
-    };
+    let request = Candidacy { vote: Vote::new(9, 2), last_log_id: Some(log_id(8, 1, 70_002)), is_transfer: true };
     differences.on_wire("vote", &request, "01090200010801fc7211010001");
     let chunk = SnapshotChunk { vote, meta: meta(), bytes_total: 5, offset: 2, data: Bytes::from_static(b"tie") };
     differences.on_wire(
@@ -175,15 +172,11 @@ fn responses_match_golden_bytes() {
     let mut differences = Differences::default();
     let vote = Vote::new_committed(8, 1);
     let last = Some(log_id(8, 1, 70_002));
-    let append = |answer| -> Answer<AppendEntriesResponse<RaftTypes>> { Ok(answer) };
-    differences.on_wire("append: success", &append(AppendEntriesResponse::Success), "010000");
-    differences.on_wire(
-        "append: partial",
-        &append(AppendEntriesResponse::PartialSuccess(last)),
-        "010001010801fc72110100",
-    );
-    differences.on_wire("append: conflict", &append(AppendEntriesResponse::Conflict), "010002");
-    differences.on_wire("append: higher vote", &append(AppendEntriesResponse::HigherVote(vote)), "010003080101");
+    let append = |answer| -> Answer<AppendAnswer> { Ok(answer) };
+    differences.on_wire("append: success", &append(AppendAnswer::Success), "010000");
+    differences.on_wire("append: partial", &append(AppendAnswer::PartialSuccess(last)), "010001010801fc72110100");
+    differences.on_wire("append: conflict", &append(AppendAnswer::Conflict), "010002");
+    differences.on_wire("append: higher vote", &append(AppendAnswer::HigherVote(vote)), "010003080101");
     let granted: Answer<VoteResponse<RaftTypes>> = Ok(VoteResponse::new(vote, last, true));
     differences.on_wire("vote", &granted, "010008010101010801fc72110100");
     let accepted: Answer<SnapshotResponse<RaftTypes>> = Ok(SnapshotResponse::new(vote));

@@ -15,6 +15,7 @@ mod quiesce;
 mod raft_slot;
 mod read_rounds;
 mod recovery;
+mod reelection;
 mod replica;
 mod second_founding;
 mod serve;
@@ -170,8 +171,9 @@ impl<S: StateMachine> Group<S> {
         self.replica.wait_until_leader().await
     }
 
-    /// Waits until this replica no longer leads in `term`.
+    /// Waits until this replica no longer leads in `term`. It doesn't hibernate meanwhile, since that would end the term.
     pub async fn deposed(&self, term: Term) {
+        let _core = self.replica.slot.running();
         self.replica.deposed(term).await;
     }
 

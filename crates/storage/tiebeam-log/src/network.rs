@@ -16,8 +16,8 @@ use openraft::OptionalSend;
 use openraft::errors::{NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -27,11 +27,12 @@ use tiebeam_world::{blocking_io, error_chain};
 use crate::commit_delay::delay_commit_only_appends;
 use crate::heartbeats::PendingReads;
 use crate::message::{Kind, SnapshotChunk, WIRE_VERSION, encode_request};
+use crate::raft_wire::{AppendAnswer, Candidacy};
 use crate::snapshot::{Meta, Snapshot, SnapshotData};
 use crate::state_machine::IsPeeked;
 use crate::store::from_disk;
 use crate::transport::{Channel, Transport, TransportError};
-use crate::type_config::{LogId, Member, RaftTypes, Vote};
+use crate::type_config::{Member, RaftTypes, Vote};
 
 const SNAPSHOT_CHUNK_BYTES: usize = 4 * 1024 * 1024;
 
@@ -50,9 +51,6 @@ pub(crate) struct NetworkFactory {
     pub(crate) group: GroupId,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) reads: Arc<PendingReads>,
-    /// The number of entries that the followers probably have, although the Raft core doesn't know it: a leader
-    /// forgets their progress when it hibernates.
-    pub(crate) replicated: u64,
     /// How long a heartbeat waits for those of other groups.
     pub(crate) batch_wait: Duration,
     pub(crate) is_peeked: IsPeeked,
@@ -63,9 +61,9 @@ impl RaftNetworkFactory<RaftTypes> for NetworkFactory {
 
     async fn new_client(&mut self, target: u64, _: &Member) -> ReplicaClient {
         let (transport, reads) = (Arc::clone(&self.transport), Arc::clone(&self.reads));
-        let Self { group, replicated, batch_wait, is_peeked, .. } = *self;
+        let Self { group, batch_wait, is_peeked, .. } = *self;
         let target = NodeId(target);
-        ReplicaClient { group, target, transport, reads, replicated, batch_wait, is_peeked, is_heartbeat: false }
+        ReplicaClient { group, target, transport, reads, batch_wait, is_peeked, is_heartbeat: false }
     }
 }
 
@@ -75,8 +73,6 @@ pub(crate) struct ReplicaClient {
     target: NodeId,
     transport: Arc<dyn Transport>,
     reads: Arc<PendingReads>,
-    /// See [`NetworkFactory::replicated`].
-    replicated: u64,
     batch_wait: Duration,
     is_peeked: IsPeeked,
     /// Whether the append in flight is a heartbeat.
@@ -112,20 +108,6 @@ impl ReplicaClient {
             codec::decode(WIRE_VERSION, &bytes).map_err(|e| RPCError::Network(NetworkError::new(&e)))?;
         answer.map_err(|e| RPCError::Unreachable(Unreachable::new(&e)))
     }
-}
-
-impl ReplicaClient {
-    /// Asks the follower whether its log contains `last`, if it probably does. Then nothing up to there has to be sent.
-    /// The question is an ordinary append without entries, so the follower checks the vote and its log as always.
-    async fn has_already(&self, vote: Vote, last: Option<LogId>, option: &RPCOption) -> Result<bool, RpcError> {
-        if last.is_none_or(|last| last.index() >= self.replicated) {
-            return Ok(false);
-        }
-        let append =
-            AppendEntriesRequest::<RaftTypes> { vote, prev_log_id: last, entries: Vec::new(), leader_commit: None };
-        let answer: AppendEntriesResponse<RaftTypes> = self.ask(Kind::Append, &append, option).await?;
-        Ok(matches!(answer, AppendEntriesResponse::Success))
-    }
 
     /// Sends the newest snapshot on the disk part by part, so that its size takes no memory.
     async fn send_snapshot(
@@ -134,10 +116,6 @@ impl ReplicaClient {
         snapshot: Snapshot,
         option: &RPCOption,
     ) -> Result<SnapshotResponse<RaftTypes>, StreamingError<RaftTypes>> {
-        // openraft sends a snapshot to a follower whose progress it doesn't know if all entries are purged.
-        if self.has_already(vote, snapshot.meta.last_log_id, option).await? {
-            return Ok(SnapshotResponse::new(vote));
-        }
         let SnapshotData::Stored(stored) = snapshot.snapshot else {
             return Err(unreadable_snapshot_error(&io::Error::other("snapshot to send is not saved")));
         };
@@ -209,18 +187,21 @@ impl RaftNetworkV2<RaftTypes> for ReplicaClient {
         &mut self,
         rpc: AppendEntriesRequest<RaftTypes>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<RaftTypes>, RPCError<RaftTypes>> {
-        if self.has_already(rpc.vote, rpc.entries.last().map(|entry| entry.log_id), &option).await? {
-            return Ok(AppendEntriesResponse::Success);
-        }
-        self.ask(Kind::Append, &rpc, &option).await
+    ) -> Result<AppendResult<RaftTypes>, RpcError> {
+        let answer: AppendAnswer = self.ask(Kind::Append, &rpc, &option).await?;
+        let Some(result) = answer.into_result(&rpc) else {
+            let error = io::Error::other("follower reports a conflict before the first entry");
+            return Err(RPCError::Network(NetworkError::new(&error)));
+        };
+
+        Ok(result)
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<RaftTypes>, RpcError>>, RpcError>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<RaftTypes>, RpcError>>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<RaftTypes>> + OptionalSend + Unpin + 'static,
     {
@@ -236,7 +217,7 @@ impl RaftNetworkV2<RaftTypes> for ReplicaClient {
         rpc: VoteRequest<RaftTypes>,
         option: RPCOption,
     ) -> Result<VoteResponse<RaftTypes>, RPCError<RaftTypes>> {
-        self.ask(Kind::Vote, &rpc, &option).await
+        self.ask(Kind::Vote, &Candidacy::from(rpc), &option).await
     }
 
     // openraft's default implementation grants every pre-vote without a request.
@@ -245,7 +226,7 @@ impl RaftNetworkV2<RaftTypes> for ReplicaClient {
         rpc: VoteRequest<RaftTypes>,
         option: RPCOption,
     ) -> Result<VoteResponse<RaftTypes>, RPCError<RaftTypes>> {
-        self.ask(Kind::PreVote, &rpc, &option).await
+        self.ask(Kind::PreVote, &Candidacy::from(rpc), &option).await
     }
 
     async fn full_snapshot(
@@ -309,7 +290,7 @@ mod tests {
             Box::pin(async move {
                 let carry = tiebeam_world::sleep(Duration::from_micros(body.len() as u64));
                 tiebeam_world::timeout(timeout, carry).await.map_err(|_| TransportError::Timeout(to))?;
-                let answer: Result<_, RemoteError> = Ok(AppendEntriesResponse::<RaftTypes>::Success);
+                let answer: Result<_, RemoteError> = Ok(AppendAnswer::Success);
                 Ok(codec::encode(WIRE_VERSION, &answer).into())
             })
         }
@@ -325,18 +306,12 @@ mod tests {
     async fn large_append_gets_through_a_slow_link() {
         let transport = Arc::new(SlowLink) as Arc<dyn Transport>;
         let reads = Arc::new(PendingReads::new(HeartbeatBatcher::new(Arc::clone(&transport))));
-        let mut network = NetworkFactory {
-            group: GroupId(7),
-            transport,
-            reads,
-            replicated: 0,
-            batch_wait: Duration::ZERO,
-            is_peeked: |_| true,
-        };
+        let mut network =
+            NetworkFactory { group: GroupId(7), transport, reads, batch_wait: Duration::ZERO, is_peeked: |_| true };
         let mut replica = network.new_client(2, &Member).await;
         let mut large = append(1);
         large.entries[0].payload = EntryPayload::Normal(Command(vec![0; 8 * 1024 * 1024].into()));
         let heartbeat_timeout = RPCOption::new(Duration::from_millis(100));
-        replica.append_entries(large, heartbeat_timeout).await.expect("a slow link is not a failure");
+        replica.append_entries(large, heartbeat_timeout).await.expect("a slow link is not a failure").unwrap();
     }
 }

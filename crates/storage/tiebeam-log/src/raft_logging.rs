@@ -10,14 +10,12 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures::future::Either;
+use futures::future::{BoxFuture, Either};
 use openraft::{AsyncRuntime, OptionalSend};
 use tracing::level_filters::LevelFilter;
 use tracing::span::{Attributes, Id, Record};
 use tracing::subscriber::Interest;
 use tracing::{Dispatch, Event, Level, Metadata, Subscriber, dispatcher};
-
-use crate::raft_task::{JoinError, RaftTask};
 
 type Tokio = openraft::impls::TokioRuntime;
 
@@ -114,8 +112,8 @@ impl Subscriber for Filter {
 pub(crate) struct FilteredRuntime(Tokio);
 
 impl AsyncRuntime for FilteredRuntime {
-    type JoinError = JoinError;
-    type JoinHandle<T: OptionalSend + 'static> = RaftTask<T>;
+    type JoinError = <Tokio as AsyncRuntime>::JoinError;
+    type JoinHandle<T: OptionalSend + 'static> = <Tokio as AsyncRuntime>::JoinHandle<T>;
     type Sleep = <Tokio as AsyncRuntime>::Sleep;
     type Instant = <Tokio as AsyncRuntime>::Instant;
     type TimeoutError = <Tokio as AsyncRuntime>::TimeoutError;
@@ -132,7 +130,8 @@ impl AsyncRuntime for FilteredRuntime {
         T::Output: OptionalSend + 'static,
     {
         // Boxed, because `filtered` has room for its future more than once.
-        RaftTask::spawn(Box::pin(filtered(Box::pin(future))))
+        let task: BoxFuture<'static, T::Output> = Box::pin(filtered(Box::pin(future)));
+        Tokio::spawn(task)
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -152,7 +151,7 @@ impl AsyncRuntime for FilteredRuntime {
     }
 
     fn is_panic(join_error: &Self::JoinError) -> bool {
-        *join_error == JoinError::Panicked
+        Tokio::is_panic(join_error)
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {

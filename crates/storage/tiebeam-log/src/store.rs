@@ -151,7 +151,7 @@ impl Store {
         vote_from_disk(&bytes).map(|(vote, join_point)| (Some(vote), join_point))
     }
 
-    fn vote(&self) -> io::Result<Option<Vote>> {
+    pub(crate) fn vote(&self) -> io::Result<Option<Vote>> {
         Ok(self.vote_and_join_point()?.0)
     }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::entry::RaftEntry;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 use openraft::vote::RaftLeaderId;
 use openraft::{LogIdOptionExt, Membership};
 use serde::{Deserialize, Serialize};
@@ -154,8 +154,8 @@ impl Replica {
     pub(super) async fn append_locally(&self, request: AppendEntriesRequest<RaftTypes>) -> Result<(), ProposeError> {
         let raft = self.raft().await?;
         match filtered(Box::pin(raft.append_entries(request))).await {
-            Ok(AppendEntriesResponse::Success) => Ok(()),
-            Ok(refusal) => Err(self.stopped(&refusal)),
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(refusal)) => Err(self.stopped(&refusal)),
             Err(error) => Err(self.stopped(&error)),
         }
     }

@@ -13,13 +13,13 @@
 //! Neither rule delays a legitimate leader, because that has all committed entries (Raft thesis 3.6).
 
 use bytes::Bytes;
-use openraft::raft::VoteRequest;
 use tiebeam_wire::{ClusterVersion, codec};
 
 use super::error::ChangeError;
 use super::replica::Replica;
 use crate::message::WIRE_VERSION;
-use crate::type_config::{RaftTypes, Vote};
+use crate::raft_wire::Candidacy;
+use crate::type_config::Vote;
 
 impl Replica {
     /// Returns the encoded join point for a replica that this leader has just removed. It is empty before cluster
@@ -44,12 +44,12 @@ impl Replica {
         store.join_point().is_some_and(lacks) || (self.is_only_voter() && store.is_behind_its_leader(self.parts.node))
     }
 
-    /// Returns `request` unless its candidate lacks the join point.
-    pub(super) fn admit_candidate(&self, request: VoteRequest<RaftTypes>) -> Result<VoteRequest<RaftTypes>, String> {
-        if request.last_log_id < self.store().join_point() {
+    /// Refuses a candidate that lacks the join point.
+    pub(super) fn check_join_point(&self, candidacy: &Candidacy) -> Result<(), String> {
+        if candidacy.last_log_id < self.store().join_point() {
             return Err("candidate lacks entries that were committed before this replica joined".to_owned());
         }
-        Ok(request)
+        Ok(())
     }
 
     /// Returns a vote that makes the leader of `vote` step down, if it was replaced before this replica joined.

@@ -1,12 +1,10 @@
 //! Starts and ends the Raft core of a replica: it is restarted after a panic, and ended while the replica hibernates.
 //!
-//! A core has ten tasks and reserves more than a megabyte. So a replica that has stayed quiesced for another
+//! A core has up to ten tasks, and their channels and buffers. So a replica that has stayed quiesced for another
 //! [`GroupConfig::rest_after`](crate::GroupConfig::rest_after) hibernates: it ends its core and keeps only its state
 //! machine. The next request that needs the core starts a new one from the log.
 //!
-//! To Raft this is a restart in which nothing was lost, and the other replicas don't know of it. A leader keeps its
-//! term. It may, unlike after a crash, because its whole log is on the disk and its state machine has every entry that
-//! it acknowledged. It has no lease, so a majority confirms it before it takes a command or serves a read.
+//! To Raft this is a restart in which nothing was lost. So a leader needs a [new term](super::reelection) afterwards.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,6 +12,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::Fatal;
+use openraft::metrics::RaftServerMetrics;
 use tiebeam_wire::{GroupId, Instant, NodeId};
 use tokio::sync::oneshot;
 
@@ -29,7 +28,7 @@ use crate::raft_logging::filtered;
 use crate::shared_state::SharedState;
 use crate::state_machine_adapter::StateMachineAdapter;
 use crate::store::Store;
-use crate::type_config::RaftTypes;
+use crate::type_config::{RaftTypes, StoredMembership};
 
 /// The maximum number of restarts within [`RESTART_PERIOD`]. More wouldn't help, because the core panics on the same
 /// state.
@@ -53,25 +52,21 @@ impl Started {
         )
         .await
         .map_err(|source| OpenError::Snapshot { group: id, source })?;
-        Self::with(id, parts, shared, machine, None).await
+        Self::with(id, parts, shared, machine).await
     }
 
-    /// Starts a core with `machine`. `hibernated` is the state in which the previous core was ended.
+    /// Starts a core with `machine`.
     async fn with(
         id: GroupId,
         parts: &Parts,
         shared: &SharedState,
         machine: StateMachineAdapter,
-        hibernated: Option<IdleState>,
     ) -> Result<Self, OpenError> {
-        let keeps_leading = hibernated.is_some_and(|state| state.leader == parts.node);
-        let config =
-            parts.config.raft(id, keeps_leading).map_err(|e| OpenError::Config { group: id, reason: e.to_string() })?;
+        let config = parts.config.raft(id).map_err(|e| OpenError::Config { group: id, reason: e.to_string() })?;
         let network = NetworkFactory {
             group: id,
             transport: Arc::clone(&parts.transport),
             reads: Arc::clone(&parts.reads),
-            replicated: hibernated.map_or(0, |state| state.entries),
             batch_wait: parts.config.heartbeat_interval / 5,
             is_peeked: shared.read().is_peeked(),
         };
@@ -136,25 +131,28 @@ impl Replica {
     /// the new vote, and while the disk stalls, readers would stay with a replica that gets nothing new. A follower
     /// whose log hangs would send clients to a former leader.
     async fn follow(&self, raft: &Raft) -> Fatal<RaftTypes> {
-        let (mut metrics, mut heard_leader) = (raft.server_metrics(), self.election_timer.watch_heard_leader());
+        let mut metrics = raft.server_metrics();
+        let mut heard_leader = self.election_timer.watch_heard_leader();
         loop {
-            let (mut now, membership) = {
-                let m = metrics.borrow_watched();
-                let leader = m.current_leader.map(NodeId);
-                (Leadership { term: m.vote.leader_id().term, leader, stopped: None }, Arc::clone(&m.membership_config))
-            };
+            let (mut now, membership) = reported_by(&metrics.borrow_watched());
             if let Some((term, leader)) = *heard_leader.borrow_and_update()
                 && (now.leader == Some(self.parts.node) || self.parts.wal.is_hung())
                 && (now.term, now.leader) < (term, Some(leader))
             {
-                (now.term, now.leader) = (term, Some(leader));
+                now.term = term;
+                now.leader = Some(leader);
             }
-            self.last_membership.send_replace(membership);
+
+            // The core reports after each append.
+            if self.last_membership.borrow().log_id() != membership.log_id() {
+                self.last_membership.send_replace(membership);
+            }
             // A quiesced replica relies on the leader that it agreed with.
             if self.publish(now) {
                 self.election_timer.restart_after(Duration::ZERO);
                 self.wake_alone();
             }
+
             let has_ended = tokio::select! {
                 biased;
                 changed = metrics.changed() => changed.is_err(),
@@ -195,14 +193,27 @@ impl Replica {
         Box::pin(filtered(raft.shutdown())).await.map_err(|error| failed(error.to_string()))?;
         drop(raft);
         let machine = machine.await.map_err(|error| failed(error.to_string()))?;
+
         self.slot.until_wanted().await;
-        let core = Box::pin(Started::with(self.id, &self.parts, &self.shared, machine, Some(state))).await?;
+        let core = Box::pin(Started::with(self.id, &self.parts, &self.shared, machine)).await?;
         // A new core reports no members and no leader at first.
         let mut metrics = core.raft.server_metrics();
         while metrics.borrow_watched().membership_config.log_id().is_none() {
             if metrics.changed().await.is_err() {
                 break;
             }
+        }
+
+        if state.leader == self.parts.node {
+            Box::pin(self.lead_again(&core.raft, state.term)).await;
+            // The requests that have waited for the core need its term.
+            let (now, _) = reported_by(&metrics.borrow_watched());
+            self.publish(now);
+            self.wake();
+        } else {
+            // The core refuses all elections during the lease with which it begins.
+            let (timeout_min, lease) = self.parts.config.election_timeout;
+            self.election_timer.restart_after(lease.saturating_sub(timeout_min));
         }
         Ok(core)
     }
@@ -215,6 +226,12 @@ impl Replica {
         self.wake();
         Ok(core)
     }
+}
+
+fn reported_by(metrics: &RaftServerMetrics<RaftTypes>) -> (Leadership, Arc<StoredMembership>) {
+    let leader = metrics.current_leader.map(NodeId);
+    let leadership = Leadership { term: metrics.vote.leader_id().term, leader, stopped: None };
+    (leadership, Arc::clone(&metrics.membership_config))
 }
 
 /// Records a panic at `now`; returns whether there were too many recently.

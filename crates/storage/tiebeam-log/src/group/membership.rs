@@ -501,7 +501,7 @@ impl Replica {
     /// Returns whether exactly the nodes in `wanted` vote, and there are no other members than the group's learners.
     fn is_held_by(&self, membership: &StoredMembership, wanted: &BTreeSet<u64>) -> bool {
         let [voters] = &membership.get_joint_config()[..] else { return false };
-        voters == wanted && membership.membership().learner_ids().eq(self.learners_beside(wanted))
+        voters == wanted && membership.membership().non_write_voter_ids().eq(self.learners_beside(wanted))
     }
 
     /// Returns the nodes that are to get the log without being among `voters`.
@@ -575,7 +575,7 @@ impl Replica {
             self.require_majority(&wanted).await?;
             return Ok(self.next_voters(voters, wanted).await.map(Change::ReplaceAllVoters));
         }
-        let (learners, wanted) = (held.membership().learner_ids().collect(), self.learners_beside(voters));
+        let (learners, wanted) = (held.membership().non_write_voter_ids().collect(), self.learners_beside(voters));
         let surplus: BTreeSet<u64> = &learners - &wanted;
         if !surplus.is_empty() {
             return Ok(Some(Change::RemoveNodes(surplus)));
@@ -650,7 +650,9 @@ impl Replica {
     }
 
     async fn change(&self, change: Change, only_if: Option<Precondition<RaftTypes>>) -> Result<(), ChangeError> {
-        self.wake();
+        // The core refuses a change unless it has its lease, and has committed an entry of its term.
+        self.linearize(ReadPolicy::ReadIndex).await?;
+
         tracing::info!(group = %self.id, %change, "changing the membership");
         let raft = self.raft().await?;
         match filtered(Box::pin(raft.change_membership_if(change, false, only_if))).await {
@@ -752,10 +754,11 @@ impl Replica {
         if leadership.borrow_and_update().leader != me {
             return;
         }
-        self.transferred_term.store(self.leadership().term, Ordering::Relaxed);
         self.wake();
         log_lifecycle!(self, %to, "leadership is transferred");
         let Ok(raft) = self.raft().await else { return };
+        // Only now, because the end of a hibernation begins a term.
+        self.transferred_term.store(self.leadership().term, Ordering::Relaxed);
         // A transfer writes nothing here. A core that has ended or waits for the disk sends no heartbeats either, so
         // the followers elect a leader after their timeout.
         let transfer = async {

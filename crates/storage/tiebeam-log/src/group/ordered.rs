@@ -73,20 +73,22 @@ impl Replica {
             if leadership.leader != Some(self.parts.node) || !is_usable || command.len() > COMMAND_BYTES_MAX {
                 return Ok(None);
             }
-            let (term, begun) = (in_term.unwrap_or(Term(leadership.term)), tiebeam_world::now());
+            let begun = tiebeam_world::now();
             let transport = &self.parts.transport;
             let prepared = self.shared.read().prepare(command, transport.cluster_version(), &transport.clock());
             let Ok(command) = prepared else { return Ok(None) };
-            let leader = Vote::new_committed(term.0, self.parts.node.0).leader_id().to_committed();
             let (responder, mut outcome) = ProgressResponder::complete_only();
             let submit = async {
                 self.wake_for_request().await.ok()?;
                 let raft = self.raft().await.ok()?;
+                // Only now, because the end of a hibernation begins a term.
+                let term = in_term.unwrap_or_else(|| Term(self.leadership().term));
+                let leader = Vote::new_committed(term.0, self.parts.node.0).leader_id().to_committed();
                 raft.write(Command(command)).with_leader(leader).responder(responder).await.ok()?;
                 // The core handles its requests in order, so after this one it has appended the entry or refused it.
-                raft.with_raft_state(|_| ()).await.ok().map(|()| raft)
+                raft.with_raft_state(|_| ()).await.ok().map(|()| (raft, term))
             };
-            let raft = tiebeam_world::timeout(STALL_MAX, submit).await.ok().flatten().ok_or(Stalled)?;
+            let (raft, term) = tiebeam_world::timeout(STALL_MAX, submit).await.ok().flatten().ok_or(Stalled)?;
             // A task that has used up its cooperative budget would not see a refusal.
             let early = tokio::task::unconstrained(&mut outcome).now_or_never();
             match early {

@@ -198,7 +198,7 @@ impl Replica {
             if state != before {
                 (before, since) = (state, now);
             } else if let Some(state) = state.filter(|state| state.leader == self.parts.node)
-                // If a transfer fails, only the timers of the followers end the term.
+                // If a transfer fails, only the timers end the term.
                 && state.term != self.transferred_term.load(Ordering::Relaxed)
                 && (now.since(since) >= after || self.parts.active.are_many())
             {
@@ -227,15 +227,22 @@ impl Replica {
 
     async fn resume(&self) {
         let _turn = self.parts.active.turn_to_wake().await;
-        // A leader's turn lasts until it has its lease again. On a busy node, that would time out for all at once.
-        if self.reaches_another(Kind::Wake).await
-            && self.leadership().leader == Some(self.parts.node)
+        let leads = self.leadership().leader == Some(self.parts.node);
+
+        // A leader that hibernates wakes the others when it asks for their votes.
+        let is_reached = (leads && self.is_hibernating()) || self.reaches_another(Kind::Wake).await;
+
+        // A follower starts its core too: that begins with a lease, which must be over when an election is due.
+        if is_reached
             && let Ok(raft) = self.raft().await
+            && leads
         {
+            // A leader's turn lasts until it has its lease again. On a busy node, that would time out for all at once.
             let _pending_read = self.parts.reads.begin();
             // The request that has woken the group tries again, and reports a failure.
             let _ = tiebeam_world::timeout(ASK_TIMEOUT, raft.ensure_linearizable(ReadPolicy::ReadIndex)).await;
         }
+
         self.change_activity(|now| *now == Activity::Waking, Activity::Active);
     }
 
@@ -263,7 +270,7 @@ impl Replica {
     }
 
     /// Returns whether `node` agreed, or `None` if it gave no answer.
-    fn ask(&self, node: NodeId, kind: Kind, body: &[u8]) -> BoxFuture<'static, Option<bool>> {
+    pub(super) fn ask(&self, node: NodeId, kind: Kind, body: &[u8]) -> BoxFuture<'static, Option<bool>> {
         let answer = self.parts.transport.request(node, Channel::Raft, envelope(self.id, kind, body), ASK_TIMEOUT);
         answer.map(|answer| codec::decode(WIRE_VERSION, &answer.ok()?).ok()).boxed()
     }

@@ -1,6 +1,6 @@
 //! A replica: opened on its log, it takes commands, confirms reads and reports its leadership until it is stopped.
 
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -186,15 +186,9 @@ impl Replica {
                 ..self.leadership()
             });
             let Some(raft) = self.slot.close() else { return };
-            // A task of its own, since other callers panic if the wait for the core's end is cancelled; see `RaftTask`.
-            let group = self.id;
-            let shutdown = tiebeam_world::spawn("log.shutdown", async move {
-                if let Err(error) = filtered(raft.shutdown()).await {
-                    tracing::warn!(%group, %error, "raft core didn't stop cleanly");
-                }
-            });
-            // A panic is logged, and otherwise the runtime is ending.
-            let _ = shutdown.await;
+            if let Err(error) = filtered(raft.shutdown()).await {
+                tracing::warn!(group = %self.id, %error, "raft core didn't stop cleanly");
+            }
         }
         .boxed()
     }
@@ -403,7 +397,14 @@ impl Replica {
             if *old == now {
                 return false;
             }
-            log_lifecycle!(self, term = now.term, leader = ?now.leader, "leadership changed");
+            // Each end of a hibernation begins a term.
+            if now.leader.is_none()
+                || (self.has_caught_up.load(Ordering::Acquire) && now.leader == *lock(&self.last_leader))
+            {
+                tracing::debug!(group = %self.id, term = now.term, leader = ?now.leader, "term changed");
+            } else {
+                log_lifecycle!(self, term = now.term, leader = ?now.leader, "leadership changed");
+            }
             if let Some(leader) = now.leader {
                 let previous = lock(&self.last_leader).replace(leader);
                 if leader == self.parts.node && previous != now.leader {

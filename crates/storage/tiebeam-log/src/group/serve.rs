@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::OptionFuture;
 use openraft::errors::{Fatal, RaftError};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse};
+use openraft::raft::{AppendEntriesRequest, SnapshotResponse, VoteRequest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_state_store::Download;
@@ -23,6 +23,7 @@ use super::error::ProposeError;
 use super::replica::{LINEARIZE_TIMEOUT, Replica};
 use crate::message::{GroupReply, Kind, SnapshotChunk, TO_LEAD, WIRE_VERSION};
 use crate::raft_logging::filtered;
+use crate::raft_wire::{AppendAnswer, Candidacy};
 use crate::snapshot::{IncomingSnapshot, Snapshot, SnapshotData, openraft_snapshot};
 use crate::store::to_disk;
 use crate::transport::Asker;
@@ -46,7 +47,6 @@ const HUNG: &str = "disk of the replica hangs";
 impl Replica {
     pub(crate) async fn serve_raft(&self, kind: Kind, from: NodeId, body: &[u8]) -> Result<Bytes, String> {
         let raft = async || self.raft().await.map_err(|error| error.to_string());
-        let candidacy = || self.admit_candidate(decode_request(body)?);
         self.parts.recovery.check_founding()?;
         if matches!(kind, Kind::Append | Kind::Vote | Kind::PreVote | Kind::SnapshotChunk) {
             self.refuse_earlier_group().await?;
@@ -71,25 +71,32 @@ impl Replica {
                 agrees => Ok(codec::encode(WIRE_VERSION, &agrees).into()),
             },
             Kind::Wake => {
-                if self.leadership().leader == Some(from) {
+                let is_from_leader = self.leadership().leader == Some(from);
+                if is_from_leader {
                     self.wake_alone();
                     // The leader's turn includes the start of this core, which its heartbeats have no time for.
                     raft().await?;
                 } else {
                     self.wake();
                 }
-                Ok(codec::encode(WIRE_VERSION, &true).into())
+                Ok(codec::encode(WIRE_VERSION, &is_from_leader).into())
             }
             Kind::Append => self.serve_append(decode_request(body)?, from).await,
             _ if self.parts.wal.is_hung() => Err(HUNG.to_owned()),
-            Kind::Vote => encode_answer(filtered(raft().await?.vote(candidacy()?)).await),
+            Kind::Vote => {
+                let request = self.admit_candidate(decode_request(body)?).await?;
+                encode_answer(filtered(raft().await?.vote(request)).await)
+            }
             // A quiesced replica got no heartbeats, so it can't tell whether there is a leader. If there is one, it
             // sends a heartbeat before the candidate asks again.
             Kind::PreVote if self.is_quiesced() => {
                 self.wake();
                 Err("replica was quiesced".to_owned())
             }
-            Kind::PreVote => encode_answer(filtered(raft().await?.pre_vote(candidacy()?)).await),
+            Kind::PreVote => {
+                let request = self.admit_candidate(decode_request(body)?).await?;
+                encode_answer(filtered(raft().await?.pre_vote(request)).await)
+            }
             Kind::SnapshotChunk => encode_answer(Box::pin(self.receive_chunk(decode_request(body)?)).await?),
             Kind::StoreFile => self.serve_store_file(decode_request(body)?).await,
             Kind::TransferLeader => {
@@ -101,6 +108,14 @@ impl Replica {
         }
     }
 
+    /// Returns the request for the core, unless this replica knows a reason against the candidate that the core doesn't.
+    async fn admit_candidate(&self, candidacy: Candidacy) -> Result<VoteRequest<RaftTypes>, String> {
+        self.check_join_point(&candidacy)?;
+
+        let own_vote = self.store().vote().map_err(|error| error.to_string())?;
+        Ok(candidacy.into_request(own_vote))
+    }
+
     fn can_write(&self) -> bool {
         let has_working_disk = !self.is_blocked() && !self.parts.rules.has_hung_disk.load(Ordering::Relaxed);
         self.takes_part() && self.leadership().stopped.is_none() && has_working_disk && !self.leaves_leading_to_others()
@@ -108,14 +123,14 @@ impl Replica {
 
     async fn serve_append(&self, append: AppendEntriesRequest<RaftTypes>, from: NodeId) -> Result<Bytes, String> {
         if let Some(later) = self.later_vote_than(&append.vote) {
-            return encode_answer(Ok(AppendEntriesResponse::<RaftTypes>::HigherVote(later)));
+            return encode_answer(Ok(AppendAnswer::HigherVote(later)));
         }
         let term = append.vote.leader_id().term;
         self.on_append(term, from);
         if let Some(committed) = append.leader_commit {
             lock(&self.commit_history).announce(term, committed.index().saturating_add(1));
         }
-        // openraft answers even a heartbeat only after all earlier writes, so the requests would pile up.
+        // An answer would let the leader count on a replica that stores nothing, and appends would pile up.
         if self.parts.wal.is_hung() {
             return Err(HUNG.to_owned());
         }
@@ -127,7 +142,7 @@ impl Replica {
             self.wake_alone();
         }
         let raft = self.raft().await.map_err(|error| error.to_string())?;
-        encode_answer(raft.append_entries(append).await)
+        encode_answer(raft.append_entries(append).await.map(AppendAnswer::from))
     }
 
     pub(crate) async fn serve_group(&self, kind: Kind, asker: Asker, body: Bytes) -> Result<Bytes, String> {
@@ -265,10 +280,8 @@ impl Replica {
         self.install(chunk.vote, snapshot, files).await
     }
 
-    /// Installs a received snapshot after the previous one, also if the leader has stopped waiting for that.
-    ///
-    /// openraft purges the log as soon as it accepts a snapshot. If it can't begin the installation at once, it goes on
-    /// to apply the purged entries, and panics (upstream 2116).
+    /// Installs a received snapshot after the previous one, also if the leader has stopped waiting for that. Each holds
+    /// a whole state, and `files` must stay until the core has installed theirs.
     async fn install(
         &self,
         vote: Vote,

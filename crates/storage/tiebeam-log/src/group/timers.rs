@@ -1,6 +1,6 @@
 //! Sends the heartbeats and starts the elections of a group.
 //!
-//! openraft's own timer wakes each core five times per heartbeat, and starts an election whenever one is due. With
+//! openraft's own timers start an election whenever one is due. With
 //! thousands of groups that takes all processor time: votes time out, and no group ever gets a leader. Here a follower
 //! sleeps until its election is due, and only a few replicas of a node campaign at the same time.
 //!
@@ -14,6 +14,7 @@ use tiebeam_wire::{GroupId, Instant, NodeId};
 use tiebeam_world::lock;
 use tokio::sync::watch;
 
+use super::raft_slot::Raft;
 use super::replica::Replica;
 use crate::message::Kind;
 
@@ -105,6 +106,11 @@ impl Replica {
         if let Ok(raft) = self.raft().await {
             // An error means that the core has ended, which `run_cores` takes care of.
             let _ = raft.trigger().heartbeat().await;
+
+            let is_transferring = self.transferred_term.load(Ordering::Relaxed) == self.leadership().term;
+            if is_transferring && !self.parts.wal.is_hung() {
+                end_expired_transfer(&raft).await;
+            }
         }
     }
 
@@ -144,4 +150,24 @@ impl Replica {
         let is_decided = leadership.wait_for(|now| now.term > term && now.leader.is_some());
         let _ = tiebeam_world::timeout(self.parts.config.heartbeat_interval, is_decided).await;
     }
+}
+
+/// Lets a leader whose transfer hasn't completed in time stand for election. It takes no commands until its term ends.
+async fn end_expired_transfer(raft: &Raft) {
+    /// Also turns the elections off if the caller is cancelled.
+    struct OwnElections<'a>(&'a Raft);
+
+    impl Drop for OwnElections<'_> {
+        fn drop(&mut self) {
+            self.0.runtime_config().elect(false);
+        }
+    }
+
+    // The core ends a transfer only by its own election timer.
+    raft.runtime_config().elect(true);
+    let _elections = OwnElections(raft);
+
+    // The core handles its requests in order. An error means that it has ended, which `run_cores` takes care of.
+    let _ = raft.trigger().tick().await;
+    let _ = raft.with_raft_state(|_| ()).await;
 }

@@ -60,9 +60,9 @@ async fn open_groups(cluster: &Cluster, count: u64, config: &GroupConfig) {
     join_all(NODES.map(open_on)).await;
 }
 
-/// Fails if a leader loses its term or an entry by hibernating, or applies an entry again.
+/// Fails if a request fails or the leader changes after a hibernation, or if an entry is lost or applied again.
 #[tokio::test]
-async fn hibernating_group_serves_requests_in_the_same_term() {
+async fn hibernating_group_serves_requests_after_one_election() {
     let (cluster, leader) = hibernating_cluster().await;
     let node = &cluster.nodes[&leader];
     let before = node.groups.status()[0].clone();
@@ -75,7 +75,39 @@ async fn hibernating_group_serves_requests_in_the_same_term() {
     }
     assert!(states(&cluster).iter().all(|state| *state == [1, 2, 3, 4]));
     let after = &node.groups.status()[0];
-    assert_eq!((after.term, after.applied), (before.term, before.applied + 3));
+    // Each of the six requests has cost one term, and its blank entry.
+    assert_eq!((after.leader, after.term, after.applied), (Some(leader), before.term + 6, before.applied + 3 + 6));
+}
+
+#[tokio::test]
+async fn command_is_appended_in_the_term_that_ends_a_hibernation() {
+    let (cluster, leader) = hibernating_cluster().await;
+
+    let appended = cluster.nodes[&leader].group.append(command(2), None).await.unwrap();
+    appended.reply.await.unwrap();
+
+    assert_eq!(appended.term.0, cluster.nodes[&leader].groups.status()[0].term);
+}
+
+/// Fails if an idle time ends the term in which a workflow runs a long step, or a consumer holds its state.
+#[tokio::test]
+async fn leader_keeps_a_term_whose_end_is_awaited() {
+    let (cluster, leader) = hibernating_cluster().await;
+    let group = &cluster.nodes[&leader].group;
+    let term = group.wait_until_leader().await;
+
+    let idle_then_write = async {
+        until_hibernating(&cluster, &all_but(leader)).await;
+        tiebeam_world::sleep(Duration::from_millis(200)).await;
+        group.propose(command(2)).await.unwrap();
+    };
+    tokio::select! {
+        biased;
+        () = group.deposed(term) => panic!("the term has ended"),
+        () = idle_then_write => {}
+    }
+
+    until_hibernating(&cluster, &NODES).await;
 }
 
 /// Fails if a leader that has forgotten the progress of its followers sends them its log again, or its snapshot if the
