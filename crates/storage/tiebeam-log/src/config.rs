@@ -112,6 +112,8 @@ impl GroupConfig {
             enable_tick: false,
             enable_elect: false,
             enable_pre_vote: Some(true),
+            // A follower whose disk has gone back in time gets its entries again.
+            allow_log_reversion: Some(true),
             // A replica first finds out whether it may lead.
             enable_leader_restore: Some(false),
             ..openraft::Config::default()

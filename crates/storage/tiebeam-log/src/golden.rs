@@ -21,6 +21,7 @@ use serde::de::DeserializeOwned;
 use tiebeam_wire::{GroupId, codec};
 
 use crate::message::{Kind, SnapshotChunk, WIRE_VERSION, encode_request};
+use crate::peer_log::{Acknowledgement, PeerLog};
 use crate::raft_wire::{AppendAnswer, Candidacy};
 use crate::snapshot::Meta;
 use crate::store::{entry_from_disk, from_disk, to_disk, vote_from_disk, vote_to_disk};
@@ -189,6 +190,9 @@ fn responses_match_golden_bytes() {
     let behind = TransferLeaderError::LogNotFlushed { expected: last, actual: None };
     let refused: Answer<TransferLeaderResponse<RaftTypes>> = Ok(Err(behind));
     differences.on_wire("transfer of leadership: log not flushed", &refused, "01000101010801fc7211010000");
+    let acknowledged = Some(Acknowledgement { leader: vote, entry: log_id(8, 1, 5) });
+    let log = PeerLog { last: Some(log_id(8, 1, 7)), committed: Some(log_id(8, 1, 6)), acknowledged };
+    differences.on_wire("log of a peer", &log, "01010801070108010601080101080105");
     let fatal: Answer<SnapshotResponse<RaftTypes>> = Err(RaftError::Fatal(Fatal::Stopped));
     differences.on_wire("fatal", &fatal, "01010102");
 }

@@ -2,6 +2,7 @@
 
 mod batching;
 mod compact;
+mod conflict;
 mod copied;
 mod error;
 mod exclusion;
@@ -11,6 +12,7 @@ mod join_point;
 mod lifecycle;
 mod membership;
 mod ordered;
+mod outdated;
 mod quiesce;
 mod raft_slot;
 mod read_rounds;

@@ -5,6 +5,7 @@ mod exclusion;
 mod force;
 mod health;
 mod memory;
+mod outdated;
 mod placement;
 mod processor;
 mod remove;
@@ -220,6 +221,7 @@ impl Groups {
             recovery: Arc::clone(&inner.recovery),
             transport: Arc::clone(&inner.transport),
             reads: Arc::new(PendingReads::new(Arc::clone(&inner.heartbeats))),
+            acknowledgements: Arc::default(),
             committed: Arc::clone(&inner.committed),
             active: Arc::clone(&inner.active),
             rules: Arc::clone(&inner.rules),
@@ -445,6 +447,9 @@ impl Inner {
         {
             let transport = Arc::clone(&self.transport);
             return async move { Ok(starts.admission.answer(&*transport, asker.node, &body).await) }.boxed();
+        }
+        if kind == Kind::PeerLog && channel == Channel::Raft {
+            return futures::future::ready(self.describe_log(group, asker.node)).boxed();
         }
         let replica = read_lock(&self.open).get(&group).cloned();
         let Some(replica) = replica else {

@@ -26,6 +26,8 @@
 //! | [`Groups::keep_in_memory`] | the replica is empty after each start, and rejoins in the same way |
 //! | a disk was restored from an older copy, and another node knows of a later start | the same ([`Groups::start_verified`]) |
 //! | [`Starts::mark_as_copy`] | each replica waits until a majority of the other voters has admitted the copy; they refuse the original from then on |
+//! | a disk lacks entries that another node knows to be committed or acknowledged | no candidate without them gets the replica's vote, and the leader sends them again; [`Groups::outdated`] lists the group |
+//! | a leader contradicts committed entries of a replica | the replica keeps them and stops; [`Groups::in_conflict`] lists the group |
 //! | repeated calls of [`Groups::set_holders`] and [`Groups::move_replicas`] | exactly the named nodes become voters |
 //! | [`Groups::force_voter`] | a group that has lost its majority for good continues from one replica, and loses what that one lacks |
 //! | [`Groups::transfer_leadership`] | other nodes take over leadership before this node stops, so that no election is needed |
@@ -50,6 +52,7 @@ mod commit_delay;
 mod compaction;
 mod config;
 mod deprecated;
+mod disk_check;
 mod elections;
 mod external;
 #[cfg(test)]
@@ -61,6 +64,7 @@ mod lag;
 mod message;
 mod network;
 mod peek_waiters;
+mod peer_log;
 mod placement_rules;
 mod raft_logging;
 mod raft_wire;

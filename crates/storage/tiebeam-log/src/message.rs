@@ -45,7 +45,7 @@ pub(crate) enum Kind {
     Heartbeats = 13,
     /// Asks the replica to quiesce, because the group is idle.
     Quiesce = 14,
-    /// Asks a quiesced replica to resume.
+    /// Asks a quiesced replica to resume. The answer is whether it takes the sender for its leader.
     Wake = 15,
     /// Asks whether the replica takes part in the group and can take entries. With the body [`TO_LEAD`], which
     /// older programs ignore, it must also be willing to lead.
@@ -64,6 +64,8 @@ pub(crate) enum Kind {
     /// Proposes a list of commands, each as an entry of its own. The answer lists the replies to the first ones; the
     /// others were not appended. From cluster version 4 on.
     ProposeAll = 33,
+    /// Asks for the end of the node's log, and for what the sender has acknowledged to it. Older programs refuse this.
+    PeerLog = 34,
     /// Asks how late the node's timers are at worst, in milliseconds. Older programs refuse this.
     TimerDelay = 40,
     /// Asks the receiver to admit the sender, whose data directory is a copy. Older programs refuse this.
@@ -95,6 +97,7 @@ impl Kind {
             Self::Voters,
             Self::StoreFile,
             Self::ProposeAll,
+            Self::PeerLog,
             Self::TimerDelay,
             Self::Admit,
         ];

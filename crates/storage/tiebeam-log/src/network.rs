@@ -27,6 +27,7 @@ use tiebeam_world::{blocking_io, error_chain};
 use crate::commit_delay::delay_commit_only_appends;
 use crate::heartbeats::PendingReads;
 use crate::message::{Kind, SnapshotChunk, WIRE_VERSION, encode_request};
+use crate::peer_log::{Acknowledgement, Acknowledgements};
 use crate::raft_wire::{AppendAnswer, Candidacy};
 use crate::snapshot::{Meta, Snapshot, SnapshotData};
 use crate::state_machine::IsPeeked;
@@ -51,6 +52,7 @@ pub(crate) struct NetworkFactory {
     pub(crate) group: GroupId,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) reads: Arc<PendingReads>,
+    pub(crate) acknowledgements: Arc<Acknowledgements>,
     /// How long a heartbeat waits for those of other groups.
     pub(crate) batch_wait: Duration,
     pub(crate) is_peeked: IsPeeked,
@@ -60,10 +62,16 @@ impl RaftNetworkFactory<RaftTypes> for NetworkFactory {
     type Network = ReplicaClient;
 
     async fn new_client(&mut self, target: u64, _: &Member) -> ReplicaClient {
-        let (transport, reads) = (Arc::clone(&self.transport), Arc::clone(&self.reads));
-        let Self { group, batch_wait, is_peeked, .. } = *self;
-        let target = NodeId(target);
-        ReplicaClient { group, target, transport, reads, batch_wait, is_peeked, is_heartbeat: false }
+        ReplicaClient {
+            group: self.group,
+            target: NodeId(target),
+            transport: Arc::clone(&self.transport),
+            reads: Arc::clone(&self.reads),
+            acknowledgements: Arc::clone(&self.acknowledgements),
+            batch_wait: self.batch_wait,
+            is_peeked: self.is_peeked,
+            is_heartbeat: false,
+        }
     }
 }
 
@@ -73,6 +81,7 @@ pub(crate) struct ReplicaClient {
     target: NodeId,
     transport: Arc<dyn Transport>,
     reads: Arc<PendingReads>,
+    acknowledgements: Arc<Acknowledgements>,
     batch_wait: Duration,
     is_peeked: IsPeeked,
     /// Whether the append in flight is a heartbeat.
@@ -194,6 +203,9 @@ impl RaftNetworkV2<RaftTypes> for ReplicaClient {
             return Err(RPCError::Network(NetworkError::new(&error)));
         };
 
+        if let Ok(Some(entry)) = result {
+            self.acknowledgements.record(self.target, Acknowledgement { leader: rpc.vote, entry });
+        }
         Ok(result)
     }
 
@@ -306,8 +318,14 @@ mod tests {
     async fn large_append_gets_through_a_slow_link() {
         let transport = Arc::new(SlowLink) as Arc<dyn Transport>;
         let reads = Arc::new(PendingReads::new(HeartbeatBatcher::new(Arc::clone(&transport))));
-        let mut network =
-            NetworkFactory { group: GroupId(7), transport, reads, batch_wait: Duration::ZERO, is_peeked: |_| true };
+        let mut network = NetworkFactory {
+            group: GroupId(7),
+            transport,
+            reads,
+            acknowledgements: Arc::default(),
+            batch_wait: Duration::ZERO,
+            is_peeked: |_| true,
+        };
         let mut replica = network.new_client(2, &Member).await;
         let mut large = append(1);
         large.entries[0].payload = EntryPayload::Normal(Command(vec![0; 8 * 1024 * 1024].into()));

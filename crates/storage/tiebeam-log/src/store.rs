@@ -192,9 +192,14 @@ impl Store {
 
     /// Returns the last entry, and the last one that is known to be committed.
     pub(crate) fn last_and_committed(&self) -> io::Result<(Option<LogId>, Option<LogId>)> {
-        let (count, purged) = (self.count(), self.slot::<LogId>(StateSlot::Purged)?);
+        let count = self.count();
         let last = self.read(count.saturating_sub(1), count, 1)?.pop().map(|entry| entry.log_id);
-        Ok((last.or(purged), self.slot::<LogId>(StateSlot::Committed)?.max(purged)))
+        Ok((last.or(self.slot(StateSlot::Purged)?), self.committed()?))
+    }
+
+    /// Returns the last entry that is known to be committed. This never waits for the disk.
+    pub(crate) fn committed(&self) -> io::Result<Option<LogId>> {
+        Ok(self.slot::<LogId>(StateSlot::Committed)?.max(self.slot(StateSlot::Purged)?))
     }
 
     /// Returns the number of entries ever appended: the last Raft index plus one.

@@ -271,6 +271,12 @@ impl<S: StateMachine + Default> Cluster<S> {
         copy(self.dirs[&id].path())
     }
 
+    /// Copies the disk of a node while it runs, as a snapshot of its machine does.
+    #[must_use]
+    pub fn snapshot_disk(&self, id: NodeId) -> tempfile::TempDir {
+        copy(self.dirs[&id].path())
+    }
+
     /// Gives a node that is stopped another disk.
     pub fn replace_disk(&mut self, id: NodeId, disk: tempfile::TempDir) {
         assert!(!self.nodes.contains_key(&id), "node {id} runs");

@@ -7,6 +7,7 @@ mod coordinator;
 mod foreign_cores;
 mod message;
 pub(crate) mod only_founder;
+mod outdated_disks;
 mod plan;
 mod single_replicas;
 mod survivor;
@@ -91,7 +92,10 @@ impl Subsystem for Recovery {
     }
 
     fn checks(&self) -> Vec<Check> {
-        vec![single_replicas::check(Arc::clone(&self.lost))]
+        vec![
+            single_replicas::check(Arc::clone(&self.lost)),
+            outdated_disks::check(self.handle.context.name.clone(), self.replicas.clone()),
+        ]
     }
 
     /// Names the bans of an edge that reaches no core. It can't lift them itself: a lost core may return with an empty

@@ -67,6 +67,7 @@ impl Started {
             group: id,
             transport: Arc::clone(&parts.transport),
             reads: Arc::clone(&parts.reads),
+            acknowledgements: Arc::clone(&parts.acknowledgements),
             batch_wait: parts.config.heartbeat_interval / 5,
             is_peeked: shared.read().is_peeked(),
         };
@@ -91,8 +92,11 @@ impl Replica {
             let ended = Box::pin(self.run_core(&core.raft)).await;
             let next = match ended {
                 Ok(state) => self.hibernate(core, state).await,
-                // Only `stop` does that, and publishes it itself.
-                Err(Fatal::Stopped) => return,
+                Err(Fatal::Stopped) => match self.shared.halted.get() {
+                    Some(reason) => break reason.clone(),
+                    // `stop` has done that, and publishes it itself.
+                    None => return,
+                },
                 Err(Fatal::StorageError(error)) => {
                     break self.shared.halted.get().cloned().unwrap_or_else(|| format!("storage failed: {error}"));
                 }

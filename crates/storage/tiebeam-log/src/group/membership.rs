@@ -140,6 +140,7 @@ impl Replica {
         let old_membership = is_outdated.then(|| *self.membership().log_id());
         if !is_outdated {
             if self.store().takes_part() {
+                self.check_disk().await;
                 self.takes_part.store(true, Ordering::Release);
             }
             self.allow_elections();

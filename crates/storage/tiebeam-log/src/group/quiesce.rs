@@ -21,6 +21,7 @@ use futures::stream::FuturesUnordered;
 use openraft::ReadPolicy;
 use serde::{Deserialize, Serialize};
 use tiebeam_wire::{NodeId, codec};
+use tiebeam_world::lock;
 
 use super::error::ProposeError;
 use super::replica::Replica;
@@ -131,6 +132,10 @@ impl Replica {
 
     /// Resumes if the lost `node` is the leader: nobody else would notice.
     pub(crate) fn on_node_lost(&self, node: NodeId) {
+        if self.last_membership.borrow().get_node(&node.0).is_some() {
+            lock(&self.disk_check).on_connection_lost(node);
+        }
+
         if self.leadership().leader == Some(node) {
             self.wake();
         }

@@ -35,7 +35,7 @@ impl Replica {
 
     async fn win_next_term(&self, raft: &Raft) {
         // This takes the place of a pre-vote, which the followers would refuse: their new cores begin with a lease.
-        if !self.wake_majority().await {
+        if !self.wake_majority().await || !self.may_lead().await {
             tracing::debug!(group = %self.id, "no majority follows the leader that has hibernated");
             return;
         }

@@ -17,6 +17,7 @@ use tokio::sync::watch;
 
 use crate::active_replicas::{ActiveReplicas, STARTING_TIME_MAX, log_lifecycle};
 use crate::config::{GroupConfig, Snapshots};
+use crate::disk_check::DiskCheck;
 use crate::elections::Elections;
 use crate::group::batching::ProposalBatcher;
 use crate::group::error::{OpenError, ProposeError};
@@ -30,6 +31,7 @@ use crate::group::timers::ElectionTimer;
 use crate::heartbeats::PendingReads;
 use crate::lag::CommitHistory;
 use crate::message::COMMAND_BYTES_MAX;
+use crate::peer_log::Acknowledgements;
 use crate::placement_rules::PlacementRules;
 use crate::raft_logging::filtered;
 use crate::shared_state::SharedState;
@@ -59,6 +61,7 @@ pub(crate) struct Parts {
     pub(crate) recovery: Arc<Recovery>,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) reads: Arc<PendingReads>,
+    pub(crate) acknowledgements: Arc<Acknowledgements>,
     pub(crate) committed: Arc<Histogram>,
     pub(crate) active: Arc<ActiveReplicas>,
     pub(crate) rules: Arc<PlacementRules>,
@@ -92,6 +95,7 @@ pub(crate) struct Replica {
     pub(super) holders: Mutex<Option<Holders>>,
     /// Whether it votes and takes entries. It doesn't while it may have forgotten votes or acknowledged entries.
     pub(super) takes_part: AtomicBool,
+    pub(super) disk_check: Mutex<DiskCheck>,
     /// Whether it has agreed, since it was opened, that the group is new.
     pub(super) has_accepted_founding: AtomicBool,
     /// Whether it may become a candidate.
@@ -122,6 +126,7 @@ impl Replica {
         // The first leader of a new group is no change, nor is a leader that continues after its restart.
         let last_leader = Mutex::new((has_led || !has_log).then_some(parts.node));
         let core = Started::from_disk(id, &parts, &shared).await?;
+        let disk_check = Mutex::new(DiskCheck::new(parts.config.election_timeout.1));
         let replica = Arc::new(Self {
             id,
             parts,
@@ -135,6 +140,7 @@ impl Replica {
             installation: Arc::default(),
             holders: Mutex::default(),
             takes_part: AtomicBool::new(false),
+            disk_check,
             has_accepted_founding: AtomicBool::new(false),
             may_campaign: AtomicBool::new(false),
             activity: watch::Sender::new(Activity::Active),
@@ -379,14 +385,13 @@ impl Replica {
     /// Becomes a candidate right after the start, because this replica led before. If the whole cluster was down, that
     /// saves an election timeout. Otherwise the others refuse until they miss their leader.
     pub(super) async fn campaign(&self) {
-        if self.may_have_old_membership() {
-            return;
-        }
         for _ in 0..CANDIDACIES_MAX {
             let Leadership { leader: None, stopped: None, .. } = self.leadership() else { return };
-            let Ok(raft) = self.raft().await else { return };
-            // An error means that the core has ended, which `run_cores` takes care of.
-            let _ = raft.trigger().elect(true).await;
+            if self.may_lead().await {
+                let Ok(raft) = self.raft().await else { return };
+                // An error means that the core has ended, which `run_cores` takes care of.
+                let _ = raft.trigger().elect(true).await;
+            }
             tiebeam_world::sleep(CANDIDACY_PAUSE).await;
         }
     }
@@ -404,6 +409,9 @@ impl Replica {
                 tracing::debug!(group = %self.id, term = now.term, leader = ?now.leader, "term changed");
             } else {
                 log_lifecycle!(self, term = now.term, leader = ?now.leader, "leadership changed");
+            }
+            if now.leader == Some(self.parts.node) {
+                lock(&self.disk_check).on_up_to_date();
             }
             if let Some(leader) = now.leader {
                 let previous = lock(&self.last_leader).replace(leader);

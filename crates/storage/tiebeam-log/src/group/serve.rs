@@ -20,6 +20,7 @@ use tiebeam_wire::{NodeId, Role, codec};
 use tiebeam_world::{blocking_io, error_chain, lock};
 
 use super::error::ProposeError;
+use super::outdated::brings_up_to_date;
 use super::replica::{LINEARIZE_TIMEOUT, Replica};
 use crate::message::{GroupReply, Kind, SnapshotChunk, TO_LEAD, WIRE_VERSION};
 use crate::raft_logging::filtered;
@@ -111,6 +112,10 @@ impl Replica {
     /// Returns the request for the core, unless this replica knows a reason against the candidate that the core doesn't.
     async fn admit_candidate(&self, candidacy: Candidacy) -> Result<VoteRequest<RaftTypes>, String> {
         self.check_join_point(&candidacy)?;
+        let candidate = NodeId(candidacy.vote.leader_id().node_id);
+        Box::pin(self.check_candidate(candidate, candidacy.last_log_id))
+            .await
+            .map_err(|objection| objection.to_string())?;
 
         let own_vote = self.store().vote().map_err(|error| error.to_string())?;
         Ok(candidacy.into_request(own_vote))
@@ -127,6 +132,9 @@ impl Replica {
         }
         let term = append.vote.leader_id().term;
         self.on_append(term, from);
+        let entries = append.prev_log_id.into_iter().chain(append.entries.iter().map(|entry| entry.log_id));
+        self.keep_committed(&append.vote, entries).await?;
+
         if let Some(committed) = append.leader_commit {
             lock(&self.commit_history).announce(term, committed.index().saturating_add(1));
         }
@@ -141,8 +149,14 @@ impl Replica {
             }
             self.wake_alone();
         }
+
         let raft = self.raft().await.map_err(|error| error.to_string())?;
-        encode_answer(raft.append_entries(append).await.map(AppendAnswer::from))
+        let is_complete = brings_up_to_date(&append);
+        let result = raft.append_entries(append).await;
+        if is_complete && matches!(result, Ok(Ok(_))) {
+            lock(&self.disk_check).on_up_to_date();
+        }
+        encode_answer(result.map(AppendAnswer::from))
     }
 
     pub(crate) async fn serve_group(&self, kind: Kind, asker: Asker, body: Bytes) -> Result<Bytes, String> {
@@ -245,6 +259,8 @@ impl Replica {
         if let Some(later) = self.later_vote_than(&chunk.vote) {
             return Ok(Ok(SnapshotResponse::new(later)));
         }
+        self.keep_committed(&chunk.vote, chunk.meta.last_log_id).await?;
+
         let mut incoming = self.incoming.lock().await;
         if chunk.offset == 0 {
             if chunk.bytes_total > SNAPSHOT_BYTES_MAX {

@@ -140,7 +140,7 @@ impl Replica {
 
     /// Becomes a candidate, and waits a moment for the outcome.
     async fn campaign_once(&self) {
-        if self.may_have_old_membership() {
+        if !self.may_lead().await {
             return;
         }
         let (mut leadership, term) = (self.watch_leadership(), self.leadership().term);

@@ -65,7 +65,10 @@ impl Groups {
                     None => ReplicaLogState::Closed,
                     Some(replica) if replica.leadership().stopped.is_some() => ReplicaLogState::Stopped,
                     Some(replica)
-                        if is_unadmitted || outdated.contains(&group) || replica.may_have_old_membership() =>
+                        if is_unadmitted
+                            || outdated.contains(&group)
+                            || replica.may_have_old_membership()
+                            || replica.lacks_required_entry() =>
                     {
                         ReplicaLogState::Outdated
                     }

@@ -17,6 +17,7 @@ mod peek;
 mod quiesce;
 mod recovery;
 mod remove;
+mod restored_snapshot;
 mod second_founding;
 mod snapshot;
 mod stalled_disk;

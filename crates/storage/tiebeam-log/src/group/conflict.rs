@@ -1,0 +1,77 @@
+//! Stops a replica whose leader contradicts entries that the replica knows to be committed.
+//!
+//! Raft rules this out while disks keep what they have acknowledged. But if a disk has gone back in time while every
+//! node that knew better was unreachable, a leader was elected without those entries, and this replica may have the
+//! only copy. openraft would take the leader's entries for the same ones, or replace them by a snapshot.
+
+use super::replica::Replica;
+use crate::raft_logging::filtered;
+use crate::type_config::{LogId, Vote};
+
+const CONFLICT: &str = "its leader lacks committed entries that this replica has, so the replica keeps them";
+
+impl Replica {
+    /// Stops this replica if one of the `entries` of `leader` contradicts a committed one. The error is the reason.
+    pub(super) async fn keep_committed(
+        &self,
+        leader: &Vote,
+        entries: impl IntoIterator<Item = LogId> + Send,
+    ) -> Result<(), String> {
+        if let Some(reason) = self.shared.halted.get() {
+            return Err(reason.clone());
+        }
+
+        let store = self.store();
+        let Ok(Some(committed)) = store.committed() else { return Ok(()) };
+        let Some(entry) = entries.into_iter().find(|entry| contradicts(*entry, committed)) else { return Ok(()) };
+
+        // A deposed leader may well have other entries. The core refuses it.
+        let is_deposed = store.vote().is_ok_and(|own| own.is_some_and(|own| own.leader_id() > leader.leader_id()));
+        if is_deposed || tiebeam_world::mutation("trust-own-disk") {
+            return Ok(());
+        }
+
+        tracing::debug!(group = %self.id, %leader, %entry, %committed, "leader contradicts a committed entry");
+        let reason = self.shared.halted.get_or_init(|| CONFLICT.to_owned());
+        Box::pin(self.halt()).await;
+        Err(reason.clone())
+    }
+
+    /// Returns whether this replica has stopped to keep entries that its leader lacks.
+    pub(crate) fn is_in_conflict(&self) -> bool {
+        self.shared.halted.get().is_some_and(|reason| reason == CONFLICT)
+    }
+
+    /// Ends the core for good. `run_cores` notices that, and publishes the reason.
+    async fn halt(&self) {
+        let Ok(raft) = self.raft().await else { return };
+        drop(self.slot.close());
+        // It reports no errors.
+        let _ = filtered(raft.shutdown()).await;
+    }
+}
+
+/// Returns whether no log can have both entries. Within a log, ids grow with the index.
+fn contradicts(entry: LogId, committed: LogId) -> bool {
+    entry.index().cmp(&committed.index()) != entry.cmp(&committed)
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::vote::RaftLeaderId;
+
+    use super::*;
+
+    #[test]
+    fn entry_contradicts_a_committed_one_unless_one_log_can_have_both() {
+        let id = |term, index| LogId::new(Vote::new(term, 1).leader_id().to_committed(), index);
+        let committed = id(5, 10);
+
+        for entry in [id(4, 3), id(5, 9), id(5, 10), id(5, 11), id(6, 11)] {
+            assert!(!contradicts(entry, committed), "{entry}");
+        }
+        for entry in [id(6, 3), id(6, 10), id(4, 10), id(4, 11)] {
+            assert!(contradicts(entry, committed), "{entry}");
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! Helps replicas whose disks may have gone back in time, and reports those of this node.
+
+use bytes::Bytes;
+use tiebeam_wire::{GroupId, NodeId, codec};
+use tiebeam_world::read_lock;
+
+use super::{Groups, Inner};
+use crate::group::Replica;
+use crate::message::WIRE_VERSION;
+use crate::peer_log::PeerLog;
+use crate::store::Store;
+
+impl Groups {
+    /// Returns the groups whose replicas here lack entries that they have acknowledged, because the disk has gone back
+    /// in time. Each gets them from its leader. Wakes none of them.
+    #[must_use]
+    pub fn outdated(&self) -> Vec<GroupId> {
+        self.select(Replica::has_outdated_disk)
+    }
+
+    /// Returns the groups whose replicas here have stopped, because they have committed entries that their leader lacks.
+    #[must_use]
+    pub fn in_conflict(&self) -> Vec<GroupId> {
+        self.select(Replica::is_in_conflict)
+    }
+
+    fn select(&self, is_selected: fn(&Replica) -> bool) -> Vec<GroupId> {
+        self.inner.replicas().iter().filter(|replica| is_selected(replica)).map(|replica| replica.id).collect()
+    }
+}
+
+impl Inner {
+    /// Tells `asker` what this node knows about `group`. The replica needn't be open yet.
+    pub(super) fn describe_log(&self, group: GroupId, asker: NodeId) -> Result<Bytes, String> {
+        let (wal, _) = self.storage(group);
+        let store = Store::new(wal.group(group), 1);
+
+        // A disk that hangs would not return the last entry.
+        let ends = match wal.is_hung() {
+            true => store.committed().map(|committed| (committed, committed)),
+            false => store.last_and_committed(),
+        };
+        let (last, committed) = ends.map_err(|error| format!("log of group {group} can't be read: {error}"))?;
+
+        let acknowledged = read_lock(&self.open).get(&group).and_then(|replica| replica.acknowledgement_of(asker));
+        Ok(codec::encode(WIRE_VERSION, &PeerLog { last, committed, acknowledged }).into())
+    }
+}
