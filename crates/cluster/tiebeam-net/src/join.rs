@@ -24,11 +24,17 @@
 //! The file of a token is removed before the server signs. So a lost response costs a token, but never yields two
 //! certificates. The fifth wrong secret spends a token.
 //!
-//! Limits: requests of 2,048 bytes, responses of 1 MiB, 5 s, 8 new nodes at once, one stream each.
+//! A [`ClusterToken`] admits many nodes. It uses the protocol `tiebeam-join/2`, with the same request. The server asks
+//! its [`Admissions`] for the identity, and responds with a denial, or with the same parts as above and, for a core, the
+//! authority's key. A node repeats its request with the same key until it has a response.
+//!
+//! Limits: requests of 2,048 bytes, responses of 1 MiB, 5 s, 32 new nodes at once, one stream each.
 //!
 //! Discovery by hash in kubeadm and join tokens in SPIRE work in the same way.
 
+mod admission;
 mod client;
+mod cluster_token;
 mod server;
 mod token;
 
@@ -36,12 +42,16 @@ use serde::{Deserialize, Serialize};
 
 #[doc(hidden)]
 pub use crate::deprecated::join::*;
-pub use client::{JoinError, Joined, join};
+pub use admission::{Admission, Admissions, Denial, JoinRequest};
+pub use client::{Admitted, JoinError, Joined, join, join_cluster};
+pub use cluster_token::{ClusterToken, ParseClusterTokenError};
 pub use server::{JoinServer, JoinServerConfig};
 pub use token::{ParseTokenError, TOKEN_TTL_MAX, TOKENS_MAX, Token, TokenError, Tokens};
 
-/// The application protocol of the join server, which accepts no other.
+/// The application protocol for a [`Token`].
 const ALPN: &[u8] = b"tiebeam-join/1";
+/// The application protocol for a [`ClusterToken`].
+const CLUSTER_ALPN: &[u8] = b"tiebeam-join/2";
 /// The codec version of responses.
 const RESPONSE_VERSION: u8 = 1;
 /// The maximum size of a request after its length, in bytes.
@@ -60,10 +70,12 @@ struct JoinResponse {
 #[cfg(feature = "testkit")]
 pub(crate) fn decode(bytes: &[u8]) {
     let _ = tiebeam_wire::codec::decode::<JoinResponse>(RESPONSE_VERSION, bytes);
+    let _ = tiebeam_wire::codec::decode::<admission::Verdict>(RESPONSE_VERSION, bytes);
     let _ = token::decode_record(bytes);
     let _ = server::split(bytes);
     let _ = crate::ca::public_key(bytes);
     let _ = std::str::from_utf8(bytes).map(str::parse::<Token>);
+    let _ = std::str::from_utf8(bytes).map(str::parse::<ClusterToken>);
 }
 
 #[cfg(test)]

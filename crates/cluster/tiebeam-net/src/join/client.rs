@@ -8,14 +8,16 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::crypto::verify_tls13_signature;
 use rustls::{DigitallySignedStruct, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 use tiebeam_wire::{Role, codec};
 
-use super::{ALPN, JoinResponse, RESPONSE_BYTES_MAX, RESPONSE_VERSION, Token};
+use super::admission::{Denial, Grant, Verdict};
+use super::{ALPN, CLUSTER_ALPN, ClusterToken, JoinResponse, RESPONSE_BYTES_MAX, RESPONSE_VERSION, Token};
 use crate::ca::{self, AuthorityError};
 use crate::certificate::LeafCertificate;
-use crate::refusal::Refusal;
-use crate::{Credentials, CredentialsError, Identity, tls};
+use crate::refusal::{Reason, Refusal};
+use crate::{Credentials, Identity, tls};
 
 /// The maximum time from the first packet until the certificate was received.
 const TIME_MAX: Duration = Duration::from_secs(10);
@@ -57,6 +59,44 @@ pub enum JoinError {
     /// No key could be created.
     #[error(transparent)]
     Key(#[from] AuthorityError),
+    /// The cluster doesn't admit the node with this [`ClusterToken`], or not now.
+    #[error("core at {address} doesn't admit this node")]
+    Denied {
+        /// The address.
+        address: SocketAddr,
+        /// The cause.
+        #[source]
+        source: Denial,
+    },
+}
+
+impl JoinError {
+    /// Returns whether [`join_cluster`] may succeed later at the same address.
+    #[must_use]
+    pub fn is_transient(&self) -> bool {
+        match self {
+            Self::Unreachable { source, .. } => source.reason != Reason::VersionMismatch,
+            Self::Denied { source, .. } => matches!(source, Denial::Unavailable(_)),
+            _ => false,
+        }
+    }
+}
+
+/// What a node received for a [`ClusterToken`].
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct Admitted {
+    /// Its identity, its credentials and its settings.
+    pub node: Joined,
+    /// The authority's private key in PEM. Only a core gets it, so that it can admit nodes and renew certificates too.
+    pub authority_key: Option<String>,
+}
+
+/// Omits the key.
+impl std::fmt::Debug for Admitted {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Admitted").field("node", &self.node).finish_non_exhaustive()
+    }
 }
 
 /// The credentials that a new node received.
@@ -89,24 +129,70 @@ impl std::fmt::Debug for Joined {
 pub fn join(address: SocketAddr, token: &Token) -> BoxFuture<'_, Result<Joined, JoinError>> {
     Box::pin(async move {
         let (key, request) = ca::request()?;
-        let unspecified = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-        let endpoint = quinn::Endpoint::client(SocketAddr::new(unspecified, 0)).map_err(JoinError::Socket)?;
-        let exchange = request_certificate(&endpoint, address, token, &request);
-        let timed_out = || {
-            let source = Refusal::local(crate::Reason::TooSlow, format!("no answer within {TIME_MAX:?}"));
-            Err(JoinError::Unreachable { address, source })
-        };
-        let response = tiebeam_world::timeout(TIME_MAX, exchange).await.unwrap_or_else(|_| timed_out())?;
-        let bad = |error: CredentialsError| JoinError::Answer(error.to_string());
-        let credentials =
-            Credentials::from_pem(response.authority.as_bytes(), response.certificate.as_bytes(), key.as_bytes());
-        let credentials = credentials.map_err(bad)?;
-        if credentials.authorities.iter().any(|authority| hash(authority) != token.authority) {
-            return Err(JoinError::Answer("it names another authority".to_owned()));
-        }
-        let JoinResponse { certificate, authority, settings } = response;
-        Ok(Joined { identity: credentials.identity().clone(), certificate, key, authority, settings })
+        let response = exchange(address, ALPN, token, &request).await?;
+        check_response(decode(&response)?, key, token)
     })
+}
+
+/// Asks the join server at `address` for an identity, and for a certificate for the private `key` in PEM. Must be
+/// called within a tokio runtime.
+///
+/// A request with the same key counts as the same use of the token, at any core. So store the key first, and repeat
+/// the call while [`JoinError::is_transient`].
+///
+/// # Errors
+/// [`JoinError`].
+pub fn join_cluster<'a>(
+    address: SocketAddr,
+    token: &'a ClusterToken,
+    key: &'a str,
+) -> BoxFuture<'a, Result<Admitted, JoinError>> {
+    Box::pin(async move {
+        let request = ca::request_for(key)?;
+        let response = match exchange(address, CLUSTER_ALPN, &token.parts, &request).await {
+            // In this protocol a denial is a response, so a closed connection says nothing about the token.
+            Err(JoinError::Refused { address, source }) => return Err(JoinError::Unreachable { address, source }),
+            response => response?,
+        };
+
+        let verdict: Verdict = decode(&response)?;
+        let Grant { certificate, authority, authority_key, settings } =
+            verdict.map_err(|source| JoinError::Denied { address, source })?;
+        let node = check_response(JoinResponse { certificate, authority, settings }, key.to_owned(), &token.parts)?;
+        if node.identity.role != token.role() {
+            return Err(JoinError::Answer(format!("it is for {}, but the token names another role", node.identity)));
+        }
+        Ok(Admitted { node, authority_key })
+    })
+}
+
+fn decode<T: DeserializeOwned>(response: &[u8]) -> Result<T, JoinError> {
+    codec::decode(RESPONSE_VERSION, response).map_err(|error| JoinError::Answer(error.to_string()))
+}
+
+/// Checks that the certificate is for `key`, and that the node would trust only the authority of the token.
+fn check_response(response: JoinResponse, key: String, token: &Token) -> Result<Joined, JoinError> {
+    let JoinResponse { certificate, authority, settings } = response;
+    let credentials = Credentials::from_pem(authority.as_bytes(), certificate.as_bytes(), key.as_bytes());
+    let credentials = credentials.map_err(|error| JoinError::Answer(error.to_string()))?;
+    if credentials.authorities.iter().any(|authority| hash(authority) != token.authority) {
+        return Err(JoinError::Answer("it names another authority".to_owned()));
+    }
+    Ok(Joined { identity: credentials.identity().clone(), certificate, key, authority, settings })
+}
+
+/// Sends the token and the signing request, and returns the response.
+async fn exchange(address: SocketAddr, alpn: &[u8], token: &Token, request: &[u8]) -> Result<Vec<u8>, JoinError> {
+    let unspecified = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let mut endpoint = quinn::Endpoint::client(SocketAddr::new(unspecified, 0)).map_err(JoinError::Socket)?;
+    endpoint.set_default_client_config(client_config(alpn, token));
+
+    let timed_out = || {
+        let source = Refusal::local(Reason::TooSlow, format!("no answer within {TIME_MAX:?}"));
+        Err(JoinError::Unreachable { address, source })
+    };
+    let response = request_certificate(&endpoint, address, token, request);
+    tiebeam_world::timeout(TIME_MAX, response).await.unwrap_or_else(|_| timed_out())
 }
 
 async fn request_certificate(
@@ -114,17 +200,15 @@ async fn request_certificate(
     address: SocketAddr,
     token: &Token,
     request: &[u8],
-) -> Result<JoinResponse, JoinError> {
+) -> Result<Vec<u8>, JoinError> {
     let unreachable = |error: &quinn::ConnectionError| match error {
         // The verifier refused the server. A TLS error of the server arrives as a close.
         quinn::ConnectionError::TransportError(_) => JoinError::Impostor { address },
         error => JoinError::Unreachable { address, source: Refusal::from_quic(error) },
     };
-    let connecting = endpoint.connect_with(client_config(token), address, "node.tiebeam");
-    let connecting = connecting.map_err(|error| JoinError::Unreachable {
-        address,
-        source: Refusal::local(crate::Reason::Lost, error.to_string()),
-    })?;
+    let connecting = endpoint.connect(address, "node.tiebeam");
+    let connecting = connecting
+        .map_err(|error| JoinError::Unreachable { address, source: Refusal::local(Reason::Lost, error.to_string()) })?;
     let connection = connecting.await.map_err(|error| unreachable(&error))?;
     let refused = || match connection.close_reason() {
         Some(error) => JoinError::Refused { address, source: Refusal::from_quic(&error) },
@@ -147,16 +231,16 @@ async fn request_certificate(
     }
     let mut response = vec![0; size];
     recv.read_exact(&mut response).await.map_err(|_| refused())?;
-    connection.close(crate::Reason::Shutdown.code(), b"");
+    connection.close(Reason::Shutdown.code(), b"");
     endpoint.wait_idle().await;
-    codec::decode(RESPONSE_VERSION, &response).map_err(|error| JoinError::Answer(error.to_string()))
+    Ok(response)
 }
 
 fn hash(certificate: &CertificateDer<'_>) -> [u8; 32] {
     Sha256::digest(certificate).into()
 }
 
-fn client_config(token: &Token) -> quinn::ClientConfig {
+fn client_config(alpn: &[u8], token: &Token) -> quinn::ClientConfig {
     let verifier = Arc::new(PinnedAuthority { authority: token.authority });
     let mut config = rustls::ClientConfig::builder_with_provider(tls::crypto_provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
@@ -164,7 +248,7 @@ fn client_config(token: &Token) -> quinn::ClientConfig {
         .dangerous()
         .with_custom_certificate_verifier(verifier)
         .with_no_client_auth();
-    config.alpn_protocols = vec![ALPN.to_vec()];
+    config.alpn_protocols = vec![alpn.to_vec()];
     config.resumption = rustls::client::Resumption::disabled();
     let config = QuicClientConfig::try_from(config).expect("the provider has the cipher that QUIC begins with");
     quinn::ClientConfig::new(Arc::new(config))

@@ -38,6 +38,19 @@ pub struct Token {
     pub(super) authority: [u8; HASH_BYTES],
 }
 
+impl Token {
+    pub(super) fn generate(authority: &Authority) -> Result<Self, TokenError> {
+        let mut token = Self { id: [0; ID_BYTES], secret: [0; SECRET_BYTES], authority: authority.hash() };
+        let random = SystemRandom::new();
+        random.fill(&mut token.id).and_then(|()| random.fill(&mut token.secret)).map_err(|_| TokenError::Entropy)?;
+        Ok(token)
+    }
+
+    pub(super) fn from_hex(id: &str, secret: &str, authority: &str) -> Option<Self> {
+        Some(Self { id: decode_hex(id)?, secret: decode_hex(secret)?, authority: decode_hex(authority)? })
+    }
+}
+
 /// The only place that shows the secret.
 impl fmt::Display for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -65,9 +78,7 @@ impl FromStr for Token {
         let text: String = input::value(text).split_whitespace().collect();
         let parts: Vec<&str> = text.split('-').take(5).collect();
         let [PREFIX, id, secret, authority] = parts[..] else { return Err(ParseTokenError) };
-        let part = (decode_hex(id), decode_hex(secret), decode_hex(authority));
-        let (Some(id), Some(secret), Some(authority)) = part else { return Err(ParseTokenError) };
-        Ok(Self { id, secret, authority })
+        Self::from_hex(id, secret, authority).ok_or(ParseTokenError)
     }
 }
 
@@ -147,9 +158,7 @@ impl Tokens {
         if self.remove_expired(now) >= TOKENS_MAX {
             return Err(TokenError::TooMany);
         }
-        let mut token = Token { id: [0; ID_BYTES], secret: [0; SECRET_BYTES], authority: authority.hash() };
-        let random = SystemRandom::new();
-        random.fill(&mut token.id).and_then(|()| random.fill(&mut token.secret)).map_err(|_| TokenError::Entropy)?;
+        let token = Token::generate(authority)?;
         let until_ms = now.saturating_add(i64::try_from(ttl.as_millis()).unwrap_or(i64::MAX));
         let record = Record { secret_hash: Sha256::digest(token.secret).into(), identity, until_ms, attempts: 0 };
         ca::write(&self.path(&token.id), &codec::encode(RECORD_VERSION, &record), 0o600)?;
