@@ -22,6 +22,7 @@ pub const RESERVED_PREFIXES: &[&str] = &[
     tiebeam_views::reserved::CACHES_PREFIX,
     "tiebeam/deployments/",
     "tiebeam/flows/",
+    "tiebeam/join/",
     "tiebeam/kafka/groups/",
     crate::model::MODELS_PREFIX,
     "tiebeam/rights/",

@@ -20,6 +20,7 @@ pub mod deployment;
 mod epoch;
 mod event;
 mod health;
+mod join_token;
 mod key;
 pub mod links;
 mod log;
@@ -73,6 +74,7 @@ pub use self::health::{
     ClusterHealth, ExpectedGroup, GroupHealth, HealthProblem, LOG_HANGS, ProblemKind, ReplicaHealth, ReplicaState,
     StopCheck, TopicHealth, UnreadPartitions,
 };
+pub use self::join_token::{JoinRole, JoinTokenView, NewJoinToken, ParseJoinRoleError};
 pub use self::key::{
     KeyPage, KeyView, LeaseView, RESERVED_PREFIXES, RevisionView, SCHEMAS_PREFIX, Transaction, TransactionCondition,
     TransactionOperation, TransactionResult, holds_secret, reserves,

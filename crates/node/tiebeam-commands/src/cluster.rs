@@ -3,6 +3,7 @@
 mod init;
 mod links;
 mod recover;
+mod token;
 
 use std::io::{IsTerminal as _, Write};
 use std::process::ExitCode;
@@ -14,6 +15,7 @@ use comfy_table::Table;
 use tiebeam_api::operations::{AddCore, DismissNode, GetCluster, GetEpoch, ListHosts, RemoveNode, StepDown};
 use tiebeam_api::{ClusterView, CoreChange};
 
+pub use self::token::create_join_token;
 use crate::http::{self, Node};
 use crate::output::{Output, show, stdout};
 use crate::rebalance::{Goal, RebalanceArgs};
@@ -105,6 +107,9 @@ enum ClusterCommand {
     /// Transfer this node's leaderships to other nodes, before maintenance or to reduce its load.
     #[command(after_help = "Example: tiebeam cluster step-down --node 10.0.0.1:4000")]
     StepDown,
+    /// Create, list and revoke the tokens with which hosts join the cluster.
+    #[command(subcommand)]
+    Token(token::TokenCommand),
 }
 
 #[derive(Clone, Copy, Debug, Args)]
@@ -140,6 +145,7 @@ pub fn run(args: ClusterArgs) -> Result<ExitCode> {
         ClusterCommand::Recover(args) => recover::run(&node.node()?, output, &args),
         ClusterCommand::Rebalance(args) => node.node()?.rebalance(args, output),
         ClusterCommand::StepDown => node.node()?.send(StepDown::new()),
+        ClusterCommand::Token(command) => token::run(&node.node()?, output, command),
     })
 }
 

@@ -196,6 +196,11 @@ impl FileChanges {
     }
 }
 
+/// Returns whether a certificate is of the short-lived kind that cores issue and renew.
+pub(crate) fn is_renewable(validity: Validity) -> bool {
+    validity.span() <= RENEWABLE_LIFETIME_MAX
+}
+
 /// Decides when to renew a certificate.
 #[derive(Default)]
 struct Renewal {
@@ -206,7 +211,7 @@ impl Renewal {
     /// Returns whether to renew now. Short-lived certificates are renewed after two thirds of their lifetime, with a
     /// retry every five minutes. Long-lived ones were issued manually and are replaced manually.
     fn is_due(&mut self, now: Instant, validity: Validity, wall_ms: i64) -> bool {
-        let due = validity.span() <= RENEWABLE_LIFETIME_MAX && validity.left(wall_ms) < validity.span() / 3;
+        let due = is_renewable(validity) && validity.left(wall_ms) < validity.span() / 3;
         let due = due && self.tried.is_none_or(|tried| now.since(tried) >= RETRY_INTERVAL);
         if due {
             self.tried = Some(now);

@@ -71,7 +71,7 @@ impl Foundation<'_> {
             let follow = move || crate::hosted::follow_host(running.clone(), cluster.clone(), set_access.clone());
             self.branch().child(task("host", follow));
         }
-        if let Some(server) = issuer::open(self.config, running, &cluster)? {
+        if let Some(server) = issuer::open(self.config, running, &self.handle.context)? {
             self.branch().child(task("join-server", move || server.clone().run()));
         }
         let dir = self.config.node.dir.clone();

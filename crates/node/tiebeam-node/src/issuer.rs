@@ -7,16 +7,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use tiebeam_cluster::{Cluster, PeerIdentity, Service};
-use tiebeam_net::Identity;
-use tiebeam_net::ca::{Authority, valid_for};
+use tiebeam_cluster::{PeerIdentity, Service};
+use tiebeam_net::ca::{Authority, valid_for, write_certificate};
 use tiebeam_net::join::{JoinServer, JoinServerConfig, Tokens};
+use tiebeam_net::{Credentials, Identity};
+use tiebeam_subsystem::Context;
 use tiebeam_wire::{Instant, NodeId};
 use tiebeam_world::lock;
 use tokio::sync::watch;
 
+use crate::certificates;
 use crate::config::Config;
 use crate::error::StartError;
+use crate::join_tokens::{JoinTokens, TokenAdmissions};
 
 /// The shortest interval between two certificates for the same node. A node needs one every few days. More requests
 /// would only fill the log.
@@ -28,7 +31,7 @@ const REQUEST_BYTES_MAX: usize = 2048;
 pub(crate) fn open(
     config: &Config,
     running: &watch::Sender<Config>,
-    cluster: &Cluster,
+    context: &Context,
 ) -> Result<Option<JoinServer>, StartError> {
     let join = &config.join;
     if join.authority.as_os_str().is_empty() {
@@ -38,12 +41,17 @@ pub(crate) fn open(
         Authority::load(&join.authority)
             .map_err(|source| StartError::Authority { path: join.authority.clone(), source })
     };
-    let lifetime = Duration::from_secs(u64::from(join.certificate_hours) * 3600);
+    let lifetime = lifetime(config);
+    let cluster = &context.cluster;
+
+    let admissions = TokenAdmissions::new(JoinTokens::new(context), load()?, running.subscribe());
     let running = running.subscribe();
     let settings = Box::new(move || settings(&running.borrow()));
     let server_config =
         JoinServerConfig { authority: load()?, tokens: Tokens::of(&join.authority), lifetime, settings };
     let server = cluster.open_join_server(join.listen, server_config).map_err(StartError::Desk)?;
+    let server = server.with_admissions(Arc::new(admissions));
+
     let issuer = Arc::new(Issuer { authority: load()?, lifetime, issued: Mutex::default() });
     let handler = move |peer: PeerIdentity, request: Bytes| {
         let issuer = Arc::clone(&issuer);
@@ -52,6 +60,29 @@ pub(crate) fn open(
     cluster.serve(Service::CERTIFICATE, Arc::new(handler));
     tracing::info!(address = %join.listen, "accepts new nodes that have a token");
     Ok(Some(server))
+}
+
+/// Replaces the expired certificate of a core that has the authority's key. Otherwise a cluster that was switched off
+/// for a week could never start again, since renewing needs a connection.
+pub(crate) fn renew_if_expired(config: &Config, credentials: Credentials) -> Result<Credentials, StartError> {
+    let path = &config.join.authority;
+    let has_expired = credentials.validity().left(tiebeam_world::wall_clock_ms()).is_zero();
+    if !has_expired || path.as_os_str().is_empty() || !certificates::is_renewable(credentials.validity()) {
+        return Ok(credentials);
+    }
+
+    let renew = || {
+        let authority = Authority::load(path)?;
+        let certificate = authority.sign(config.identity(), &credentials.request()?, valid_for(lifetime(config)))?;
+        write_certificate(&config.tls.cert, &certificate)
+    };
+    renew().map_err(|source| StartError::Authority { path: path.clone(), source })?;
+    tracing::info!("certificate had expired, and was renewed with the key of the authority");
+    certificates::credentials(config)
+}
+
+fn lifetime(config: &Config) -> Duration {
+    Duration::from_secs(u64::from(config.join.certificate_hours) * 3600)
 }
 
 /// Returns the section `[cluster]` with the cookie, for the configuration of a new node.

@@ -57,6 +57,7 @@ mod health_reporter;
 mod hosted;
 mod https;
 mod issuer;
+mod join_tokens;
 mod known_cores;
 pub mod local;
 mod location;
@@ -103,6 +104,8 @@ pub use data_dir::DataDirError;
 pub use embedded::EmbeddedError;
 pub use error::{ReloadError, StartError};
 pub use handle::Handle;
+#[doc(hidden)]
+pub use join_tokens::FIRST_ASSIGNED_ID;
 pub use node::Node;
 #[doc(hidden)]
 pub use node::Simulated;

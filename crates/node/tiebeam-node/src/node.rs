@@ -186,7 +186,7 @@ impl Node {
         if let Some(name) = unknown {
             return Err(StartError::UnknownApplication(name.clone()));
         }
-        let credentials = certificates::credentials(&config)?;
+        let credentials = crate::issuer::renew_if_expired(&config, certificates::credentials(&config)?)?;
         let https = Https::load(&config)?;
         crate::program_metrics::collect_from_now_on();
         // These checks have no lasting effect, so they come before the first write.

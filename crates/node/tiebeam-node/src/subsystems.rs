@@ -17,6 +17,7 @@ mod exclusion;
 mod gateway;
 #[cfg(feature = "graph")]
 mod graphs;
+mod joining;
 #[cfg(feature = "node")]
 mod kafka;
 mod keys;
@@ -134,6 +135,7 @@ impl Subsystems {
         let durable = durable::add(&mut all, &setup, &apps, workflows)?;
         all.push(Box::new(ClusterEvents::new(context, replicas.clone())));
         all.push(Box::new(LayoutController::new(handle, replicas.clone(), replace_after)));
+        all.push(Box::new(joining::Joining::new(context, config)));
         all.push(Box::new(recovery.clone()));
         all.push(Box::new(Admission::new(context, replicas.clone())));
         all.push(Box::new(Disks::new(context, replicas.clone())));

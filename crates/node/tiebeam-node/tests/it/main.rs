@@ -15,6 +15,7 @@ mod embedded;
 mod epoch;
 mod event_store;
 mod grafana;
+mod join_tokens;
 mod kafka;
 mod kafka_clients;
 mod local;
