@@ -98,7 +98,7 @@ impl DiskCheck {
     }
 
     /// Records the answer of `peer`. Returns the last entry that it proves to be lost from the disk, if that is news.
-    pub(crate) fn on_answer(&mut self, peer: NodeId, answer: PeerLog, own: OwnLog) -> Option<LogId> {
+    pub(crate) fn on_answer(&mut self, peer: NodeId, answer: &PeerLog, own: OwnLog) -> Option<LogId> {
         self.unasked.remove(&peer);
         if answer.last > self.longest {
             self.longest = answer.last;
@@ -186,8 +186,12 @@ mod tests {
     #[tokio::test]
     async fn candidate_without_a_committed_entry_never_gets_the_vote() {
         let mut check = started();
-        let answer = PeerLog { last: entry(PEER, 20), committed: entry(PEER, 20), acknowledged: None };
-        assert_eq!(check.on_answer(PEER, answer, own(5, entry(PEER, 3))), None, "a replica that lags has lost nothing");
+        let answer = PeerLog { last: entry(PEER, 20), committed: entry(PEER, 20), ..PeerLog::default() };
+        assert_eq!(
+            check.on_answer(PEER, &answer, own(5, entry(PEER, 3))),
+            None,
+            "a replica that lags has lost nothing"
+        );
 
         let now = tiebeam_world::now();
         for now in [now, now + TIMEOUT * 1_000] {
@@ -200,7 +204,7 @@ mod tests {
     async fn acknowledged_entry_that_the_disk_lacks_is_lost_and_required() {
         let mut check = started();
 
-        assert_eq!(check.on_answer(PEER, acknowledged(20), own(5, entry(PEER, 3))), entry(PEER, 20));
+        assert_eq!(check.on_answer(PEER, &acknowledged(20), own(5, entry(PEER, 3))), entry(PEER, 20));
 
         assert!(check.is_incomplete(entry(PEER, 19)));
         assert!(!check.is_incomplete(entry(PEER, 20)));
@@ -208,14 +212,14 @@ mod tests {
 
     #[tokio::test]
     async fn entry_that_is_present_or_that_a_later_leader_has_removed_is_not_lost() {
-        assert_eq!(started().on_answer(PEER, acknowledged(20), own(5, entry(PEER, 20))), None);
-        assert_eq!(started().on_answer(PEER, acknowledged(20), own(6, entry(PEER, 3))), None);
+        assert_eq!(started().on_answer(PEER, &acknowledged(20), own(5, entry(PEER, 20))), None);
+        assert_eq!(started().on_answer(PEER, &acknowledged(20), own(6, entry(PEER, 3))), None);
     }
 
     #[tokio::test]
     async fn former_leader_without_its_own_committed_entry_is_outdated() {
         let answer = PeerLog { committed: entry(ME, 20), ..PeerLog::default() };
-        assert_eq!(started().on_answer(PEER, answer, own(4, entry(ME, 3))), entry(ME, 20));
+        assert_eq!(started().on_answer(PEER, &answer, own(4, entry(ME, 3))), entry(ME, 20));
     }
 
     /// A follower learns of a commit later than the client does. But a peer that can't lead must not block its group.
@@ -228,7 +232,7 @@ mod tests {
         assert_eq!(check.judge(entry(PEER, 3), Some(PEER), now), Err(Objection::NoAnswer(PEER)));
         assert_eq!(check.judge(entry(PEER, 3), Some(PEER), later), Ok(()));
 
-        check.on_answer(PEER, PeerLog { last: entry(PEER, 4), ..PeerLog::default() }, own(5, entry(PEER, 3)));
+        check.on_answer(PEER, &PeerLog { last: entry(PEER, 4), ..PeerLog::default() }, own(5, entry(PEER, 3)));
         assert_eq!(check.judge(entry(PEER, 3), None, later), Err(Objection::LongerLog(entry(PEER, 4).unwrap())));
         assert_eq!(check.judge(entry(PEER, 3), None, later + TIMEOUT * PEER_TIMEOUTS), Ok(()));
     }

@@ -221,7 +221,7 @@ impl Groups {
             recovery: Arc::clone(&inner.recovery),
             transport: Arc::clone(&inner.transport),
             reads: Arc::new(PendingReads::new(Arc::clone(&inner.heartbeats))),
-            acknowledgements: Arc::default(),
+            followers: Arc::default(),
             committed: Arc::clone(&inner.committed),
             active: Arc::clone(&inner.active),
             rules: Arc::clone(&inner.rules),

@@ -55,6 +55,7 @@ mod deprecated;
 mod disk_check;
 mod elections;
 mod external;
+mod followers;
 #[cfg(test)]
 mod golden;
 mod group;

@@ -25,9 +25,10 @@ use tiebeam_wire::{GroupId, NodeId, codec};
 use tiebeam_world::{blocking_io, error_chain};
 
 use crate::commit_delay::delay_commit_only_appends;
+use crate::followers::Followers;
 use crate::heartbeats::PendingReads;
 use crate::message::{Kind, SnapshotChunk, WIRE_VERSION, encode_request};
-use crate::peer_log::{Acknowledgement, Acknowledgements};
+use crate::peer_log::Acknowledgement;
 use crate::raft_wire::{AppendAnswer, Candidacy};
 use crate::snapshot::{Meta, Snapshot, SnapshotData};
 use crate::state_machine::IsPeeked;
@@ -52,7 +53,7 @@ pub(crate) struct NetworkFactory {
     pub(crate) group: GroupId,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) reads: Arc<PendingReads>,
-    pub(crate) acknowledgements: Arc<Acknowledgements>,
+    pub(crate) followers: Arc<Followers>,
     /// How long a heartbeat waits for those of other groups.
     pub(crate) batch_wait: Duration,
     pub(crate) is_peeked: IsPeeked,
@@ -67,7 +68,7 @@ impl RaftNetworkFactory<RaftTypes> for NetworkFactory {
             target: NodeId(target),
             transport: Arc::clone(&self.transport),
             reads: Arc::clone(&self.reads),
-            acknowledgements: Arc::clone(&self.acknowledgements),
+            followers: Arc::clone(&self.followers),
             batch_wait: self.batch_wait,
             is_peeked: self.is_peeked,
             is_heartbeat: false,
@@ -81,7 +82,7 @@ pub(crate) struct ReplicaClient {
     target: NodeId,
     transport: Arc<dyn Transport>,
     reads: Arc<PendingReads>,
-    acknowledgements: Arc<Acknowledgements>,
+    followers: Arc<Followers>,
     batch_wait: Duration,
     is_peeked: IsPeeked,
     /// Whether the append in flight is a heartbeat.
@@ -197,6 +198,7 @@ impl RaftNetworkV2<RaftTypes> for ReplicaClient {
         rpc: AppendEntriesRequest<RaftTypes>,
         option: RPCOption,
     ) -> Result<AppendResult<RaftTypes>, RpcError> {
+        self.followers.on_append(self.target, &rpc);
         let answer: AppendAnswer = self.ask(Kind::Append, &rpc, &option).await?;
         let Some(result) = answer.into_result(&rpc) else {
             let error = io::Error::other("follower reports a conflict before the first entry");
@@ -204,7 +206,7 @@ impl RaftNetworkV2<RaftTypes> for ReplicaClient {
         };
 
         if let Ok(Some(entry)) = result {
-            self.acknowledgements.record(self.target, Acknowledgement { leader: rpc.vote, entry });
+            self.followers.on_acknowledgement(self.target, Acknowledgement { leader: rpc.vote, entry });
         }
         Ok(result)
     }
@@ -322,7 +324,7 @@ mod tests {
             group: GroupId(7),
             transport,
             reads,
-            acknowledgements: Arc::default(),
+            followers: Arc::default(),
             batch_wait: Duration::ZERO,
             is_peeked: |_| true,
         };

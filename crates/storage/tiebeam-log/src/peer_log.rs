@@ -1,16 +1,11 @@
 //! What a node knows about a group, as it tells a replica that can't trust its own disk.
 
-use std::collections::BTreeMap;
-use std::sync::Mutex;
-
 use serde::{Deserialize, Serialize};
-use tiebeam_wire::NodeId;
-use tiebeam_world::lock;
 
 use crate::type_config::{LogId, Vote};
 
 /// The answer to [`Kind::PeerLog`](crate::message::Kind::PeerLog). The order of fields is the format.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PeerLog {
     /// The peer's last entry, which may not be committed.
     pub(crate) last: Option<LogId>,
@@ -18,6 +13,8 @@ pub(crate) struct PeerLog {
     pub(crate) committed: Option<LogId>,
     /// The asker's latest acknowledgement to the peer.
     pub(crate) acknowledged: Option<Acknowledgement>,
+    /// The committed first entries of terms in which the peer has led without the asker.
+    pub(crate) missed_terms: Vec<LogId>,
 }
 
 /// A follower's statement that its disk has the log of `leader` up to `entry`.
@@ -33,25 +30,5 @@ impl Acknowledgement {
     pub(crate) fn is_lost_by(&self, vote: Option<Vote>, last: Option<LogId>) -> bool {
         let has_later_leader = vote.is_some_and(|vote| vote.leader_id() > self.leader.leader_id());
         !has_later_leader && last < Some(self.entry)
-    }
-}
-
-/// The latest acknowledgement of each follower to this replica. It outlasts the replica's terms and hibernations.
-#[derive(Debug, Default)]
-pub(crate) struct Acknowledgements(Mutex<BTreeMap<NodeId, Acknowledgement>>);
-
-impl Acknowledgements {
-    pub(crate) fn record(&self, follower: NodeId, new: Acknowledgement) {
-        let mut all = lock(&self.0);
-        let known = all.entry(follower).or_insert(new);
-
-        // Answers overtake each other, and a new leader probes at earlier entries.
-        if new.entry > known.entry {
-            *known = new;
-        }
-    }
-
-    pub(crate) fn of(&self, follower: NodeId) -> Option<Acknowledgement> {
-        lock(&self.0).get(&follower).copied()
     }
 }

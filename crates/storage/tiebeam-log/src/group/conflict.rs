@@ -4,7 +4,11 @@
 //! node that knew better was unreachable, a leader was elected without those entries, and this replica may have the
 //! only copy. openraft would take the leader's entries for the same ones, or replace them by a snapshot.
 
+use tiebeam_wire::codec;
+
 use super::replica::Replica;
+use crate::message::{Kind, WIRE_VERSION};
+use crate::peer_log::PeerLog;
 use crate::raft_logging::filtered;
 use crate::type_config::{LogId, Vote};
 
@@ -35,6 +39,22 @@ impl Replica {
         let reason = self.shared.halted.get_or_init(|| CONFLICT.to_owned());
         Box::pin(self.halt()).await;
         Err(reason.clone())
+    }
+
+    /// As [`Replica::keep_committed`], for a snapshot of `leader` that ends with `last`.
+    ///
+    /// A snapshot doesn't show the entries before its last one. If it lacks a committed one, a term has begun before
+    /// that entry, and the leader of that term remembers where.
+    pub(super) async fn check_snapshot(&self, leader: &Vote, last: Option<LogId>) -> Result<(), String> {
+        let Ok(Some(committed)) = self.store().committed() else { return Ok(()) };
+
+        let answers = self.poll_others(Kind::PeerLog).await;
+        let logs = answers.iter().flatten().filter_map(|answer| codec::decode::<PeerLog>(WIRE_VERSION, answer).ok());
+        // Earlier terms may be those of a replica that keeps its own entries.
+        let is_between = |first: &LogId| *first > committed && Some(*first) <= last;
+        let terms: Vec<LogId> = logs.flat_map(|log| log.missed_terms).filter(is_between).collect();
+
+        self.keep_committed(leader, terms.into_iter().chain(last)).await
     }
 
     /// Returns whether this replica has stopped to keep entries that its leader lacks.

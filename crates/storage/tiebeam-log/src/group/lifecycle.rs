@@ -67,7 +67,7 @@ impl Started {
             group: id,
             transport: Arc::clone(&parts.transport),
             reads: Arc::clone(&parts.reads),
-            acknowledgements: Arc::clone(&parts.acknowledgements),
+            followers: Arc::clone(&parts.followers),
             batch_wait: parts.config.heartbeat_interval / 5,
             is_peeked: shared.read().is_peeked(),
         };

@@ -9,8 +9,9 @@ use tiebeam_world::lock;
 use super::membership::ASK_TIMEOUT;
 use super::replica::Replica;
 use crate::disk_check::{Objection, OwnLog};
+use crate::followers::Follower;
 use crate::message::{Kind, WIRE_VERSION, envelope};
-use crate::peer_log::{Acknowledgement, PeerLog};
+use crate::peer_log::PeerLog;
 use crate::transport::{Channel, TransportError};
 use crate::type_config::{LogId, RaftTypes};
 
@@ -55,9 +56,9 @@ impl Replica {
         !self.may_have_old_membership() && self.check_candidate(self.parts.node, self.last_entry()).await.is_ok()
     }
 
-    /// Returns the latest acknowledgement of `follower` to this replica.
-    pub(crate) fn acknowledgement_of(&self, follower: NodeId) -> Option<Acknowledgement> {
-        self.parts.acknowledgements.of(follower)
+    /// Returns what this replica remembers of `node` as its follower.
+    pub(crate) fn follower(&self, node: NodeId) -> Follower {
+        self.parts.followers.get(node)
     }
 
     /// Returns whether the disk has gone back in time, and the replica hasn't caught up since.
@@ -108,7 +109,7 @@ impl Replica {
         // Earlier acknowledgements are those of a replica that this node has given up.
         answer.acknowledged = answer.acknowledged.filter(|known| Some(known.entry) >= store.join_point());
 
-        if let Some(lost) = lock(&self.disk_check).on_answer(peer, answer, own) {
+        if let Some(lost) = lock(&self.disk_check).on_answer(peer, &answer, own) {
             tracing::warn!(
                 group = %self.id,
                 %peer,

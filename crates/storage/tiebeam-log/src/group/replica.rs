@@ -19,6 +19,7 @@ use crate::active_replicas::{ActiveReplicas, STARTING_TIME_MAX, log_lifecycle};
 use crate::config::{GroupConfig, Snapshots};
 use crate::disk_check::DiskCheck;
 use crate::elections::Elections;
+use crate::followers::Followers;
 use crate::group::batching::ProposalBatcher;
 use crate::group::error::{OpenError, ProposeError};
 use crate::group::lifecycle::Started;
@@ -31,7 +32,6 @@ use crate::group::timers::ElectionTimer;
 use crate::heartbeats::PendingReads;
 use crate::lag::CommitHistory;
 use crate::message::COMMAND_BYTES_MAX;
-use crate::peer_log::Acknowledgements;
 use crate::placement_rules::PlacementRules;
 use crate::raft_logging::filtered;
 use crate::shared_state::SharedState;
@@ -61,7 +61,7 @@ pub(crate) struct Parts {
     pub(crate) recovery: Arc<Recovery>,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) reads: Arc<PendingReads>,
-    pub(crate) acknowledgements: Arc<Acknowledgements>,
+    pub(crate) followers: Arc<Followers>,
     pub(crate) committed: Arc<Histogram>,
     pub(crate) active: Arc<ActiveReplicas>,
     pub(crate) rules: Arc<PlacementRules>,

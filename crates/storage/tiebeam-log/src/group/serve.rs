@@ -259,7 +259,9 @@ impl Replica {
         if let Some(later) = self.later_vote_than(&chunk.vote) {
             return Ok(Ok(SnapshotResponse::new(later)));
         }
-        self.keep_committed(&chunk.vote, chunk.meta.last_log_id).await?;
+        if chunk.offset == 0 {
+            self.check_snapshot(&chunk.vote, chunk.meta.last_log_id).await?;
+        }
 
         let mut incoming = self.incoming.lock().await;
         if chunk.offset == 0 {

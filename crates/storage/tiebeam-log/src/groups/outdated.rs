@@ -42,7 +42,8 @@ impl Inner {
         };
         let (last, committed) = ends.map_err(|error| format!("log of group {group} can't be read: {error}"))?;
 
-        let acknowledged = read_lock(&self.open).get(&group).and_then(|replica| replica.acknowledgement_of(asker));
-        Ok(codec::encode(WIRE_VERSION, &PeerLog { last, committed, acknowledged }).into())
+        let follower = read_lock(&self.open).get(&group).map(|replica| replica.follower(asker)).unwrap_or_default();
+        let log = PeerLog { last, committed, acknowledged: follower.acknowledged, missed_terms: follower.missed_terms };
+        Ok(codec::encode(WIRE_VERSION, &log).into())
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 use tiebeam_log::testkit::GROUP;
-use tiebeam_log::{ForceVoter, ReplicaLogState};
+use tiebeam_log::{ForceVoter, GroupConfig, ReplicaLogState, Snapshots};
 use tiebeam_wire::NodeId;
 
 use crate::cluster::{Cluster, NODES, command, quick, states};
@@ -23,8 +23,8 @@ async fn write(cluster: &Cluster, value: u64) {
 }
 
 /// Returns a cluster that has committed the value 1, and its nodes, the leader first.
-async fn cluster() -> (Cluster, [NodeId; 3]) {
-    let cluster = Cluster::start(quick()).await;
+async fn cluster(config: GroupConfig) -> (Cluster, [NodeId; 3]) {
+    let cluster = Cluster::start(config).await;
     write(&cluster, 1).await;
     cluster.settled().await;
     cluster.everyone_is_verified().await;
@@ -53,7 +53,7 @@ async fn until_all_have(cluster: &Cluster, values: &[u64]) {
 /// Fails if the leader believes for good that the follower has the entries which it had acknowledged.
 #[tokio::test]
 async fn restored_follower_catches_up_by_itself() {
-    let (mut cluster, [_, restored, _]) = cluster().await;
+    let (mut cluster, [_, restored, _]) = cluster(quick()).await;
     let snapshot = cluster.snapshot_disk(restored);
     write(&cluster, 2).await;
     cluster.settled().await;
@@ -70,7 +70,7 @@ async fn restored_follower_catches_up_by_itself() {
 #[tokio::test]
 async fn restored_replica_does_not_outvote_one_that_has_all_entries() {
     for restored_position in [0, 1] {
-        let (mut cluster, nodes) = cluster().await;
+        let (mut cluster, nodes) = cluster(quick()).await;
         let [restored, away] = [nodes[restored_position], nodes[2]];
         let snapshot = write_after_snapshot(&mut cluster, restored, away).await;
 
@@ -86,7 +86,7 @@ async fn restored_replica_does_not_outvote_one_that_has_all_entries() {
 /// Fails if a replica forgets that its disk is outdated when the node that has told it is gone, or when it restarts.
 #[tokio::test]
 async fn group_waits_for_the_only_replica_with_the_acknowledged_entries() {
-    let (mut cluster, [complete, restored, away]) = cluster().await;
+    let (mut cluster, [complete, restored, away]) = cluster(quick()).await;
     let snapshot = write_after_snapshot(&mut cluster, restored, away).await;
 
     // Its leader's node answers the question, and is lost before the replica takes entries.
@@ -116,7 +116,7 @@ async fn group_waits_for_the_only_replica_with_the_acknowledged_entries() {
 /// acknowledged values, or if a recovery can't get them back.
 #[tokio::test]
 async fn replica_keeps_committed_entries_that_its_leader_lacks() {
-    let (mut cluster, [complete, restored, away]) = cluster().await;
+    let (mut cluster, [complete, restored, away]) = cluster(quick()).await;
     let snapshot = write_after_snapshot(&mut cluster, restored, away).await;
     cluster.stop_node(complete).await;
     cluster.replace_disk(restored, snapshot);
@@ -135,4 +135,25 @@ async fn replica_keeps_committed_entries_that_its_leader_lacks() {
     let order = ForceVoter { group: GROUP, learners: [].into(), committed: None, command: None };
     cluster.nodes[&complete].groups.force_voter(order).await.unwrap();
     assert_eq!(states(&cluster), [[1, 2, 3]]);
+}
+
+/// As above, but the leader has purged the entries at which the two logs differ, and sends its snapshot.
+#[tokio::test]
+async fn replica_keeps_committed_entries_that_a_snapshot_of_its_leader_lacks() {
+    let purging = GroupConfig { snapshots: Snapshots::Every(5), entries_kept: 0, ..quick() };
+    let (mut cluster, [complete, restored, away]) = cluster(purging).await;
+    let snapshot = write_after_snapshot(&mut cluster, restored, away).await;
+    cluster.stop_node(complete).await;
+    cluster.replace_disk(restored, snapshot);
+    cluster.start_node(restored).await;
+    cluster.start_node(away).await;
+
+    let leader = cluster.leader().await;
+    while cluster.nodes[&leader].group.commands(20, 1).is_ok() {
+        write(&cluster, 4).await;
+    }
+    cluster.start_node(complete).await;
+
+    until(|| cluster.nodes[&complete].groups.in_conflict() == [GROUP]).await;
+    assert_eq!(cluster.nodes[&complete].group.read(|state| state.seen.clone()), [1, 2, 3]);
 }
