@@ -51,14 +51,16 @@ pub(super) enum Verdict {
     Violated,
 }
 
-/// The words by which a problem reports that replicas have forgotten acknowledged writes.
-const LOSS_WORDS: &str = "committed entries";
-
 impl Expectation {
-    pub(super) fn judge(self, observation: &Observation) -> Verdict {
+    /// Returns the worst verdict on the machines.
+    pub(super) fn judge(self, all: &[Observation]) -> Verdict {
+        all.iter().map(|observation| self.judge_one(observation, all)).max().unwrap_or(Verdict::Pending)
+    }
+
+    fn judge_one(self, observation: &Observation, all: &[Observation]) -> Verdict {
         match self {
             Self::DataOrReportedLoss if observation.has_all_data() => Verdict::Served,
-            Self::DataOrReportedLoss if observation.lists(LOSS_WORDS) => Verdict::LossReported,
+            Self::DataOrReportedLoss if observation.lists("history_conflict") => Verdict::LossReported,
             Self::DataOrReportedLoss => Verdict::Pending,
 
             _ if !observation.missing.is_empty() => Verdict::Violated,
@@ -67,20 +69,19 @@ impl Expectation {
             Self::Data => Verdict::Pending,
 
             Self::DataOrRefusal(_) if observation.has_all_data() => Verdict::Served,
-            Self::DataOrRefusal(cause) if cause.is_named_in(observation) => Verdict::Refused,
+            Self::DataOrRefusal(cause) if cause.explains(observation, all) => Verdict::Refused,
             Self::DataOrRefusal(_) => Verdict::Pending,
         }
     }
 }
 
 impl Cause {
-    /// A consequence, such as a group without a leader, doesn't name a cause.
-    fn is_named_in(self, observation: &Observation) -> bool {
+    /// Returns whether this is named as the cause of a refusal. A consequence, such as a missing leader, isn't enough.
+    fn explains(self, refusing: &Observation, all: &[Observation]) -> bool {
         match self {
-            Self::EmptyDisk => observation.mentions("has no data"),
-            Self::Copy => {
-                observation.machine == COPY && ["copied", "clone"].iter().any(|word| observation.mentions(word))
-            }
+            Self::EmptyDisk => refusing.mentions("has no data"),
+            // A copy that all nodes refuse knows less than they do.
+            Self::Copy => refusing.machine == COPY && all.iter().any(|other| other.lists("node_cloned")),
         }
     }
 }
@@ -142,25 +143,26 @@ mod tests {
     #[test]
     fn refusal_must_name_its_cause() {
         let expectation = Expectation::DataOrRefusal(Cause::EmptyDisk);
-        assert_eq!(expectation.judge(&refusing("offline: meta has no leader")), Verdict::Pending);
-        assert_eq!(expectation.judge(&refusing("node-2 has no data")), Verdict::Refused);
-        assert_eq!(Expectation::Data.judge(&refusing("node-2 has no data")), Verdict::Pending);
+        assert_eq!(expectation.judge(&[refusing("offline: meta has no leader")]), Verdict::Pending);
+        assert_eq!(expectation.judge(&[refusing("node-2 has no data")]), Verdict::Refused);
+        assert_eq!(Expectation::Data.judge(&[refusing("node-2 has no data")]), Verdict::Pending);
     }
 
     #[test]
     fn only_the_copy_may_refuse_because_of_a_copy() {
         let expectation = Expectation::DataOrRefusal(Cause::Copy);
-        let original = refusing("node-1 has a clone");
-        assert_eq!(expectation.judge(&original), Verdict::Pending);
-        assert_eq!(expectation.judge(&Observation { machine: COPY, ..original }), Verdict::Refused);
+        let copy = || Observation { machine: COPY, ..refusing("") };
+        assert_eq!(expectation.judge(&[listing("node_cloned"), copy()]), Verdict::Refused);
+        assert_eq!(expectation.judge(&[listing(""), copy()]), Verdict::Pending);
+        assert_eq!(expectation.judge(&[refusing("node_cloned"), copy()]), Verdict::Pending);
     }
 
     #[test]
     fn report_excuses_only_a_loss_that_could_not_be_prevented() {
-        let reported = lacking("stopped: the leader lacks committed entries");
+        let reported = [lacking("history_conflict")];
         assert_eq!(Expectation::Data.judge(&reported), Verdict::Violated);
         assert_eq!(Expectation::DataOrRefusal(Cause::EmptyDisk).judge(&reported), Verdict::Violated);
         assert_eq!(Expectation::DataOrReportedLoss.judge(&reported), Verdict::LossReported);
-        assert_eq!(Expectation::DataOrReportedLoss.judge(&lacking("node_down: node-3 is down")), Verdict::Pending);
+        assert_eq!(Expectation::DataOrReportedLoss.judge(&[lacking("node-3 is down")]), Verdict::Pending);
     }
 }

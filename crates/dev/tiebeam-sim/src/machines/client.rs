@@ -88,7 +88,7 @@ impl Client {
         Ok(())
     }
 
-    /// Reads all data. If some of it is missing or refused, also asks the node what is wrong.
+    /// Reads all data, and the node's health.
     pub(super) async fn observe(self) -> Observation {
         let mut observation = Observation::new(self.machine);
         let began_nanos = self.env.now();
@@ -101,9 +101,6 @@ impl Client {
         }
 
         observation.unready_reasons = self.node.health().reasons;
-        if !observation.has_all_data() {
-            observation.critical_problems = self.critical_problems().await;
-        }
         observation
     }
 
@@ -144,7 +141,7 @@ impl Client {
         }
     }
 
-    async fn critical_problems(&self) -> Vec<String> {
+    pub(super) async fn critical_problems(self) -> Vec<String> {
         let problems = self.node.problems().await.problems.into_iter();
         let critical = problems.filter(|problem| problem.severity == Severity::Critical);
         critical

@@ -149,8 +149,7 @@ impl Driver {
         let deadline = self.simulation.now() + WAIT_NANOS_MAX;
         loop {
             let observations = self.observe()?;
-            let verdicts = observations.iter().map(|observation| expectation.judge(observation));
-            let verdict = verdicts.max().context("no machine runs")?;
+            let verdict = expectation.judge(&observations);
             let answers: Vec<_> = observations.iter().map(Observation::to_string).collect();
             let answers = answers.join("\n  ");
             self.simulation.env().log(NodeId(0), format!("{verdict:?}\n  {answers}"));
@@ -170,15 +169,29 @@ impl Driver {
     }
 
     fn observe(&mut self) -> anyhow::Result<Vec<Observation>> {
-        let mut observations = Vec::new();
+        let mut without_node = Vec::new();
+        let mut clients = Vec::new();
         for machine in machines().filter(|machine| self.simulation.is_up(*machine)) {
-            if let Err(refusal) = self.processes.client(machine) {
-                observations.push(Observation { refusal: Some(format!("{refusal:#}")), ..Observation::new(machine) });
+            match self.processes.client(machine) {
+                Ok(client) => clients.push(client),
+                Err(error) => {
+                    without_node.push(Observation { refusal: Some(error.to_string()), ..Observation::new(machine) })
+                }
             }
         }
 
-        let answers = self.spawn_on_all(|client| client.observe().boxed());
-        observations.extend(self.join(answers)?);
+        let reads = self.spawn_on(&clients, |client| client.observe().boxed());
+        let mut observations = self.join(reads)?;
+
+        // The checks take real time, and matter only if something is wrong.
+        if !without_node.is_empty() || !observations.iter().all(Observation::has_all_data) {
+            let lists = self.spawn_on(&clients, |client| client.critical_problems().boxed());
+            for (observation, problems) in observations.iter_mut().zip(self.join(lists)?) {
+                observation.critical_problems = problems;
+            }
+        }
+
+        observations.extend(without_node);
         Ok(observations)
     }
 
@@ -194,21 +207,25 @@ impl Driver {
 
     fn run_on(&mut self, machine: NodeId, task: Task<()>) -> anyhow::Result<()> {
         let client = self.processes.client(machine)?;
-        let done = self.spawn(client, task);
-        self.join(vec![done]).map(drop)
+        let done = self.spawn_on(&[client], task);
+        self.join(done).map(drop)
     }
 
     /// Starts a task on each machine whose node has started.
     fn spawn_on_all<T: Send + 'static>(&mut self, task: Task<T>) -> Vec<Receiver<T>> {
         let clients: Vec<_> = machines().filter_map(|machine| self.processes.client(machine).ok()).collect();
-        clients.into_iter().map(|client| self.spawn(client, task)).collect()
+        self.spawn_on(&clients, task)
     }
 
-    fn spawn<T: Send + 'static>(&mut self, client: Client, task: Task<T>) -> Receiver<T> {
-        let (sender, receiver) = oneshot::channel();
-        let machine = client.machine;
-        self.simulation.spawn(machine, task(client).map(|result| drop(sender.send(result))).boxed());
-        receiver
+    fn spawn_on<T: Send + 'static>(&mut self, clients: &[Client], task: Task<T>) -> Vec<Receiver<T>> {
+        let mut receivers = Vec::new();
+        for client in clients {
+            let (sender, receiver) = oneshot::channel();
+            let task = task(client.clone()).map(|result| drop(sender.send(result)));
+            self.simulation.spawn(client.machine, task.boxed());
+            receivers.push(receiver);
+        }
+        receivers
     }
 
     fn join<T>(&mut self, tasks: Vec<Receiver<T>>) -> anyhow::Result<Vec<T>> {

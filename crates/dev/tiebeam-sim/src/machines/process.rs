@@ -5,11 +5,12 @@ use std::sync::{Arc, Mutex};
 
 use anyhow::bail;
 use tiebeam_node::{Node, Simulated};
-use tiebeam_wire::{ClusterVersion, NodeId};
+use tiebeam_wire::{ClusterVersion, NodeId, Role};
 use tiebeam_world::lock;
 
 use super::client::Client;
 use super::ledger::Ledger;
+use super::script::COPY;
 use crate::disks::{Disks, Storage};
 use crate::node_context::NodeContext;
 use crate::workload::node_config;
@@ -38,6 +39,11 @@ impl Processes {
 
     async fn start_node(&self, node_ctx: &NodeContext) -> anyhow::Result<Node> {
         let Storage { disk, wal, snapshots, starts, .. } = self.disks.open_reliable(node_ctx)?;
+        if node_ctx.machine() == COPY && node_ctx.cluster.role() == Role::Core {
+            // A real core sees that from the file system and the machine's id.
+            starts.mark_as_copy()?;
+        }
+
         let system = node_ctx.system.clone();
         let cluster = node_ctx.cluster.clone();
         if !wal.groups().is_empty() {
