@@ -40,6 +40,7 @@ mod kafka_transactions;
 mod kv;
 mod listener;
 mod logs;
+mod lost_files;
 mod metrics;
 mod models;
 mod new;

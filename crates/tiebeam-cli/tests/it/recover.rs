@@ -4,10 +4,19 @@ use std::fs::File;
 use std::process::Command;
 
 use tiebeam_node::wire::Role;
-use tiebeam_testkit::{NodeFile, Site};
+use tiebeam_testkit::{NodeFile, Site, Wait};
 
 use crate::EXE;
 use crate::health::until_in_sync;
+
+const REMOVED: &str = "was removed from the cluster for good";
+
+fn assert_says_removed(node: &NodeFile) {
+    for command in [&["kv", "put", "color", "stray"][..], &["kv", "get", "color"], &["node", "health"], &["qa"]] {
+        let (code, printed) = node.tiebeam(command);
+        assert!(code == 1 && printed.contains(REMOVED), "{command:?}: {printed}");
+    }
+}
 
 fn until_all_lead(node: &NodeFile, count: usize) {
     node.until_cluster_status(|groups| groups.len() == count && !groups.iter().any(|group| group.contains("none")));
@@ -74,7 +83,18 @@ fn last_core_continues_keeps_the_others_out_and_grows_again() {
     third.until("reason=node was removed");
     assert_eq!(last.run_ok(&["kv", "get", "color"]), "new");
     produce(&site, last, "orders", "d\n");
-    drop(back);
+    for (file, node) in [one, two].into_iter().zip(&back) {
+        node.until(REMOVED);
+        assert_says_removed(file);
+    }
+    Wait::secs(60).block_until("the removal to be stored", || one.dir.join("removed").exists());
+    drop((back, third));
+
+    // It remembers the removal without reaching anybody.
+    let alone = site.start(&one.text());
+    assert_says_removed(one);
+    drop(alone);
+    let third = site.start(&last.text());
 
     let added = [new, &files[4]].map(|file| site.start(&file.text()));
     for (id, node) in ["4", "5"].into_iter().zip(&added) {

@@ -3,7 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use tiebeam_testkit::{NodeFile, Process, Site};
+use tiebeam_node::wire::Role;
+use tiebeam_testkit::{NodeFile, Process, Site, Wait};
+
+use crate::health::until_in_sync;
 
 /// The bytes at the end of a log that was closed cleanly. Without them, the log is treated as after a power loss.
 const CLOSED_BYTES: usize = 33;
@@ -52,18 +55,17 @@ fn damaged_node_and_lost_node_recover_from_the_others() {
     let [mut second, mut third] = [&files[1], &files[2]].map(|file| site.start(&file.text()));
     let first = site.start(&files[0].text());
     files[0].run_ok(&["kv", "put", "a", "kept"]);
+    until_in_sync(&files[0], 19);
     // One group for the key store, and 16 for workflows.
     let votes = |node: &Process| (0..17).for_each(|_| drop(node.until("replica votes")));
 
     second.stop();
     damage(&files[1]);
-    let refused = site.refused(&files[1].text());
-    assert!(refused.contains("is corrupt at byte") && refused.contains("hint: tiebeam storage repair"), "{refused}");
-    let dir = files[1].dir.to_str().unwrap();
-    let (code, printed) = files[1].tiebeam(&["storage", "repair", "--dir", dir]);
-    assert!(code == 0 && printed.contains("damaged-1"), "{printed}");
     second = site.start(&files[1].text());
     votes(&second);
+    assert!(files[1].dir.join("damaged-1/wal").exists());
+    let events = || files[0].tiebeam(&["events", "--kind", "node.repaired", "--output", "json"]).1;
+    Wait::secs(60).block_until_value("the event", events, |printed| printed.contains("is corrupt at byte"));
 
     third.stop();
     fs::remove_dir_all(&files[2].dir).unwrap();
@@ -73,4 +75,47 @@ fn damaged_node_and_lost_node_recover_from_the_others() {
     drop(first);
     assert_eq!(files[1].run_ok(&["kv", "get", "a"]), "kept");
     files[2].run_ok(&["kv", "put", "a", "changed"]);
+}
+
+/// Flips a bit in the log of a stopped node, and checks that its start fails and leaves the log as it is.
+fn refuse_damaged(site: &Site, node: &NodeFile) -> String {
+    let segment = files(&node.dir.join("wal")).remove(0);
+    let mut bytes = fs::read(&segment).unwrap();
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    fs::write(&segment, &bytes).unwrap();
+
+    let refused = site.refused(&node.text());
+    assert!(refused.contains("is corrupt at byte") && refused.contains("hint: tiebeam storage repair"), "{refused}");
+    assert!(fs::read(&segment).unwrap() == bytes && !node.dir.join("damaged-1").exists());
+    refused
+}
+
+#[test]
+fn damaged_core_with_the_only_replica_of_a_partition_waits_for_an_operator() {
+    let site = Site::new();
+    let files = site.cores::<3>(3);
+    let [_first, _second, third] = files.each_ref().map(|file| site.start(&file.text()));
+    until_in_sync(&files[0], 19);
+    files[0].run_ok(&["topic", "create", "scratch", "--partitions", "3", "--replicas", "1"]);
+    until_in_sync(&files[0], 22);
+    third.stop();
+
+    let refused = refuse_damaged(&site, &files[2]);
+    assert!(refused.contains("a partition of topic scratch has no replica on another core"), "{refused}");
+
+    let (code, printed) = files[2].tiebeam(&["storage", "repair", "--dir", files[2].dir.to_str().unwrap()]);
+    assert!(code == 0 && printed.contains("damaged-1"), "{printed}");
+    site.start(&files[2].text()).until("replica votes");
+}
+
+#[test]
+fn damaged_single_node_waits_for_an_operator() {
+    let site = Site::new();
+    let node = site.node(1, Role::Core);
+    let running = site.start(&node.text());
+    node.run_ok(&["kv", "put", "a", "kept"]);
+    running.stop();
+
+    refuse_damaged(&site, &node);
 }

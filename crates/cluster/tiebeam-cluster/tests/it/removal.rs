@@ -47,6 +47,35 @@ async fn ban_by_a_node_without_a_vote_is_no_removal() {
     assert!(!voter.cluster.is_removed());
 }
 
+/// Core 2 never reaches core 3, which has given up both others.
+#[tokio::test(flavor = "multi_thread")]
+async fn removed_core_tells_the_one_that_was_removed_with_it() {
+    let survivor = Host::start(voting(3, &[3], &[])).await.unwrap();
+    survivor.cluster.set_first_epoch(70);
+    survivor.cluster.ban(NodeId(1)).unwrap();
+    survivor.cluster.ban(NodeId(2)).unwrap();
+
+    let first = Host::start(voting(1, &[1, 2, 3], &[survivor.address()])).await.unwrap();
+    first.cluster.set_first_epoch(70);
+    until("the first to know", || first.cluster.confirmed_removal().is_some()).await;
+
+    let second = Host::start(voting(2, &[1, 2, 3], &[first.address()])).await.unwrap();
+    second.cluster.set_first_epoch(70);
+    until("the second to know", || second.cluster.confirmed_removal().is_some()).await;
+    assert!(second.cluster.is_removed() && !survivor.cluster.is_removed());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ban_by_a_voter_with_the_data_of_another_cluster_is_no_removal() {
+    let (stray, core) = voter_and_spare().await;
+    stray.cluster.set_first_epoch(70);
+    core.cluster.set_first_epoch(80);
+
+    stray.cluster.ban(core.node()).unwrap();
+    until_alone(&core).await;
+    assert!(!core.cluster.is_removed());
+}
+
 async fn until_alone(host: &Host) {
     until("the node to be alone", || host.cluster.members().iter().filter(|member| member.live).count() == 1).await;
 }

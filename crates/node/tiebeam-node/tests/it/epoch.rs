@@ -161,3 +161,33 @@ async fn cores_of_different_clusters_refuse_each_other_from_the_first_request() 
     assert!(is_marked(&one) || is_marked(&two), "a refused request still warns an only founder");
     futures::future::join_all(cores.map(Node::stop)).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn core_with_the_data_of_another_cluster_stops_serving_and_the_others_go_on() {
+    let dir = tempfile::tempdir().unwrap();
+    let lay_out = |name: &str| -> Vec<Config> {
+        let nodes = tiebeam_testkit::lay_out(&dir.path().join(name), 3, 0, "");
+        nodes.iter().map(|node| tiebeam_testkit::load_config(&node.config)).collect()
+    };
+    let earlier = lay_out("earlier");
+    let mut later = lay_out("later");
+    for configs in [&earlier, &later] {
+        let cores = futures::future::join_all(configs.iter().map(start)).await;
+        cores[0].handle().kv().put("greeting", "hello").await.unwrap();
+        until("the first epochs", || configs.iter().all(|config| config.node.dir.join("first-epoch").exists())).await;
+        futures::future::join_all(cores.into_iter().map(Node::stop)).await;
+    }
+
+    later[2].node.dir.clone_from(&earlier[2].node.dir);
+    let cores = futures::future::join_all(later.iter().map(start)).await;
+    let says_why = |reasons: Vec<String>| reasons.iter().any(|reason| reason.contains("data of another cluster"));
+    until("the stray core to say why", || says_why(cores[2].health().reasons)).await;
+
+    let refused = cores[2].handle().kv().get("greeting").await.unwrap_err();
+    assert!(tiebeam_world::error_chain(&refused).contains("data of another cluster"), "{refused:?}");
+    assert!(cores[2].problems().await.problems.iter().any(|problem| problem.kind == "foreign_data"));
+
+    cores[0].handle().kv().put("greeting", "again").await.unwrap();
+    until("the others to be ready", || cores[..2].iter().all(|core| core.health().ready)).await;
+    futures::future::join_all(cores.into_iter().map(Node::stop)).await;
+}

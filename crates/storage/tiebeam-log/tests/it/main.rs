@@ -4,6 +4,7 @@
 
 mod cluster;
 mod copied_disk;
+mod exclusion;
 mod external;
 mod failover;
 mod force;

@@ -2,12 +2,15 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use tiebeam_log::testkit::{Cluster, NODES, quick};
-use tiebeam_log::{GroupConfig, RestoreError, StateMachine, StoredState};
+use tiebeam_log::{GroupConfig, RestoreError, StateMachine, StoredState, VerifyDepth, find_damage};
 use tiebeam_state_store::Store;
+use tiebeam_storage::disk::RealDisk;
+use tiebeam_storage::{Config, SnapshotStore, Wal};
 use tiebeam_wire::NodeId;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -200,4 +203,31 @@ async fn replica_stops_at_a_damaged_row() {
     let stopped = || cluster.nodes[&damaged].groups.status().remove(0).stopped;
     until(|| stopped().is_some()).await;
     assert!(stopped().unwrap().contains(".rows is corrupt; hint: tiebeam storage repair"), "{:?}", stopped());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damage_is_found_before_a_replica_opens() {
+    let mut cluster = start().await;
+    write(&cluster, 0..150).await;
+    assert_all_have(&cluster, 150).await;
+    let node = follower(&cluster).await;
+    cluster.stop_node(node).await;
+
+    // Returns whether each depth finds the damage after the first bit of each file in `folder` was flipped.
+    let finds = |folder: &str, extension: &str| {
+        let disk = cluster.copy_disk(node);
+        let paths = fs::read_dir(disk.path().join(folder)).unwrap().map(|entry| entry.unwrap().path());
+        for path in paths.filter(|path| path.extension().is_some_and(|found| found == extension)) {
+            let mut bytes = fs::read(&path).unwrap();
+            bytes.iter_mut().take(1).for_each(|byte| *byte ^= 1);
+            fs::write(path, bytes).unwrap();
+        }
+
+        let (wal, _) = Wal::open(Config::new(disk.path()), Arc::new(RealDisk)).unwrap();
+        let snapshots = SnapshotStore::open(disk.path(), Arc::new(RealDisk)).unwrap();
+        [VerifyDepth::Opening, VerifyDepth::Everything].map(|depth| find_damage(&wal, &snapshots, depth).is_some())
+    };
+    assert_eq!(finds("snapshots", "none"), [false, false]);
+    assert_eq!(finds("snapshots", "snap"), [true, true]);
+    assert_eq!(finds("snapshots/rows", "rows"), [false, true]);
 }

@@ -3,6 +3,7 @@
 mod blobs;
 mod damage;
 mod failure;
+mod guarded;
 mod hang;
 mod model;
 mod moments;

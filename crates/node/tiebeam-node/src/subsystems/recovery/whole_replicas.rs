@@ -31,8 +31,8 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) enum Obstacle {
     #[error("the other cores don't answer, or have no majority; hint: start them, and then this core")]
     NoMajority,
-    #[error("{0} has no replica on another core that answers")]
-    NoOtherReplica(String),
+    #[error("{0} has no replica on another core")]
+    OnlyReplica(String),
     #[error("the whole replicas of {0} on the cores that answer are no majority")]
     TooFewReplicas(String),
 }
@@ -42,7 +42,7 @@ pub(crate) async fn wait_for(cluster: &Cluster) -> Result<(), Obstacle> {
     let began = tiebeam_world::now();
     loop {
         let Err(obstacle) = check(cluster).await else { return Ok(()) };
-        if tiebeam_world::now().since(began) >= WAIT_TIME_MAX {
+        if matches!(obstacle, Obstacle::OnlyReplica(_)) || tiebeam_world::now().since(began) >= WAIT_TIME_MAX {
             return Err(obstacle);
         }
         tracing::debug!(%obstacle, "damaged data can't be set aside yet");
@@ -67,7 +67,21 @@ async fn check(cluster: &Cluster) -> Result<(), Obstacle> {
     let answers = join_all(cores.iter().map(|core| message::send::<Report>(cluster, *core, &Request::Report))).await;
     let reports = cores.into_iter().zip(answers).filter_map(|(core, answer)| Some((core, answer.ok()?))).collect();
 
-    groups(&inventory).into_iter().try_for_each(|(group, name)| check_group(cluster.node(), group, name, &reports))
+    check_all(cluster.node(), &inventory, &reports)
+}
+
+fn check_all(damaged: NodeId, inventory: &Inventory, reports: &BTreeMap<NodeId, Report>) -> Result<(), Obstacle> {
+    let have_all_answered = inventory.cores.iter().all(|core| *core == damaged || reports.contains_key(core));
+
+    for (group, name) in groups(inventory) {
+        if have_all_answered && reports.values().all(|report| report.log(group).is_none()) {
+            return Err(Obstacle::OnlyReplica(name));
+        }
+        if !is_whole_without(damaged, group, reports) {
+            return Err(Obstacle::TooFewReplicas(name));
+        }
+    }
+    Ok(())
 }
 
 /// Returns all groups of the cluster, each with the name of what it stores.
@@ -86,27 +100,22 @@ fn groups(inventory: &Inventory) -> Vec<(GroupId, String)> {
     groups
 }
 
-/// Checks that `group` needs nothing from the core `damaged`. A committed entry is on a majority of the voters, and so
-/// on one member of any other majority.
-fn check_group(
-    damaged: NodeId,
-    group: GroupId,
-    name: String,
-    reports: &BTreeMap<NodeId, Report>,
-) -> Result<(), Obstacle> {
+/// Returns whether `group` needs nothing from the core `damaged`. A committed entry is on a majority of the voters, and
+/// so on one member of any other majority.
+fn is_whole_without(damaged: NodeId, group: GroupId, reports: &BTreeMap<NodeId, Report>) -> bool {
     let is_whole = |log: &&ReplicaLog| log.state == ReplicaLogState::Open && log.last.is_some();
     let whole: BTreeMap<NodeId, &ReplicaLog> =
         reports.iter().filter_map(|(core, report)| Some((*core, report.log(group).filter(is_whole)?))).collect();
 
     let newest = whole.values().max_by_key(|log| log.last);
-    let Some(newest) = newest.filter(|log| !log.voters.is_empty()) else { return Err(Obstacle::NoOtherReplica(name)) };
+    let Some(newest) = newest.filter(|log| !log.voters.is_empty()) else { return false };
     if !newest.voters.iter().any(|voters| voters.contains(&damaged)) {
-        return Ok(());
+        return true;
     }
 
     let has_majority =
         |voters: &BTreeSet<NodeId>| 2 * voters.iter().filter(|voter| whole.contains_key(voter)).count() > voters.len();
-    if newest.voters.iter().all(has_majority) { Ok(()) } else { Err(Obstacle::TooFewReplicas(name)) }
+    newest.voters.iter().all(has_majority)
 }
 
 #[cfg(test)]
@@ -125,23 +134,20 @@ mod tests {
     }
 
     /// Core 1 is damaged, and the cores from 2 on have `replicas`.
-    fn check(replicas: Vec<ReplicaLog>) -> Result<(), Obstacle> {
+    fn is_whole(replicas: Vec<ReplicaLog>) -> bool {
         let report = |log| Report { logs: vec![log], ..Report::default() };
         let reports = (2..).map(NodeId).zip(replicas.into_iter().map(report)).collect();
-        check_group(NodeId(1), GROUP, "it".to_owned(), &reports)
-    }
-
-    fn too_few() -> Result<(), Obstacle> {
-        Err(Obstacle::TooFewReplicas("it".to_owned()))
+        is_whole_without(NodeId(1), GROUP, &reports)
     }
 
     #[test]
     fn whole_replicas_must_be_a_majority_of_each_set_of_voters() {
-        let twice = |voters: &[&[u64]]| check(vec![replica(5, voters), replica(5, voters)]);
-        assert_eq!(twice(&[&[1, 2, 3]]), Ok(()));
-        assert_eq!(twice(&[&[1, 2, 3, 4]]), too_few());
-        assert_eq!(twice(&[&[1, 2, 3], &[1, 2, 4]]), too_few());
-        assert_eq!(check(vec![replica(5, &[&[1, 2]])]), too_few());
+        let twice = |voters: &[&[u64]]| is_whole(vec![replica(5, voters), replica(5, voters)]);
+        assert!(twice(&[&[1, 2, 3]]));
+        assert!(!twice(&[&[1, 2, 3, 4]]));
+        assert!(!twice(&[&[1, 2, 3], &[1, 2, 4]]));
+        assert!(!is_whole(vec![replica(5, &[&[1, 2]])]));
+        assert!(!is_whole(Vec::new()));
     }
 
     #[test]
@@ -151,18 +157,24 @@ mod tests {
         let outdated = ReplicaLog { state: ReplicaLogState::Outdated, ..whole.clone() };
         let stopped = ReplicaLog { state: ReplicaLogState::Stopped, ..whole.clone() };
         for other in [empty, outdated, stopped] {
-            assert_eq!(check(vec![whole.clone(), other]), too_few());
+            assert!(!is_whole(vec![whole.clone(), other]));
         }
     }
 
     #[test]
-    fn group_without_another_replica_may_be_on_the_damaged_core_alone() {
-        assert_eq!(check(Vec::new()), Err(Obstacle::NoOtherReplica("it".to_owned())));
+    fn newest_log_tells_whether_the_damaged_core_votes() {
+        assert!(is_whole(vec![replica(5, &[&[2, 3, 4]])]));
+        assert!(!is_whole(vec![replica(5, &[&[2]]), replica(9, &[&[1, 3]])]));
     }
 
     #[test]
-    fn newest_log_tells_whether_the_damaged_core_votes() {
-        assert_eq!(check(vec![replica(5, &[&[2, 3, 4]])]), Ok(()));
-        assert_eq!(check(vec![replica(5, &[&[2]]), replica(9, &[&[1, 3]])]), too_few());
+    fn missing_replica_is_final_only_if_all_cores_have_answered() {
+        let inventory = Inventory { cores: [1, 2, 3].map(NodeId).into(), ..Inventory::default() };
+        let check = |answered: &[u64]| {
+            let reports = answered.iter().map(|core| (NodeId(*core), Report::default())).collect();
+            check_all(NodeId(1), &inventory, &reports)
+        };
+        assert_eq!(check(&[2]), Err(Obstacle::TooFewReplicas("the key store".to_owned())));
+        assert_eq!(check(&[2, 3]), Err(Obstacle::OnlyReplica("the key store".to_owned())));
     }
 }
