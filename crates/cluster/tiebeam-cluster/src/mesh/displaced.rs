@@ -29,7 +29,12 @@ pub(crate) struct Displacements {
 /// Returns the incarnation of a node that makes `replica` outdated, if there is one.
 pub(super) fn successor(node: &Node, replica: ReplicaId) -> Option<Incarnation> {
     let earliest = lock(&node.links.displacements).earliest.get(&replica.node).copied();
-    node.latest_incarnation(replica.node).max(earliest).filter(|latest| *latest > replica.incarnation)
+    // Only the registries remember an edge that has departed.
+    let registered = || node.registries.node_info.read(|state| state.incarnations_of(replica.node)).pop_last();
+    node.latest_incarnation(replica.node)
+        .or_else(registered)
+        .max(earliest)
+        .filter(|latest| *latest > replica.incarnation)
 }
 
 /// Returns whether this node or a core is connected to a later incarnation than `replica`.

@@ -89,6 +89,27 @@ async fn temporary_edge_stays_while_any_core_reaches_it() {
     assert_eq!(listed_by(&others), 4);
 }
 
+/// The registries have forgotten the original, so it would run without its groups, names and services.
+#[tokio::test(start_paused = true)]
+async fn edge_whose_copy_has_departed_learns_that_it_must_restart() {
+    let network = Arc::new(Network::default());
+    let (others, original) = start_with_edge(&network, |_| {}).await;
+    network.isolate(5);
+    sleep(SETTLE).await;
+
+    let mut config = network.config(6, 5, Role::Edge);
+    config.net.incarnation = Incarnation(2);
+    let copy = start(config).await;
+    sleep(SETTLE).await;
+    copy.shutdown().await;
+    sleep(AWAY).await;
+
+    network.heal();
+    sleep(SETTLE * 2).await;
+    assert!(original.is_displaced());
+    assert_eq!(listed_by(&others), 0);
+}
+
 #[tokio::test(start_paused = true)]
 async fn permanent_edge_that_is_lost_stays_a_member() {
     let network = Arc::new(Network::default());
