@@ -13,7 +13,7 @@ use clap::builder::TypedValueParser;
 use clap::error::ErrorKind;
 use tiebeam_commands::address;
 use tiebeam_node::input::HostPort;
-use tiebeam_node::join::{JoinError, Joined, ParseTokenError, Token};
+use tiebeam_node::join::{ClusterToken, JoinError, Joined, ParseTokenError, Token};
 
 /// The arguments of `tiebeam node join`.
 #[derive(Debug, clap::Args)]
@@ -75,9 +75,11 @@ impl TypedValueParser for TokenParser {
     type Value = Token;
 
     fn parse_ref(&self, command: &clap::Command, _: Option<&clap::Arg>, typed: &OsStr) -> Result<Token, clap::Error> {
-        let token = typed.to_string_lossy().parse();
-        token.map_err(|error: ParseTokenError| {
-            clap::Error::raw(ErrorKind::ValueValidation, format!("value of --token: {error}\n")).with_cmd(command)
+        let typed = typed.to_string_lossy();
+        let hint =
+            if typed.parse::<ClusterToken>().is_ok() { "; hint: use this one with tiebeam node start" } else { "" };
+        typed.parse().map_err(|error: ParseTokenError| {
+            clap::Error::raw(ErrorKind::ValueValidation, format!("value of --token: {error}{hint}\n")).with_cmd(command)
         })
     }
 }

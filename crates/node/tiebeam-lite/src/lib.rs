@@ -11,6 +11,7 @@ mod join;
 mod node;
 mod proxy;
 mod remote;
+mod start;
 mod storage;
 
 use std::io::Write;
@@ -47,7 +48,7 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run, join, check and drain a node.
+    /// Start, run, join, check and drain a node.
     #[command(subcommand)]
     Node(node::NodeCommand),
     /// Start a local cluster as child processes, until Ctrl-C; its data stays. Stop, kill and start its nodes

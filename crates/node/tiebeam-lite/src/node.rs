@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use clap::Subcommand;
-use tiebeam_commands::{health, rebalance};
+use tiebeam_commands::{health, http, rebalance};
 use tiebeam_node::{Application, Program};
 
-use crate::join;
+use crate::{join, start};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
@@ -20,7 +20,7 @@ pub(crate) enum NodeCommand {
     /// Ask a node whether it is ready for requests: status 0 if it is, else 1, as health checks of containers want it.
     #[command(after_help = "Example: tiebeam node health --live")]
     Health(health::Args),
-    /// Get a certificate by token and write a directory that a node can run on; prints the command that runs it.
+    /// Get a certificate by a token of tiebeam ca token, and write a directory that a node can run on; prints the command that runs it.
     #[command(after_help = "Example: tiebeam node join --token tiebeam1-... --address 10.0.0.1:4401 --dir edge-7")]
     Join(join::Args),
     /// Run one node until SIGTERM or Ctrl-C.
@@ -35,6 +35,9 @@ pub(crate) enum NodeCommand {
         #[arg(long, hide = true)]
         exit_with_stdin: bool,
     },
+    /// Set this host up as the first or a further node of a cluster, unless it is one already, and start the node.
+    #[command(after_help = "Example: sudo tiebeam node start --service --join 10.0.0.1 --token-file token.txt")]
+    Start(Box<start::Args>),
 }
 
 impl NodeCommand {
@@ -50,6 +53,7 @@ pub(crate) fn run(command: NodeCommand) -> Result<ExitCode> {
         NodeCommand::Health(args) => return health::run(args),
         NodeCommand::Join(args) => writeln!(std::io::stdout(), "{}", join::join(&args)?)?,
         NodeCommand::Run { config, exit_with_stdin } => return Ok(run_node(config, exit_with_stdin)),
+        NodeCommand::Start(args) => return http::exit_code(start::run(&args)),
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -15,8 +15,8 @@ use tiebeam_node::{AdminClient, AdminConnector, Cookie, Credentials};
 
 const DEFAULT_IDENTITY: &str = "ca/admin.pem";
 
-/// How the tokens of `tiebeam node join` begin. That command reads `TIEBEAM_TOKEN` too.
-const JOIN_TOKEN_PREFIX: &str = "tiebeam1-";
+/// How the tokens of `tiebeam node join` and `start` begin. These commands read `TIEBEAM_TOKEN` too.
+const JOIN_TOKEN_PREFIXES: [&str; 2] = ["tiebeam1-", "tiebeam2-"];
 
 /// The values of the options, wherever they stand on the command line.
 pub(crate) struct ConnectionArgs {
@@ -180,7 +180,8 @@ fn value<T: Clone + Send + Sync + 'static>(root: &ArgMatches, id: &str) -> Optio
 
 fn token_of_environment() -> Option<String> {
     let token = input::value(&std::env::var("TIEBEAM_TOKEN").ok()?).to_owned();
-    (!token.is_empty() && !token.starts_with(JOIN_TOKEN_PREFIX)).then_some(token)
+    let is_for_joining = JOIN_TOKEN_PREFIXES.iter().any(|prefix| token.starts_with(prefix));
+    (!token.is_empty() && !is_for_joining).then_some(token)
 }
 
 /// Reads the certificate and looks the nodes up; connects at the first request.

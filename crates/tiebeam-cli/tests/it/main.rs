@@ -63,6 +63,7 @@ mod secrets;
 mod segments;
 mod service;
 mod services_guide;
+mod start;
 mod storage;
 mod topic_flow;
 mod topics;
