@@ -79,6 +79,7 @@ nav:
   - Operate:
       - Set up:
           - operations/install.md
+          - operations/install-from-files.md
           - operations/kubernetes.md
           - operations/checklist.md
       - Secure:

@@ -4,7 +4,7 @@
 # The page leaves a loop only after a failure, which `set -e` doesn't notice there.
 break() { exit 1; }
 
-# Takes the place of the function in docs/operations/install.md. The id comes from the directory that the page has written.
+# Takes the place of the function in docs/operations/install-from-files.md. The id comes from the directory that the page has written.
 install_node() {
     local id
     id=$(sed -n 's/^id = //p' "nodes/$1/node.toml")
