@@ -18,6 +18,10 @@ apply-test: ## apply, export and prune an application with every kind, also thro
 	cargo build --locked --release -p tiebeam-cli
 	testbed/suites/api/apply-test.py --binary $(TARGET)/release/tiebeam $(ARGS)
 
+hosts-come-and-go: ## install five hosts in network namespaces as the manual says, then let 200 temporary edges come and go; needs root; ARGS="--edges 6 --at-once 3"
+	cargo build --locked --release -p tiebeam-cli
+	testbed/suites/cluster/hosts-come-and-go.py --bin $(TARGET)/release/tiebeam $(ARGS)
+
 kafka-conformance: ## run the integration tests of kafka-python and librdkafka on real nodes; table of passed and failed; ARGS=--quick
 	cargo build --release --locked -p tiebeam-cli
 	testbed/suites/kafka/setup-kafka-suites.sh
