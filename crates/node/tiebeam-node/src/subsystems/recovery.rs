@@ -94,7 +94,7 @@ impl Subsystem for Recovery {
     fn checks(&self) -> Vec<Check> {
         vec![
             single_replicas::check(Arc::clone(&self.lost)),
-            outdated_disks::check(self.handle.context.name.clone(), self.replicas.clone()),
+            outdated_disks::check(self.handle.context.name.to_string(), self.replicas.clone()),
         ]
     }
 
