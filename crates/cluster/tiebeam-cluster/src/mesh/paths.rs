@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use futures::FutureExt as _;
 use tiebeam_net::{NetworkPath, PathProbe, Peer, Reason};
 use tiebeam_wire::{NodeId, Role};
 use tiebeam_world::lock;
@@ -28,6 +29,8 @@ const SMALL_PROBES: usize = 4;
 const SUCCESSES_MIN: u32 = 4;
 /// For each this many members, one round passes between two measurements of the loss on an edge's path.
 const MEMBERS_PER_IDLE_ROUND: u32 = 8;
+/// The most rounds between them, so that a lossy path that breaks is still relayed before its idle timeout.
+const IDLE_ROUNDS_MAX: u32 = 8;
 
 /// Keeps a connection on a path that works. Runs for ever.
 pub(super) async fn maintain(node: &Node, peer: &Peer) {
@@ -74,10 +77,10 @@ async fn next_loss_probe(node: &Node, peer: &Peer) -> PathProbe {
     let is_between_cores = node.me.role == Role::Core && peer.identity().role == Role::Core;
     let members = u32::try_from(node.view().live.len()).unwrap_or(u32::MAX);
     let idle_rounds = if is_between_cores { 0 } else { members / MEMBERS_PER_IDLE_ROUND };
-    let pause = node.config.probe_interval() * idle_rounds;
-    let is_suspected = tiebeam_world::timeout(pause, peer.path_suspected()).await.is_ok();
+    tiebeam_world::sleep(node.config.probe_interval() * idle_rounds.min(IDLE_ROUNDS_MAX)).await;
 
     // QUIC notices a shrunken MTU by its own losses, but only on the path that it uses.
+    let is_suspected = peer.path_suspected().now_or_never().is_some();
     if is_suspected || peer.path().is_relayed() {
         node.endpoint.probes().full(peer.node())
     } else {

@@ -328,7 +328,8 @@ async fn measuring_many_lossy_paths_takes_little_traffic() {
     sleep(Duration::from_secs(40)).await;
     let bytes = network.bytes_to(1, Duration::from_secs(5)).await;
     assert!(nodes[0].links().iter().any(|link| link.is_lossy));
-    assert!(bytes < 5 * 120_000, "{bytes} bytes in 5 s");
+    // With 1,200 bytes in each round, the probes of the edges alone would be 300 kB/s.
+    assert!(bytes < 5 * 200_000, "{bytes} bytes in 5 s");
 }
 
 #[tokio::test(start_paused = true)]
