@@ -93,6 +93,7 @@ impl DiskCheck {
     /// Ends the check, because this replica leads or has all that its leader has committed.
     pub(crate) fn on_up_to_date(&mut self) {
         self.unasked.clear();
+        self.connecting_until = None;
         self.longest = None;
         self.waiting_since = None;
     }
@@ -245,5 +246,6 @@ mod tests {
 
         check.on_connection_lost(NodeId(3));
         assert_eq!(check.unasked(), [NodeId(3)]);
+        assert!(!check.is_connecting(tiebeam_world::now()), "a peer that is lost right after the start is down");
     }
 }

@@ -323,13 +323,14 @@ impl Replica {
                     // A new leader's own blank entry must be committed, and all entries before it applied.
                     let barrier =
                         tiebeam_world::timeout(LINEARIZE_TIMEOUT, self.linearize(ReadPolicy::ReadIndex)).await;
-                    if matches!(barrier, Ok(Ok(()))) {
+                    // The barrier may have ended a hibernation, and with it the term.
+                    if matches!(barrier, Ok(Ok(()))) && self.leadership() == now {
                         return Term(now.term);
                     }
                     if !leadership.has_changed().unwrap_or(true) {
                         tiebeam_world::sleep(Duration::from_millis(20)).await;
-                        continue;
                     }
+                    continue;
                 }
                 if leadership.changed().await.is_err() {
                     std::future::pending::<()>().await;

@@ -22,10 +22,14 @@ async fn wait_until_quiesced(cluster: &Cluster) {
 async fn quiesced_cluster() -> (Cluster, NodeId, u64) {
     let cluster = Cluster::start(quiescing_config()).await;
     let leader = cluster.leader().await;
-    cluster.nodes[&leader].group.propose(command(1)).await.unwrap();
+    let group = cluster.nodes[&leader].group.clone();
+    let term = group.wait_until_leader().await;
+    group.propose(command(1)).await.unwrap();
+
+    // The leader only quiesces while this waits. If it hibernated, the next request would begin a term.
+    drop(tiebeam_world::spawn("test.term", async move { group.deposed(term).await }));
     wait_until_quiesced(&cluster).await;
-    let term = cluster.nodes[&leader].groups.status()[0].term;
-    (cluster, leader, term)
+    (cluster, leader, term.0)
 }
 
 /// Fails if a quiesced group doesn't commit, answer reads or quiesce again, or if resuming changes the leader.
