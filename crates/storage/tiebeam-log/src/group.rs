@@ -8,6 +8,7 @@ mod error;
 mod exclusion;
 mod first_entry;
 mod force;
+mod held_founding;
 mod join_point;
 mod lifecycle;
 mod membership;

@@ -3,6 +3,7 @@
 mod disk;
 mod exclusion;
 mod force;
+mod founding;
 mod health;
 mod memory;
 mod outdated;
@@ -409,8 +410,14 @@ impl Inner {
     }
 
     /// Returns the other nodes that hold replicas of groups of this node.
+    ///
+    /// There are none until a replica has taken part. If a start on an empty directory were announced before that,
+    /// the node's real disk would count as an older copy although it lacks nothing.
     fn peers(&self) -> BTreeSet<NodeId> {
         let open = read_lock(&self.open);
+        if !open.values().any(|replica| replica.has_taken_part()) {
+            return BTreeSet::new();
+        }
         open.values().flat_map(|replica| replica.others()).collect()
     }
 

@@ -56,6 +56,7 @@ mod disk_check;
 mod elections;
 mod external;
 mod followers;
+mod founding_hold;
 #[cfg(test)]
 mod golden;
 mod group;
@@ -90,6 +91,7 @@ pub use config::{Founding, GROUPS_MAX, GroupConfig, Snapshots};
 #[allow(deprecated, reason = "programs written against a release use these names")]
 pub use deprecated::{Loss, Outside, pass_on};
 pub use external::{ExternalData, LogReader};
+pub use founding_hold::FoundingHold;
 pub use group::{
     Appended, BatchedReply, BatchingGuard, Commands, CommandsError, ForceError, ForceVoter, Group, GroupStatus,
     Holders, LedGroup, LogPosition, OpenError, ProposeError, Rejoining, Term,

@@ -55,6 +55,8 @@ pub(crate) enum Kind {
     Start = 17,
     /// Asks how many entries the replica has applied. From cluster version 3 on.
     Applied = 18,
+    /// Asks whether the replica's node holds the founding of groups. Older programs refuse this.
+    HoldsFounding = 29,
     /// Asks whether the replica is certain that it never had an entry. Older programs refuse this.
     NeverHadLog = 30,
     /// Asks for the voters that the replica knows of. Older programs refuse this.
@@ -93,6 +95,7 @@ impl Kind {
             Self::IsAvailable,
             Self::Start,
             Self::Applied,
+            Self::HoldsFounding,
             Self::NeverHadLog,
             Self::Voters,
             Self::StoreFile,

@@ -8,6 +8,8 @@ use std::time::Duration;
 use tiebeam_wire::{GroupId, Instant, NodeId};
 use tiebeam_world::lock;
 
+use crate::founding_hold::FoundingHold;
+
 /// How long a node refuses leaderships after it was starved. A processor's quota may suffice for a follower, so the
 /// node looks healthy as soon as it no longer leads.
 const STARVATION_MEMORY: Duration = Duration::from_mins(5);
@@ -25,6 +27,8 @@ pub(crate) struct PlacementRules {
     pub(crate) nodes_with_files: Mutex<Option<BTreeSet<NodeId>>>,
     /// When the node last gave up all its leaderships.
     pub(crate) stepped_down_at: Mutex<Option<Instant>>,
+    /// Whether the replicas must wait before they found a group.
+    pub(crate) founding_hold: FoundingHold,
     /// When the node was last starved of processor time.
     starved_at: Mutex<Option<Instant>>,
 }

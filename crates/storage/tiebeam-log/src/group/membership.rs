@@ -232,6 +232,7 @@ impl Replica {
         let timeout = if others.any_is_unopened { UNOPENED_TIMEOUT } else { ABSENT_TIMEOUT };
         match self.parts.config.founding {
             Founding::Never => false,
+            _ if self.holds_founding() => false,
             // An only founder that is empty and takes part has joined the group after it had moved.
             _ if founders == 1 && self.store().takes_part() => false,
             _ if empty == count && empty_founders == founders => true,
@@ -263,6 +264,7 @@ impl Replica {
     pub(crate) fn others(&self) -> Vec<NodeId> {
         let mut known = self.members();
         known.extend(lock(&self.holders).iter().flat_map(|holders| &holders.before));
+        known.extend(self.parts.rules.founding_hold.further_members(self.id));
         known.into_iter().filter(|node| *node != self.parts.node).collect()
     }
 
@@ -311,6 +313,10 @@ impl Replica {
 
     /// Founds the group; returns whether it exists now.
     async fn found_group(&self) -> bool {
+        if self.another_holds_founding().await {
+            tracing::debug!(group = %self.id, "group isn't founded yet: the node of another member holds the founding");
+            return false;
+        }
         self.note_founding();
         // Once this replica has an entry, one that has missed the founding votes only after a leader has let it in.
         if !self.announce_founding().await {
@@ -361,6 +367,9 @@ impl Replica {
 
     /// Answers the replica that founds the group; returns whether this one takes part.
     pub(super) async fn on_founding(&self) -> std::io::Result<bool> {
+        if self.holds_founding() {
+            return Ok(self.takes_part());
+        }
         self.note_founding();
         self.accept_founding().await
     }
@@ -488,7 +497,6 @@ impl Replica {
     pub(crate) fn set_holders(&self, holders: Option<Holders>) -> Option<LogId> {
         if holders.is_some() && *lock(&self.holders) != holders {
             *lock(&self.holders) = holders;
-            self.warn_of_second_founding();
             // A task that waits for this replica to vote must learn that it is no longer to.
             self.last_membership.send_modify(|_| {});
         }

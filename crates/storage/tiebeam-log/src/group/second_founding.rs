@@ -44,16 +44,6 @@ impl Replica {
         if voters.iter().all(|voter| *voter == self.parts.node) { Ok(()) } else { self.refuse_earlier_group().await }
     }
 
-    /// Warns while the loss of this node's disk would make it found a second cluster.
-    pub(super) fn warn_of_second_founding(&self) {
-        if self.id == GroupId::META && self.is_only_founder() && !self.others().is_empty() {
-            tracing::warn!(
-                "cluster.cores names only this node, so it would found a second cluster if it lost its data; \
-                 hint: add the other cores to cluster.cores in its configuration"
-            );
-        }
-    }
-
     /// Returns the reason for the refusal.
     async fn record_second_founding(&self) -> String {
         if self.id == GroupId::META {

@@ -60,6 +60,7 @@ impl Replica {
             }
             Kind::IsAvailable => Ok(codec::encode(WIRE_VERSION, &self.can_write()).into()),
             Kind::NeverHadLog => Ok(codec::encode(WIRE_VERSION, &self.never_had_log()).into()),
+            Kind::HoldsFounding => Ok(codec::encode(WIRE_VERSION, &self.holds_founding()).into()),
             Kind::Voters => Ok(codec::encode(WIRE_VERSION, &self.voters()).into()),
             Kind::AcceptFounding => match self.on_founding().await {
                 Ok(takes_part) => Ok(codec::encode(WIRE_VERSION, &takes_part).into()),

@@ -133,6 +133,22 @@ impl Founders {
 }
 
 #[tokio::test]
+async fn no_founder_agrees_to_a_founding_while_one_of_them_holds_it() {
+    let mut founders = Founders::start(ClusterVersion::V3, |_, _| false);
+    founders.nodes[&SURVIVORS[1]].founding_hold().hold();
+    for node in NODES {
+        let replica = founders.open(node, NEW).await;
+        founders.replicas.insert(node, replica);
+    }
+
+    assert!(!founders.propose(7, Duration::from_secs(1)).await);
+    assert!(founders.nodes.values().all(|groups| !groups.takes_part_in(NEW)));
+
+    founders.nodes[&SURVIVORS[1]].founding_hold().release();
+    founders.assert_survivors_continue().await;
+}
+
+#[tokio::test]
 async fn founders_that_have_only_voted_elect_another_leader() {
     let mut founders = Founders::start(ClusterVersion::V2, |_, kind| kind == APPEND);
     founders.elect_founder().await;
