@@ -30,6 +30,7 @@ class CoreNodes:
         authority.run("ca", "init")
         for core, port in self.ports.items():
             authority.run("ca", "issue", "--role", "core", "--name", f"core-{core}", "--id", str(core))
+            (folder / "ca" / f"core-{core}.founding-permit").touch()
             zone = f'zone = "{zones[core]}"\n' if zones[core] else ""
             self.file(core).write_text(
                 f'[node]\nid = {core}\nname = "core-{core}"\nrole = "core"\ndir = "{folder}/data-{core}"\n{zone}'

@@ -81,6 +81,8 @@ pub mod operations {
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{FollowEvents, ListEvents, RecordEvent};
     #[doc(inline)]
+    pub use tiebeam_admin_client::api::operations::{ForbidFounding, FoundCluster};
+    #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{ListWorkflowSignals, SignalWithStartWorkflow, SkipCompensation};
 }
 

@@ -103,8 +103,12 @@ pub fn without_resource_warnings(printed: &str) -> String {
     printed.split_inclusive('\n').filter(|line| !is_warning(line)).collect()
 }
 
-/// Makes one cluster of `files`, of which the first `founders` found it.
+/// Makes one cluster of `files`, of which the first `founders` found it. They get permits, as from `tiebeam cluster init`.
 pub fn set_founders(files: &mut [NodeFile], founders: usize) {
+    for founder in &files[..founders] {
+        std::fs::write(founder.cert.with_extension("founding-permit"), "").unwrap();
+    }
+
     let cores: BTreeMap<_, _> = files[..founders].iter().map(|file| (file.id, file.quic)).collect();
     for file in files {
         file.cores.clone_from(&cores);

@@ -75,6 +75,9 @@ impl Nodes {
             let role = if i < cores { Role::Core } else { Role::Edge };
             let identity = Identity { node, name: name.clone(), role, cluster: CLUSTER.to_owned() };
             authority.issue(identity)?.write(&folder.path().join("certs"))?;
+            if role == Role::Core {
+                fs::write(folder.path().join(format!("certs/{name}.founding-permit")), "")?;
+            }
             let root = folder.path().display();
             let text = format!(
                 "[node]\nid = {}\nname = \"{name}\"\nrole = \"{role}\"\ndir = \"{root}/{name}\"\n\n\

@@ -12,7 +12,9 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 use clap::{Args, Subcommand};
 use comfy_table::Table;
-use tiebeam_api::operations::{AddCore, DismissNode, GetCluster, GetEpoch, ListHosts, RemoveNode, StepDown};
+use tiebeam_api::operations::{
+    AddCore, DismissNode, ForbidFounding, FoundCluster, GetCluster, GetEpoch, ListHosts, RemoveNode, StepDown,
+};
 use tiebeam_api::{ClusterView, CoreChange};
 
 pub use self::token::create_join_token;
@@ -46,6 +48,13 @@ enum ClusterCommand {
         after_help = "Example: tiebeam cluster init --name skies --cores 1=core-1,2=core-2,3=core-3 --edges 4=edge-1"
     )]
     Init(init::Args),
+    /// Found a new, empty cluster with cores that have no data and refuse to found one by themselves. Not for cores
+    /// whose data will come back.
+    #[command(after_help = "Example: tiebeam cluster found")]
+    Found,
+    /// Keep the founders from founding a second cluster if they ever start without their data.
+    #[command(after_help = "Example: tiebeam cluster forbid-founding")]
+    ForbidFounding,
     /// Print the Raft groups with their contents, voters, leaders and health.
     #[command(after_help = "Example: tiebeam cluster status")]
     Status,
@@ -132,6 +141,8 @@ pub fn run(args: ClusterArgs) -> Result<ExitCode> {
     http::exit_code(match command {
         ClusterCommand::Init(_) if output == Output::Json => Err(anyhow!("cluster init has no output in JSON")),
         ClusterCommand::Init(args) => init::run(&args).and_then(|nodes| print(&nodes)),
+        ClusterCommand::Found => node.node()?.send(FoundCluster::new()),
+        ClusterCommand::ForbidFounding => node.node()?.send(ForbidFounding::new()),
         ClusterCommand::Status => node.node()?.show_groups(output),
         ClusterCommand::CanStop { member, wait: false } => node.node()?.can_stop(&member, output),
         ClusterCommand::CanStop { member, wait: true } => node.node()?.wait_until_can_stop(&member, output),

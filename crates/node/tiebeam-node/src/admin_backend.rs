@@ -34,7 +34,7 @@ use crate::handle::Handle;
 use crate::health_cache::{CachedHealth, HealthCache};
 use crate::probes::{ADMINISTRATORS_ONLY, Probes};
 use crate::problems::Monitor;
-use crate::subsystems::{Subsystems, can_commit, serves_despite_hang};
+use crate::subsystems::{FoundingRequest, Subsystems, can_commit, serves_despite_hang};
 use crate::{discovery, pipelines, process};
 
 /// How long a member may take to report its status. After that, the cluster's view has no status for it.
@@ -161,6 +161,9 @@ impl AdminBackend {
                 let Some(status) = status else { return Err("node is stopping".to_owned()) };
                 if let Some(probe) = Probe::decode(&request) {
                     return Ok(status.probes.answer(from.role, probe).await);
+                }
+                if let Some(request) = FoundingRequest::decode(&request) {
+                    return status.subsystems.founding.answer(from.role, request).await;
                 }
                 match from.role {
                     _ if request == discovery::REQUEST => Ok(discovery::answer(&status.handle.context)),

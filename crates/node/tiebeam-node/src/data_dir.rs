@@ -266,7 +266,7 @@ fn may_be_without_owner(name: &std::ffi::OsStr) -> bool {
     [OWNER_FILE, LOCK_FILE, CORES_FILE, LOST_FILE, BALLAST_FILE, tiebeam_log::STARTS_FILE, tiebeam_storage::LOCK_FILE]
         .contains(&file)
         || [FOUNDERS_FILE, FIRST_EPOCH_FILE, LOST_EPOCH_FILE, ASSIGNMENTS_FILE, CLAIMS_FILE].contains(&file)
-        || [RUNNING_FILE, STOPPED_FILE, TIER_FILE, SERVICES_DIR].contains(&file)
+        || [RUNNING_FILE, STOPPED_FILE, PERMIT_FILE, TIER_FILE, SERVICES_DIR].contains(&file)
         || [LOCATION_FILE, tiebeam_log::COPIED_FILE, tiebeam_log::ADMITTED_FILE].contains(&file)
         || name.starts_with(tiebeam_storage::DAMAGED_DIR_PREFIX)
         || [REPAIRING_FILE, REPAIRED_FILE, VERIFY_FILE].contains(&file)
@@ -377,9 +377,11 @@ const OWNER_FILE: &str = "node.toml";
 pub(crate) const CORES_FILE: &str = "cores";
 /// The file with the ids of the cores that have founded the cluster; see `discovery`.
 pub(crate) const FOUNDERS_FILE: &str = "founders";
+/// The file that lets a core found its cluster once; see `founding_files`.
+pub(crate) const PERMIT_FILE: &str = "founding-permit";
 /// The file with the ids of the cores that a recovery has given up; see `lost_cores`.
 pub(crate) const LOST_FILE: &str = "lost-cores";
-/// The file with the first epoch of the cluster that has lost those cores.
+/// The file with the first epoch of the cluster that the node has last been in, and that has lost those cores.
 pub(crate) const LOST_EPOCH_FILE: &str = "lost-cores-epoch";
 /// The file with the first epoch of the cluster whose data a core has; see `first_epoch_file`.
 pub(crate) const FIRST_EPOCH_FILE: &str = "first-epoch";

@@ -18,7 +18,6 @@ use tiebeam_wire::{NodeId, Role, codec};
 use crate::config::Config;
 use crate::data_dir::{self, DataDirError, FOUNDERS_FILE};
 use crate::error::StartError;
-use crate::subsystems::only_founder;
 
 /// Asks a member for an [`Answer`]. No other request to the admin service begins with this byte.
 pub(crate) const REQUEST: &[u8] = &[FORMAT];
@@ -52,6 +51,7 @@ pub(crate) fn answer(Context { cluster, layout, .. }: &Context) -> Bytes {
 /// seed names.
 pub(crate) async fn founders(config: &Config, cluster: &Cluster) -> Result<Vec<NodeId>, StartError> {
     if is_only_founder(config) {
+        // Earlier releases stored the cores that an only founder had rejoined.
         let mut founders = data_dir::read_ids(&config.node.dir, FOUNDERS_FILE)?;
         founders.insert(config.id());
         return Ok(founders.into_iter().collect());
@@ -71,18 +71,6 @@ pub(crate) async fn founders(config: &Config, cluster: &Cluster) -> Result<Vec<N
     }
     cluster.set_voters(Voters { version: 0, nodes: founders.clone() });
     Ok(founders.into_iter().collect())
-}
-
-/// Lets an only founder without data look for its cluster. If that exists, the node stores its cores as further
-/// founders, and so rejoins them as if they were configured.
-pub(crate) async fn look_before_founding(config: &Config, cluster: &Cluster) -> Result<(), StartError> {
-    if is_only_founder(config)
-        && let Some(cores) = only_founder::find_cluster(config, cluster).await
-    {
-        tracing::warn!(?cores, "this node has no data, but its cluster exists: it rejoins these cores");
-        store_founders(&config.node.dir, &cores)?;
-    }
-    Ok(())
 }
 
 fn is_only_founder(config: &Config) -> bool {

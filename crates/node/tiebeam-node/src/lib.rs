@@ -50,6 +50,7 @@ mod embedded;
 mod error;
 mod first_epoch_file;
 mod foundation;
+mod founding_files;
 mod handle;
 mod hangup;
 mod health_cache;
@@ -103,6 +104,7 @@ pub use config::{TasksSection, TopicsSection};
 pub use data_dir::DataDirError;
 pub use embedded::EmbeddedError;
 pub use error::{ReloadError, StartError};
+pub use founding_files::permit_founding;
 pub use handle::Handle;
 #[doc(hidden)]
 pub use join_tokens::FIRST_ASSIGNED_ID;

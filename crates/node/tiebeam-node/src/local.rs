@@ -17,6 +17,7 @@ use tiebeam_wire::{NodeId, Role};
 use toml::{Table, Value};
 
 pub use self::cluster::{EndedNode, LocalCluster};
+use crate::founding_files;
 
 /// The cluster's name.
 const CLUSTER: &str = "local";
@@ -193,9 +194,15 @@ fn write_nodes(
     let cookie = cookie(&dir)?;
     let voters: BTreeMap<u64, SocketAddr> =
         nodes.iter().filter(|n| n.role == Role::Core).map(|n| (n.id.0, n.quic)).collect();
+    // With permits, several cores don't listen for an earlier cluster first, and never found a second one.
+    let needs_permits = cores > 1 && nodes.iter().all(|node| !dir.join(&node.name).exists());
     for node in &nodes {
         let Some(sections) = sections(node) else { continue };
         issue(&authority, &dir.join("certs"), node)?;
+        if needs_permits && node.role == Role::Core {
+            let permit = founding_files::permit_beside(&dir.join(format!("certs/{}.pem", node.name)));
+            fs::write(&permit, "").map_err(file_error(&permit))?;
+        }
         let text = config(&dir, node, &cookie, &voters) + &sections;
         // A running node may read its file at any time, so the file is only written if it changes.
         if fs::read_to_string(&node.config).ok().as_ref() != Some(&text) {

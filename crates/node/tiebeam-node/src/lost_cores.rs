@@ -64,11 +64,10 @@ impl LostCores {
         *self.first_epoch.lock().await
     }
 
-    /// Records the first epoch of the cluster. A node that never had a list needs no record.
+    /// Records the first epoch of the cluster. It also shows, after a restart, that the cluster was founded.
     pub(crate) async fn set_first_epoch(&self, first: u64) -> io::Result<()> {
         let mut recorded = self.first_epoch.lock().await;
-        let is_needed = recorded.is_some() || !self.stored.borrow().is_empty();
-        if is_needed && *recorded != Some(first) {
+        if *recorded != Some(first) {
             self.write(LOST_EPOCH_FILE, first_epoch_file::encode(first)).await?;
             *recorded = Some(first);
         }

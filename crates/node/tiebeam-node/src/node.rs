@@ -16,7 +16,7 @@ use tiebeam_storage::{SnapshotStore, Wal};
 use tiebeam_subsystem::{Context, Replicas, Tree};
 #[cfg(feature = "durable")]
 use tiebeam_topic_host::{Directories, DirectoryGuard};
-use tiebeam_wire::{GroupId, NodeId, Role};
+use tiebeam_wire::{NodeId, Role};
 use tokio::sync::watch;
 
 use crate::admin_backend::AdminBackend;
@@ -31,7 +31,7 @@ use crate::log_files::{self, LogFiles};
 use crate::probes::Probes;
 #[cfg(feature = "node")]
 use crate::subsystems::Listeners;
-use crate::subsystems::{LifeCycle, SettingsCopy, Setup, Subsystems};
+use crate::subsystems::{LifeCycle, OtherCores, SettingsCopy, Setup, Subsystems};
 use crate::temporary_dir::TemporaryDir;
 use crate::tier::TIER;
 use crate::{certificates, discovery, first_epoch_file, known_cores, lost_cores, process, repair, tier_file};
@@ -77,6 +77,7 @@ struct Host {
     http: Bound,
     https: Option<Https>,
     validity: Validity,
+    other_cores: OtherCores,
 }
 
 /// What a running node keeps of its [`Host`].
@@ -111,13 +112,6 @@ impl Serving {
     }
 }
 
-/// Whether the node's cluster may have cores that its configuration doesn't name.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum OtherCores {
-    Possible,
-    None,
-}
-
 struct CloseOnDrop(Arc<Tree>);
 
 impl Drop for CloseOnDrop {
@@ -137,7 +131,7 @@ impl Node {
     ///
     /// Returns once the node listens and its own groups are open. Applications start in the background, and are retried
     /// if they fail. At its first start, a node without `cluster.cores` waits up to 30 s for a seed to answer.
-    /// The only founder of a cluster then listens up to 3 s for cores that it may have had before it lost its data.
+    /// The only founder of a cluster then listens up to 3 s for members that it may have had before it lost its data.
     /// A core with damaged data waits up to 30 s for the other cores, and sets that data aside if they have all of it.
     ///
     /// # Errors
@@ -212,7 +206,7 @@ impl Node {
         }
 
         let system = System::new(config.id(), incarnation);
-        let host = Host { claim, http, https, validity: credentials.validity() };
+        let host = Host { claim, http, https, validity: credentials.validity(), other_cores: others };
         let mut cluster = cluster_config(&config, incarnation, credentials)?;
         cluster.seeds.push(known_cores::seed(&config.node.dir).map_err(unwritable)?);
         for core in lost_cores::read(&config.node.dir)? {
@@ -227,9 +221,6 @@ impl Node {
                 guarded.guard_log(&config.node.dir).map_err(unwritable)?;
             }
             let parts = Simulated { system, cluster: cluster.clone(), disk, wal, snapshots, starts };
-            if others == OtherCores::Possible && !parts.wal.groups().contains(&GroupId::META) {
-                discovery::look_before_founding(&config, &cluster).await?;
-            }
             let node = Self::compose(
                 &config,
                 apps,
@@ -281,6 +272,8 @@ impl Node {
             running: running.subscribe(),
             handle: &handle,
             disk,
+            probes: Arc::clone(&probes),
+            other_cores: host.as_ref().map_or(OtherCores::Possible, |host| host.other_cores),
             is_simulated: host.is_none(),
             https: host.as_ref().and_then(|host| host.https.as_ref()).map(Https::tls),
             replicas: replicas.clone(),

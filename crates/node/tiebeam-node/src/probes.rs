@@ -84,7 +84,7 @@ impl Probes {
 
     /// Finds out whether this core is the only member of `meta`, which must be open. Then no other core has a say.
     pub(crate) async fn check_if_alone(&self, replicas: &Replicas) {
-        if !is_only_member(replicas).await {
+        if self.versions.is_held() || !is_only_member(replicas).await {
             return;
         }
         self.is_alone.store(true, Ordering::Relaxed);
@@ -92,6 +92,19 @@ impl Probes {
         if self.versions.is_founding() {
             self.versions.adopt(ClusterVersion::NEWEST).await;
         }
+    }
+
+    /// Keeps this core from taking its cluster for a new one. Otherwise it would raise the version of the members that
+    /// it reaches, and cores with an earlier program couldn't return.
+    pub(crate) fn hold_founding(&self) {
+        self.versions.hold();
+    }
+
+    /// Chooses the version of the cluster that this core is about to found, so that its first command has it.
+    pub(crate) async fn prepare_founding(&self, replicas: &Replicas) {
+        self.versions.release();
+        self.check_if_alone(replicas).await;
+        self.versions.learn(&self.probe_voters().await).await;
     }
 
     /// Raises the version without waiting for edges, if this is the only core. For embedded nodes.

@@ -13,6 +13,7 @@ mod durable;
 mod epoch;
 mod event_forwarder;
 mod exclusion;
+mod founding;
 #[cfg(feature = "node")]
 mod gateway;
 #[cfg(feature = "graph")]
@@ -59,6 +60,8 @@ pub(crate) use self::disks::{can_commit, serves_despite_hang};
 use self::epoch::EpochFollower;
 use self::event_forwarder::EventForwarder;
 use self::exclusion::ExclusionWatch;
+use self::founding::Founding;
+pub(crate) use self::founding::FoundingRequest;
 #[cfg(feature = "node")]
 pub use self::kafka::KafkaSection;
 use self::keys::KeyStore;
@@ -66,13 +69,12 @@ use self::layout::LayoutController;
 pub(crate) use self::links::broken_link;
 use self::logs::Logs;
 use self::recovery::Recovery;
-pub(crate) use self::recovery::only_founder;
 pub(crate) use self::recovery::whole_replicas;
 use self::rights::RightsCopy;
 pub(crate) use self::settings::SettingsCopy;
 #[cfg(feature = "node")]
 pub(crate) use self::setup::Listeners;
-pub(crate) use self::setup::Setup;
+pub(crate) use self::setup::{OtherCores, Setup};
 use crate::app::Application;
 use crate::config::{Config, ConfigError};
 use crate::error::StartError;
@@ -90,6 +92,7 @@ pub(crate) struct Subsystems {
     pub(crate) audit: Arc<AuditEvents>,
     /// Only on an edge without an event store.
     pub(crate) forwarder: Option<EventForwarder>,
+    pub(crate) founding: Founding,
     pub(crate) recovery: Recovery,
     pub(crate) export: Export,
     #[cfg(feature = "durable")]
@@ -111,6 +114,7 @@ impl Subsystems {
         let lost = Arc::new(LostCores::open(Arc::clone(&setup.disk), &config.node.dir, context.cluster.clone())?);
         let dir = (!setup.is_simulated).then(|| config.node.dir.clone());
         let recovery = Recovery::new(handle, replicas.clone(), Arc::clone(&lost), dir);
+        let founding = Founding::new(&setup, Arc::clone(&lost));
         let apps = Apps::new(apps, &config.apps, handle);
         let audit = Arc::new(AuditEvents::new(context));
         let replace_after = Duration::from_millis(config.cluster.replace_after_ms);
@@ -127,6 +131,7 @@ impl Subsystems {
 
         // Replicas open in this order. So do the children that share a branch, and the dashboard's menu has it too.
         let mut all: Vec<Box<dyn Subsystem>> = vec![
+            Box::new(founding.clone()),
             Box::new(KeyStore::new(handle, replicas.clone())),
             Box::new(CacheHost::new(&context.cluster, &handle.caches)),
             Box::new(RightsCopy(handle.rights.clone())),
@@ -139,7 +144,7 @@ impl Subsystems {
         all.push(Box::new(recovery.clone()));
         all.push(Box::new(Admission::new(context, replicas.clone())));
         all.push(Box::new(Disks::new(context, replicas.clone())));
-        all.push(Box::new(EpochFollower::new(handle, lost, setup.running.clone())));
+        all.push(Box::new(EpochFollower::new(handle, lost, founding.clone(), setup.running.clone())));
         all.push(Box::new(ExclusionWatch::open(&setup)?));
         all.push(Box::new(MetricService::new(&config.metrics, context, handle.telemetry().clone())));
         all.push(Box::new(handle.alerts().clone()));
@@ -164,6 +169,7 @@ impl Subsystems {
             apps,
             audit,
             forwarder,
+            founding,
             recovery,
             export,
             #[cfg(feature = "durable")]

@@ -46,6 +46,22 @@ fn nodes_start_from_the_written_directories_and_more_can_be_added() {
     core.until("node up");
 }
 
+/// Fails if a founder whose volume was lost got a second permit, as docker-compose runs the command at each start.
+#[test]
+fn only_the_first_run_permits_the_founders_to_found() {
+    let dir = tempfile::tempdir().unwrap();
+    let arguments = ["--cores", "1=core-1", "--spares", "2=core-2"];
+    let has = |file: &str| dir.path().join("nodes").join(file).exists();
+
+    assert!(init(dir.path(), &arguments).0);
+    assert!(has("core-1/node.no-founding") && has("core-1/node.founding-permit"));
+    assert!(!has("core-2/node.founding-permit"));
+
+    std::fs::remove_dir_all(dir.path().join("nodes")).unwrap();
+    assert!(init(dir.path(), &arguments).0);
+    assert!(has("core-1/node.no-founding") && !has("core-1/node.founding-permit"));
+}
+
 /// A node that listens at 0.0.0.0 can't reach a core that has only an IPv6 address.
 #[test]
 fn nodes_listen_on_ipv6_if_a_core_has_such_an_address() {

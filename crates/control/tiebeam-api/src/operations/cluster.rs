@@ -14,6 +14,18 @@ crate::operations! {
         role: Viewer,
     }
 
+    /// Founds a new, empty cluster with cores that have no data, and that refuse to found one by themselves.
+    ///
+    /// The node must be a core. All founders must be up, and no core that is up may have data.
+    FoundCluster: POST "/api/founding" -> NoContent {
+        role: Administrator,
+    }
+
+    /// Keeps the founders from ever founding a cluster by themselves again. The node must be a core.
+    ForbidFounding: DELETE "/api/founding" -> NoContent {
+        role: Administrator,
+    }
+
     /// Lets a core node hold replicas, and vote unless enough others do.
     ///
     /// The answer comes when the change is stored. Replicas move afterwards.

@@ -21,6 +21,14 @@ use crate::output::table;
 /// The administrator whose certificate is written beside the authority's.
 const ADMINISTRATOR: &str = "admin";
 
+const COOKIE_FILE: &str = "cookie";
+
+/// The empty file, beside `node.pem`, that keeps a core from founding a cluster by itself.
+const MARK_FILE: &str = "node.no-founding";
+
+/// The empty file that lets it found one all the same. The core removes it.
+const PERMIT_FILE: &str = "node.founding-permit";
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// The cluster's name, at most 16 lower-case letters, digits or hyphens.
@@ -135,6 +143,8 @@ struct NewCluster<'a> {
     args: &'a Args,
     authority: Authority,
     cookie: String,
+    /// Whether this run has made the cookie. A later run gives no permit, since the cluster may exist by then.
+    is_first_run: bool,
 }
 
 impl<'a> NewCluster<'a> {
@@ -150,7 +160,8 @@ impl<'a> NewCluster<'a> {
             authority.cluster(),
             args.name
         );
-        let cluster = Self { args, authority, cookie: cookie(ca)? };
+        let is_first_run = !ca.join(COOKIE_FILE).exists();
+        let cluster = Self { args, authority, cookie: cookie(ca)?, is_first_run };
         if !ca.join(format!("{ADMINISTRATOR}.key")).exists() {
             let identity = cluster.identity(0, ADMINISTRATOR, Role::Admin);
             cluster.authority.issue(identity)?.write(ca)?;
@@ -175,6 +186,14 @@ impl<'a> NewCluster<'a> {
         write("ca.pem", self.authority.pem(), 0o644)?;
         write("node.pem", &issued.certificate, 0o644)?;
         write("node.key", &issued.key, 0o600)?;
+
+        if self.args.cores.iter().any(|founder| founder.id == node.id) {
+            write(MARK_FILE, "", 0o644)?;
+            if self.is_first_run {
+                write(PERMIT_FILE, "", 0o644)?;
+            }
+        }
+
         let mounted_at = self.args.mounted_at.clone().map_or_else(|| dir.canonicalize(), Ok)?;
         write("node.toml", &self.config(&issued.identity, node.at.port(), &mounted_at), 0o600)
     }
@@ -205,7 +224,7 @@ impl<'a> NewCluster<'a> {
 
 /// Returns the cluster's cookie. Creates it the first time, from the system's entropy.
 fn cookie(ca: &Path) -> Result<String> {
-    let path = ca.join("cookie");
+    let path = ca.join(COOKIE_FILE);
     if path.exists() {
         let cookie = input::read_file(&path).with_context(|| format!("cookie {} can't be read", path.display()))?;
         return Ok(input::value(&cookie).to_owned());

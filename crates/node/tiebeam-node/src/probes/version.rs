@@ -19,6 +19,8 @@ pub(super) struct Versions {
     file: Option<Arc<VersionFile>>,
     /// Whether this node started without data, and has met no voter that had any.
     is_founding: AtomicBool,
+    /// Whether this node doubts that its cluster is new, although it has no data.
+    is_held: AtomicBool,
 }
 
 impl Versions {
@@ -27,11 +29,28 @@ impl Versions {
             cluster.expect_version();
         }
         file.iter().for_each(|file| cluster.raise_version(file.stored()));
-        Self { cluster, is_founding: AtomicBool::new(is_founding), file: file.map(Arc::new) }
+        Self {
+            cluster,
+            is_founding: AtomicBool::new(is_founding),
+            is_held: AtomicBool::new(false),
+            file: file.map(Arc::new),
+        }
     }
 
     pub(super) fn is_founding(&self) -> bool {
         self.is_founding.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn hold(&self) {
+        self.is_held.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn release(&self) {
+        self.is_held.store(false, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_held(&self) -> bool {
+        self.is_held.load(Ordering::Relaxed)
     }
 
     /// Takes the outcomes of probing all voters. If all of them are founding, the cluster is new, and begins at the
@@ -52,7 +71,8 @@ impl Versions {
                 Outcome::Silent => common = None,
             }
         }
-        let founded_at = common.filter(|_| self.is_founding() && outcomes.contains_key(&self.cluster.node()));
+        let founds = self.is_founding() && !self.is_held() && outcomes.contains_key(&self.cluster.node());
+        let founded_at = common.filter(|_| founds);
         self.adopt(founded_at.map_or(highest, |version| version.max(highest))).await;
         if self.cluster.role() == Role::Edge && outcomes.values().any(|outcome| !matches!(outcome, Outcome::Silent)) {
             // Ends the wait for the version also in a cluster that has the lowest one.

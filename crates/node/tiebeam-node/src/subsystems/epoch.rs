@@ -17,6 +17,7 @@ use tiebeam_wire::ClusterVersion;
 use tiebeam_world::{error_chain, lock};
 use tokio::sync::watch;
 
+use super::founding::Founding;
 use crate::config::Config;
 use crate::error::ReloadError;
 use crate::handle::Handle;
@@ -30,6 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct EpochFollower {
     handle: Handle,
     lost: Arc<LostCores>,
+    founding: Founding,
     config: watch::Receiver<Config>,
     /// The epoch to which all that the node remembers belongs.
     entered: Arc<Mutex<Option<Epoch>>>,
@@ -49,8 +51,13 @@ enum FollowError {
 
 impl EpochFollower {
     /// Makes the subsystem. `config` is the configuration in use, whose revocations outlast any epoch.
-    pub(crate) fn new(handle: &Handle, lost: Arc<LostCores>, config: watch::Receiver<Config>) -> Self {
-        Self { handle: handle.clone(), lost, config, entered: Arc::default() }
+    pub(crate) fn new(
+        handle: &Handle,
+        lost: Arc<LostCores>,
+        founding: Founding,
+        config: watch::Receiver<Config>,
+    ) -> Self {
+        Self { handle: handle.clone(), lost, founding, config, entered: Arc::default() }
     }
 
     async fn run(self) {
@@ -88,6 +95,7 @@ impl EpochFollower {
         };
         if first.is_some_and(|first| first != epoch.first) {
             self.forget_earlier_cluster().await?;
+            self.founding.note_new_cluster();
         }
         *lock(&self.entered) = Some(epoch);
         tracing::info!(epoch = epoch.number, cause = %epoch.cause, "epoch entered");

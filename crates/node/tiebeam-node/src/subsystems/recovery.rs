@@ -6,7 +6,6 @@
 mod coordinator;
 mod foreign_cores;
 mod message;
-pub(crate) mod only_founder;
 mod outdated_disks;
 mod plan;
 mod single_replicas;
@@ -19,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::{BoxFuture, join_all, join3};
+use futures::future::{BoxFuture, join, join_all};
 use tiebeam_admin::Problem;
 use tiebeam_api::{RecoveryRequest, RecoveryView};
 use tiebeam_cluster::{Cluster, QuorumStatus, RequestError, Service};
@@ -63,7 +62,7 @@ impl Recovery {
         replicas.wait_for::<KvState>(GroupId::META).await;
         let announced = announce(self.handle.context.cluster.clone(), self.lost.watch());
         let reported = foreign_cores::report(&self.handle.context, &replicas, self.dir.as_deref());
-        join3(announced, only_founder::dial(&self.handle.context), reported).await;
+        join(announced, reported).await;
     }
 
     /// Plans a recovery, and works on it for a while if the request confirms it.

@@ -6,6 +6,14 @@ use tokio::sync::watch;
 
 use crate::config::Config;
 use crate::handle::Handle;
+use crate::probes::Probes;
+
+/// Whether the node's cluster may have cores that its configuration doesn't name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OtherCores {
+    Possible,
+    None,
+}
 
 /// The parts of a starting node from which its subsystems are made.
 pub(crate) struct Setup<'a> {
@@ -14,6 +22,8 @@ pub(crate) struct Setup<'a> {
     pub(crate) running: watch::Receiver<Config>,
     pub(crate) handle: &'a Handle,
     pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) probes: Arc<Probes>,
+    pub(crate) other_cores: OtherCores,
     /// Whether the node has no real sockets, files and processes.
     pub(crate) is_simulated: bool,
     /// `None` if the node serves no HTTPS.

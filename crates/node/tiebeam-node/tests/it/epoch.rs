@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use tiebeam_api::operations::FoundCluster;
 use tiebeam_cluster::{RequestError, Service};
 use tiebeam_node::topics::batch::Record;
 use tiebeam_node::wire::NodeId;
@@ -57,6 +58,9 @@ async fn edge_brings_no_id_ban_or_voter_into_a_cluster_that_was_founded_again() 
     cluster.set_voters(tiebeam_cluster::Voters { version: 5, nodes: [NodeId(1), NodeId(7), NodeId(8)].into() });
 
     let cores = [start(&one).await, start(&two).await, start(&three).await];
+    let sees_edge = || cores[0].handle().cluster().is_up(edge_config.id());
+    until("the edge, which must hear of the founding", sees_edge).await;
+    cores[0].admin_client().send(FoundCluster::new()).await.unwrap();
     // A node's version comes from a registry, which a ban would close to it.
     let described = || cluster.members().iter().filter(|member| member.live && !member.info.version.is_empty()).count();
     until("all new cores", || layout.cores_up().len() == 3 && described() == 4).await;
@@ -73,7 +77,9 @@ async fn edge_brings_no_id_ban_or_voter_into_a_cluster_that_was_founded_again() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_founder_that_has_lost_its_data_rejoins_its_cluster() {
     let dir = tempfile::tempdir().unwrap();
-    let [mut one, two, three, absent] = configs(dir.path());
+    let [one, two, three, _] = configs(dir.path());
+    // Without a permit, only the growth of the cluster forbids a second founding.
+    std::fs::remove_file(one.tls.cert.with_extension("founding-permit")).unwrap();
     let [founder, second, third] = [start(&one).await, start(&two).await, start(&three).await];
     until("all cores", || founder.handle().layout().cores_up().len() == 3).await;
     for core in [2, 3] {
@@ -93,11 +99,15 @@ async fn only_founder_that_has_lost_its_data_rejoins_its_cluster() {
     let epoch = founder.handle().kv().epoch().await.unwrap();
     wipe(founder, &one).await;
 
-    // With any seed the founder listens longer, which a busy machine needs.
-    one.cluster.seeds = vec![absent.listen.quic.to_string()];
+    // The others are away for its start, as behind a firewall.
+    futures::future::join_all([second, third].map(Node::stop)).await;
     let founder = start(&one).await;
+    let reasons = founder.health().reasons;
+    assert!(reasons.iter().any(|reason| reason.contains("core-1.no-founding forbids it")), "{reasons:?}");
+
+    let [second, third] = [start(&two).await, start(&three).await];
+    until("the founder to vote", || voters(&founder) == Some(3) && founder.health().ready).await;
     assert_eq!(founder.handle().kv().epoch().await.unwrap(), epoch);
-    until("the founder to vote", || voters(&founder) == Some(3)).await;
     assert_eq!(founder.handle().kv().get("greeting").await.unwrap().unwrap().value, "hello");
     futures::future::join_all([founder, second, third].map(Node::stop)).await;
 }
