@@ -10,13 +10,17 @@ use tiebeam_net::{Identity, Validity};
 use tiebeam_wire::{NodeId, Role};
 use tiebeam_world::error_chain;
 
-use super::state::Node;
+use super::state::{Node, Phase};
 use crate::error::{Error, Result};
 use crate::resource::Tls;
 use crate::{json, secret};
 
 /// The annotation of a node's Secret with a hash of what its certificate was made from.
 pub(super) const ISSUED_FOR: &str = "tiebeam.dev/issued-for";
+
+/// The key of a core's Secret that keeps it from founding a cluster. It becomes a file beside `tls.crt`, so no pod
+/// restarts for it, and earlier releases ignore it.
+const NO_FOUNDING: &str = "tls.no-founding";
 
 /// The certificate and the key of an authority, in PEM.
 #[derive(Clone, PartialEq)]
@@ -176,7 +180,11 @@ impl Credentials {
         };
         let values =
             [("cookie", &*self.cookie), ("ca.crt", &self.trusted), ("tls.crt", &certificate), ("tls.key", &key)];
-        Ok((secret::data(values), issued_for, is_renewed))
+
+        // A core that has been ready belongs to a cluster that exists.
+        let is_founded = node.is_core() && node.phase >= Phase::Member;
+        let mark = is_founded.then_some((NO_FOUNDING, "true"));
+        Ok((secret::data(values.into_iter().chain(mark)), issued_for, is_renewed))
     }
 
     /// Issues the operator an administrator's certificate, which exists only in memory.
@@ -209,7 +217,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::cluster::state::{Location, Phase};
+    use crate::cluster::state::Location;
 
     fn secret_of(data: &Value, issued_for: &str) -> Secret {
         serde_json::from_value(
@@ -275,6 +283,19 @@ mod tests {
         assert!(new.cookie == lost.cookie && accepts(&new, &lost) && !renews(&new));
         new.advance("shop", None).unwrap();
         assert!(accepts(&new, &lost) && renews(&new));
+    }
+
+    #[test]
+    fn core_may_found_the_cluster_only_until_it_has_been_ready() {
+        let credentials = Credentials::generate("shop", None, None).unwrap();
+        let is_forbidden = |phase| {
+            let node = Node { id: 1, pool: None, location: Location::default(), phase, waits_since_ms: None };
+            let (data, ..) = credentials.of_node("shop", &node, &Tls::default(), None).unwrap();
+            data.get("tls.no-founding").is_some()
+        };
+
+        assert!(!is_forbidden(Phase::Joining));
+        assert!(is_forbidden(Phase::Member));
     }
 
     #[test]
