@@ -1,4 +1,4 @@
-//! Sets up the first node of a cluster: the certificate authority and the cookie.
+//! Sets up the first node of a cluster: the certificate authority, the cookie, and the permit to found.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -29,6 +29,9 @@ pub(super) fn found(dir: &NodeDirectory, cluster: &str, address: &str, options: 
     let lifetime = Duration::from_hours(JoinSection::default().certificate_hours.into());
     let issued = authority.issue_valid(identity(cluster), valid_for(lifetime))?;
     dir.write_credentials(authority.pem(), &issued.certificate, &issued.key)?;
+
+    let data = dir.data();
+    tiebeam_node::permit_founding(&data).with_context(|| format!("directory {} can't be written", data.display()))?;
 
     let founders = Table::from_iter([(FIRST_ASSIGNED_ID.0.to_string(), Value::from(address))]);
     let mut config = dir.own_sections(&issued.identity, options);
