@@ -82,6 +82,7 @@ pub(super) struct Decision {
 impl Decision {
     /// Takes the `answers` of all members that are up.
     pub(super) fn decide(&mut self, authority: &Authority, answers: &[Answer], now: Instant) -> Verdict {
+        let answers: &[Answer] = if tiebeam_world::mutation("found-despite-history") { &[] } else { answers };
         self.note(answers, now);
 
         if let Some(core) = answers.iter().find(|answer| matches!(answer.knowledge, Knowledge::Log(_))) {
