@@ -3,6 +3,7 @@
 //! | File | Meaning |
 //! |---|---|
 //! | `node.no-founding`, beside the certificate `node.pem` | the *mark*: the core never founds by itself |
+//! | `repaired` in the data directory | the same: the core has set its damaged data aside |
 //! | `founding-permit` in the data directory | the *permit*: the core may found once |
 //! | `node.founding-permit`, beside the certificate | a permit that the core moves to its data directory |
 //!
@@ -13,7 +14,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::data_dir::PERMIT_FILE;
+use crate::data_dir::{PERMIT_FILE, REPAIRED_FILE};
 
 const MARK_EXTENSION: &str = "no-founding";
 
@@ -50,6 +51,15 @@ impl FoundingFiles {
     /// Returns whether the mark exists. One that can't be read counts, which is the safe side.
     pub(crate) fn is_marked(&self) -> bool {
         self.mark().try_exists().unwrap_or(true)
+    }
+
+    /// Returns the file that keeps the core from founding by itself, if there is one.
+    pub(crate) fn forbidding_file(&self) -> Option<PathBuf> {
+        if self.is_marked() {
+            return Some(self.mark());
+        }
+        let repaired = self.data_dir.join(REPAIRED_FILE);
+        repaired.try_exists().unwrap_or(true).then_some(repaired)
     }
 
     pub(crate) fn set_mark(&self) -> io::Result<()> {
@@ -112,6 +122,18 @@ mod tests {
         fs::remove_dir_all(&files.data_dir).unwrap();
         files.collect_permit().unwrap();
         assert!(!files.has_permit());
+    }
+
+    #[test]
+    fn automatic_repair_forbids_the_founding_without_a_mark() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = files(dir.path());
+        fs::create_dir(&files.data_dir).unwrap();
+        assert_eq!(files.forbidding_file(), None);
+
+        let repaired = files.data_dir.join(REPAIRED_FILE);
+        fs::write(&repaired, "").unwrap();
+        assert_eq!(files.forbidding_file(), Some(repaired));
     }
 
     #[test]

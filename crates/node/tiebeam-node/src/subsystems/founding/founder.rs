@@ -199,11 +199,12 @@ impl Founder {
         let Some(files) = self.files() else { return by_configuration };
 
         let mark = files.mark();
-        let found = blocking_io(move || Ok((files.has_permit(), files.is_marked()))).await;
+        let found = blocking_io(move || Ok((files.has_permit(), files.forbidding_file()))).await;
         match found {
             Ok((true, _)) => Authority::Permit,
-            Ok((false, false)) => by_configuration,
-            Ok((false, true)) | Err(_) => Authority::Forbidden(mark),
+            Ok((false, None)) => by_configuration,
+            Ok((false, Some(file))) => Authority::Forbidden(file),
+            Err(_) => Authority::Forbidden(mark),
         }
     }
 
