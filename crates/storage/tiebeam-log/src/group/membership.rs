@@ -525,7 +525,7 @@ impl Replica {
         if leadership.leader != Some(self.parts.node) || leadership.stopped.is_some() {
             return None;
         }
-        self.parts.recovery.check_founding().ok()?;
+        self.parts.recovery.check_serving().ok()?;
         let voters = self.membership().get_joint_config().last()?.iter().copied().map(NodeId).collect();
         Some(LedGroup { group: self.id, term: leadership.term, voters })
     }

@@ -271,7 +271,7 @@ impl Replica {
                 return Ok(());
             }
             let confirmed = async {
-                self.parts.recovery.check_founding().map_err(|reason| self.stopped(&reason))?;
+                self.parts.recovery.check_serving().map_err(|reason| self.stopped(&reason))?;
                 if self.is_hung_follower() {
                     return Err(self.not_leader(self.leadership().leader.map(|leader| leader.0)));
                 }

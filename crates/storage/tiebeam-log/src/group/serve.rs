@@ -48,7 +48,7 @@ const HUNG: &str = "disk of the replica hangs";
 impl Replica {
     pub(crate) async fn serve_raft(&self, kind: Kind, from: NodeId, body: &[u8]) -> Result<Bytes, String> {
         let raft = async || self.raft().await.map_err(|error| error.to_string());
-        self.parts.recovery.check_founding()?;
+        self.parts.recovery.check_serving()?;
         if matches!(kind, Kind::Append | Kind::Vote | Kind::PreVote | Kind::SnapshotChunk) {
             self.refuse_earlier_group().await?;
         }
@@ -161,7 +161,7 @@ impl Replica {
     }
 
     pub(crate) async fn serve_group(&self, kind: Kind, asker: Asker, body: Bytes) -> Result<Bytes, String> {
-        self.parts.recovery.check_founding()?;
+        self.parts.recovery.check_serving()?;
         let reply = match kind {
             Kind::Propose => match tiebeam_world::timeout(PROPOSE_TIMEOUT, self.propose_or_batch(body)).await {
                 Ok(reply) => reply,
