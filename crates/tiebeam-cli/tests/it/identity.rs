@@ -66,13 +66,14 @@ fn name_means_the_node_that_is_up_and_an_ambiguous_one_is_refused() {
     let _core = site.start(&core.text());
     let start_edge = |id: u64| {
         let edge = site.start(&web_edge(&site, id, &core).text());
-        until_printed(&core, &["actor", "tree", "--of", &id.to_string()], "root");
+        until_printed(&core, &["actor", "tree", "--of", &id.to_string()], "tiebeam.node");
         edge
     };
 
-    start_edge(4).stop();
+    // The edge is killed, so it stays among the members.
+    drop(start_edge(4));
     let _replacement = start_edge(5);
-    core.run_ok(&["actor", "tree", "--of", "web"]);
+    until_printed(&core, &["actor", "tree", "--of", "web"], "n5.i");
 
     let _namesake = start_edge(6);
     let commands: [&[&str]; 4] =
