@@ -38,7 +38,7 @@ pub(crate) struct Args {
     /// The file with the token of tiebeam cluster token create, or - for standard input.
     #[arg(long, value_name = "FILE", requires = "join")]
     token_file: Option<PathBuf>,
-    /// How long to keep trying while no core answers.
+    /// How long to keep trying while no core answers. One attempt at one address takes up to 10s.
     #[arg(long, default_value = "2m", value_parser = arguments::duration, requires = "join")]
     timeout: Duration,
     /// Start the node as the systemd service tiebeam, also at every boot, and return. Needs root.

@@ -108,6 +108,9 @@ async fn ask_each(cores: &[HostPort], token: &ClusterToken, key: &str) -> Result
         for address in addresses {
             match join_cluster(address, token, key).await {
                 Ok(admitted) => return Ok(admitted),
+                Err(error @ JoinError::Unreachable { .. }) if error.is_transient() => {
+                    transient = Some(anyhow!("no core answers at {address}"));
+                }
                 Err(error) if error.is_transient() => transient = Some(error.into()),
                 // All cores would say the same.
                 Err(error @ JoinError::Denied { .. }) => return Err(Failure::Permanent(error.into())),
