@@ -241,9 +241,18 @@ impl Planner {
     /// Describes the nodes that have reported or have assignments, in the order of their ids.
     #[must_use]
     pub fn hosts(&self) -> Vec<HostView> {
+        self.hosts_within_reach(&|_| true)
+    }
+
+    /// As [`Planner::hosts`], but no stop relies on a node that isn't reached. The planner itself counts a silent node as
+    /// lost only after seconds.
+    #[must_use]
+    pub fn hosts_within_reach(&self, is_reached: &dyn Fn(NodeId) -> bool) -> Vec<HostView> {
         let tracked = self.deployments.values().map(|tracked| &tracked.instances);
         let mut views = view::hosts(tracked.chain(self.orphans.values()), &self.hosts);
-        for (node, obstacle) in self.deployments.values().filter_map(|tracked| stop::obstacle(tracked, &self.hosts)) {
+        let obstacles =
+            self.deployments.values().filter_map(|tracked| stop::obstacle(tracked, &self.hosts, is_reached));
+        for (node, obstacle) in obstacles {
             if let Some(view) = views.iter_mut().find(|view| view.node == node.0) {
                 view.stop_obstacles.push(obstacle);
             }

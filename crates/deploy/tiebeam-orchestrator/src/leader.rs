@@ -223,7 +223,10 @@ impl<'a> Leader<'a> {
             let answer = match question {
                 Question::Deployments => serde_json::to_vec(&self.planner.views()),
                 Question::Details(name) => serde_json::to_vec(&self.planner.details(&name)),
-                Question::Hosts => serde_json::to_vec(&self.planner.hosts()),
+                Question::Hosts => {
+                    let is_reached = |node| self.context.cluster.is_up(node);
+                    serde_json::to_vec(&self.planner.hosts_within_reach(&is_reached))
+                }
             };
             // The asker may have given up.
             let _ = reply.send(answer?.into());

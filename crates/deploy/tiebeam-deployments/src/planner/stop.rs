@@ -10,11 +10,15 @@ use super::tracked::Tracked;
 use crate::deployment::Scaling;
 
 /// Returns the node that a deployment needs, with the reason and what to do.
-pub(super) fn obstacle(tracked: &Tracked, hosts: &Hosts) -> Option<(NodeId, String)> {
+pub(super) fn obstacle(
+    tracked: &Tracked,
+    hosts: &Hosts,
+    is_reached: &dyn Fn(NodeId) -> bool,
+) -> Option<(NodeId, String)> {
     let serves = |allocation: &&Allocation| {
         let host = &hosts[allocation.host];
         let is_healthy = allocation.health == Health::Healthy || host.is_up() && allocation.is_not_upgraded(host);
-        is_healthy && !host.report.is_draining && allocation.crash_loop(host).is_none()
+        is_healthy && is_reached(host.id) && !host.report.is_draining && allocation.crash_loop(host).is_none()
     };
     // An instance that is being replaced stops as soon as its successor is healthy.
     let depends_on = |allocation: &Allocation, host: usize| {
@@ -26,7 +30,7 @@ pub(super) fn obstacle(tracked: &Tracked, hosts: &Hosts) -> Option<(NodeId, Stri
     let host = &hosts[first.host];
     let node = host.name();
     let needs_action = |action: &str| format!("{}{action}", StopCheck::NEEDS_ACTION);
-    let outlook = match outlook(tracked, hosts, first) {
+    let outlook = match outlook(tracked, hosts, first, is_reached) {
         Outlook::HandsOver => return None,
         Outlook::Spreads => ", until one has started on another node".to_owned(),
         Outlook::StartsSlowly => needs_action(&format!(
@@ -56,7 +60,7 @@ enum Outlook {
     StaysWithData,
 }
 
-fn outlook(tracked: &Tracked, hosts: &Hosts, serving: &Allocation) -> Outlook {
+fn outlook(tracked: &Tracked, hosts: &Hosts, serving: &Allocation, is_reached: &dyn Fn(NodeId) -> bool) -> Outlook {
     let Tracked { record, instances, suitability: [suitability, _], .. } = tracked;
     let is_starting = |allocation: &Allocation| {
         matches!(allocation.health, Health::Waiting | Health::Unknown | Health::Pending)
@@ -69,7 +73,8 @@ fn outlook(tracked: &Tracked, hosts: &Hosts, serving: &Allocation) -> Outlook {
         return Outlook::StaysWithData;
     }
     let placement = Placement::new(&record.target.spec, suitability, instances, hosts);
-    let others = || placement.candidates().filter(|(index, _)| *index != serving.host && instances.on(*index) == 0);
+    let reached = || placement.candidates().filter(|(_, host)| is_reached(host.id));
+    let others = || reached().filter(|(index, _)| *index != serving.host && instances.on(*index) == 0);
     let Some((_, other)) = others().next().filter(|_| record.scaling != Scaling::EachNode) else {
         return Outlook::NoOtherNode;
     };

@@ -40,6 +40,21 @@ fn rolling_restart_waits_only_until_the_restarted_node_serves_again() {
 }
 
 #[test]
+fn node_that_has_just_died_neither_serves_nor_takes_over() {
+    for count in [1, 2] {
+        let mut cluster = running(2, json!({ "count": count }));
+        assert_eq!(obstacles(&mut cluster), "");
+
+        let hosts = cluster.planner().hosts();
+        let survivor = hosts.iter().find(|host| host.instances.contains_key("web")).unwrap().node;
+        let hosts = cluster.planner().hosts_within_reach(&|node| node.0 == survivor);
+
+        let found: String = hosts.into_iter().flat_map(|host| host.stop_obstacles).collect();
+        assert!(found.ends_with("add a node that can run it, or accept the pause"), "{count}: {found}");
+    }
+}
+
+#[test]
 fn two_instances_spread_before_their_node_stops_even_if_they_start_quickly() {
     let mut cluster = running(2, json!({ "count": 2 }));
     cluster.set_link(1, Link::Crashed);
