@@ -327,6 +327,15 @@ impl Client {
         })
     }
 
+    /// Checks that this node may propose to `group`, for callers that would otherwise try again until their deadline.
+    ///
+    /// # Errors
+    /// [`ClientError`] after half a second, if the node is out of its cluster.
+    #[doc(hidden)]
+    pub async fn check_may_propose(&self, group: GroupId) -> Result<(), ClientError> {
+        self.check_exclusions(group, Kind::Propose, EXCLUDED_PAUSE).await
+    }
+
     /// Returns the cluster's version. A command that came with a later version must not be proposed.
     ///
     /// A node answers with the version that it knows, which an edge learns just after its start. A program that isn't a

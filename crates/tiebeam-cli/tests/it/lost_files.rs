@@ -27,7 +27,8 @@ fn cluster_without_its_directories_takes_no_write_and_its_data_can_be_saved() {
     files[0].run_ok(&["kv", "put", "a", "kept"]);
     let record = r#"{"records":[{"value":"pear"}]}"#;
     let json = "Content-Type: application/json\r\n";
-    let answer = http_request(files[0].http, "POST /api/topics/orders/records", json, record);
+    let publish = || http_request(files[0].http, "POST /api/topics/orders/records", json, record);
+    let answer = publish();
     assert_eq!(http_status(&answer), 200, "{answer}");
 
     for file in &files {
@@ -35,6 +36,8 @@ fn cluster_without_its_directories_takes_no_write_and_its_data_can_be_saved() {
         Wait::secs(60).block_until("the deletion", || fs::remove_dir_all(&file.dir).is_ok());
     }
     files.iter().for_each(until_refuses_writes);
+    let refused = publish();
+    assert!(http_status(&refused) == 503 && refused.contains(LOST), "{refused}");
     until_qa(&files[0], "machine", 1, LOST);
 
     // A supervisor would end a node that isn't live, and with it the last copy.

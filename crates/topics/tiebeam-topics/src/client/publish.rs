@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::future::try_join_all;
+use tiebeam_log::ClientError;
 use tiebeam_wire::{GroupId, UpgradeNeeded};
 use tiebeam_world::lock;
 
@@ -107,6 +108,10 @@ pub enum PublishError {
         /// What is full, and what helps.
         reason: String,
     },
+    /// This node takes no writes: it was removed, has another cluster's data, or has lost its files. Nothing was
+    /// published.
+    #[error(transparent)]
+    Excluded(ClientError),
     /// The delay is longer than [`DELAY_MAX`]. Nothing was published.
     #[error("delay of {} s is too long, the limit is {} days", .0.as_secs(), DELAY_MAX.as_secs() / 86_400)]
     Delay(Duration),
@@ -132,7 +137,7 @@ impl PublishError {
             Self::Topic(error) => error.is_retryable(),
             Self::Schema { source, .. } => source.is_retryable(),
             Self::Refused { source, .. } => !matches!(source, ProducerError::Refused { .. }),
-            Self::Timeout { .. } | Self::Recreated { .. } | Self::Full { .. } => true,
+            Self::Timeout { .. } | Self::Recreated { .. } | Self::Full { .. } | Self::Excluded(_) => true,
             _ => false,
         }
     }
@@ -185,6 +190,9 @@ impl Topics {
         self.check_may_write(topic)?;
         let entry = self.entry_without_budget(topic).await?;
         let TopicEntry { meta, settings, .. } = &*entry;
+        if !self.inner.is_patient {
+            self.inner.client.check_may_propose(meta.partitions[0].group).await.map_err(PublishError::Excluded)?;
+        }
         let now = self.timestamp_ms().await?;
         let timestamps = TimestampLimits::of(settings, || now);
         for (number, (partition, record)) in records.iter_mut().enumerate() {
