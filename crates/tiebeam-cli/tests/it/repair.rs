@@ -19,7 +19,8 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     // The node can run without these: it logs that `starts` is damaged, and its replicas rejoin their groups. It skips
     // and counts a damaged event in `spool`, which is empty unless the node stopped before its last events were stored.
     // It writes a damaged `first-epoch` or `lost-cores-epoch` again, and asks for admission if `location` is damaged.
-    let dispensable = ["ballast", "cores", "first-epoch", "location", "lost-cores-epoch", "spool", "starts"];
+    // `lock` has the byte of the last probe of the disk.
+    let dispensable = ["ballast", "cores", "first-epoch", "location", "lock", "lost-cores-epoch", "spool", "starts"];
     let is_needed = |path: &PathBuf| !dispensable.iter().any(|name| path.ends_with(name));
     all.filter(|path| path.metadata().unwrap().len() > 0 && is_needed(path)).collect()
 }
