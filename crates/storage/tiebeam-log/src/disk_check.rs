@@ -123,6 +123,11 @@ impl DiskCheck {
         self.unasked.iter().copied().collect()
     }
 
+    /// Returns whether a peer hasn't answered since the start, and no leader has brought the replica up to date.
+    pub(crate) fn is_unconfirmed(&self) -> bool {
+        self.connecting_until.is_some() && !self.unasked.is_empty()
+    }
+
     /// Returns the last entry that this replica is known to have acknowledged and lost.
     pub(crate) const fn lost(&self) -> Option<LogId> {
         self.lost

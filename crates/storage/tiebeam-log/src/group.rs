@@ -1,6 +1,7 @@
 //! A node's replica of a replicated log, and the handle to it.
 
 mod batching;
+mod candidacy;
 mod compact;
 mod conflict;
 mod copied;

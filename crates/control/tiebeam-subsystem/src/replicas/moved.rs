@@ -70,7 +70,14 @@ impl Replicas {
         let Some(layout) = self.latest_layout(manager).await else {
             return Ok(MovedReplicas { closed: Vec::new(), is_pending: true });
         };
-        let closed: Vec<GroupId> = held.into_iter().filter(|group| layout.has_moved_off(*group, me)).collect();
+
+        let mut closed = Vec::new();
+        for group in held {
+            if layout.has_moved_off(group, me) && !self.groups().has_last_copy(group).await {
+                closed.push(group);
+            }
+        }
+
         for group in closed.iter().copied() {
             release(group).await;
             self.close(group).await?;

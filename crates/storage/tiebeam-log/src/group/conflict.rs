@@ -46,15 +46,36 @@ impl Replica {
     /// A snapshot doesn't show the entries before its last one. If it lacks a committed one, a term has begun before
     /// that entry, and the leader of that term remembers where.
     pub(super) async fn check_snapshot(&self, leader: &Vote, last: Option<LogId>) -> Result<(), String> {
-        let Ok(Some(committed)) = self.store().committed() else { return Ok(()) };
+        let mut entries = self.later_entries_of_peers().await;
+        entries.retain(|entry| Some(*entry) <= last);
+        entries.extend(last);
+
+        self.keep_committed(leader, entries).await
+    }
+
+    /// Returns whether this replica has committed entries that its group has lost, and stops it then. A replica that is
+    /// no member any more gets no append that would show it.
+    pub(crate) async fn has_last_copy(&self) -> bool {
+        let entries = self.later_entries_of_peers().await;
+        let Ok(Some(committed)) = self.store().committed() else { return false };
+
+        if let Some(entry) = entries.into_iter().find(|entry| contradicts(*entry, committed)) {
+            tracing::debug!(group = %self.id, %entry, %committed, "peer contradicts a committed entry");
+            self.shared.halted.get_or_init(|| CONFLICT.to_owned());
+            Box::pin(self.halt()).await;
+        }
+        self.is_in_conflict()
+    }
+
+    /// Returns entries that the peers know to be committed, and whose ids are greater than all that this replica knows
+    /// so. Smaller ones may be those of a replica that keeps its own history.
+    async fn later_entries_of_peers(&self) -> Vec<LogId> {
+        let Ok(Some(committed)) = self.store().committed() else { return Vec::new() };
 
         let answers = self.poll_others(Kind::PeerLog).await;
         let logs = answers.iter().flatten().filter_map(|answer| codec::decode::<PeerLog>(WIRE_VERSION, answer).ok());
-        // Earlier terms may be those of a replica that keeps its own entries.
-        let is_between = |first: &LogId| *first > committed && Some(*first) <= last;
-        let terms: Vec<LogId> = logs.flat_map(|log| log.missed_terms).filter(is_between).collect();
-
-        self.keep_committed(leader, terms.into_iter().chain(last)).await
+        let entries = logs.flat_map(|log| log.missed_terms.into_iter().chain(log.committed));
+        entries.filter(|entry| *entry > committed).collect()
     }
 
     /// Returns whether this replica has stopped to keep entries that its leader lacks.

@@ -18,14 +18,17 @@ use openraft::vote::RaftLeaderId;
 use openraft::{LogIdOptionExt, Membership};
 use serde::{Deserialize, Serialize};
 use tiebeam_wire::{GroupId, NodeId};
+use tiebeam_world::lock;
 
 use super::error::ProposeError;
 use super::replica::Replica;
+use crate::disk_check::DiskCheck;
 use crate::raft_logging::filtered;
 use crate::type_config::{Command, Entry, LogId, RaftTypes, Vote};
 
-/// By how much the term grows. The lost replicas may have had later terms than any survivor knows of.
-const TERM_GAP: u64 = 1_000;
+/// By how much the term grows. The lost replicas may have had later terms than any survivor knows of: each end of a
+/// hibernation begins one.
+const TERM_GAP: u64 = 100_000;
 
 /// The leader that the forced entries name. No node has this id.
 pub(super) const NO_NODE: u64 = 0;
@@ -99,6 +102,8 @@ impl Replica {
         if let Some(starts) = &self.parts.starts {
             starts.rejoined(self.id).await.map_err(|error| not_yet(&error))?;
         }
+        // The entries that its peers have named are given up.
+        *lock(&self.disk_check) = DiskCheck::new(self.parts.config.election_timeout.1);
         self.takes_part.store(true, Ordering::Release);
         self.allow_elections();
         let raft = self.raft().await.map_err(|error| not_yet(&error))?;

@@ -121,7 +121,7 @@ impl Replica {
     }
 
     /// An entry that can't be read counts as missing.
-    fn last_entry(&self) -> Option<LogId> {
+    pub(super) fn last_entry(&self) -> Option<LogId> {
         self.store().last_and_committed().ok()?.0
     }
 }

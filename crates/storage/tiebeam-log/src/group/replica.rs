@@ -390,8 +390,7 @@ impl Replica {
             let Leadership { leader: None, stopped: None, .. } = self.leadership() else { return };
             if self.may_lead().await {
                 let Ok(raft) = self.raft().await else { return };
-                // An error means that the core has ended, which `run_cores` takes care of.
-                let _ = raft.trigger().elect(true).await;
+                self.stand_for_election(&raft).await;
             }
             tiebeam_world::sleep(CANDIDACY_PAUSE).await;
         }

@@ -145,8 +145,7 @@ impl Replica {
         }
         let (mut leadership, term) = (self.watch_leadership(), self.leadership().term);
         let Ok(raft) = self.raft().await else { return };
-        // An error means that the core has ended, which `run_cores` takes care of.
-        let _ = raft.trigger().elect(true).await;
+        self.stand_for_election(&raft).await;
         let is_decided = leadership.wait_for(|now| now.term > term && now.leader.is_some());
         let _ = tiebeam_world::timeout(self.parts.config.heartbeat_interval, is_decided).await;
     }

@@ -1,6 +1,7 @@
 //! Helps replicas whose disks may have gone back in time, and reports those of this node.
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use tiebeam_wire::{GroupId, NodeId, codec};
 use tiebeam_world::read_lock;
 
@@ -22,6 +23,16 @@ impl Groups {
     #[must_use]
     pub fn in_conflict(&self) -> Vec<GroupId> {
         self.select(Replica::is_in_conflict)
+    }
+
+    /// Returns whether this node's replica of `group` has committed entries that the group has lost, and must be kept
+    /// although the group has moved to other nodes. It is then [in conflict](Groups::in_conflict).
+    pub fn has_last_copy(&self, group: GroupId) -> BoxFuture<'static, bool> {
+        let replica = read_lock(&self.inner.open).get(&group).cloned();
+        Box::pin(async move {
+            let Some(replica) = replica else { return false };
+            replica.has_last_copy().await
+        })
     }
 
     fn select(&self, is_selected: fn(&Replica) -> bool) -> Vec<GroupId> {

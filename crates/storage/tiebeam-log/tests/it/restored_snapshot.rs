@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 use tiebeam_log::testkit::GROUP;
-use tiebeam_log::{ForceVoter, GroupConfig, ReplicaLogState, Snapshots};
+use tiebeam_log::{ForceVoter, GroupConfig, Holders, ReplicaLogState, Snapshots};
 use tiebeam_wire::NodeId;
 
 use crate::cluster::{Cluster, NODES, command, quick, states};
@@ -156,4 +156,57 @@ async fn replica_keeps_committed_entries_that_a_snapshot_of_its_leader_lacks() {
 
     until(|| cluster.nodes[&complete].groups.in_conflict() == [GROUP]).await;
     assert_eq!(cluster.nodes[&complete].group.read(|state| state.seen.clone()), [1, 2, 3]);
+}
+
+/// Fails if a restored leader wins a term again that it has forgotten. Its new entries would have the ids of the
+/// forgotten ones, so the third replica would take the two logs for the same.
+#[tokio::test]
+async fn restored_leader_does_not_repeat_a_term_that_it_has_forgotten() {
+    let election_timeout = (Duration::from_millis(500), Duration::from_secs(1));
+    let hibernating = GroupConfig { rest_after: Some(Duration::from_millis(50)), election_timeout, ..quick() };
+    let (mut cluster, [restored, complete, away]) = cluster(hibernating).await;
+    let snapshot = cluster.snapshot_disk(restored);
+    cluster.stop_node(away).await;
+
+    // The end of a hibernation begins the term that the snapshot lacks.
+    let term = |cluster: &Cluster| cluster.nodes[&restored].groups.status()[0].term;
+    let term_of_snapshot = term(&cluster);
+    while term(&cluster) == term_of_snapshot {
+        tiebeam_world::sleep(Duration::from_millis(300)).await;
+        write(&cluster, 2).await;
+    }
+    cluster.settled().await;
+    cluster.stop_node(complete).await;
+    cluster.stop_node(restored).await;
+
+    cluster.replace_disk(restored, snapshot);
+    cluster.start_node(restored).await;
+    cluster.start_node(away).await;
+    for value in 10..20 {
+        write(&cluster, value).await;
+    }
+
+    cluster.start_node(complete).await;
+    until(|| cluster.nodes.values().any(|node| node.groups.in_conflict() == [GROUP])).await;
+}
+
+/// A replica whose group has moved gets no append. Fails if its node would remove the only copy of the values.
+#[tokio::test]
+async fn replica_that_gets_no_append_finds_out_that_it_has_the_last_copy() {
+    let (mut cluster, [complete, restored, away]) = cluster(quick()).await;
+    assert!(!cluster.nodes[&away].groups.has_last_copy(GROUP).await);
+    let snapshot = write_after_snapshot(&mut cluster, restored, away).await;
+    cluster.stop_node(complete).await;
+    cluster.replace_disk(restored, snapshot);
+    for node in [restored, away] {
+        cluster.start_node(node).await;
+        let holders = Holders { voters: [restored, away].into(), ..Holders::default() };
+        cluster.nodes[&node].groups.set_holders(|_, _| Some(holders.clone()));
+    }
+    until(|| cluster.nodes[&away].groups.status()[0].members.len() == 2).await;
+
+    cluster.start_node(complete).await;
+
+    assert!(cluster.nodes[&complete].groups.has_last_copy(GROUP).await);
+    assert!(!cluster.nodes[&away].groups.has_last_copy(GROUP).await);
 }

@@ -29,10 +29,10 @@ fn outdated(node: &str, replicas: &Replicas) -> Option<ClusterProblem> {
 fn conflict(node: &str, replicas: &Replicas) -> Option<ClusterProblem> {
     let groups = describe(&replicas.groups().in_conflict(), replicas)?;
 
-    let what = format!("{node} has acknowledged writes of {groups} that the other cores have lost, and keeps them");
+    let what = format!("{node} has acknowledged writes of {groups} that their leaders lack, and keeps them");
     let remedy = format!(
-        "to get them back, make a backup of the newer writes, stop the other cores, restart {node}, and run tiebeam \
-         cluster recover there; to give them up, start {node} with an empty directory"
+        "first copy the directories of all cores; to continue with these writes, stop the cores that lack them, restart \
+         {node}, and run tiebeam cluster recover there; to give them up, start {node} with an empty directory"
     );
     Some(HISTORY_CONFLICT.of(node, what, remedy))
 }
