@@ -76,12 +76,13 @@ impl JoinTokens {
             uses: request.uses,
             admitted: 0,
             nodes: BTreeMap::new(),
+            seal: String::new(),
         };
 
         // Only a creation adds a record, so deleting the expired ones here bounds their number.
         let deletions = expired.iter().take(OPS_MAX - 1).map(|(id, _)| Op::Delete(Keys::One(token_key(id))));
         let mut ops: Vec<Op> = deletions.collect();
-        ops.push(Op::put(token_key(&token.id()), serde_json::to_vec(&record)?));
+        ops.push(Op::put(token_key(&token.id()), record.clone().encode_sealed(authority)?));
         self.commit(&Txn::of(ops)).await?;
 
         tracing::info!(token_id = token.id(), role = %record.role, uses = record.uses, "join token created");

@@ -59,6 +59,29 @@ impl ClusterToken {
     }
 }
 
+impl Authority {
+    /// Returns a seal for the stored `state` of a token, which nobody can make without this authority's key.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn seal_token(&self, state: &[u8]) -> String {
+        hex::encode(self.hash_of_state(state).finalize().into_bytes())
+    }
+
+    /// Returns whether `seal` is the [seal](Self::seal_token) of `state`.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn has_sealed_token(&self, state: &[u8], seal: &str) -> bool {
+        hex::decode(seal).is_ok_and(|seal| self.hash_of_state(state).verify_slice(&seal).is_ok())
+    }
+
+    fn hash_of_state(&self, state: &[u8]) -> Hmac<Sha256> {
+        let mut hash = Hmac::<Sha256>::new_from_slice(&self.key_der()).expect("HMAC takes keys of any length");
+        hash.update(b"state of a join token");
+        hash.update(state);
+        hash
+    }
+}
+
 pub(super) fn keyed_hash(authority: &Authority, role: Role, id: &[u8], secret: &[u8]) -> Hmac<Sha256> {
     let mut hash = Hmac::<Sha256>::new_from_slice(&authority.key_der()).expect("HMAC takes keys of any length");
     for part in [PREFIX.as_bytes(), id, secret, role.to_string().as_bytes()] {

@@ -82,6 +82,7 @@ impl TokenAdmissions {
     /// Returns the stored token, if the request has its secret.
     async fn authenticate(&self, request: &JoinRequest<'_>) -> Result<(TokenRecord, Revision), JoinTokenError> {
         let stored = self.tokens.read(&request.token_id()).await?;
+        let stored = stored.filter(|(record, _)| record.is_sealed_by(&self.authority));
         let valid =
             stored.filter(|(record, _)| request.has_token(&self.authority, node_role(record.role), &record.digest));
         valid.ok_or(JoinTokenError::Unknown)
@@ -104,11 +105,12 @@ impl TokenAdmissions {
 
         let node = counter.take(epoch.number, &self.known_ids().await?);
         record.record_admission(fingerprint, node);
+        let role = node_role(record.role);
 
         let mut txn = Txn::put_if(COUNTER_KEY, counter_revision, serde_json::to_vec(&counter)?);
         txn.compare.push(Compare::changed(token_key(token_id), revision));
-        txn.then.push(Op::put(token_key(token_id), serde_json::to_vec(&record)?));
-        if node_role(record.role) == Role::Core {
+        txn.then.push(Op::put(token_key(token_id), record.encode_sealed(&self.authority)?));
+        if role == Role::Core {
             txn.then.push(Op::put(new_core::key(node), Vec::new()));
         }
         Ok(self.tokens.commit(&txn).await?.then_some(node))

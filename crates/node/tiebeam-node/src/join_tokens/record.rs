@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tiebeam_api::{JoinRole, JoinTokenView};
+use tiebeam_net::ca::Authority;
 use tiebeam_wire::{NodeId, Role};
 
 /// A token as the key store has it, in JSON.
@@ -19,6 +20,8 @@ pub(super) struct TokenRecord {
     /// The admitted nodes by the fingerprints of their keys, so that a repeated request costs no further use. A token
     /// for any number of nodes keeps none: a repetition gets another id, and the first one stays unused.
     pub(super) nodes: BTreeMap<String, NodeId>,
+    /// Covers all other fields. Edges can write to the key store, and could otherwise prolong a token or choose an id.
+    pub(super) seal: String,
 }
 
 /// What a token means for a node that has proved to have it.
@@ -52,6 +55,21 @@ impl TokenRecord {
         }
     }
 
+    /// Seals the record, and returns it as JSON.
+    pub(super) fn encode_sealed(mut self, authority: &Authority) -> serde_json::Result<Vec<u8>> {
+        self.seal = authority.seal_token(&self.sealed_state()?);
+        serde_json::to_vec(&self)
+    }
+
+    /// Returns whether a core with the key of `authority` has written the record as it is.
+    pub(super) fn is_sealed_by(&self, authority: &Authority) -> bool {
+        self.sealed_state().is_ok_and(|state| authority.has_sealed_token(&state, &self.seal))
+    }
+
+    fn sealed_state(&self) -> serde_json::Result<Vec<u8>> {
+        serde_json::to_vec(&Self { seal: String::new(), ..self.clone() })
+    }
+
     pub(super) const fn has_expired(&self, now_ms: i64) -> bool {
         self.expires_at_ms <= now_ms
     }
@@ -71,7 +89,15 @@ mod tests {
 
     fn token(uses: Option<u32>) -> TokenRecord {
         let nodes = BTreeMap::new();
-        TokenRecord { role: JoinRole::Core, digest: "d".into(), expires_at_ms: 100, uses, admitted: 0, nodes }
+        TokenRecord {
+            role: JoinRole::Core,
+            digest: "d".into(),
+            expires_at_ms: 100,
+            uses,
+            admitted: 0,
+            nodes,
+            seal: "s".into(),
+        }
     }
 
     #[test]
@@ -100,11 +126,24 @@ mod tests {
     }
 
     #[test]
+    fn record_that_was_changed_without_the_authority_is_recognised() {
+        let authority = Authority::ephemeral("skies").unwrap();
+        let stored = token(Some(1)).encode_sealed(&authority).unwrap();
+        let sealed: TokenRecord = serde_json::from_slice(&stored).unwrap();
+        assert!(sealed.is_sealed_by(&authority));
+
+        let prolonged = TokenRecord { expires_at_ms: 200, ..sealed.clone() };
+        let with_id = TokenRecord { nodes: [("a".to_owned(), NodeId(1))].into(), ..sealed };
+        assert!(!prolonged.is_sealed_by(&authority) && !with_id.is_sealed_by(&authority));
+    }
+
+    #[test]
     fn bytes_of_a_record_are_golden() {
         let mut token = token(Some(2));
         token.record_admission("a", NodeId(1002));
 
-        let golden = r#"{"role":"core","digest":"d","expires_at_ms":100,"uses":2,"admitted":1,"nodes":{"a":1002}}"#;
+        let golden =
+            r#"{"role":"core","digest":"d","expires_at_ms":100,"uses":2,"admitted":1,"nodes":{"a":1002},"seal":"s"}"#;
         assert_eq!(serde_json::to_string(&token).unwrap(), golden);
         assert_eq!(serde_json::from_str::<TokenRecord>(golden).unwrap(), token);
     }
