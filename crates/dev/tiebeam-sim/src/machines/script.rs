@@ -192,7 +192,9 @@ impl Builder {
         self.add([Step::StartCopy(original), Step::Write, Step::Heal]);
         self.pause();
 
-        self.add([Step::Stop(COPY), Step::Write, Step::Expect(Expectation::Data)]);
+        // The core that has met the copy takes the original for outdated, which therefore asks for a restart.
+        self.add([Step::Stop(COPY), Step::Stop(original), Step::Start(original)]);
+        self.add([Step::Write, Step::Expect(Expectation::Data)]);
     }
 
     /// Returns the steps by which a machine leaves and comes back: it stops, or is cut off.
