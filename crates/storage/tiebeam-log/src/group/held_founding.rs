@@ -1,6 +1,6 @@
 //! Applies the [`FoundingHold`](crate::FoundingHold) of this node, and those of the other members, to one replica.
 
-use tiebeam_wire::codec;
+use tiebeam_wire::{GroupId, codec};
 
 use super::replica::Replica;
 use crate::config::Founding;
@@ -11,6 +11,12 @@ impl Replica {
     /// Returns whether this replica's node holds the founding of groups.
     pub(super) fn holds_founding(&self) -> bool {
         self.parts.rules.founding_hold.is_held()
+    }
+
+    /// Returns whether this is a replica of `meta` without entries, although the cluster may have some.
+    pub(super) fn awaits_keys(&self) -> bool {
+        let store = self.store();
+        self.id == GroupId::META && store.count() == 0 && (self.holds_founding() || store.join_point().is_some())
     }
 
     /// Returns whether this replica has ever voted, taken an entry, or agreed to the founding of its group.

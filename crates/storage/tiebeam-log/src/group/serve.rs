@@ -178,9 +178,7 @@ impl Replica {
             }
             Kind::Peek if self.is_hung_follower() => GroupReply::Unavailable(HUNG.to_owned()),
             // Its empty state would keep the asker from looking for the replicas that have the data.
-            Kind::Peek if self.holds_founding() && self.store().count() == 0 => {
-                GroupReply::Unavailable("replica has no data".to_owned())
-            }
+            Kind::Peek if self.awaits_keys() => GroupReply::Unavailable("replica has no data".to_owned()),
             Kind::Peek => {
                 let peeked = tiebeam_world::timeout(PEEK_TIMEOUT, self.peek(&body)).await;
                 peeked.unwrap_or(GroupReply::Nothing)
