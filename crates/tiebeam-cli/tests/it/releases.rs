@@ -291,7 +291,7 @@ fn commands_and_flags_of_released_versions_still_exist() {
                 continue;
             }
             let mut found = flags(&help);
-            // The lists of 51780a2 and 1ddd6b3 took this word from the description of `--dir`. It never was a flag.
+            // The lists from 51780a2 to f10d5a0 took this word from the description of `--dir`. It never was a flag.
             found.extend((command == "proxy").then(|| "--role".to_owned()));
             broken.extend(released.flags.difference(&found).map(|flag| format!("{command} {flag} is gone")));
             let (required, was) =

@@ -20,6 +20,7 @@ mod protocols;
 mod release_1ddd6b3;
 mod release_3d7c3b7;
 mod release_51780a2;
+mod release_f10d5a0;
 mod released_programs;
 mod shapes;
 #[cfg(feature = "node")]

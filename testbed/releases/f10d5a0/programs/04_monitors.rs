@@ -1,0 +1,96 @@
+//! Monitors: an actor is notified once when another one ends.
+#![allow(clippy::print_stdout, reason = "an example shows what happens")]
+
+use std::collections::BTreeMap;
+use std::error::Error;
+
+use tiebeam::{Addr, Ctx, ExitReason, Info, Pid, Ref, ReplyTo, System};
+
+/// A lock that one process can hold at a time. If the holder ends, the lock is free again.
+#[derive(Default)]
+struct Lock {
+    holder: Option<(Pid, Ref)>,
+    queue: BTreeMap<u64, (Pid, ReplyTo<()>)>,
+    tickets: u64,
+}
+
+#[tiebeam::actor]
+impl Lock {
+    fn init() -> Self {
+        Self::default()
+    }
+
+    /// Replies when the caller has the lock.
+    #[call(deferred)]
+    fn acquire(&mut self, client: Pid, reply_to: ReplyTo<()>, ctx: &mut Ctx<Self>) {
+        self.tickets += 1;
+        self.queue.insert(self.tickets, (client, reply_to));
+        self.grant_next(ctx);
+    }
+
+    #[cast]
+    fn release(&mut self, client: Pid, ctx: &mut Ctx<Self>) {
+        if let Some((_, monitor)) = self.holder.take_if(|(holder, _)| *holder == client) {
+            // From now on this monitor delivers no `Down`, not even one that already waits in the mailbox.
+            ctx.demonitor(monitor);
+            self.grant_next(ctx);
+        }
+    }
+
+    /// Each monitor delivers exactly one `Down`, with the exit reason.
+    #[info]
+    fn on_info(&mut self, info: Info, ctx: &mut Ctx<Self>) {
+        if let Info::Down { monitor, pid, reason } = info
+            && self.holder == Some((pid, monitor))
+        {
+            println!("lock: holder {pid} is gone ({reason})");
+            self.holder = None;
+            self.grant_next(ctx);
+        }
+    }
+
+    fn grant_next(&mut self, ctx: &mut Ctx<Self>) {
+        if self.holder.is_none()
+            && let Some((_, (client, reply_to))) = self.queue.pop_first()
+        {
+            println!("lock: {client} has it");
+            self.holder = Some((client, ctx.monitor(client)));
+            reply_to.send(());
+        }
+    }
+}
+
+struct User {
+    lock: Addr<Lock>,
+}
+
+#[tiebeam::actor]
+impl User {
+    fn init(lock: Addr<Lock>) -> Self {
+        Self { lock }
+    }
+
+    #[call]
+    async fn work(&self, ctx: &mut Ctx<Self>) -> bool {
+        self.lock.acquire(ctx.pid()).await.is_ok()
+    }
+}
+
+#[tokio::main]
+pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+    let system = System::local();
+    let lock = system.spawn::<Lock>(()).await?;
+    let (one, two) = (system.spawn::<User>(lock.clone()).await?, system.spawn::<User>(lock.clone()).await?);
+
+    assert!(one.work().await?);
+    // The first user ends without releasing the lock. The second one gets it anyway.
+    one.stop(ExitReason::Other("power cut".into())).await?;
+    assert!(two.work().await?);
+
+    // Monitoring a process that has already ended delivers a `Down` with `NoProc`, so there is no race.
+    lock.release(two.pid()).await;
+    lock.acquire(one.pid()).await?;
+    assert!(two.work().await?);
+    println!("two works again; monitors of the lock: {:?}", system.process_info(lock.pid()).map(|info| info.monitors));
+    Ok(())
+}

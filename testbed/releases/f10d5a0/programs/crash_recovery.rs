@@ -1,0 +1,80 @@
+//! Recovery after a crash: a process is killed while it publishes, and every record that it had confirmed is there.
+//!
+//! cargo run -p tiebeam --features durable --example crash_recovery
+#![allow(clippy::print_stdout, reason = "an example shows what happens")]
+
+use std::error::Error;
+use std::io::{BufRead, BufReader, Write};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use tiebeam::Node;
+use tiebeam::topics::{ReadOptions, Record, Start};
+
+/// Set for the second process, to the directory of its node.
+const WRITER_DIR: &str = "CRASH_RECOVERY_DIR";
+
+/// After how many confirmed records the second process is killed.
+const KILL_AFTER: usize = 50;
+
+/// Publishes orders until the process is killed, and confirms each on the standard output.
+#[tokio::main]
+async fn publish(dir: &Path) -> Result<(), Box<dyn Error>> {
+    let node = Node::embedded(dir).await?;
+    let topics = node.handle().topics();
+    topics.create("orders", 1).await?;
+    for number in 0_u64.. {
+        topics.publish("orders", Record::new(format!("order {number}"))).await?;
+        writeln!(std::io::stdout(), "confirmed order {number}")?;
+    }
+    Ok(())
+}
+
+/// Runs `writer`, kills it in the middle of its work, and returns how many orders it had confirmed.
+fn crash(writer: &mut Command) -> Result<usize, Box<dyn Error>> {
+    let mut writer = writer.stdout(Stdio::piped()).spawn()?;
+    let lines = BufReader::new(writer.stdout.take().ok_or("the writer has no output")?).lines();
+    let mut confirmations = lines.map_while(Result::ok).filter(|line| line.contains("confirmed"));
+    confirmations.nth(KILL_AFTER - 1).ok_or("the writer has ended by itself")?;
+    // SIGKILL: the node can't flush or close anything.
+    writer.kill()?;
+    writer.wait()?;
+    Ok(KILL_AFTER + confirmations.count())
+}
+
+/// Starts a node on the same directory. There is no repair step: a start always continues from the log.
+#[tokio::main]
+async fn recover(dir: &Path, confirmed: usize) -> Result<(), Box<dyn Error>> {
+    let node = Node::embedded(dir).await?;
+    let topics = node.handle().topics();
+    let next = topics.publish("orders", Record::new("order after the crash")).await?;
+    let kept = usize::try_from(next.offset.get())?;
+    println!("{confirmed} orders were confirmed before the crash, and {kept} are there after it");
+    // The last order may have reached the disk without its confirmation.
+    assert!(kept == confirmed || kept == confirmed + 1);
+
+    let (mut cursor, mut orders) = (topics.cursor("orders", Start::Beginning, None).await?, Vec::new());
+    while orders.len() < kept {
+        let page = topics.read("orders", &cursor, &ReadOptions::default()).await?;
+        orders.extend(page.records.into_iter().filter_map(|(_, record)| record.value));
+        cursor = page.next;
+    }
+    assert_eq!(orders[..kept], (0..kept).map(|number| format!("order {number}")).collect::<Vec<_>>());
+    node.stop().await;
+    Ok(())
+}
+
+/// Runs the example. `this_program` starts it once more, as the process that is killed.
+pub(crate) fn run(this_program: &mut Command) -> Result<(), Box<dyn Error>> {
+    if let Some(dir) = std::env::var_os(WRITER_DIR) {
+        return publish(dir.as_ref());
+    }
+    let dir = std::env::temp_dir().join(format!("tiebeam-crash-example-{}", std::process::id()));
+    let result = crash(this_program.env(WRITER_DIR, &dir)).and_then(|confirmed| recover(&dir, confirmed));
+    std::fs::remove_dir_all(&dir)?;
+    result
+}
+
+fn main() -> Result<(), Box<dyn Error>> {
+    run(&mut Command::new(std::env::current_exe()?))
+}

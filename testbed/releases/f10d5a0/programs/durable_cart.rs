@@ -1,0 +1,32 @@
+//! A cart that survives SIGKILL. Each run adds an item, prints the cart, and waits to be killed.
+//!
+//! cargo run -p tiebeam --features durable --example durable_cart -- pears
+#![allow(clippy::print_stdout, reason = "an example shows what happens")]
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use tiebeam::Node;
+
+#[derive(Default, Serialize, Deserialize)]
+struct Cart {
+    items: Vec<String>,
+}
+
+#[tiebeam::durable]
+impl Cart {
+    #[call]
+    fn add(&mut self, item: String) -> Vec<String> {
+        self.items.push(item);
+        self.items.clone()
+    }
+}
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let node = Node::embedded_with("data", vec![Arc::new(Cart::APP)]).await?;
+    let item = std::env::args().nth(1).ok_or("name an item")?;
+    let items = node.handle().durable::<Cart>().get("ada").add(item).await?;
+    println!("{items:?}");
+    std::future::pending().await
+}

@@ -1,0 +1,76 @@
+//! Hot and cold storage: recent readings stay in memory, and a flow copies all of them to a topic on a cheaper disk.
+//!
+//! cargo run -p tiebeam --features durable --example hot_and_cold
+#![allow(clippy::print_stdout, reason = "an example shows what happens")]
+
+use std::error::Error;
+use std::path::Path;
+use std::time::Duration;
+
+use tiebeam::Node;
+use tiebeam::config::Config;
+use tiebeam::config::local::{self, Ports};
+use tiebeam::pipeline::TopicFlow;
+use tiebeam::topics::{NewTopic, PublishError, ReadOptions, Record, Retention, SettingChanges, Start, Topics};
+
+const READINGS: usize = 100;
+
+/// Starts a node with a second directory for topics, named `archive`. In production it is on another volume.
+async fn start(dir: &Path) -> Result<Node, Box<dyn Error>> {
+    let section = format!("[topics.directories]\narchive = {:?}\n", dir.join("archive"));
+    let nodes = local::lay_out(&dir.join("cluster"), 1, 0, Ports::Free, |_| section.clone())?;
+    Ok(Node::start(Config::read(Some(&nodes[0].config))?, Vec::new()).await?)
+}
+
+/// Reads a topic until it has seen the record `last`, and returns how many came before it.
+async fn count_before(topics: &Topics, topic: &str, last: &str) -> Result<usize, Box<dyn Error>> {
+    let (mut cursor, mut count) = (topics.cursor(topic, Start::Beginning, None).await?, 0);
+    let options = ReadOptions { wait: Duration::from_secs(30), ..ReadOptions::default() };
+    loop {
+        let page = topics.read(topic, &cursor, &options).await?;
+        if let Some(at) = page.records.iter().position(|(_, record)| record.value.as_deref() == Some(last.as_bytes())) {
+            return Ok(count + at);
+        }
+        (cursor, count) = (page.next, count + page.records.len());
+    }
+}
+
+async fn run(dir: &Path) -> Result<(), Box<dyn Error>> {
+    let node = start(dir).await?;
+    let topics = node.handle().topics();
+    for (name, setting, value) in [("hot", "storage", "memory"), ("cold", "directory", "archive")] {
+        let topic = NewTopic { name: name.to_owned(), partitions: 1, replicas: None, retention: Retention::default() };
+        topics.create_with_settings(topic, SettingChanges::new().set(setting, value)).await?;
+    }
+    node.handle().run_consumer(TopicFlow::read("hot", "archive").write_to(node.handle(), "cold")).await?;
+
+    // Publishing waits for no disk. A reading survives a restart only once the flow has copied it.
+    let readings = (0..=READINGS).map(|number| (None, Record::new(format!("reading {number}"))));
+    topics.publish_all("hot", readings.collect()).await?;
+    assert_eq!(count_before(topics, "cold", &format!("reading {READINGS}")).await?, READINGS);
+    node.stop().await;
+
+    let node = start(dir).await?;
+    let topics = node.handle().topics();
+    for (topic, expected) in [("hot", 0), ("cold", READINGS + 1)] {
+        // A topic in memory begins again shortly after the start. A record that was waiting for it isn't stored.
+        while let Err(error) = topics.publish(topic, Record::new("restarted")).await {
+            if !matches!(error, PublishError::Recreated { .. }) {
+                return Err(error.into());
+            }
+        }
+        let kept = count_before(topics, topic, "restarted").await?;
+        println!("{topic} has {kept} readings after the restart");
+        assert_eq!(kept, expected);
+    }
+    node.stop().await;
+    Ok(())
+}
+
+#[tokio::main]
+pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+    let dir = std::env::temp_dir().join(format!("tiebeam-hot-and-cold-example-{}", std::process::id()));
+    let result = run(&dir).await;
+    std::fs::remove_dir_all(&dir)?;
+    result
+}

@@ -1,0 +1,60 @@
+//! A key, a watch, a topic and a workflow that undoes its steps, in one program.
+//!
+//! cargo run -p tiebeam --features durable --example services
+#![allow(clippy::print_stdout, reason = "an example shows what happens")]
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tiebeam::kv::{Keys, KvError};
+use tiebeam::workflow::{Retry, StepError, Wf, WorkflowApp, WorkflowError};
+use tiebeam::{Bytes, Handle, Node};
+use tokio::sync::mpsc;
+
+/// Reserves a seat. The payment fails, so the workflow releases the seat again.
+async fn order(node: Handle, wf: Wf, customer: Bytes) -> Result<Bytes, WorkflowError> {
+    let (kv, released_in) = (node.kv(), node.kv().clone());
+    let release = move |reservation: String| {
+        let kv = released_in.clone();
+        async move { kv.delete(Keys::One(format!("reservations/{reservation}"))).await.map(drop).map_err(step_error) }
+    };
+    let reserve = async |reservation: String| kv.put(&format!("reservations/{reservation}"), customer.clone()).await;
+    wf.step("reserve")
+        .compensate(release)
+        .run(|call| async { reserve(call.key).await.map(drop).map_err(step_error) })
+        .await?;
+    wf.run("pay", Retry::default(), |_| async { Err(StepError::Permanent("the card has expired".to_owned())) }).await
+}
+
+fn step_error(error: KvError) -> StepError {
+    if error.is_retryable() { StepError::Transient(error.to_string()) } else { StepError::Permanent(error.to_string()) }
+}
+
+#[tokio::main]
+pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let node = Node::in_memory_with(vec![Arc::new(WorkflowApp::new("order", order))]).await?;
+    let (kv, topics, workflows) = (node.handle().kv(), node.handle().topics(), node.handle().workflows());
+
+    let mut reservations = kv.watch(Keys::Prefix("reservations/".to_owned()), None).await?;
+    workflows.start("order-1", "order", "ada").await?;
+    for _ in ["reserved", "released"] {
+        println!("{:?}", reservations.next().await?.changes);
+    }
+    let ended = workflows.wait("order-1", Duration::from_secs(10)).await?.ok_or("the workflow is gone")?;
+    println!("the order is {:?}", ended.view.status);
+
+    topics.create("visits", 1).await?;
+    topics.publish_all("visits", (0..1_000).map(|n| (None, format!("visit {n}").into())).collect()).await?;
+    let (counted, mut visits) = mpsc::channel(8);
+    let counter = topics.consume("visits", "counter", move |visit| {
+        let counted = counted.clone();
+        async move { Ok(counted.send(visit.record).await?) }
+    });
+    let counter = counter.await?;
+    for _ in 0..1_000 {
+        visits.recv().await.ok_or("the counter has stopped")?;
+    }
+    counter.stop().await;
+    node.stop().await;
+    Ok(())
+}
