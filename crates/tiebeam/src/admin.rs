@@ -79,6 +79,8 @@ pub mod operations {
         ApplyServiceSpec, GetServiceSpec, ReleaseInstances, RestartDeployment,
     };
     #[doc(inline)]
+    pub use tiebeam_admin_client::api::operations::{CreateJoinToken, ListJoinTokens, RevokeJoinToken};
+    #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{FollowEvents, ListEvents, RecordEvent};
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{ForbidFounding, FoundCluster};
@@ -141,6 +143,8 @@ pub mod api {
     pub use tiebeam_admin_client::api::{InputAndPayload, SignalView, WaitView};
     #[doc(inline)]
     pub use tiebeam_admin_client::api::{JobCountsView, JobView, QueueChange, QueuePartitionView, QueueView, Receipts};
+    #[doc(inline)]
+    pub use tiebeam_admin_client::api::{JoinRole, JoinTokenView, NewJoinToken};
     #[doc(inline)]
     pub use tiebeam_admin_client::api::{LossView, OffsetRange};
     #[doc(inline)]
