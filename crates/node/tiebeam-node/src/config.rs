@@ -10,7 +10,7 @@ mod features;
 mod known_keys;
 #[cfg(feature = "node")]
 pub(crate) mod listener;
-mod node_keys;
+mod node_section;
 mod otlp;
 mod read;
 #[cfg(test)]
@@ -45,7 +45,7 @@ pub use tiebeam_workflow_host::TasksSection;
 pub use self::check::NAME_BYTES_MAX;
 #[cfg(feature = "node")]
 pub(crate) use self::environment::HOSTED_VARIABLE;
-use self::node_keys::NodeKeys;
+pub use self::node_section::NodeSection;
 pub use self::otlp::{OtlpHeadersSection, TracesSection};
 pub use self::read::ConfigError;
 pub(crate) use self::read::ConfigSource;
@@ -127,37 +127,6 @@ impl fmt::Debug for Config {
             debug.field("services", &self.services).field("models", &self.models);
         }
         debug.field("apps", &self.apps.keys()).finish()
-    }
-}
-
-/// The identity of the node.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(from = "NodeKeys", into = "NodeKeys")]
-pub struct NodeSection {
-    /// Id of the node, from 1. Ids are unique and never reused.
-    pub id: u64,
-    /// Name of the node, at most 16 bytes, as in its certificate.
-    pub name: String,
-    /// `core` or `edge`, as in its certificate.
-    pub role: String,
-    /// Location of the node, such as a data centre or rack. Callers of services prefer instances in their own zone. At
-    /// most 64 bytes. Default none.
-    pub zone: String,
-    /// Names and values by which deployments select nodes: `NAME = "VALUE"`. At most 64, each of at most 256 bytes.
-    /// Default none. A [temporary](Self::is_temporary) edge also has `tiebeam-temporary = "true"`.
-    pub labels: BTreeMap<String, String>,
-    /// Data directory. Default `/var/lib/tiebeam`.
-    pub dir: PathBuf,
-    /// How long the node continues to serve after it was told to stop, in milliseconds. It first leaves groups, names,
-    /// presence and services, so new callers don't find its actors while pending calls complete. Default 500, at most
-    /// 60,000.
-    pub drain_ms: u64,
-}
-
-impl Default for NodeSection {
-    fn default() -> Self {
-        let (name, role, zone, labels) = Default::default();
-        Self { id: 0, name, role, zone, labels, dir: "/var/lib/tiebeam".into(), drain_ms: 500 }
     }
 }
 

@@ -200,10 +200,7 @@ impl Node {
         repair::finish_interrupted(&config.node.dir)?;
         let opened = log_files::open(&config.node.dir, &disk)?;
         let unwritable = |source| DataDirError::Unwritable { dir: config.node.dir.clone(), source };
-        let starts = Starts::load(&config.node.dir, disk.clone(), incarnation).map_err(unwritable)?;
-        if config.role() == Role::Core {
-            crate::location::check(&config.node.dir, &starts).map_err(unwritable)?;
-        }
+        let starts = load_starts(&config, &disk, incarnation).map_err(unwritable)?;
 
         let system = System::new(config.id(), incarnation);
         let host = Host { claim, http, https, validity: credentials.validity(), other_cores: others };
@@ -496,6 +493,19 @@ impl Node {
             replicas.stop().await;
         }
     }
+}
+
+/// Reads the record of this node's starts. A core also finds out whether its directory is a copy.
+fn load_starts(
+    config: &Config,
+    disk: &Arc<dyn Disk>,
+    incarnation: tiebeam_wire::Incarnation,
+) -> std::io::Result<Starts> {
+    let starts = Starts::load(&config.node.dir, Arc::clone(disk), incarnation)?;
+    if config.role() == Role::Core {
+        crate::location::check(&config.node.dir, &starts)?;
+    }
+    Ok(starts)
 }
 
 fn log_start(config: &Config, cluster: &Cluster, http: SocketAddr, url: &str) {

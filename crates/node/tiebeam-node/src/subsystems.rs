@@ -117,7 +117,6 @@ impl Subsystems {
         let founding = Founding::new(&setup, Arc::clone(&lost));
         let apps = Apps::new(apps, &config.apps, handle);
         let audit = Arc::new(AuditEvents::new(context));
-        let replace_after = Duration::from_millis(config.cluster.replace_after_ms);
         #[cfg(feature = "node")]
         let bindings = whole::bindings(config, handle)?;
         #[cfg(feature = "node")]
@@ -138,12 +137,7 @@ impl Subsystems {
         ];
         #[cfg(feature = "durable")]
         let durable = durable::add(&mut all, &setup, &apps, workflows)?;
-        all.push(Box::new(ClusterEvents::new(context, replicas.clone())));
-        all.push(Box::new(LayoutController::new(handle, replicas.clone(), replace_after)));
-        all.push(Box::new(joining::Joining::new(context, config)));
-        all.push(Box::new(recovery.clone()));
-        all.push(Box::new(Admission::new(context, replicas.clone())));
-        all.push(Box::new(Disks::new(context, replicas.clone())));
+        add_membership(&mut all, &setup, &recovery);
         all.push(Box::new(EpochFollower::new(handle, lost, founding.clone(), setup.running.clone())));
         all.push(Box::new(ExclusionWatch::open(&setup)?));
         all.push(Box::new(MetricService::new(&config.metrics, context, handle.telemetry().clone())));
@@ -196,6 +190,20 @@ impl Subsystems {
         #[cfg(feature = "durable")]
         self.durable.dispatcher.hand_back().await;
     }
+}
+
+/// Adds the subsystems that follow the members and their disks, admit new ones, and place the replicas on them.
+fn add_membership(all: &mut Vec<Box<dyn Subsystem>>, setup: &Setup<'_>, recovery: &Recovery) {
+    let context = &setup.handle.context;
+    let replicas = &setup.replicas;
+    let replace_after = Duration::from_millis(setup.config.cluster.replace_after_ms);
+
+    all.push(Box::new(ClusterEvents::new(context, replicas.clone())));
+    all.push(Box::new(LayoutController::new(setup.handle, replicas.clone(), replace_after)));
+    all.push(Box::new(joining::Joining::new(context, setup.config)));
+    all.push(Box::new(recovery.clone()));
+    all.push(Box::new(Admission::new(context, replicas.clone())));
+    all.push(Box::new(Disks::new(context, replicas.clone())));
 }
 
 /// Adds the subsystems that show the node's links, services, certificates, logs and tasks.

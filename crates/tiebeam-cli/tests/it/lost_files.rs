@@ -11,7 +11,8 @@ const LOST: &str = "files were deleted or replaced";
 
 fn until_refuses_writes(node: &NodeFile) {
     let health = || node.tiebeam(&["node", "health"]);
-    Wait::secs(60).block_until_value("the node to notice", health, |(code, said)| *code == 1 && said.contains(LOST));
+    Wait::secs(60)
+        .block_until_value("the node to notice", health, |(code, output)| *code == 1 && output.contains(LOST));
 
     let (code, refused) = node.tiebeam(&["kv", "put", "a", "unsaved"]);
     assert!(code == 1 && refused.contains(LOST), "{refused}");

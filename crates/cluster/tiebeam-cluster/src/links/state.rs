@@ -5,12 +5,11 @@ use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
 
 use tiebeam_crdt::ReplicaId;
-use tiebeam_wire::{Instant, NodeId};
+use tiebeam_wire::{Incarnation, Instant, NodeId};
 use tiebeam_world::lock;
 use tokio::sync::Notify;
 
 use super::reports::{PathFault, Reports};
-use crate::mesh::displaced::Displacements;
 
 #[derive(Debug, Default)]
 pub(crate) struct Links {
@@ -28,6 +27,15 @@ pub(crate) struct Links {
     pub(crate) displacements: Mutex<Displacements>,
     pub(crate) forwarded_bytes: AtomicU64,
     pub(crate) dropped_datagrams: AtomicU64,
+}
+
+/// Which incarnations are outdated although no later one may be known.
+#[derive(Debug, Default)]
+pub(crate) struct Displacements {
+    /// The earliest incarnation that is accepted of each node whose copy was admitted.
+    pub(crate) earliest: BTreeMap<NodeId, Incarnation>,
+    /// The cores that refuse this node as outdated, each with the time of its last refusal.
+    pub(crate) refusals: BTreeMap<NodeId, Instant>,
 }
 
 impl Links {

@@ -4,27 +4,17 @@
 //! restart brings the node back. It asks for one when the clone is gone: an earlier restart would let the clone in at
 //! the nodes that still have the original.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tiebeam_crdt::ReplicaId;
 use tiebeam_net::{Reason, Refusal, Side};
-use tiebeam_wire::{Incarnation, Instant, NodeId};
+use tiebeam_wire::{Incarnation, NodeId};
 use tiebeam_world::lock;
 
 use crate::node::Node;
 
 /// How long a refusal counts: three times the longest default delay between dials.
 const REMEMBERED_FOR: Duration = Duration::from_secs(15);
-
-/// Which incarnations are outdated although no later one may be known.
-#[derive(Debug, Default)]
-pub(crate) struct Displacements {
-    /// The earliest incarnation that is accepted of each node whose copy was admitted.
-    pub(crate) earliest: BTreeMap<NodeId, Incarnation>,
-    /// The cores that refuse this node as outdated, each with the time of its last refusal.
-    refusals: BTreeMap<NodeId, Instant>,
-}
 
 /// Returns the incarnation of a node that makes `replica` outdated, if there is one.
 pub(super) fn successor(node: &Node, replica: ReplicaId) -> Option<Incarnation> {

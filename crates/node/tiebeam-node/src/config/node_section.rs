@@ -1,14 +1,43 @@
-//! The keys of `[node]`. [`NodeSection`] is a released struct that can't get a field, so it keeps `temporary` as a label.
+//! The section `[node]`. [`NodeSection`] is a released struct that can't get a field, so it keeps `temporary` as a label.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use super::NodeSection;
-
 /// The label of a temporary edge. Deployments can select it like any other.
 const TEMPORARY_LABEL: &str = "tiebeam-temporary";
+
+/// The identity of the node.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(from = "NodeKeys", into = "NodeKeys")]
+pub struct NodeSection {
+    /// Id of the node, from 1. Ids are unique and never reused.
+    pub id: u64,
+    /// Name of the node, at most 16 bytes, as in its certificate.
+    pub name: String,
+    /// `core` or `edge`, as in its certificate.
+    pub role: String,
+    /// Location of the node, such as a data centre or rack. Callers of services prefer instances in their own zone. At
+    /// most 64 bytes. Default none.
+    pub zone: String,
+    /// Names and values by which deployments select nodes: `NAME = "VALUE"`. At most 64, each of at most 256 bytes.
+    /// Default none. A [temporary](Self::is_temporary) edge also has `tiebeam-temporary = "true"`.
+    pub labels: BTreeMap<String, String>,
+    /// Data directory. Default `/var/lib/tiebeam`.
+    pub dir: PathBuf,
+    /// How long the node continues to serve after it was told to stop, in milliseconds. It first leaves groups, names,
+    /// presence and services, so new callers don't find its actors while pending calls complete. Default 500, at most
+    /// 60,000.
+    pub drain_ms: u64,
+}
+
+impl Default for NodeSection {
+    fn default() -> Self {
+        let (name, role, zone, labels) = Default::default();
+        Self { id: 0, name, role, zone, labels, dir: "/var/lib/tiebeam".into(), drain_ms: 500 }
+    }
+}
 
 impl NodeSection {
     /// Returns the key `temporary`: whether this edge may disappear without notice, as a spot instance does. It then
@@ -27,7 +56,7 @@ impl NodeSection {
 /// The section as a file has it.
 #[derive(Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct NodeKeys {
+struct NodeKeys {
     id: u64,
     name: String,
     role: String,
