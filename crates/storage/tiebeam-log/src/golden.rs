@@ -191,9 +191,8 @@ fn responses_match_golden_bytes() {
     let refused: Answer<TransferLeaderResponse<RaftTypes>> = Ok(Err(behind));
     differences.on_wire("transfer of leadership: log not flushed", &refused, "01000101010801fc7211010000");
     let acknowledged = Some(Acknowledgement { leader: vote, entry: log_id(8, 1, 5) });
-    let missed_terms = vec![log_id(8, 1, 4)];
-    let log = PeerLog { last: Some(log_id(8, 1, 7)), committed: Some(log_id(8, 1, 6)), acknowledged, missed_terms };
-    differences.on_wire("log of a peer", &log, "0101080107010801060108010108010501080104");
+    let log = PeerLog { last: Some(log_id(8, 1, 7)), committed: Some(log_id(8, 1, 6)), acknowledged };
+    differences.on_wire("log of a peer", &log, "01010801070108010601080101080105");
     let fatal: Answer<SnapshotResponse<RaftTypes>> = Err(RaftError::Fatal(Fatal::Stopped));
     differences.on_wire("fatal", &fatal, "01010102");
 }

@@ -458,6 +458,9 @@ impl Inner {
         if kind == Kind::PeerLog && channel == Channel::Raft {
             return futures::future::ready(self.describe_log(group, asker.node)).boxed();
         }
+        if kind == Kind::CommittedUpTo && channel == Channel::Raft {
+            return self.find_committed(group, body);
+        }
         let replica = read_lock(&self.open).get(&group).cloned();
         let Some(replica) = replica else {
             return futures::future::ready(Err(format!("group {group} is not open on node {}", self.node))).boxed();

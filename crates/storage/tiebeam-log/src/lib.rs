@@ -79,6 +79,7 @@ mod state_machine;
 mod state_machine_adapter;
 mod store;
 mod stored;
+mod term_starts;
 #[cfg(feature = "testkit")]
 pub mod testkit;
 mod transport;

@@ -68,6 +68,8 @@ pub(crate) enum Kind {
     ProposeAll = 33,
     /// Asks for the end of the node's log, and for what the sender has acknowledged to it. Older programs refuse this.
     PeerLog = 34,
+    /// Asks for the latest committed entry that the node knows at or before an index. Older programs refuse this.
+    CommittedUpTo = 35,
     /// Asks how late the node's timers are at worst, in milliseconds. Older programs refuse this.
     TimerDelay = 40,
     /// Asks the receiver to admit the sender, whose data directory is a copy. Older programs refuse this.
@@ -101,6 +103,7 @@ impl Kind {
             Self::StoreFile,
             Self::ProposeAll,
             Self::PeerLog,
+            Self::CommittedUpTo,
             Self::TimerDelay,
             Self::Admit,
         ];

@@ -198,7 +198,6 @@ impl RaftNetworkV2<RaftTypes> for ReplicaClient {
         rpc: AppendEntriesRequest<RaftTypes>,
         option: RPCOption,
     ) -> Result<AppendResult<RaftTypes>, RpcError> {
-        self.followers.on_append(self.target, &rpc);
         let answer: AppendAnswer = self.ask(Kind::Append, &rpc, &option).await?;
         let Some(result) = answer.into_result(&rpc) else {
             let error = io::Error::other("follower reports a conflict before the first entry");

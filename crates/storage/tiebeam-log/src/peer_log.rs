@@ -13,8 +13,6 @@ pub(crate) struct PeerLog {
     pub(crate) committed: Option<LogId>,
     /// The asker's latest acknowledgement to the peer.
     pub(crate) acknowledged: Option<Acknowledgement>,
-    /// The committed first entries of terms in which the peer has led without the asker.
-    pub(crate) missed_terms: Vec<LogId>,
 }
 
 /// A follower's statement that its disk has the log of `leader` up to `entry`.

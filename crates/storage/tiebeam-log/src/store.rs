@@ -194,12 +194,23 @@ impl Store {
     pub(crate) fn last_and_committed(&self) -> io::Result<(Option<LogId>, Option<LogId>)> {
         let count = self.count();
         let last = self.read(count.saturating_sub(1), count, 1)?.pop().map(|entry| entry.log_id);
-        Ok((last.or(self.slot(StateSlot::Purged)?), self.committed()?))
+        Ok((last.or(self.purged()?), self.committed()?))
     }
 
     /// Returns the last entry that is known to be committed. This never waits for the disk.
     pub(crate) fn committed(&self) -> io::Result<Option<LogId>> {
-        Ok(self.slot::<LogId>(StateSlot::Committed)?.max(self.slot(StateSlot::Purged)?))
+        Ok(self.slot::<LogId>(StateSlot::Committed)?.max(self.purged()?))
+    }
+
+    /// Returns the last entry that is purged.
+    pub(crate) fn purged(&self) -> io::Result<Option<LogId>> {
+        self.slot(StateSlot::Purged)
+    }
+
+    /// Returns the id of the entry at Raft index `index`, if the log has it.
+    pub(crate) fn id_at(&self, index: u64) -> io::Result<Option<LogId>> {
+        let entry = self.read(index, index.saturating_add(1), 1)?.pop();
+        Ok(entry.map(|entry| entry.log_id))
     }
 
     /// Returns the number of entries ever appended: the last Raft index plus one.
@@ -263,7 +274,7 @@ impl RaftLogStorage<RaftTypes> for Store {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<RaftTypes>> {
-        let last_purged_log_id: Option<LogId> = self.slot(StateSlot::Purged)?;
+        let last_purged_log_id = self.purged()?;
         let last = self.log.last_index();
         let last_entry = match last < self.log.first_index() {
             true => None,

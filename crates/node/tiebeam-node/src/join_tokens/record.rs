@@ -24,7 +24,7 @@ pub(super) struct TokenRecord {
     pub(super) seal: String,
 }
 
-/// What a token means for a node that has proved to have it.
+/// The decision about a node that has proved to have a token.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Decision {
     /// The node needs an id.

@@ -6,8 +6,10 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use tiebeam_resilience::Backoff;
+use tiebeam_world::blocking_io;
 
 use super::replica::Replica;
+use crate::term_starts::TermStarts;
 
 /// How long a replica waits for a snapshot before it requests one again. A request while one is being written has no
 /// effect.
@@ -89,6 +91,13 @@ impl Replica {
         if purgeable_count <= store.first() {
             return;
         }
+
+        // The purge goes on without the record, because it may be what frees a full disk.
+        let starts = TermStarts { group: self.id, snapshots: self.parts.snapshots.clone() };
+        if let Err(error) = blocking_io(move || starts.record(&store, purgeable_count)).await {
+            tracing::warn!(group = %self.id, %error, "terms of the purged entries not recorded");
+        }
+
         let Ok(raft) = self.raft().await else { return };
         // The core purges only up to the snapshot that it knows of, and it learns of a new one a little later.
         self.until_core_knows(newest.applied()).await;

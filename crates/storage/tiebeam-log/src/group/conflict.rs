@@ -4,12 +4,14 @@
 //! node that knew better was unreachable, a leader was elected without those entries, and this replica may have the
 //! only copy. openraft would take the leader's entries for the same ones, or replace them by a snapshot.
 
+use futures::future::join_all;
 use tiebeam_wire::codec;
 
+use super::membership::ASK_TIMEOUT;
 use super::replica::Replica;
-use crate::message::{Kind, WIRE_VERSION};
-use crate::peer_log::PeerLog;
+use crate::message::{Kind, WIRE_VERSION, encode_request};
 use crate::raft_logging::filtered;
+use crate::transport::Channel;
 use crate::type_config::{LogId, Vote};
 
 const CONFLICT: &str = "its leader lacks committed entries that this replica has, so the replica keeps them";
@@ -43,10 +45,10 @@ impl Replica {
 
     /// As [`Replica::keep_committed`], for a snapshot of `leader` that ends with `last`.
     ///
-    /// A snapshot doesn't show the entries before its last one. If it lacks a committed one, a term has begun before
-    /// that entry, and the leader of that term remembers where.
+    /// A snapshot doesn't show the entries before its last one. If it lacks a committed one, a later term has begun
+    /// before that entry, and the peers [remember where](crate::term_starts).
     pub(super) async fn check_snapshot(&self, leader: &Vote, last: Option<LogId>) -> Result<(), String> {
-        let mut entries = self.later_entries_of_peers().await;
+        let mut entries = self.contradicting_entries_of_peers().await;
         entries.retain(|entry| Some(*entry) <= last);
         entries.extend(last);
 
@@ -56,26 +58,27 @@ impl Replica {
     /// Returns whether this replica has committed entries that its group has lost, and stops it then. A replica that is
     /// no member any more gets no append that would show it.
     pub(crate) async fn has_last_copy(&self) -> bool {
-        let entries = self.later_entries_of_peers().await;
-        let Ok(Some(committed)) = self.store().committed() else { return false };
-
-        if let Some(entry) = entries.into_iter().find(|entry| contradicts(*entry, committed)) {
-            tracing::debug!(group = %self.id, %entry, %committed, "peer contradicts a committed entry");
+        if let Some(entry) = self.contradicting_entries_of_peers().await.first() {
+            tracing::debug!(group = %self.id, %entry, "peer contradicts a committed entry");
             self.shared.halted.get_or_init(|| CONFLICT.to_owned());
             Box::pin(self.halt()).await;
         }
         self.is_in_conflict()
     }
 
-    /// Returns entries that the peers know to be committed, and whose ids are greater than all that this replica knows
-    /// so. Smaller ones may be those of a replica that keeps its own history.
-    async fn later_entries_of_peers(&self) -> Vec<LogId> {
+    /// Returns the entries that the peers have committed in place of this replica's last committed one, or before it,
+    /// and whose ids are greater. Smaller ones may be those of a replica that keeps its own history.
+    async fn contradicting_entries_of_peers(&self) -> Vec<LogId> {
         let Ok(Some(committed)) = self.store().committed() else { return Vec::new() };
 
-        let answers = self.poll_others(Kind::PeerLog).await;
-        let logs = answers.iter().flatten().filter_map(|answer| codec::decode::<PeerLog>(WIRE_VERSION, answer).ok());
-        let entries = logs.flat_map(|log| log.missed_terms.into_iter().chain(log.committed));
-        entries.filter(|entry| *entry > committed).collect()
+        let request = encode_request(self.id, Kind::CommittedUpTo, &committed.index());
+        let ask = async |peer| {
+            let answer = self.parts.transport.request(peer, Channel::Raft, request.clone(), ASK_TIMEOUT).await.ok()?;
+            codec::decode::<Option<LogId>>(WIRE_VERSION, &answer).ok()?
+        };
+
+        let entries = join_all(self.others().into_iter().map(ask)).await;
+        entries.into_iter().flatten().filter(|entry| *entry > committed).collect()
     }
 
     /// Returns whether this replica has stopped to keep entries that its leader lacks.

@@ -9,9 +9,8 @@ use tiebeam_world::lock;
 use super::membership::ASK_TIMEOUT;
 use super::replica::Replica;
 use crate::disk_check::{Objection, OwnLog};
-use crate::followers::Follower;
 use crate::message::{Kind, WIRE_VERSION, envelope};
-use crate::peer_log::PeerLog;
+use crate::peer_log::{Acknowledgement, PeerLog};
 use crate::transport::{Channel, TransportError};
 use crate::type_config::{LogId, RaftTypes};
 
@@ -56,9 +55,9 @@ impl Replica {
         !self.may_have_old_membership() && self.check_candidate(self.parts.node, self.last_entry()).await.is_ok()
     }
 
-    /// Returns what this replica remembers of `node` as its follower.
-    pub(crate) fn follower(&self, node: NodeId) -> Follower {
-        self.parts.followers.get(node)
+    /// Returns the most that `node` has acknowledged to this replica as its follower.
+    pub(crate) fn acknowledged_by(&self, node: NodeId) -> Option<Acknowledgement> {
+        self.parts.followers.acknowledged_by(node)
     }
 
     /// Returns whether the disk has gone back in time, and the replica hasn't caught up since.

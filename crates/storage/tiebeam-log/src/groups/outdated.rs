@@ -3,13 +3,14 @@
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tiebeam_wire::{GroupId, NodeId, codec};
-use tiebeam_world::read_lock;
+use tiebeam_world::{blocking_io, read_lock};
 
 use super::{Groups, Inner};
 use crate::group::Replica;
 use crate::message::WIRE_VERSION;
 use crate::peer_log::PeerLog;
 use crate::store::Store;
+use crate::term_starts::TermStarts;
 
 impl Groups {
     /// Returns the groups whose replicas here lack entries that they have acknowledged, because the disk has gone back
@@ -53,8 +54,22 @@ impl Inner {
         };
         let (last, committed) = ends.map_err(|error| format!("log of group {group} can't be read: {error}"))?;
 
-        let follower = read_lock(&self.open).get(&group).map(|replica| replica.follower(asker)).unwrap_or_default();
-        let log = PeerLog { last, committed, acknowledged: follower.acknowledged, missed_terms: follower.missed_terms };
-        Ok(codec::encode(WIRE_VERSION, &log).into())
+        let acknowledged = read_lock(&self.open).get(&group).and_then(|replica| replica.acknowledged_by(asker));
+        Ok(codec::encode(WIRE_VERSION, &PeerLog { last, committed, acknowledged }).into())
+    }
+
+    /// Answers [`Kind::CommittedUpTo`](crate::message::Kind::CommittedUpTo). The replica needn't be open yet.
+    pub(super) fn find_committed(&self, group: GroupId, body: Bytes) -> BoxFuture<'static, Result<Bytes, String>> {
+        let (wal, snapshots) = self.storage(group);
+        let store = Store::new(wal.group(group), 1);
+        let starts = TermStarts { group, snapshots };
+
+        Box::pin(async move {
+            let index =
+                codec::decode(WIRE_VERSION, &body).map_err(|error| format!("index can't be decoded: {error}"))?;
+            let entry = blocking_io(move || starts.committed_up_to(&store, index)).await;
+            let entry = entry.map_err(|error| format!("log of group {group} can't be read: {error}"))?;
+            Ok(codec::encode(WIRE_VERSION, &entry).into())
+        })
     }
 }

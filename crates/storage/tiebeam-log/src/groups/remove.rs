@@ -16,6 +16,7 @@ use tiebeam_world::{blocking_io, error_chain, write_lock};
 use tokio::sync::oneshot;
 
 use super::Groups;
+use crate::term_starts::TermStarts;
 
 /// Takes the place of the vote. No vote has this version.
 const TOMBSTONE: Bytes = Bytes::from_static(&[0]);
@@ -84,6 +85,7 @@ fn has_tombstone(wal: &Wal, group: GroupId) -> bool {
 fn remove_snapshots(snapshots: &SnapshotStore, group: GroupId) -> io::Result<()> {
     let removed = snapshots.checkpoints().and_then(|checkpoints| checkpoints.remove(group));
     removed.and_then(|()| snapshots.remove(group)).map_err(io::Error::other)?;
+    TermStarts { group, snapshots: snapshots.clone() }.remove()?;
     Files::new(snapshots, group).remove_unused()
 }
 

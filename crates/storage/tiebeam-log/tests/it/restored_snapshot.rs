@@ -137,7 +137,7 @@ async fn replica_keeps_committed_entries_that_its_leader_lacks() {
     assert_eq!(states(&cluster), [[1, 2, 3]]);
 }
 
-/// As above, but the leader has purged the entries at which the two logs differ, and sends its snapshot.
+/// As above, but the others have purged the entries at which the two logs differ, and have restarted since.
 #[tokio::test]
 async fn replica_keeps_committed_entries_that_a_snapshot_of_its_leader_lacks() {
     let purging = GroupConfig { snapshots: Snapshots::Every(5), entries_kept: 0, ..quick() };
@@ -152,6 +152,11 @@ async fn replica_keeps_committed_entries_that_a_snapshot_of_its_leader_lacks() {
     while cluster.nodes[&leader].group.commands(20, 1).is_ok() {
         write(&cluster, 4).await;
     }
+    for node in [restored, away] {
+        cluster.stop_node(node).await;
+        cluster.start_node(node).await;
+    }
+    write(&cluster, 5).await;
     cluster.start_node(complete).await;
 
     until(|| cluster.nodes[&complete].groups.in_conflict() == [GROUP]).await;
