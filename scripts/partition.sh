@@ -152,7 +152,6 @@ undo() {
     fill-disk) rm -f "$detail" && echo "$node has room on its disk again" ;;
     late-volume) mount_volume "$node" && echo "$node was started again with its data" ;;
     copy) remove_copy "$detail" && echo "the copy of $node is gone" ;;
-    displace) docker restart "$(container_of "$node")" >/dev/null && echo "$node was restarted" ;;
     delay) kill "$detail" ;;
     esac
 }
@@ -520,8 +519,6 @@ copy)
     # Above the fixed addresses of the nodes, and below those that Docker gives out.
     address[copy]=${address[$1]%.*}.120
     if [ -n "$b" ]; then
-        # The nodes that meet the copy take the original for outdated, until it restarts.
-        note displace "$1" -
         open_chain
         add_rules "copy $*" "copy $b" "$(others "$b")" -j DROP
         add_rules "copy $*" "$(others "$b")" "copy $b" -j DROP

@@ -30,6 +30,9 @@ const SINGLE_DIR: &str = ".tiebeam/single";
 /// The longest time for stopping a node whose parent has ended, and so can't kill it any more.
 const ORPHAN_STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// How often the program checks whether a clone has displaced its node.
+const DISPLACEMENT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The first arguments with which a [`LocalCluster`](local::LocalCluster) starts a node.
 const AS_CHILD: [&str; 3] = ["node", "run", "--exit-with-stdin"];
 
@@ -84,7 +87,7 @@ enum Arguments {
     Invalid(String),
 }
 
-/// Why a [`Program`] doesn't run.
+/// Why a [`Program`] doesn't run, or has ended by itself.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProgramError {
@@ -109,6 +112,9 @@ pub enum ProgramError {
     /// The command `replay` found instances that this program's code would make stuck. These are their ids.
     #[error("the code doesn't match {} of the running workflows; hint: guard the change with wf.patched", .0.len())]
     WouldGetStuck(Vec<String>),
+    /// The node has stopped, because a clone took its place while it was cut off. Only a new start gets that place back.
+    #[error("cores refuse this node, because a later start with its id is known; hint: start it again")]
+    Displaced,
 }
 
 impl Program {
@@ -162,7 +168,8 @@ impl Program {
     }
 
     /// Runs the node until it is told to stop. Prints an error to standard error in the format of the log, and returns
-    /// the exit status: 0, 1 if the node can't start or `replay` fails, or 2 for a wrong command line.
+    /// the exit status: 0, 1 if the node can't start or needs a restart or if `replay` fails, or 2 for a wrong command
+    /// line.
     ///
     /// # Panics
     /// If it is called within a runtime of tokio. Use [`Node::start`] there.
@@ -254,17 +261,27 @@ async fn serve(
     let node = Node::start(config, apps).await?;
     let limit = if parent_ended.is_some() { ORPHAN_STOP_TIMEOUT } else { Duration::MAX };
     let parent_ended = parent_ended.unwrap_or_else(|| Box::pin(std::future::pending()));
-    let cause = tokio::select! {
-        cause = stop_signal() => cause,
-        () = parent_ended => "standard input has ended",
+
+    let (cause, result) = tokio::select! {
+        cause = stop_signal() => (cause, Ok(())),
+        () = parent_ended => ("standard input has ended", Ok(())),
+        () = until_displaced(&node) => ("a clone has taken this node's place", Err(ProgramError::Displaced)),
         never = node.reload_on_hangup(read) => match never {},
     };
+
     tracing::info!("stopping: {cause}");
     tokio::select! {
         _ = tiebeam_world::timeout(limit, node.stop()) => {}
         cause = stop_signal() => tracing::warn!("ending without a graceful stop: {cause} again"),
     }
-    Ok(())
+    result
+}
+
+/// Waits until only a restart can bring the node back. Most supervisors ask no probe, and restart what has failed.
+async fn until_displaced(node: &Node) {
+    while !node.handle().cluster().is_displaced() {
+        tiebeam_world::tick(DISPLACEMENT_CHECK_INTERVAL).await;
+    }
 }
 
 /// Waits on a separate thread, since a read of standard input can't be cancelled and would delay the end of the

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use tiebeam_node::wire::Role;
-use tiebeam_testkit::{NodeFile, Site, Wait};
+use tiebeam_testkit::{NodeFile, Site, Wait, signal};
 
 /// Waits until a command prints `expected`, whatever its exit status is.
 fn until_printed(node: &NodeFile, arguments: &[&str], expected: &str) {
@@ -57,6 +57,31 @@ fn moved_cores_wait_for_the_last_one_and_say_why() {
     let _third = site.start(&cores[2].text());
     first.until("copied data directory is admitted");
     assert_eq!(cores[0].run_ok(&["kv", "get", "a"]), "kept");
+}
+
+/// Fails if the original stays out of the cluster under a supervisor that asks no probe.
+#[test]
+fn original_that_a_clone_has_displaced_exits_and_returns_with_its_next_start() {
+    let site = Site::new();
+    let core = site.node(1, Role::Core);
+    let _core = site.start(&core.text());
+    let edge = web_edge(&site, 4, &core);
+    let mut original = site.start(&edge.text());
+    edge.run_ok(&["kv", "put", "a", "kept"]);
+
+    // The clone gets in, because the original doesn't answer.
+    signal("-STOP", original.id());
+    let mut clone = web_edge(&site, 4, &core);
+    clone.dir = site.path("clone");
+    let running_clone = site.start(&clone.text());
+    assert_eq!(clone.run_ok(&["kv", "get", "a"]), "kept");
+    running_clone.stop();
+    signal("-CONT", original.id());
+
+    original.until("a clone has taken this node's place");
+    assert_eq!(original.wait().code(), Some(1));
+    let _restarted = site.start(&edge.text());
+    assert_eq!(edge.run_ok(&["kv", "get", "a"]), "kept");
 }
 
 #[test]
