@@ -9,8 +9,10 @@ fn run(fault: &str, seed: u64) -> String {
     output_text(&output)
 }
 
+/// If a replica trusts its own disk, seed 3 loses writes, and seed 1 gives a leader a log that contradicts committed entries.
 #[test]
 fn restored_snapshot_does_not_outvote_the_core_with_the_data() {
+    run("restore-with-core-behind", 3);
     run("restore-with-core-behind", 1);
 }
 
