@@ -2,6 +2,7 @@
 //! several connections.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use futures::future::BoxFuture;
@@ -145,6 +146,12 @@ impl Candidate {
     #[must_use]
     pub const fn incarnation(&self) -> Incarnation {
         self.handshake.hello.incarnation
+    }
+
+    /// Returns the address that the peer advertises, as [`Peer::address`] does.
+    #[must_use]
+    pub const fn address(&self) -> SocketAddr {
+        self.handshake.hello.address
     }
 
     /// Returns the path through the network, as [`Peer::direct_path`] does.

@@ -103,7 +103,8 @@ async fn detect(node: &Node, candidate: &Candidate) -> bool {
     // The connection comes first: a core on the other side of a split may have let the clone in, and reported it.
     let original = node.sessions().get(&id).map(|session| session.peer.clone());
     let known = original.as_ref().map(Peer::incarnation).or_else(|| node.latest_incarnation(id));
-    let Some(earlier) = known.filter(|known| *known < candidate.incarnation()) else {
+    let is_twin = original.as_ref().is_some_and(|original| has_started_together(original, candidate));
+    let Some(earlier) = known.filter(|known| is_twin || *known < candidate.incarnation()) else {
         lock(&node.clones).retain(|_, (refused, _)| *refused != clone);
         return false;
     };
@@ -121,6 +122,12 @@ async fn detect(node: &Node, candidate: &Candidate) -> bool {
         lock(&node.clones).remove(&id);
     }
     is_clone
+}
+
+/// Returns whether two processes have the same incarnation, because they have started within the same second. A process
+/// never changes the address that it advertises.
+fn has_started_together(original: &Peer, candidate: &Candidate) -> bool {
+    original.incarnation() == candidate.incarnation() && original.address() != candidate.address()
 }
 
 /// Returns the clones that have tried to connect lately.

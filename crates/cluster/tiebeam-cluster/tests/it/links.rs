@@ -357,6 +357,22 @@ async fn clone_of_a_core_is_refused_until_the_original_is_gone() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn clone_that_has_started_in_the_same_second_is_refused_and_reported() {
+    let network = Arc::new(Network::default());
+    let nodes = network.start(|_| {}).await;
+    let mut events = nodes.each_ref().map(changes);
+
+    let _clone = start(network.config(9, 2, Role::Core)).await;
+    sleep(SETTLE).await;
+
+    assert!(events.iter_mut().all(is_quiet));
+    for core in [&nodes[0], &nodes[2]] {
+        let refused: Vec<_> = core.clones().iter().map(|clone| (clone.node, clone.address)).collect();
+        assert_eq!(refused, [(NodeId(2), address(9))]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn core_that_restarts_elsewhere_does_not_wait_for_the_idle_timeout() {
     let network = Arc::new(Network::default());
     let nodes = network.start(|config| config.net.idle_timeout = Duration::from_secs(600)).await;
