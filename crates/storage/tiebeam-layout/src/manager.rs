@@ -4,6 +4,7 @@ mod earlier_cluster;
 mod elections;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
@@ -34,6 +35,8 @@ const MOVING_POLL_INTERVAL: Duration = Duration::from_millis(200);
 const REPLICAS_PER_POLL: usize = 1_000;
 /// The shortest pause between two reads.
 const POLL_PAUSE_MIN: Duration = Duration::from_millis(50);
+/// How long a node that starts asks only the founders for the layout.
+const FOUNDERS_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the first leader waits to learn the zones of the founders.
 const ZONES_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -300,8 +303,12 @@ impl LayoutManager {
     pub fn follow(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             loop {
-                let revision = self.current.borrow().revision;
-                match self.kv.get_stale_if_newer(LAYOUT_KEY, revision).await {
+                let read = tokio::select! {
+                    biased;
+                    read = self.kv.get_stale_if_newer(LAYOUT_KEY, self.revision()) => read,
+                    never = self.look_beyond_founders() => match never {},
+                };
+                match read {
                     Ok(Some(pair)) => match self.apply(&pair).await {
                         Ok(()) => {}
                         Err(ChangeError::Layout(error)) => {
@@ -314,8 +321,7 @@ impl LayoutManager {
                     // ones.
                     Err(error) => {
                         tracing::debug!(%error, "layout can't be read from its replicas; asking all cores that are up");
-                        let cores = self.cores_up().into_iter().collect();
-                        self.current.send_modify(|current| current.fallback_nodes = cores);
+                        self.ask_all_cores();
                     }
                 }
                 let earliest = tiebeam_world::now() + POLL_PAUSE_MIN;
@@ -328,6 +334,24 @@ impl LayoutManager {
                 }
             }
         })
+    }
+
+    /// Keeps the first read from waiting for its timeout. A node that starts knows only the founders, which may be gone.
+    async fn look_beyond_founders(&self) -> Infallible {
+        if self.revision() == Revision(0) {
+            tiebeam_world::sleep(FOUNDERS_TIMEOUT).await;
+        }
+        while self.revision() == Revision(0) {
+            self.ask_all_cores();
+            tiebeam_world::sleep(FOUNDERS_TIMEOUT).await;
+        }
+        std::future::pending().await
+    }
+
+    /// Sends requests for keys to all cores that are up, until the next layout is known.
+    fn ask_all_cores(&self) {
+        let cores = self.cores_up().into_iter().collect();
+        self.current.send_modify(|current| current.fallback_nodes = cores);
     }
 
     /// Adopts the layout in `pair` with its assignments, unless a later one is known.
