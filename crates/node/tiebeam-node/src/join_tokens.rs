@@ -29,7 +29,7 @@ pub(crate) use self::admission::TokenAdmissions;
 use self::error::JOIN_TOKEN_USES_MAX;
 pub(crate) use self::error::JoinTokenError;
 pub use self::ids::FIRST_ASSIGNED_ID;
-pub(crate) use self::new_core::add_to_layout;
+pub(crate) use self::new_core::{add_again, add_to_layout};
 use self::record::{TokenRecord, node_role};
 
 const TOKENS_PREFIX: &str = "tiebeam/join/tokens/";

@@ -33,12 +33,7 @@ async fn try_to_add(context: &Context) -> Result<(), ChangeError> {
         return Ok(());
     }
 
-    // Until this node knows the cluster's version, it would change the layout by the rules of the first one.
-    while context.cluster.version() < ClusterVersion::V5 {
-        tiebeam_world::sleep(RETRY_PAUSE).await;
-    }
-
-    match context.layout.add(node).await {
+    match add(context, node).await {
         Ok(()) => tracing::info!("this core has joined by token, and now takes its share of the replicas"),
         Err(ChangeError::Refused(InvalidChange::Gone(_))) => {
             tracing::debug!("this core was removed before it was added")
@@ -47,4 +42,21 @@ async fn try_to_add(context: &Context) -> Result<(), ChangeError> {
     }
     context.kv.delete(Keys::One(key(node))).await?;
     Ok(())
+}
+
+/// Adds the core `node` to a cluster that was founded again, and has lost the key of its admission. Returns when that
+/// has succeeded.
+pub(crate) async fn add_again(context: &Context, node: NodeId) {
+    while let Err(error) = add(context, node).await {
+        tracing::debug!(%node, error = error_chain(&error), "core can't be added to the new cluster yet");
+        tiebeam_world::sleep(RETRY_PAUSE).await;
+    }
+}
+
+async fn add(context: &Context, node: NodeId) -> Result<(), ChangeError> {
+    // Until this node knows the cluster's version, it would change the layout by the rules of the first one.
+    while context.cluster.version() < ClusterVersion::V5 {
+        tiebeam_world::sleep(RETRY_PAUSE).await;
+    }
+    context.layout.add(node).await
 }

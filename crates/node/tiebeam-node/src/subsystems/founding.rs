@@ -11,6 +11,7 @@ mod survey;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -27,10 +28,14 @@ use self::message::FORMAT;
 pub(crate) use self::message::Request as FoundingRequest;
 use self::survey::Knowledge;
 use super::setup::Setup;
+use crate::join_tokens::{self, FIRST_ASSIGNED_ID};
 use crate::lost_cores::LostCores;
 use crate::probes::ADMINISTRATORS_ONLY;
 
 const FOUNDED_AGAIN: ProblemType = ProblemType::critical("founded_again", "node", Area::Nodes);
+
+/// How long `tiebeam cluster found` tries to add one core.
+const ADD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The subsystem of the founding. Every node has it. Cheap to clone.
 #[derive(Clone)]
@@ -132,9 +137,26 @@ impl Founding {
         }
         self.expect_new_cluster();
 
-        self.context.layout.latest().await.map(drop).map_err(|error| {
+        self.context.layout.latest().await.map_err(|error| {
             Problem::unavailable(format!("cluster isn't founded yet: {error}; hint: tiebeam qa says what it waits for"))
-        })
+        })?;
+        self.add_cores_of_tokens(founders).await
+    }
+
+    /// Adds the cores that had joined by token. No configuration names them, so they would stay spares.
+    async fn add_cores_of_tokens(&self, founders: &[NodeId]) -> Result<(), Problem> {
+        let mut cores = self.context.layout.cores_up();
+        cores.retain(|core| *core >= FIRST_ASSIGNED_ID && !founders.contains(core));
+
+        for core in cores {
+            if tiebeam_world::timeout(ADD_TIMEOUT, join_tokens::add_again(&self.context, core)).await.is_err() {
+                return Err(Problem::unavailable(format!(
+                    "cluster is founded, but core {} isn't added; hint: run tiebeam cluster add for each spare core",
+                    core.0
+                )));
+            }
+        }
+        Ok(())
     }
 
     async fn check_that_no_core_has_data(&self, replicas: &Replicas) -> Result<(), Problem> {
