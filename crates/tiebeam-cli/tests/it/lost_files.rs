@@ -55,6 +55,33 @@ fn cluster_without_its_directories_takes_no_write_and_its_data_can_be_saved() {
 }
 
 #[test]
+fn read_of_a_deleted_segment_names_the_offset_from_which_records_can_be_saved() {
+    let site = Site::new();
+    let file = site.node(1, Role::Core);
+    let _node = site.start(&file.text());
+    let publish = |value: &str| {
+        let record = format!(r#"{{"records":[{{"value":"{value}"}}]}}"#);
+        let json = "Content-Type: application/json\r\n";
+        let answer = http_request(file.http, "POST /api/topics/orders/records", json, &record);
+        assert_eq!(http_status(&answer), 200, "{answer}");
+    };
+
+    file.run_ok(&["topic", "create", "orders", "--partitions", "1", "--set", "segment.ms=1"]);
+    publish("pear");
+    let has_segment = || fs::read_dir(file.dir.join("topics/orders/0")).is_ok_and(|files| files.count() >= 2);
+    Wait::secs(180).block_until("a segment", has_segment);
+    file.run_ok(&["topic", "alter", "orders", "--set", "segment.ms=86400000"]);
+    publish("plum");
+
+    Wait::secs(60).block_until("the deletion", || fs::remove_dir_all(&file.dir).is_ok());
+    until_refuses_writes(&file);
+
+    let (code, printed) = file.tiebeam(&["topic", "consume", "orders"]);
+    assert!(code == 1 && printed.contains("the log has the records from offset 1 on"), "{printed}");
+    assert!(file.run_ok(&["topic", "consume", "orders", "--partition", "0", "--from", "1"]).contains("plum"));
+}
+
+#[test]
 fn core_and_edge_continue_when_their_directories_are_moved_back() {
     let site = Site::new();
     let mut files = [site.node(1, Role::Core), site.node(2, Role::Edge)];

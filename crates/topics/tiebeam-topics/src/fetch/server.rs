@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use super::protocol::{COMPACTION_PROBE, View};
 use super::queue_watch::{QUEUE_WATCH, QueueWatch, Replica};
-use super::{FetchReply, FetchRequest, blocking, is_quick_to_read, read_bytes, wait_for};
+use super::{FetchError, FetchReply, FetchRequest, blocking, is_quick_to_read, read_bytes, wait_for};
 use crate::partition::Partition;
 
 /// The partitions of which this node holds a replica; serves their records to others. Cheap to clone.
@@ -138,7 +138,7 @@ impl FetchServer {
                         group = %request.group, error = &error as &dyn std::error::Error,
                         "records can't be read"
                     );
-                    FetchReply::Failed(error.to_string())
+                    FetchReply::Failed(describe(&error, &group))
                 }
             };
             Ok(reply.encode())
@@ -156,5 +156,16 @@ impl FetchTransport for Cluster {
     fn fetch(&self, to: NodeId, body: Bytes, timeout: Duration) -> BoxFuture<'static, Result<Bytes, String>> {
         let cluster = self.clone();
         async move { cluster.request(to, Service::TOPICS, body, timeout).await.map_err(|e| e.to_string()) }.boxed()
+    }
+}
+
+/// Words the error for the reader. Without a segment, the replica still has the later records in its log.
+fn describe(error: &FetchError, group: &Group<Partition>) -> String {
+    let (segments, end) = group.read(|partition| (partition.segments(), partition.end()));
+    match (error, segments) {
+        (FetchError::Segment(_), Some((_, moved))) if moved.end < end => {
+            format!("{error}, but the log has the records from offset {} on", moved.end.get())
+        }
+        _ => error.to_string(),
     }
 }
