@@ -81,6 +81,8 @@ pub struct Starts {
     pub(crate) is_verified: watch::Sender<bool>,
     /// Whether [`SECOND_FOUNDING_FILE`] exists.
     has_founded_again: AtomicBool,
+    /// Whether this start has found the disk to be an older copy.
+    is_restored: AtomicBool,
     pub(crate) admission: Admission,
 }
 
@@ -108,7 +110,16 @@ impl Starts {
         let is_verified = watch::Sender::new(false);
         let has_founded_again = disk.list(&dir)?.iter().any(|name| name == SECOND_FOUNDING_FILE).into();
         let admission = Admission::load(&dir, Arc::clone(&disk), start)?;
-        Ok(Self { dir, disk, start: start.0, record: Mutex::new(record), is_verified, has_founded_again, admission })
+        Ok(Self {
+            dir,
+            disk,
+            start: start.0,
+            record: Mutex::new(record),
+            is_verified,
+            has_founded_again,
+            is_restored: AtomicBool::new(false),
+            admission,
+        })
     }
 
     /// Records durably that the data directory is a copy, or was moved. Each of its replicas then neither votes nor
@@ -121,6 +132,17 @@ impl Starts {
             return Ok(());
         }
         self.admission.mark_as_copy()
+    }
+
+    /// Returns the latest start of this node that one of `peers` knows. Asks each of them once.
+    #[doc(hidden)]
+    pub async fn latest_start_known_to(transport: &dyn Transport, peers: &[NodeId]) -> Option<Incarnation> {
+        let answers = announce(transport, peers, None).await;
+        answers.into_values().flatten().max().map(Incarnation)
+    }
+
+    pub(crate) fn is_restored(&self) -> bool {
+        self.is_restored.load(Ordering::Acquire)
     }
 
     pub(crate) fn has_founded_again(&self) -> bool {
@@ -234,6 +256,8 @@ impl Starts {
         let last = self.record.lock().await.start;
         let is_outdated = latest > last && !held.is_empty();
         if is_outdated {
+            // Without a last start, the record may only have been damaged.
+            self.is_restored.store(last > 0, Ordering::Release);
             tracing::warn!(
                 last_start_on_disk = last,
                 last_start_elsewhere = latest,

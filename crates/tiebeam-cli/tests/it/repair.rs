@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use tiebeam_node::wire::Role;
 use tiebeam_testkit::{NodeFile, Process, Site, Wait};
@@ -108,6 +109,30 @@ fn damaged_core_with_the_only_replica_of_a_partition_waits_for_an_operator() {
     let (code, printed) = files[2].tiebeam(&["storage", "repair", "--dir", files[2].dir.to_str().unwrap()]);
     assert!(code == 0 && printed.contains("damaged-1"), "{printed}");
     site.start(&files[2].text()).until("replica votes");
+}
+
+#[test]
+fn restored_disk_with_the_only_replica_of_a_partition_is_a_problem() {
+    let site = Site::new();
+    let files = site.cores::<3>(3);
+    let [_first, _second, third] = files.each_ref().map(|file| site.start(&file.text()));
+    until_in_sync(&files[0], 19);
+    files[0].run_ok(&["topic", "create", "scratch", "--partitions", "3", "--replicas", "1"]);
+    until_in_sync(&files[0], 22);
+
+    let snapshot = site.path("snapshot");
+    third.stop();
+    assert!(Command::new("cp").arg("-a").arg(&files[2].dir).arg(&snapshot).status().unwrap().success());
+    let third = site.start(&files[2].text());
+    until_in_sync(&files[0], 22);
+    assert!(!files[0].tiebeam(&["qa"]).1.contains("gone back in time"), "an ordinary restart loses nothing");
+
+    third.stop();
+    fs::remove_dir_all(&files[2].dir).unwrap();
+    fs::rename(&snapshot, &files[2].dir).unwrap();
+    let _third = site.start(&files[2].text());
+    let qa = || files[0].tiebeam(&["qa"]).1;
+    Wait::secs(60).block_until_value("the problem", qa, |printed| printed.contains("has the only replica of scratch"));
 }
 
 #[test]

@@ -66,6 +66,11 @@ impl Replica {
         lost.is_some() && self.last_entry() < lost
     }
 
+    /// Returns whether the disk has gone back in time, even if the replica has caught up since.
+    pub(crate) fn has_lost_entries(&self) -> bool {
+        lock(&self.disk_check).lost().is_some()
+    }
+
     /// Returns whether the log lacks an entry that a peer has named as committed or acknowledged.
     pub(crate) fn lacks_required_entry(&self) -> bool {
         let last = self.last_entry();

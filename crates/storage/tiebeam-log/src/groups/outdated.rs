@@ -1,5 +1,7 @@
 //! Helps replicas whose disks may have gone back in time, and reports those of this node.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tiebeam_wire::{GroupId, NodeId, codec};
@@ -18,6 +20,22 @@ impl Groups {
     #[must_use]
     pub fn outdated(&self) -> Vec<GroupId> {
         self.select(Replica::has_outdated_disk)
+    }
+
+    /// Returns the groups of which this node is the only voter, if its disk has gone back in time. Nothing can tell what
+    /// they have lost. `held` are the groups that the disk had at the node's start.
+    #[must_use]
+    pub fn outdated_without_peers(&self, held: &[GroupId]) -> Vec<GroupId> {
+        let held: BTreeSet<GroupId> = held.iter().copied().collect();
+        let has_lost_entries = self.select(Replica::has_lost_entries).iter().any(|group| held.contains(group));
+        let is_restored = self.inner.starts.as_ref().is_some_and(|starts| starts.is_restored());
+        if !has_lost_entries && !is_restored {
+            return Vec::new();
+        }
+
+        let mut groups = self.select(|replica| replica.is_only_voter() && !replica.has_lost_entries());
+        groups.retain(|group| held.contains(group));
+        groups
     }
 
     /// Returns the groups whose replicas here have stopped, because they have committed entries that their leader lacks.

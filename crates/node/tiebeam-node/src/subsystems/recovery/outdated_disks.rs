@@ -8,13 +8,26 @@ use tiebeam_wire::GroupId;
 
 const DISK_OUTDATED: ProblemType = ProblemType::warning("disk_outdated", "node", Area::Groups);
 const HISTORY_CONFLICT: ProblemType = ProblemType::critical("history_conflict", "node", Area::Groups);
+const ONLY_REPLICA_OUTDATED: ProblemType = ProblemType::critical("only_replica_outdated", "node", Area::Groups);
 
 /// `replicas` is `None` on an edge.
 pub(super) fn check(node: String, replicas: Option<Replicas>) -> Check {
-    Check::of_node("outdated_disks", &[DISK_OUTDATED, HISTORY_CONFLICT], move || {
-        let problems = replicas.iter().flat_map(|replicas| [conflict(&node, replicas), outdated(&node, replicas)]);
-        ready(Ok(problems.flatten().collect()))
+    Check::of_node("outdated_disks", &[DISK_OUTDATED, HISTORY_CONFLICT, ONLY_REPLICA_OUTDATED], move || {
+        let Some(replicas) = &replicas else { return ready(Ok(Vec::new())) };
+
+        let problems = [conflict(&node, replicas), only_replica(&node, replicas), outdated(&node, replicas)];
+        ready(Ok(problems.into_iter().flatten().collect()))
     })
+}
+
+fn only_replica(node: &str, replicas: &Replicas) -> Option<ClusterProblem> {
+    let groups = describe(&replicas.groups().outdated_without_peers(replicas.found_at_start()), replicas)?;
+
+    let what = format!(
+        "the disk of {node} has gone back in time, and has the only replica of {groups}, so later writes are lost there"
+    );
+    let remedy = format!("put the newer disk back, or write the records again; a restart of {node} ends this report");
+    Some(ONLY_REPLICA_OUTDATED.of(node, what, remedy))
 }
 
 fn outdated(node: &str, replicas: &Replicas) -> Option<ClusterProblem> {
