@@ -74,6 +74,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let dir = NodeDirectory::at(&args.dir)?;
     if dir.has_node() {
         let config = Config::read(Some(&dir.config_file()))?;
+        dir.check_paths(&config)?;
         check_agreement(args, &config, &dir)?;
         return if args.service { service::start() } else { become_node(&dir) };
     }

@@ -18,7 +18,7 @@ use anyhow::{Context as _, Result, ensure};
 use tiebeam_node::cluster::NODE_PORT;
 use tiebeam_node::input::HostPort;
 use tiebeam_node::wire::Role;
-use tiebeam_node::{Identity, ca};
+use tiebeam_node::{Config, Identity, ca};
 use toml::{Table, Value};
 
 use super::Args;
@@ -92,6 +92,22 @@ impl NodeDirectory {
 
     pub(super) fn has_node(&self) -> bool {
         self.config_file().exists()
+    }
+
+    /// Refuses a directory that was copied or renamed. Its configuration still names the files of the original.
+    pub(super) fn check_paths(&self, config: &Config) -> Result<()> {
+        let configured = &config.node.dir;
+        let is_own = fs::canonicalize(configured).ok() == fs::canonicalize(self.data()).ok();
+        let has_data = self.data().join(CONFIG).exists();
+
+        ensure!(
+            is_own || !has_data,
+            "directory {} has the data of a node, but node.dir in its {CONFIG} is {}; hint: if it was copied or renamed, \
+             replace the former directory in all paths of that file",
+            self.path.display(),
+            configured.display()
+        );
+        Ok(())
     }
 
     /// Creates the directory, and locks it. Refuses one with the data of an earlier node.
