@@ -168,7 +168,7 @@ impl OpenFile {
 
     pub(crate) fn corrupt(&self) -> io::Error {
         let hint =
-            "tiebeam storage repair sets the node's data aside, so that the node restores it from the other replicas";
+            "tiebeam storage repair sets the node's data aside, and the node gets back only what other replicas have";
         io::Error::new(io::ErrorKind::InvalidData, format!("{} is corrupt; hint: {hint}", self.path.display()))
     }
 

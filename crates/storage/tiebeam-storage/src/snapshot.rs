@@ -59,7 +59,7 @@ pub enum SnapshotError {
     /// The file is damaged. An older snapshot is not used instead.
     #[error(
         "snapshot {} of group {group} is corrupt; hint: tiebeam storage repair sets the node's data aside, \
-         so that the node restores it from the other replicas",
+         and the node gets back only what other replicas have",
         path.display()
     )]
     Corrupt {

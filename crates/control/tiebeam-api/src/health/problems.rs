@@ -215,7 +215,9 @@ fn hint(view: &ClusterView, removed: &BTreeSet<u64>, kind: ProblemKind, groups: 
         ProblemKind::SingleZone => "tiebeam cluster rebalance spreads them over the cores that are up".to_owned(),
         ProblemKind::Offline | ProblemKind::UnderReplicated if !down.is_empty() => format!("start {down}"),
         _ if !stopped.is_empty() && kind != ProblemKind::CatchingUp => {
-            format!("restart {stopped}; tiebeam cluster status says why the replica has stopped")
+            format!(
+                "restart {stopped}, unless another problem names it; tiebeam cluster status says why it has stopped"
+            )
         }
         ProblemKind::Offline if groups.iter().any(|group| group.lacks_majority()) => {
             format!("too few replicas have data; if this lasts, {RECOVER}")

@@ -81,7 +81,8 @@ fn summary(view: &RecoveryView, args: &Args) -> Vec<String> {
     lines.push(if view.is_complete && view.lost.is_empty() {
         "The recovery is complete.".to_owned()
     } else if view.is_complete {
-        "The recovery is complete. Add cores with new ids now: `tiebeam cluster add ID --wait`.".to_owned()
+        "The recovery is complete. Add cores with new ids now: by token, or with `tiebeam cluster add ID --wait`."
+            .to_owned()
     } else {
         let lost = if view.lost.is_empty() { String::new() } else { format!(" --lost {}", ids(&view.lost, ",")) };
         let empty = if args.accept_empty { " --accept-empty" } else { "" };

@@ -36,7 +36,7 @@ pub enum OpenError {
     /// Durable data has changed. Nothing was removed or repaired.
     #[error(
         "{} is corrupt at byte {offset}: {reason}; hint: tiebeam storage repair sets the node's data aside, \
-         so that the node restores it from the other replicas",
+         and the node gets back only what other replicas have",
         path.display()
     )]
     Corrupt {
@@ -50,7 +50,7 @@ pub enum OpenError {
     /// A segment or blob file that is still needed is missing.
     #[error(
         "segment {} is missing; hint: put it back, or run tiebeam storage repair, which sets the node's data aside \
-         so that the node restores it from the other replicas",
+         and the node gets back only what other replicas have",
         path.display()
     )]
     MissingSegment {
