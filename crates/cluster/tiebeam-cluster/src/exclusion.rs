@@ -34,8 +34,7 @@ impl Exclusion {
         match self {
             Self::Removed => "was removed from the cluster for good",
             Self::SecondFounding => {
-                "has founded the cluster a second time, because it has lost its data and is the only one in its \
-                 cluster.cores"
+                "has founded the cluster a second time, or has run alone on a disk from before the other cores joined"
             }
             Self::ForeignData => "has the data of another cluster than most of its voters",
             Self::FilesLost => "takes no writes, because its files were deleted or replaced",
@@ -47,7 +46,9 @@ impl Exclusion {
     pub const fn remedy(self) -> &'static str {
         match self {
             Self::Removed => "stop it; its host can return as a new node, with a new id and an empty directory",
-            Self::SecondFounding => "stop it, move its directory aside, and add the other cores to its cluster.cores",
+            Self::SecondFounding => {
+                "stop it, and set its data aside with `tiebeam storage repair`; writes that it took alone are only there"
+            }
             Self::ForeignData => "stop the cores of the unwanted cluster, and erase them with `tiebeam storage repair`",
             Self::FilesLost => {
                 "put the files back, or restart it; if most cores have lost theirs, first save the data with \

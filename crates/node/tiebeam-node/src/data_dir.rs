@@ -164,6 +164,8 @@ pub enum DataDirError {
 pub(crate) struct Claim {
     /// Numbers the node's starts. It grows with each, and is at least the number of seconds since 1970.
     pub(crate) incarnation: Incarnation,
+    /// The incarnation that the directory had before.
+    pub(crate) last_start: Incarnation,
     /// Whether no node has used the directory before.
     pub(crate) is_new: bool,
     owner: Owner,
@@ -218,9 +220,13 @@ pub(crate) fn claim(dir: &Path, id: NodeId, cluster: &str) -> Result<Claim, Data
     }
     Ballast::new(dir, Arc::new(RealDisk)).release_for_start().map_err(unwritable)?;
     let is_new = !dir.join(OWNER_FILE).exists();
+
+    let last_start = Incarnation(owner.incarnation);
     owner.incarnation = (owner.incarnation + 1).max(wall_clock_s());
     owner.write(dir).map_err(unwritable)?;
-    Ok(Claim { incarnation: Incarnation(owner.incarnation), is_new, owner, dir: dir.to_owned(), _lock: lock })
+
+    let incarnation = Incarnation(owner.incarnation);
+    Ok(Claim { incarnation, last_start, is_new, owner, dir: dir.to_owned(), _lock: lock })
 }
 
 /// Returns the seconds since 1970, the smallest incarnation of a new start. It exceeds all earlier incarnations even if

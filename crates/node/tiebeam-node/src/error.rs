@@ -53,6 +53,9 @@ pub enum StartError {
     /// The applications register two workflows with this name.
     #[error("two workflows have the name {0}; hint: register each once, or write #[workflow(name = \"other\")]")]
     DuplicateWorkflow(String),
+    /// The disk is a copy from before the other cores joined, and they can't replace it for this reason.
+    #[error("disk is a copy from before the other cores joined, and isn't replaced automatically, because {0}")]
+    EarlyCopy(String),
     /// The certificate belongs to another node.
     #[error("certificate is for {named}, but the configuration is for {configured}")]
     Identity {
@@ -217,6 +220,7 @@ impl StartError {
             Self::Credentials(tiebeam_net::CredentialsError::Unusable(_)) => {
                 "tls.key is the key that was issued together with tls.cert, both by tls.ca"
             }
+            Self::EarlyCopy(_) => "put the newer disk back, or give up what only it had with tiebeam storage repair",
             Self::NoSeed(_) => "name a running member of the cluster in cluster.seeds, or set cluster.cores",
             Self::Http(_) => "stop what uses the address, or set listen.http",
             #[cfg(feature = "node")]
@@ -235,7 +239,7 @@ impl StartError {
             }
             Self::DataDir(DataDirError::Unclaimed { .. }) => "set node.dir to an empty directory or to the node's own",
             Self::DataDir(DataDirError::Damaged { .. }) => {
-                "tiebeam storage repair sets the node's data aside and lets it come back from the other replicas"
+                "tiebeam storage repair sets the node's data aside, and the node gets back only what other replicas have"
             }
             Self::DataDir(DataDirError::Unwritable { .. }) => "let the node's user write there, or set node.dir",
             _ => return None,

@@ -46,6 +46,7 @@ mod client;
 mod config;
 pub mod data_dir;
 mod discovery;
+mod early_copy;
 mod embedded;
 mod error;
 mod first_epoch_file;

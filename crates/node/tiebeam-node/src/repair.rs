@@ -1,4 +1,5 @@
-//! Sets the damaged data of a starting core aside, if the other cores have all of it.
+//! Sets the data of a starting core aside if it is damaged or an [early copy](crate::early_copy), and the other cores
+//! have all of it.
 //!
 //! The core then rejoins its groups as one with an empty disk does. An empty file is named `repairing` while the data
 //! moves, so that the next start finishes an interrupted move. Afterwards it is named `repaired`, and keeps the core
@@ -13,14 +14,17 @@ use serde_json::json;
 use tiebeam_cluster::{Cluster, Readiness};
 use tiebeam_events::Event;
 use tiebeam_storage::disk::Disk;
-use tiebeam_wire::Role;
+use tiebeam_wire::{GroupId, Incarnation, Role};
 use tiebeam_world::error_chain;
 
 use crate::config::Config;
 use crate::data_dir::{self, CORES_FILE, DataDirError, REPAIRED_FILE, REPAIRING_FILE};
+use crate::early_copy;
 use crate::error::StartError;
 use crate::log_files::{self, LogFiles, Opened};
 use crate::subsystems::whole_replicas;
+
+const EARLY_COPY: &str = "disk is a copy from before the other cores joined";
 
 /// A repair that a start has made.
 pub(crate) struct Repair {
@@ -41,12 +45,13 @@ impl Repair {
 /// Returns the damage if a repair could lose data. Nothing was moved then.
 pub(crate) async fn unless_intact(
     opened: Opened,
+    last_start: Incarnation,
     config: &Config,
     cluster: &Cluster,
     disk: &Arc<dyn Disk>,
 ) -> Result<(LogFiles, Option<Repair>), StartError> {
     let damage = match opened {
-        Opened::Intact(files) => return Ok((files, None)),
+        Opened::Intact(files) => return unless_early_copy(files, last_start, config, cluster, disk).await,
         Opened::Damaged(damage) if config.role() == Role::Core && knows_other_nodes(config) => damage,
         Opened::Damaged(damage) => return Err(damage),
     };
@@ -58,14 +63,43 @@ pub(crate) async fn unless_intact(
         tracing::error!("damaged data isn't repaired automatically, because {obstacle}");
         return Err(damage);
     }
+    start_empty(description, &config.node.dir, disk)
+}
 
-    let dir = &config.node.dir;
-    let unwritable = |source| DataDirError::Unwritable { dir: dir.clone(), source };
+async fn unless_early_copy(
+    files: LogFiles,
+    last_start: Incarnation,
+    config: &Config,
+    cluster: &Cluster,
+    disk: &Arc<dyn Disk>,
+) -> Result<(LogFiles, Option<Repair>), StartError> {
+    let has_been_alone = files.wal.groups().contains(&GroupId::META) && !knows_other_nodes(config);
+    if !has_been_alone {
+        return Ok((files, None));
+    }
+    let Some(known_start) = early_copy::detect(config, cluster).await else { return Ok((files, None)) };
+    if known_start < last_start {
+        return Err(StartError::EarlyCopy("it was started before, and may have taken writes alone".to_owned()));
+    }
+
+    tracing::warn!("{EARLY_COPY}: asking them whether they have all of its data");
+    cluster.set_ready(Readiness::NotReady(EARLY_COPY.to_owned()));
+    if let Err(obstacle) = whole_replicas::wait_for(cluster).await {
+        return Err(StartError::EarlyCopy(obstacle.to_string()));
+    }
+
+    drop(files);
+    start_empty(EARLY_COPY.to_owned(), &config.node.dir, disk)
+}
+
+/// Sets the data in `dir` aside, and opens empty files.
+fn start_empty(damage: String, dir: &Path, disk: &Arc<dyn Disk>) -> Result<(LogFiles, Option<Repair>), StartError> {
+    let unwritable = |source| DataDirError::Unwritable { dir: dir.to_owned(), source };
     data_dir::replace_file(dir, REPAIRING_FILE, b"").map_err(unwritable)?;
     let set_aside = finish(dir).map_err(unwritable)?;
 
     match log_files::open(dir, disk)? {
-        Opened::Intact(files) => Ok((files, Some(Repair { damage: description, set_aside }))),
+        Opened::Intact(files) => Ok((files, Some(Repair { damage, set_aside }))),
         Opened::Damaged(damage) => Err(damage),
     }
 }
@@ -84,7 +118,7 @@ fn finish(dir: &Path) -> io::Result<PathBuf> {
     fs::rename(dir.join(REPAIRING_FILE), dir.join(REPAIRED_FILE))?;
     File::open(dir)?.sync_all()?;
 
-    tracing::warn!(dir = %set_aside.display(), "damaged data was set aside: this core copies it from the others");
+    tracing::warn!(dir = %set_aside.display(), "data was set aside: this core copies it from the others");
     Ok(set_aside)
 }
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -85,6 +85,18 @@ impl Host {
     }
 }
 
+fn copy(from: &Path, to: &Path) {
+    assert!(Command::new("cp").arg("-a").arg(from).arg(to).status().unwrap().success());
+}
+
+/// Starts two further cores, and waits until all three vote.
+fn grow(first: &Host, others: [&Host; 2]) -> [Process; 2] {
+    let token = first.token(&["--role", "core", "--uses", "2"]);
+    let nodes = others.map(|host| host.start(&["--join", &first.ip.to_string()], &token));
+    first.wait_until_all_groups_have_voters(&[1001, 1002, 1003]);
+    nodes
+}
+
 #[test]
 fn cluster_grows_to_three_replicas_and_admits_and_renews_without_its_first_host() {
     let [first, second, third, edge] = [(); 4].map(|()| Host::new());
@@ -105,12 +117,85 @@ fn cluster_grows_to_three_replicas_and_admits_and_renews_without_its_first_host(
 
     let edge_node = edge.start(&at_second, &for_edges);
     assert_eq!(edge.config().node.name, "edge-1004");
+    // A read that asks only the first host ends after 15 s.
+    let health = || Command::new(EXE).args(["node", "health", "--node", &format!("{}:4000", edge.ip)]).output();
+    Wait::secs(12).every_ms(200).block_until("the edge is ready", || health().unwrap().status.success());
     assert!(edge.run(&["kv", "get", "color"]).contains("blue"));
     assert!(!edge.path("ca").exists(), "an edge has the key of the authority");
 
     drop(edge_node);
     edge.shorten_certificate(&Authority::load(&third.path("ca")).unwrap());
     edge.start(&[], "").until("certificate was renewed and is in use");
+}
+
+/// Such a disk knows no other core, and would go on alone.
+#[test]
+fn first_host_on_a_disk_from_before_the_others_catches_up_unless_it_has_run_alone() {
+    let [first, second, third] = [(); 3].map(|()| Host::new());
+    let snapshot = first.disk.path().join("snapshot");
+    let restore = || {
+        fs::remove_dir_all(first.path("data")).unwrap();
+        copy(&snapshot, &first.path("data"));
+    };
+
+    let first_node = first.start(&["--new", "skies"], "");
+    first.run(&["kv", "put", "color", "blue"]);
+    first_node.stop();
+    copy(&first.path("data"), &snapshot);
+
+    let first_node = first.start(&[], "");
+    let others = grow(&first, [&second, &third]);
+    first.run(&["kv", "put", "color", "green"]);
+    first_node.stop();
+
+    restore();
+    let first_node = first.start(&[], "");
+    assert!(first.run(&["kv", "get", "color"]).contains("green"));
+    first.run(&["node", "health"]);
+    let events = || second.run(&["events", "--kind", "node.repaired", "--output", "json"]);
+    Wait::secs(60).block_until_value("the event", events, |printed| printed.contains("before the other cores joined"));
+    drop((first_node, others));
+
+    restore();
+    let alone = first.start(&[], "");
+    first.run(&["kv", "put", "color", "red"]);
+    alone.stop();
+
+    let _others = [&second, &third].map(|host| host.start(&[], ""));
+    assert!(second.run(&["kv", "get", "color"]).contains("green"));
+    let (status, error) = first.refusal(&[], "");
+    assert!(status == 1 && error.contains("may have taken writes alone"), "{error}");
+    assert!(!first.path("data/damaged-1").exists());
+}
+
+/// Fails if they stayed spares, and the new cluster had one replica.
+#[test]
+fn cores_that_joined_by_token_vote_again_after_an_operator_has_founded_a_new_cluster() {
+    let hosts = [(); 3].map(|()| Host::new());
+    let [first, second, third] = &hosts;
+    let first_node = first.start(&["--new", "skies"], "");
+    drop((grow(first, [second, third]), first_node));
+
+    let _nodes = hosts.each_ref().map(|host| {
+        fs::remove_dir_all(host.path("data")).unwrap();
+        host.start(&[], "")
+    });
+    for core in ["core-1002", "core-1003"] {
+        Wait::secs(60).block_until(core, || first.run(&["cluster", "members"]).contains(core));
+    }
+    first.run(&["cluster", "found"]);
+
+    first.wait_until_all_groups_have_voters(&[1001, 1002, 1003]);
+}
+
+#[test]
+fn copied_directory_does_not_run_on_the_files_of_its_original() {
+    let [original, other] = [(); 2].map(|()| Host::new());
+    drop(original.start(&["--new", "skies"], ""));
+    copy(&original.path(""), &other.disk.path().join("tiebeam"));
+
+    let (status, error) = other.refusal(&[], "");
+    assert!(status == 1 && error.contains("if it was copied or renamed"), "{error}");
 }
 
 #[test]
