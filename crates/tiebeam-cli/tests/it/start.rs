@@ -140,13 +140,13 @@ fn first_host_on_a_disk_from_before_the_others_catches_up_unless_it_has_run_alon
 
     let first_node = first.start(&["--new", "skies"], "");
     first.run(&["kv", "put", "color", "blue"]);
-    first_node.stop();
+    drop(first_node);
     copy(&first.path("data"), &snapshot);
 
     let first_node = first.start(&[], "");
     let others = grow(&first, [&second, &third]);
     first.run(&["kv", "put", "color", "green"]);
-    first_node.stop();
+    drop(first_node);
 
     restore();
     let first_node = first.start(&[], "");
@@ -159,12 +159,13 @@ fn first_host_on_a_disk_from_before_the_others_catches_up_unless_it_has_run_alon
     restore();
     let alone = first.start(&[], "");
     first.run(&["kv", "put", "color", "red"]);
-    alone.stop();
+    drop(alone);
 
     let _others = [&second, &third].map(|host| host.start(&[], ""));
     assert!(second.run(&["kv", "get", "color"]).contains("green"));
-    let (status, error) = first.refusal(&[], "");
-    assert!(status == 1 && error.contains("may have taken writes alone"), "{error}");
+    let mut refused = Process::run(&mut first.start_command(&[], ""));
+    refused.until("may have taken writes alone");
+    assert_eq!(refused.wait().code(), Some(1));
     assert!(!first.path("data/damaged-1").exists());
 }
 
