@@ -51,6 +51,7 @@ const CLUSTER_KINDS: &[&str] = &[
     "node.reachable",
     "node.ready",
     "node.removed",
+    "node.repaired",
     "node.started",
     "node.stopped",
     "node.stopping",
