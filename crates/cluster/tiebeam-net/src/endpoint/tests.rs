@@ -179,7 +179,8 @@ async fn node_of_the_previous_version_is_served_with_that_version() {
 #[tokio::test]
 async fn node_of_a_later_version_agrees_on_the_highest_common_version() {
     let authority = Authority::ephemeral("skies").unwrap();
-    let later = endpoint_supporting(&authority, 2, 2, 3, !(Features::LACKS_NODE.0 | Features::LACKS_DURABLE.0));
+    let about_itself = Features::LACKS_NODE.0 | Features::LACKS_DURABLE.0 | Features::TEMPORARY.0;
+    let later = endpoint_supporting(&authority, 2, 2, 3, !about_itself);
     assert_agreed(&endpoint(&authority, 1, |_| {}), &later, 2, Features::OURS.0).await;
 }
 
