@@ -371,7 +371,7 @@ fn copy(dir: &Path) -> tempfile::TempDir {
             let to = to.join(entry.file_name());
             match entry.file_type()?.is_dir() {
                 true => files(&entry.path(), &to)?,
-                false => drop(fs::copy(entry.path(), to)?),
+                false => fs::write(to, read_unchanged(&entry.path())?)?,
             }
         }
         Ok(())
@@ -385,5 +385,17 @@ fn copy(dir: &Path) -> tempfile::TempDir {
                 return to;
             }
         }
+    }
+}
+
+/// Reads a file until two reads agree. A single one may miss a record and see the next, which no power loss leaves.
+fn read_unchanged(path: &Path) -> io::Result<Vec<u8>> {
+    let mut before = fs::read(path)?;
+    loop {
+        let now = fs::read(path)?;
+        if now.starts_with(&before) {
+            return Ok(before);
+        }
+        before = now;
     }
 }
