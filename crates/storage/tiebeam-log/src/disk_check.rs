@@ -61,6 +61,8 @@ pub(crate) struct DiskCheck {
     /// The last entry that every leader must have.
     required: Option<LogId>,
     lost: Option<LogId>,
+    /// Whether a lost entry was acknowledged as a follower. A leader's own entry may be committed before it is written.
+    has_lost_synced_entry: bool,
     /// The last entry of the longest log among the answers.
     longest: Option<LogId>,
     /// When a candidate first had to wait.
@@ -75,6 +77,7 @@ impl DiskCheck {
             unasked: BTreeSet::new(),
             required: None,
             lost: None,
+            has_lost_synced_entry: false,
             longest: None,
             waiting_since: None,
         }
@@ -111,6 +114,7 @@ impl DiskCheck {
         let as_leader = answer.committed.filter(|entry| is_own(entry) && Some(*entry) > own.last);
         let lost = as_follower.map(|known| known.entry).max(as_leader);
         self.required = self.required.max(answer.committed).max(lost);
+        self.has_lost_synced_entry |= as_follower.is_some();
 
         if lost <= self.lost {
             return None;
@@ -131,6 +135,11 @@ impl DiskCheck {
     /// Returns the last entry that this replica is known to have acknowledged and lost.
     pub(crate) const fn lost(&self) -> Option<LogId> {
         self.lost
+    }
+
+    /// Returns whether the disk has lost what a crash can't take from it.
+    pub(crate) const fn has_lost_synced_entry(&self) -> bool {
+        self.has_lost_synced_entry
     }
 
     /// Returns whether a peer without a connection may only be slow to connect.
@@ -214,6 +223,7 @@ mod tests {
 
         assert!(check.is_incomplete(entry(PEER, 19)));
         assert!(!check.is_incomplete(entry(PEER, 20)));
+        assert!(check.has_lost_synced_entry());
     }
 
     #[tokio::test]
@@ -225,7 +235,10 @@ mod tests {
     #[tokio::test]
     async fn former_leader_without_its_own_committed_entry_is_outdated() {
         let answer = PeerLog { committed: entry(ME, 20), ..PeerLog::default() };
-        assert_eq!(started().on_answer(PEER, &answer, own(4, entry(ME, 3))), entry(ME, 20));
+        let mut check = started();
+
+        assert_eq!(check.on_answer(PEER, &answer, own(4, entry(ME, 3))), entry(ME, 20));
+        assert!(!check.has_lost_synced_entry(), "a power loss can do that");
     }
 
     /// A follower learns of a commit later than the client does. But a peer that can't lead must not block its group.

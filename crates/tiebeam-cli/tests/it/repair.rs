@@ -118,13 +118,14 @@ fn restored_disk_with_the_only_replica_of_a_partition_is_a_problem() {
     let [_first, _second, third] = files.each_ref().map(|file| site.start(&file.text()));
     until_in_sync(&files[0], 19);
     files[0].run_ok(&["topic", "create", "scratch", "--partitions", "3", "--replicas", "1"]);
-    until_in_sync(&files[0], 22);
+    files[0].run_ok(&["topic", "create", "orders", "--partitions", "3"]);
+    until_in_sync(&files[0], 25);
 
     let snapshot = site.path("snapshot");
     third.stop();
     assert!(Command::new("cp").arg("-a").arg(&files[2].dir).arg(&snapshot).status().unwrap().success());
     let third = site.start(&files[2].text());
-    until_in_sync(&files[0], 22);
+    until_in_sync(&files[0], 25);
     assert!(!files[0].tiebeam(&["qa"]).1.contains("gone back in time"), "an ordinary restart loses nothing");
 
     third.stop();
@@ -133,6 +134,11 @@ fn restored_disk_with_the_only_replica_of_a_partition_is_a_problem() {
     let _third = site.start(&files[2].text());
     let qa = || files[0].tiebeam(&["qa"]).1;
     Wait::secs(60).block_until_value("the problem", qa, |printed| printed.contains("has the only replica of scratch"));
+
+    // A partition that has caught up stays whole when it loses its other replicas.
+    files[0].run_ok(&["topic", "delete", "scratch"]);
+    files[0].run_ok(&["topic", "alter", "orders", "--replicas", "1", "--wait"]);
+    Wait::secs(60).block_until_value("the end of the problem", qa, |printed| !printed.contains("gone back in time"));
 }
 
 #[test]

@@ -113,7 +113,7 @@ impl Replica {
     }
 
     /// Returns whether this replica votes alone.
-    pub(crate) fn is_only_voter(&self) -> bool {
+    pub(super) fn is_only_voter(&self) -> bool {
         self.voters() == [self.parts.node]
     }
 

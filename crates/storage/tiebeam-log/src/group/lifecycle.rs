@@ -8,6 +8,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
@@ -149,7 +150,10 @@ impl Replica {
 
             // The core reports after each append.
             if self.last_membership.borrow().log_id() != membership.log_id() {
-                self.last_membership.send_replace(membership);
+                let before = self.last_membership.send_replace(membership);
+                if before.log_id().is_none() {
+                    self.was_only_voter.store(self.is_only_voter(), Ordering::Release);
+                }
             }
             // A quiesced replica relies on the leader that it agreed with.
             if self.publish(now) {

@@ -68,7 +68,12 @@ impl Replica {
 
     /// Returns whether the disk has gone back in time, even if the replica has caught up since.
     pub(crate) fn has_lost_entries(&self) -> bool {
-        lock(&self.disk_check).lost().is_some()
+        lock(&self.disk_check).has_lost_synced_entry()
+    }
+
+    /// Returns whether the disk named this replica as the only voter when it was opened, and it has found no peer since.
+    pub(crate) fn has_only_disk(&self) -> bool {
+        self.was_only_voter.load(Ordering::Acquire) && lock(&self.disk_check).lost().is_none()
     }
 
     /// Returns whether the log lacks an entry that a peer has named as committed or acknowledged.

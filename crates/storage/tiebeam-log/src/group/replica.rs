@@ -96,6 +96,8 @@ pub(crate) struct Replica {
     /// Whether it votes and takes entries. It doesn't while it may have forgotten votes or acknowledged entries.
     pub(super) takes_part: AtomicBool,
     pub(super) disk_check: Mutex<DiskCheck>,
+    /// Whether it was the only voter when it was opened.
+    pub(super) was_only_voter: AtomicBool,
     /// Whether it has agreed, since it was opened, that the group is new.
     pub(super) has_accepted_founding: AtomicBool,
     /// Whether it may become a candidate.
@@ -141,6 +143,7 @@ impl Replica {
             holders: Mutex::default(),
             takes_part: AtomicBool::new(false),
             disk_check,
+            was_only_voter: AtomicBool::new(false),
             has_accepted_founding: AtomicBool::new(false),
             may_campaign: AtomicBool::new(false),
             activity: watch::Sender::new(Activity::Active),

@@ -22,7 +22,7 @@ impl Groups {
         self.select(Replica::has_outdated_disk)
     }
 
-    /// Returns the groups of which this node is the only voter, if its disk has gone back in time. Nothing can tell what
+    /// Returns the groups of which this node was the only voter, if its disk has gone back in time. Nothing can tell what
     /// they have lost. `held` are the groups that the disk had at the node's start.
     #[must_use]
     pub fn outdated_without_peers(&self, held: &[GroupId]) -> Vec<GroupId> {
@@ -33,7 +33,7 @@ impl Groups {
             return Vec::new();
         }
 
-        let mut groups = self.select(|replica| replica.is_only_voter() && !replica.has_lost_entries());
+        let mut groups = self.select(Replica::has_only_disk);
         groups.retain(|group| held.contains(group));
         groups
     }
