@@ -164,8 +164,6 @@ pub enum DataDirError {
 pub(crate) struct Claim {
     /// Numbers the node's starts. It grows with each, and is at least the number of seconds since 1970.
     pub(crate) incarnation: Incarnation,
-    /// The incarnation that the directory had before.
-    pub(crate) last_start: Incarnation,
     /// Whether no node has used the directory before.
     pub(crate) is_new: bool,
     owner: Owner,
@@ -220,13 +218,9 @@ pub(crate) fn claim(dir: &Path, id: NodeId, cluster: &str) -> Result<Claim, Data
     }
     Ballast::new(dir, Arc::new(RealDisk)).release_for_start().map_err(unwritable)?;
     let is_new = !dir.join(OWNER_FILE).exists();
-
-    let last_start = Incarnation(owner.incarnation);
     owner.incarnation = (owner.incarnation + 1).max(wall_clock_s());
     owner.write(dir).map_err(unwritable)?;
-
-    let incarnation = Incarnation(owner.incarnation);
-    Ok(Claim { incarnation, last_start, is_new, owner, dir: dir.to_owned(), _lock: lock })
+    Ok(Claim { incarnation: Incarnation(owner.incarnation), is_new, owner, dir: dir.to_owned(), _lock: lock })
 }
 
 /// Returns the seconds since 1970, the smallest incarnation of a new start. It exceeds all earlier incarnations even if
@@ -275,7 +269,7 @@ fn may_be_without_owner(name: &std::ffi::OsStr) -> bool {
         || [RUNNING_FILE, STOPPED_FILE, PERMIT_FILE, TIER_FILE, SERVICES_DIR].contains(&file)
         || [LOCATION_FILE, tiebeam_log::COPIED_FILE, tiebeam_log::ADMITTED_FILE].contains(&file)
         || name.starts_with(tiebeam_storage::DAMAGED_DIR_PREFIX)
-        || [REPAIRING_FILE, REPAIRED_FILE, VERIFY_FILE].contains(&file)
+        || [REPAIRING_FILE, REPAIRED_FILE, VERIFY_FILE, ALONE_FILE].contains(&file)
         || VOLUME_ENTRIES.contains(&&*name)
         || VOLUME_ENTRY_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
 }
@@ -401,6 +395,8 @@ pub(crate) const REMOVED_FILE: &str = "removed";
 /// The two names of the empty file that tells of an automatic repair; see `repair`.
 pub(crate) const REPAIRING_FILE: &str = "repairing";
 pub(crate) const REPAIRED_FILE: &str = "repaired";
+/// The file with the last incarnation that has served without knowing another core; see `early_copy`.
+pub(crate) const ALONE_FILE: &str = "started-alone";
 /// The empty file that makes the next start verify all state files; see `log_files`.
 pub(crate) const VERIFY_FILE: &str = "verify";
 /// The file with the feature of a core that isn't whole; see `tier_file`.

@@ -220,7 +220,6 @@ impl StartError {
             Self::Credentials(tiebeam_net::CredentialsError::Unusable(_)) => {
                 "tls.key is the key that was issued together with tls.cert, both by tls.ca"
             }
-            Self::EarlyCopy(_) => "put the newer disk back, or give up what only it had with tiebeam storage repair",
             Self::NoSeed(_) => "name a running member of the cluster in cluster.seeds, or set cluster.cores",
             Self::Http(_) => "stop what uses the address, or set listen.http",
             #[cfg(feature = "node")]

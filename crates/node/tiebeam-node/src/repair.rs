@@ -14,17 +14,18 @@ use serde_json::json;
 use tiebeam_cluster::{Cluster, Readiness};
 use tiebeam_events::Event;
 use tiebeam_storage::disk::Disk;
-use tiebeam_wire::{GroupId, Incarnation, Role};
+use tiebeam_wire::{GroupId, Role};
 use tiebeam_world::error_chain;
 
 use crate::config::Config;
 use crate::data_dir::{self, CORES_FILE, DataDirError, REPAIRED_FILE, REPAIRING_FILE};
-use crate::early_copy;
+use crate::early_copy::{self, Verdict};
 use crate::error::StartError;
 use crate::log_files::{self, LogFiles, Opened};
-use crate::subsystems::whole_replicas;
+use crate::subsystems::whole_replicas::{self, Obstacle};
 
 const EARLY_COPY: &str = "disk is a copy from before the other cores joined";
+const GIVE_UP: &str = "; hint: put the newer disk back, or give up what only this core had with tiebeam storage repair";
 
 /// A repair that a start has made.
 pub(crate) struct Repair {
@@ -45,13 +46,12 @@ impl Repair {
 /// Returns the damage if a repair could lose data. Nothing was moved then.
 pub(crate) async fn unless_intact(
     opened: Opened,
-    last_start: Incarnation,
     config: &Config,
     cluster: &Cluster,
     disk: &Arc<dyn Disk>,
 ) -> Result<(LogFiles, Option<Repair>), StartError> {
     let damage = match opened {
-        Opened::Intact(files) => return unless_early_copy(files, last_start, config, cluster, disk).await,
+        Opened::Intact(files) => return unless_early_copy(files, config, cluster, disk).await,
         Opened::Damaged(damage) if config.role() == Role::Core && knows_other_nodes(config) => damage,
         Opened::Damaged(damage) => return Err(damage),
     };
@@ -68,7 +68,6 @@ pub(crate) async fn unless_intact(
 
 async fn unless_early_copy(
     files: LogFiles,
-    last_start: Incarnation,
     config: &Config,
     cluster: &Cluster,
     disk: &Arc<dyn Disk>,
@@ -77,15 +76,22 @@ async fn unless_early_copy(
     if !has_been_alone {
         return Ok((files, None));
     }
-    let Some(known_start) = early_copy::detect(config, cluster).await else { return Ok((files, None)) };
-    if known_start < last_start {
-        return Err(StartError::EarlyCopy("it was started before, and may have taken writes alone".to_owned()));
+
+    let unwritable = |source| DataDirError::Unwritable { dir: config.node.dir.clone(), source };
+    match early_copy::check(config, cluster).await.map_err(unwritable)? {
+        Verdict::Current => return Ok((files, None)),
+        Verdict::Copy => {}
+        Verdict::ChangedCopy => {
+            return Err(StartError::EarlyCopy(format!("it has run since, and may have taken writes alone{GIVE_UP}")));
+        }
     }
 
     tracing::warn!("{EARLY_COPY}: asking them whether they have all of its data");
     cluster.set_ready(Readiness::NotReady(EARLY_COPY.to_owned()));
-    if let Err(obstacle) = whole_replicas::wait_for(cluster).await {
-        return Err(StartError::EarlyCopy(obstacle.to_string()));
+    match whole_replicas::wait_for(cluster).await {
+        Ok(()) => {}
+        Err(obstacle @ Obstacle::NoMajority) => return Err(StartError::EarlyCopy(obstacle.to_string())),
+        Err(obstacle) => return Err(StartError::EarlyCopy(format!("{obstacle}{GIVE_UP}"))),
     }
 
     drop(files);

@@ -149,6 +149,9 @@ fn first_host_on_a_disk_from_before_the_others_catches_up_unless_it_has_run_alon
     drop(first_node);
 
     restore();
+    let interrupted = Process::run(&mut first.start_command(&[], ""));
+    interrupted.until("storage open");
+    drop(interrupted);
     let first_node = first.start(&[], "");
     assert!(first.run(&["kv", "get", "color"]).contains("green"));
     first.run(&["node", "health"]);
