@@ -136,6 +136,8 @@ pub struct RegistryState<S: RegistrySchema> {
     outbox: VecDeque<(ReplicaId, Bytes)>,
     lost: VecDeque<EntryLoss<S::Key>>,
     expelled: Option<Expulsion>,
+    /// Whether another process has written with this incarnation.
+    is_duplicate: bool,
     /// Whether this node has stopped registering entries, because it leaves.
     is_draining: bool,
     config: Config,
@@ -159,6 +161,7 @@ impl<S: RegistrySchema> RegistryState<S> {
             outbox: VecDeque::new(),
             lost: VecDeque::new(),
             expelled: None,
+            is_duplicate: false,
             is_draining: false,
             config,
         }
@@ -296,7 +299,10 @@ impl<S: RegistrySchema> RegistryState<S> {
                     let (topic, entry) = S::locate(&key);
                     self.entries.set(&topic, &entry, after.map(|after| after.value));
                 }
-                Output::Expelled(why) => self.expelled = Some(why),
+                Output::Expelled(why) => {
+                    self.is_duplicate = why == Expulsion::Duplicate;
+                    self.expelled = Some(why);
+                }
                 Output::Synced(_) => {}
             }
         }
@@ -466,6 +472,12 @@ impl<S: RegistrySchema> ReplicatedRegistry<S> {
         let (now, wall_ms) = clocks();
         self.apply_and_wake(node, |state| state.ended(now, wall_ms, pid));
         S::on_actor_exit(node, pid);
+    }
+
+    /// Returns whether this replica has stopped, because another process has written with the same incarnation.
+    #[must_use]
+    pub fn is_duplicate(&self) -> bool {
+        lock(&self.state).is_duplicate
     }
 
     /// Gives `read` access to the state.

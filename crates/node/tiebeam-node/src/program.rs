@@ -113,7 +113,7 @@ pub enum ProgramError {
     #[error("the code doesn't match {} of the running workflows; hint: guard the change with wf.patched", .0.len())]
     WouldGetStuck(Vec<String>),
     /// The node has stopped, because a clone took its place while it was cut off. Only a new start gets that place back.
-    #[error("cores refuse this node, because a later start with its id is known; hint: start it again")]
+    #[error("another process has run with this node's id; hint: start it again")]
     Displaced,
 }
 

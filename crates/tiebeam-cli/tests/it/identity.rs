@@ -69,6 +69,10 @@ fn original_that_a_clone_has_displaced_exits_and_returns_with_its_next_start() {
     let mut original = site.start(&edge.text());
     edge.run_ok(&["kv", "put", "a", "kept"]);
 
+    // Incarnations count seconds, and a new directory may begin one ahead.
+    let began_ms = tiebeam_world::wall_clock_ms();
+    Wait::secs(60).block_until("a later incarnation", || tiebeam_world::wall_clock_ms() > began_ms + 2_000);
+
     // The clone gets in, because the original doesn't answer.
     signal("-STOP", original.id());
     let mut clone = web_edge(&site, 4, &core);

@@ -19,7 +19,7 @@ impl Cluster {
         }
     }
 
-    /// Returns whether cores refuse this node, because a later incarnation has run meanwhile. Only a restart helps.
+    /// Returns whether another process has taken this node's place in the cluster. Only a restart helps.
     #[doc(hidden)]
     #[must_use]
     pub fn is_displaced(&self) -> bool {

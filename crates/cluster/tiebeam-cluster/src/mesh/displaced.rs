@@ -51,8 +51,12 @@ pub(super) fn note_verdict(node: &Node, core: NodeId, joined: Result<(), &Refusa
     }
 }
 
-/// Returns whether a core keeps refusing this node as outdated.
+/// Returns whether a core keeps refusing this node as outdated, or a clone has run with the same incarnation.
 pub(crate) fn is_displaced(node: &Node) -> bool {
+    if node.registries.node_info.is_duplicate() {
+        return true;
+    }
+
     let now = tiebeam_world::now();
     lock(&node.links.displacements).refusals.values().any(|refused_at| now.since(*refused_at) < REMEMBERED_FOR)
 }

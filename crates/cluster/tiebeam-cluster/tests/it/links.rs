@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use tiebeam_actor::System;
-use tiebeam_cluster::{Cluster, Config, Link, LinkState, MemberEvents, PeerIdentity, Service};
+use tiebeam_cluster::{Cluster, Config, Link, LinkState, MemberEvents, PeerIdentity, Readiness, Service};
 use tiebeam_net::Datagrams;
 use tiebeam_wire::{Incarnation, NodeId, Role};
 use tiebeam_world::{lock, sleep};
@@ -370,6 +370,22 @@ async fn clone_that_has_started_in_the_same_second_is_refused_and_reported() {
         let refused: Vec<_> = core.clones().iter().map(|clone| (clone.node, clone.address)).collect();
         assert_eq!(refused, [(NodeId(2), address(9))]);
     }
+}
+
+/// The cores admit it, but its registries have stopped, so that it would run without being of use.
+#[tokio::test(start_paused = true)]
+async fn process_that_follows_another_with_the_same_incarnation_asks_for_a_restart() {
+    let network = Arc::new(Network::default());
+    let [_first, _second, _third, original] = network.start(|_| {}).await;
+    for readiness in [Readiness::Ready, Readiness::NotReady("busy".to_owned()), Readiness::Ready] {
+        original.set_ready(readiness);
+        sleep(SETTLE).await;
+    }
+    network.isolate(4);
+    sleep(SETTLE).await;
+
+    let clone = start(network.config(9, 4, Role::Edge)).await;
+    until("the clone to notice", || clone.is_displaced()).await;
 }
 
 #[tokio::test(start_paused = true)]
