@@ -213,8 +213,7 @@ impl Node {
         let first_epoch = first_epoch_file::load(&config.node.dir, &opened.groups()).map_err(unwritable)?;
         let cluster = Cluster::start_with_first_epoch(cluster, system.clone(), first_epoch).await?;
         let start = async {
-            let (files, repair) = repair::unless_intact(opened, &config, &cluster, &disk).await?;
-            let LogFiles { wal, snapshots } = files;
+            let (LogFiles { wal, snapshots }, repair) = repair::unless_intact(opened, &config, &cluster, &disk).await?;
             if config.role() == Role::Core {
                 guarded.guard_log(&config.node.dir).map_err(unwritable)?;
             }
