@@ -20,9 +20,9 @@ const LISTEN_TIME: Duration = Duration::from_secs(3);
 /// The pause between two questions to the cores that have connected.
 const ASK_PAUSE: Duration = Duration::from_millis(100);
 
-/// What the disk of a core that has always been alone turns out to be.
+/// The result of checking the disk of a core that has never met another one.
 pub(crate) enum Verdict {
-    /// No other core knows better.
+    /// No other core has reported a start of this one.
     Current,
     /// A copy that has nothing which the others lack.
     Copy,
@@ -41,6 +41,7 @@ pub(crate) async fn check(config: &Config, cluster: &Cluster) -> io::Result<Verd
     }
 
     let Some(known) = latest_known_start(cluster).await else {
+        tracing::debug!("no other core knows this one, so it starts alone");
         data_dir::replace_file(dir, ALONE_FILE, cluster.incarnation().0.to_string().as_bytes())?;
         return Ok(Verdict::Current);
     };
