@@ -54,7 +54,7 @@ const NO_MAJORITY: &str = "this node reaches no majority of the voters; hint: st
                            majority never comes back, `tiebeam cluster recover` continues without them";
 
 /// Why cores refuse a node as outdated, and what to do.
-const DISPLACED: &str = "cores refuse this node, because a later start with its id is known; hint: restart it";
+const DISPLACED: &str = "cores refuse this node, because another process has had its id; hint: restart it";
 
 /// Implements the admin API's [`Source`] for a node.
 pub(crate) struct AdminBackend {

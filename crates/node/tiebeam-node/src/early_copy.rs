@@ -14,8 +14,8 @@ use tiebeam_wire::{Incarnation, NodeId, Role};
 use crate::config::Config;
 use crate::data_dir::{self, ALONE_FILE};
 
-/// How long the core listens. A dial that gets no answer repeats its first packet after up to 2.2 s.
-const LISTEN_TIME: Duration = Duration::from_secs(3);
+/// How long a core listens for members that dial it. A dial without an answer repeats its first packet within 2.2 s.
+pub(crate) const LISTEN_TIME: Duration = Duration::from_secs(3);
 
 /// The pause between two questions to the cores that have connected.
 const ASK_PAUSE: Duration = Duration::from_millis(100);

@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use super::decision::{Authority, Decision, Refusal, Verdict};
 use super::survey::{self, Answer, Knowledge};
 use crate::config::Config;
+use crate::early_copy::LISTEN_TIME;
 use crate::founding_files::FoundingFiles;
 use crate::probes::Probes;
 use crate::subsystems::setup::{OtherCores, Setup};
@@ -24,10 +25,7 @@ use crate::subsystems::setup::{OtherCores, Setup};
 pub(super) const REFUSED: ProblemType = ProblemType::critical("founding_refused", "node", Area::Nodes);
 pub(super) const POSSIBLE: ProblemType = ProblemType::warning("founding_possible", "node", Area::Nodes);
 
-/// How long a founder without a permit listens. A dial that gets no answer repeats its first packet after up to 2.2 s.
-const LISTEN_TIME: Duration = Duration::from_secs(3);
-
-/// The same for an only founder that only its own machine can reach. A dial of a closed port ends within 300 ms.
+/// How long an only founder listens if only its own machine can reach it. A dial of a closed port ends within 300 ms.
 const LOOPBACK_LISTEN_TIME: Duration = Duration::from_millis(500);
 
 /// The pause between two surveys of the members.
