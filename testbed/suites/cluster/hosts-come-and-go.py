@@ -5,7 +5,7 @@
 
 Each host is a network namespace, so it needs root. Half of the temporary edges stop in order, and half are killed.
 Exits with 1 unless each got an id of its own, and afterwards the members are five and `tiebeam qa` lists nothing.
-Prints the traffic and the memory of the cores before and after.
+The cores must also send no more than before, and their memory must not grow with the second half of the edges.
 """
 
 import argparse
@@ -17,6 +17,7 @@ import signal
 import sys
 import tempfile
 import time
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -31,6 +32,20 @@ QUIET_S = 10
 MEASURED_S = 20
 # How long the cluster may take to even out its replicas, and to forget killed edges.
 SETTLE_S = 600
+# Idle traffic varies by a quarter between two measurements.
+TRAFFIC_RATIO_MAX = 1.5
+# The allocator's pages vary by this much.
+MEMORY_NOISE_BYTES = 3e6
+# An edge leaves about 8 kB in the recent log lines, the events and the Raft log, until those reach their limits.
+MEMORY_PER_EDGE_BYTES_MAX = 20e3
+
+
+@dataclass(frozen=True)
+class Usage:
+    """What an idle core takes, as the mean of all three."""
+
+    sent_bytes_per_s: float
+    memory_bytes: float
 
 
 def manual_command(option: str) -> str:
@@ -101,34 +116,55 @@ def wait_until_well(cores: list[Host]) -> None:
     until("each core has five members, and qa lists nothing", lambda: all(map(is_well, cores)), SETTLE_S, pause_s=2, explain=explain)
 
 
-def measure(cores: list[Host], when: str, report: Report) -> None:
+def measure(cores: list[Host], when: str, report: Report) -> Usage:
     time.sleep(QUIET_S)
-    before = [core.sent_bytes() for core in cores]
+    sent_before = sum(core.sent_bytes() for core in cores)
     time.sleep(MEASURED_S)
+    sent = sum(core.sent_bytes() for core in cores) - sent_before
+    memory = sum(core.own_memory_bytes() for core in cores)
 
-    for core, sent in zip(cores, before, strict=True):
-        report.add(f"{when}: core at {core.address} sends", (core.sent_bytes() - sent) / MEASURED_S / 1e3, "kB/s")
-        report.add(f"{when}: core at {core.address} has", core.own_memory_bytes() / 1e6, "MB")
+    usage = Usage(sent / MEASURED_S / len(cores), memory / len(cores))
+    report.add(f"{when}: a core sends", usage.sent_bytes_per_s / 1e3, "kB/s")
+    report.add(f"{when}: a core has", usage.memory_bytes / 1e6, "MB")
+    return usage
+
+
+def check_usage(before: Usage, halfway: Usage, after: Usage, later_edges: int) -> None:
+    if after.sent_bytes_per_s > TRAFFIC_RATIO_MAX * before.sent_bytes_per_s:
+        sys.exit(f"wrong: a core sends {after.sent_bytes_per_s / before.sent_bytes_per_s:.1f} times as much as before the edges")
+
+    # The allocator keeps the pages that the first edges needed, so only the later ones show a leak.
+    growth = after.memory_bytes - halfway.memory_bytes
+    if growth > MEMORY_NOISE_BYTES + later_edges * MEMORY_PER_EDGE_BYTES_MAX:
+        sys.exit(f"wrong: a core has grown by {growth / 1e6:.1f} MB with the last {later_edges} edges")
 
 
 def check(hosts: Hosts, edges: int, at_once: int) -> None:
     report = Report()
     cores = install(hosts)
     wait_until_well(cores)
-    measure(cores, "before", report)
+    before = measure(cores, "before", report)
 
     token = cores[1].run("tiebeam cluster token create --role edge").strip()
     names: list[str] = []
-    while len(names) < edges:
-        names += come_and_go(hosts, token, min(at_once, edges - len(names)))
-        print(f"{len(names)} edges have come and gone", flush=True)
+
+    def usage_after(total: int) -> Usage:
+        while len(names) < total:
+            names.extend(come_and_go(hosts, token, min(at_once, total - len(names))))
+            print(f"{len(names)} edges have come and gone", flush=True)
+
+        began = time.monotonic()
+        wait_until_well(cores)
+        report.add(f"{total} edges: five members and no problem after", time.monotonic() - began, "s")
+        return measure(cores, f"{total} edges", report)
+
+    later_edges = edges // 2
+    halfway = usage_after(edges - later_edges)
+    after = usage_after(edges)
+    check_usage(before, halfway, after, later_edges)
+
     if len(set(names)) != edges:
         sys.exit(f"wrong: edges share an id: {sorted(names)}")
-
-    began = time.monotonic()
-    wait_until_well(cores)
-    report.add("five members and no problem after", time.monotonic() - began, "s")
-    measure(cores, "after", report)
 
     secret = token.split("-")[3]
     if any(secret in core.journal() for core in cores):
