@@ -11,7 +11,7 @@ use xtask::{Finding, Tree, lint, release, tidy};
 
 const USAGE: &str = "usage: cargo xtask tidy | lint | policy | surface [--write] | release COMMIT
 
-  tidy     layers, import cycles, names, leftovers, lengths, links, examples, indexes: all in crates/dev/xtask/src/tidy
+  tidy     layers, import cycles, names, leftovers, lengths, plain code, links, examples, indexes: all in crates/dev/xtask/src/tidy
   lint     ruff, mypy, shellcheck, and clippy outside the workspace, on all files but those in crates/dev/xtask/unlinted.txt
   policy   licences, bans, sources and duplicates of the dependencies, as deny.toml states them
   surface  after `make doc`: the crate tiebeam documents what its public-items.txt lists; --write updates that list

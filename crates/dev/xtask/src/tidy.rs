@@ -14,6 +14,7 @@ mod machine;
 mod manifest;
 mod names;
 mod packages;
+mod plainness;
 mod problem_types;
 
 use crate::{Finding, Tree};
@@ -31,6 +32,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
         exhaustive::check,
         leftovers::check,
         lengths::check,
+        plainness::check,
         links::check,
         examples::check,
         adr::check,

@@ -1,5 +1,6 @@
 //! Files stay below a thousand lines and functions fit on a screen.
 //!
+//! Only a function's lines of code count, so that blank lines and comments cost nothing.
 //! A function beyond the limit must be listed in `ratchet.txt` with its exact length. So it can't grow, and no
 //! long function can be added, without a change of that file.
 
@@ -37,7 +38,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     }
     let mut ratchet = read_ratchet(tree, &mut findings);
     for (path, text) in tree.sources() {
-        let mut functions = Functions::default();
+        let mut functions = Functions { lines: text.lines().collect(), owner: None, found: Vec::new() };
         match syn::parse_file(text) {
             Ok(file) => functions.visit_file(&file),
             Err(error) => {
@@ -89,25 +90,29 @@ struct Function {
     /// `Type::name` for a method.
     name: String,
     line: usize,
-    /// From the signature to the closing brace; attributes and prose don't count.
+    /// From the signature to the closing brace; attributes, comments and blank lines don't count.
     lines: usize,
 }
 
 /// Collects functions with a body, nested ones too.
-#[derive(Default)]
-struct Functions {
+struct Functions<'a> {
+    lines: Vec<&'a str>,
     owner: Option<String>,
     found: Vec<Function>,
 }
 
-impl Functions {
+impl Functions<'_> {
     fn add(&mut self, signature: &syn::Signature, body: &syn::Block) {
-        let (first, last) = (signature.fn_token.span.start().line, body.brace_token.span.close().end().line);
+        let first = signature.fn_token.span.start().line;
+        let last = body.brace_token.span.close().end().line;
+        let is_code = |line: &&str| !line.is_empty() && !line.starts_with("//");
+        let lines = self.lines[first - 1..last].iter().map(|line| line.trim()).filter(is_code).count();
+
         let name = match &self.owner {
             Some(owner) => format!("{owner}::{}", signature.ident),
             None => signature.ident.to_string(),
         };
-        self.found.push(Function { name, line: first, lines: last + 1 - first });
+        self.found.push(Function { name, line: first, lines });
     }
 
     fn within(&mut self, owner: String, visit: impl FnOnce(&mut Self)) {
@@ -117,7 +122,7 @@ impl Functions {
     }
 }
 
-impl<'ast> Visit<'ast> for Functions {
+impl<'ast> Visit<'ast> for Functions<'_> {
     fn visit_item_fn(&mut self, item: &'ast syn::ItemFn) {
         self.add(&item.sig, &item.block);
         visit::visit_item_fn(self, item);
@@ -171,7 +176,7 @@ mod tests {
         assert_found(check, &[("a.rs", &method(70))], &[]);
         assert_found(check, &[("a.rs", &method(71))], &["a.rs:4: function Group::run has 71 lines, the limit is 70"]);
         let nested =
-            format!("trait A {{\n    fn a() {{\n        fn b() {{\n{}        }}\n    }}\n}}\n", "\n".repeat(69));
+            format!("trait A {{\n    fn a() {{\n        fn b() {{\n{}        }}\n    }}\n}}\n", "c();\n".repeat(69));
         assert_found(
             check,
             &[("a.rs", &nested)],
@@ -180,6 +185,15 @@ mod tests {
                 "a.rs:3: function A::b has 71 lines, the limit is 70",
             ],
         );
+    }
+
+    #[test]
+    fn blank_lines_and_comments_in_a_function_do_not_count() {
+        let with_paragraphs = |lines| method(lines).replace("= 1;\n", "= 1;\n\n        // Why.\n");
+        assert_found(check, &[("a.rs", &with_paragraphs(70))], &[]);
+
+        let expected = "a.rs:4: function Group::run has 71 lines, the limit is 70";
+        assert_found(check, &[("a.rs", &with_paragraphs(71))], &[expected]);
     }
 
     #[test]
