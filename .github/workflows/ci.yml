@@ -14,9 +14,22 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  test:
+  # What `.ci/run` does in turn, side by side. `test` and `demo` are the README's commands, which build no integration.
+  check:
+    name: ${{ matrix.name }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 100
+    timeout-minutes: 75
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { name: verify, run: make verify }
+          - { name: test, run: make test }
+          - { name: test-whole, run: make test TEST_BUILD=whole }
+          - { name: test-slow, run: make test-slow }
+          - { name: sanitize, run: make sanitize ARGS=--if-changed }
+          - { name: demo, run: DEMO_EXIT=1 make demo }
+          - { name: advisories, run: make advisories }
     steps:
       - uses: actions/checkout@v5
       - run: rustup default 1.95.0 && rustup component add clippy rustfmt
@@ -24,24 +37,13 @@ jobs:
       - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
       # It keeps the compiled dependencies.
       - uses: Swatinem/rust-cache@v2
-      - run: .ci/run
-        env:
-          CARGO_TARGET_DIR: ${{ github.workspace }}/target
-
-  # The two commands of the README. They build without the integrations, which `.ci/run` always includes.
-  readme:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 45
-    steps:
-      - uses: actions/checkout@v5
-      - run: rustup default 1.95.0
-      - uses: Swatinem/rust-cache@v2
-      - run: make test
-      - run: DEMO_EXIT=1 make demo
+        with:
+          key: ${{ matrix.name }}
+      - run: ${{ matrix.run }}
 
   build:
     if: github.ref_type == 'tag'
-    needs: [test, readme]
+    needs: check
     strategy:
       matrix:
         include:
