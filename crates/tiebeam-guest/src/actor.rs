@@ -112,7 +112,8 @@ impl<E: Into<Box<dyn Error>>> InitError for E {
 
 /// Runs a handler. One that stays pending runs into its time limit.
 pub(crate) fn run<T>(handler: impl Future<Output = T>) -> T {
-    let (mut handler, mut cx) = (pin!(handler), Context::from_waker(Waker::noop()));
+    let mut handler = pin!(handler);
+    let mut cx = Context::from_waker(Waker::noop());
     loop {
         if let Poll::Ready(output) = handler.as_mut().poll(&mut cx) {
             return output;

@@ -36,7 +36,9 @@ pub struct Call<T, E = Infallible> {
 
 impl<T, E> Call<T, E> {
     fn new(to: &ActorRef, method: &str, arguments: ArgumentWriter, read_error: fn(&str) -> Option<E>) -> Self {
-        let (to, method, arguments) = (to.0.clone(), method.to_owned(), arguments.finish());
+        let to = to.0.clone();
+        let method = method.to_owned();
+        let arguments = arguments.finish();
         Self {
             to,
             method,
@@ -64,8 +66,11 @@ impl<T: DeserializeOwned, E> IntoFuture for Call<T, E> {
     type IntoFuture = Ready<Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let (Self { to, method, .. }, timeout_ms) = (&self, timeout_ms(self.timeout));
-        let (kind, key, idempotency_key) = (&*to.kind, &*to.key, self.idempotency_key.as_deref());
+        let Self { to, method, .. } = &self;
+        let timeout_ms = timeout_ms(self.timeout);
+        let kind = &*to.kind;
+        let key = &*to.key;
+        let idempotency_key = self.idempotency_key.as_deref();
         let request = Request::Cluster(ClusterRequest::CallDurable { kind, key, method, idempotency_key, timeout_ms });
         let bad_reply = |what| DurableError::BadReply(format!("the reply can't be read: {what}"));
         let refusal = |json: String| (self.read_error)(&json).map_or_else(|| bad_reply(json), DurableError::Refused);

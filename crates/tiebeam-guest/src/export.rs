@@ -165,7 +165,8 @@ pub(crate) fn handle(
     *running = Some(match event.0 {
         0 => {
             let http_methods = durable.clone().flat_map(|code| code.http_methods()).collect();
-            let (actors, kinds): (Vec<_>, Vec<_>) = (plain.collect(), durable.map(|code| code.kind()).collect());
+            let actors: Vec<_> = plain.collect();
+            let kinds: Vec<_> = durable.map(|code| code.kind()).collect();
             return Ok(serde_json::to_vec(&Description { actors, durable: kinds, http_methods }).ok());
         }
         1 => (plain.nth(event.1 as usize).ok_or_else(missing)?.start)(input)?,

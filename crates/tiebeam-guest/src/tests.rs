@@ -137,7 +137,8 @@ fn json_names_one_method_with_its_arguments() {
 
 #[test]
 fn messages_are_checked_as_between_nodes() {
-    let (mut shop, reply) = (Sandbox::old_shop(), Schema::of::<u64>());
+    let mut shop = Sandbox::old_shop();
+    let reply = Schema::of::<u64>();
     let message = Schema::of::<(u64, u64)>().with_reply(reply).encode(Format::Checked, &(2_u64, 3_u64)).unwrap();
     assert_eq!(shop.event(2, 1, &Schema::STABLE.encode(Format::Plain, &(1_u64, 1_u64)).unwrap()).unwrap(), [1, 101]);
     assert_eq!(reply.decode::<u64>(&shop.event(2, 1, &message).unwrap()).unwrap(), 107);
@@ -148,7 +149,8 @@ fn messages_are_checked_as_between_nodes() {
 
 #[test]
 fn state_moves_up_and_down_with_its_open_calls() {
-    let (mut shop, mut newer) = (Sandbox::old_shop(), Sandbox::of::<new::Shop, _>());
+    let mut shop = Sandbox::old_shop();
+    let mut newer = Sandbox::of::<new::Shop, _>();
     NODE.with_borrow_mut(|node| node.answers.extend([Ok(PID.into()), Ok(vec![1, 250])]));
     assert_eq!([shop.json(&format!(r#"{{"greet": {PID}}}"#)), shop.json(r#""wait""#)], ["null", "later"]);
     let sent = requests();

@@ -78,7 +78,8 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let system = System::local();
 
     // Neither worker traps exits: when one crashes, the other ends with the same reason.
-    let (one, two) = (system.spawn::<Worker>(()).await?, system.spawn::<Worker>(()).await?);
+    let one = system.spawn::<Worker>(()).await?;
+    let two = system.spawn::<Worker>(()).await?;
     one.link(two.pid()).await?;
     // Start waiting before the crash. The exit reason of a process that has already ended is not kept.
     let ended = system.wait(two.pid());
@@ -86,7 +87,8 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     println!("two ended with one: {}", ended.await);
 
     // A normal end doesn't affect linked actors.
-    let (one, two) = (system.spawn::<Worker>(()).await?, system.spawn::<Worker>(()).await?);
+    let one = system.spawn::<Worker>(()).await?;
+    let two = system.spawn::<Worker>(()).await?;
     one.link(two.pid()).await?;
     let ended = system.wait(one.pid());
     one.finish().await;
@@ -94,7 +96,8 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
 
     // The manager traps exits, so it receives them as notifications, in the order in which they happened.
     let manager = system.spawn::<Manager>(()).await?;
-    let (one, two) = (manager.start_worker().await??, manager.start_worker().await??);
+    let one = manager.start_worker().await??;
+    let two = manager.start_worker().await??;
     one.crash().await;
     println!("manager has seen {:?}", manager.exits(1).await?);
     two.finish().await;

@@ -80,7 +80,8 @@ impl User {
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let system = System::local();
     let lock = system.spawn::<Lock>(()).await?;
-    let (one, two) = (system.spawn::<User>(lock.clone()).await?, system.spawn::<User>(lock.clone()).await?);
+    let one = system.spawn::<User>(lock.clone()).await?;
+    let two = system.spawn::<User>(lock.clone()).await?;
 
     assert!(one.work().await?);
     // The first user ends without releasing the lock. The second one gets it anyway.

@@ -76,7 +76,8 @@ impl Cache {
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let system = System::local();
     let cache = system.spawn::<Cache>(()).await?;
-    let (apple, pear) = (cache.put("apple".into()).await?, cache.put("pear".into()).await?);
+    let apple = cache.put("apple".into()).await?;
+    let pear = cache.put("pear".into()).await?;
     println!("entries {apple} and {pear}");
     println!("took {:?}", cache.take(apple).await?);
     let ticks = cache.wait_until_empty().await?;

@@ -81,11 +81,13 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     println!("in the background: {}", receiver.await?);
 
     // Runs one task per item, at most two at the same time. By default the results have the order of the items.
-    let (running, running_max) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicU32::new(0)));
+    let running = Arc::new(AtomicU32::new(0));
+    let running_max = Arc::new(AtomicU32::new(0));
     let peak = Arc::clone(&running_max);
     let config = StreamConfig { concurrency_max: 2, ..StreamConfig::default() };
     let mut prices = tasks.async_stream(10..16, config, move |article| {
-        let (running, running_max) = (Arc::clone(&running), Arc::clone(&running_max));
+        let running = Arc::clone(&running);
+        let running_max = Arc::clone(&running_max);
         async move {
             running_max.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
             network_delay().await;

@@ -67,7 +67,8 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     root.stop(ExitReason::Shutdown).await?;
 
     // `multi_call` makes several calls at the same time. The result says which of them failed.
-    let (a, b) = (system.spawn::<Agent<u64>>(1).await?, system.spawn::<Agent<u64>>(2).await?);
+    let a = system.spawn::<Agent<u64>>(1).await?;
+    let b = system.spawn::<Agent<u64>>(2).await?;
     b.stop(ExitReason::Normal).await?;
     let calls = [("a", a.get(|n| *n)), ("b", b.get(|n| *n))];
     let answers = multi_call(calls, tiebeam::CALL_TIMEOUT).await;

@@ -91,7 +91,8 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     for node in local::lay_out(&dir, 3, 0, Ports::Free, |_| String::new())? {
         nodes.push(Node::start(Config::read(Some(&node.config))?, Vec::new()).await?);
     }
-    let (first, second) = (nodes[0].handle().clone(), nodes[1].handle().clone());
+    let first = nodes[0].handle().clone();
+    let second = nodes[1].handle().clone();
     until_up(first.cluster(), NodeId(2)).await;
 
     // Node 2 offers to start carts. A shopper on node 1 requests one and monitors it.

@@ -22,7 +22,8 @@ struct Counted {
 #[tokio::main]
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let timeout = Duration::from_secs(30);
-    let (system, observer) = (System::local(), PortObserver::new());
+    let system = System::local();
+    let observer = PortObserver::new();
     let worker = PortConfig::new("python3")
         .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/examples/worker.py"))
         .protocol(Protocol::JsonLines)

@@ -53,7 +53,8 @@ async fn recover(dir: &Path, confirmed: usize) -> Result<(), Box<dyn Error>> {
     // The last order may have reached the disk without its confirmation.
     assert!(kept == confirmed || kept == confirmed + 1);
 
-    let (mut cursor, mut orders) = (topics.cursor("orders", Start::Beginning, None).await?, Vec::new());
+    let mut cursor = topics.cursor("orders", Start::Beginning, None).await?;
+    let mut orders = Vec::new();
     while orders.len() < kept {
         let page = topics.read("orders", &cursor, &ReadOptions::default()).await?;
         orders.extend(page.records.into_iter().filter_map(|(_, record)| record.value));

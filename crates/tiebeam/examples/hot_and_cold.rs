@@ -24,14 +24,16 @@ async fn start(dir: &Path) -> Result<Node, Box<dyn Error>> {
 
 /// Reads a topic until it has seen the record `last`, and returns how many came before it.
 async fn count_before(topics: &Topics, topic: &str, last: &str) -> Result<usize, Box<dyn Error>> {
-    let (mut cursor, mut count) = (topics.cursor(topic, Start::Beginning, None).await?, 0);
+    let mut cursor = topics.cursor(topic, Start::Beginning, None).await?;
+    let mut count = 0;
     let options = ReadOptions { wait: Duration::from_secs(30), ..ReadOptions::default() };
     loop {
         let page = topics.read(topic, &cursor, &options).await?;
         if let Some(at) = page.records.iter().position(|(_, record)| record.value.as_deref() == Some(last.as_bytes())) {
             return Ok(count + at);
         }
-        (cursor, count) = (page.next, count + page.records.len());
+        cursor = page.next;
+        count = count + page.records.len();
     }
 }
 

@@ -32,13 +32,15 @@ struct ErrorLine {
 fn parse_error(record: Record) -> Option<ErrorLine> {
     let text = String::from_utf8(record.value?.into()).ok()?;
     let mut words = text.split(' ');
-    let (seconds, service) = (words.next()?.parse::<u64>().ok()?, words.next()?.to_owned());
+    let seconds = words.next()?.parse::<u64>().ok()?;
+    let service = words.next()?.to_owned();
     (words.next()? == "ERROR").then_some(ErrorLine { time_ms: seconds.checked_mul(1_000)?, service, text })
 }
 
 /// Waits for the first `count` records of a topic, and prints them.
 async fn read(topics: &Topics, topic: &str, count: usize) -> Result<Vec<String>, BoxError> {
-    let (mut cursor, mut lines) = (topics.cursor(topic, Start::Beginning, None).await?, Vec::new());
+    let mut cursor = topics.cursor(topic, Start::Beginning, None).await?;
+    let mut lines = Vec::new();
     let options = ReadOptions { wait: Duration::from_secs(30), ..ReadOptions::default() };
     while lines.len() < count {
         let page = topics.read(topic, &cursor, &options).await?;

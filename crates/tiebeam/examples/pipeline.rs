@@ -73,19 +73,22 @@ fn option(name: &str, default: f64) -> Result<f64, Box<dyn Error>> {
 
 #[tokio::main]
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
-    let (rate, failures, seconds) =
-        (option("--rate", 50_000.0)?, option("--failures", 0.01)?, option("--seconds", 2.0)?);
+    let rate = option("--rate", 50_000.0)?;
+    let failures = option("--failures", 0.01)?;
+    let seconds = option("--seconds", 2.0)?;
     let system = System::local();
     let cores = std::thread::available_parallelism()?.get();
 
-    let (made, limit) = (Arc::<AtomicU64>::default(), (rate * seconds) as u64);
+    let made = Arc::<AtomicU64>::default();
+    let limit = (rate * seconds) as u64;
     let sensors = Stage::producer("sensors", move || Sensors { made: Arc::clone(&made), limit });
     let sensors = sensors.workers(2).rate((rate as u64).max(1), Duration::from_secs(1));
     let valid = Flow::from_stage("events", sensors).workers(cores).filter(|measurement| measurement.sensor != 13);
     let (mut pipeline, valid) = valid.into_stage(Dispatcher::demand());
 
     let total = Arc::<AtomicU64>::default();
-    let (sum, fails_every) = (Arc::clone(&total), if failures > 0.0 { (1.0 / failures) as u64 } else { 0 });
+    let sum = Arc::clone(&total);
+    let fails_every = if failures > 0.0 { (1.0 / failures) as u64 } else { 0 };
     let consumer = Stage::consumer("total", move || Total { total: Arc::clone(&sum), fails_every, attempts: 0 });
     let consumer = consumer.workers(cores).retry_pause(Duration::from_millis(1));
     pipeline.add(consumer.subscribe(&valid, Subscription::demand(100)));

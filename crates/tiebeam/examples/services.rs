@@ -13,7 +13,8 @@ use tokio::sync::mpsc;
 
 /// Reserves a seat. The payment fails, so the workflow releases the seat again.
 async fn order(node: Handle, wf: Wf, customer: Bytes) -> Result<Bytes, WorkflowError> {
-    let (kv, released_in) = (node.kv(), node.kv().clone());
+    let kv = node.kv();
+    let released_in = node.kv().clone();
     let release = move |reservation: String| {
         let kv = released_in.clone();
         async move { kv.delete(Keys::One(format!("reservations/{reservation}"))).await.map(drop).map_err(step_error) }
@@ -33,7 +34,9 @@ fn step_error(error: KvError) -> StepError {
 #[tokio::main]
 pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let node = Node::in_memory_with(vec![Arc::new(WorkflowApp::new("order", order))]).await?;
-    let (kv, topics, workflows) = (node.handle().kv(), node.handle().topics(), node.handle().workflows());
+    let kv = node.handle().kv();
+    let topics = node.handle().topics();
+    let workflows = node.handle().workflows();
 
     let mut reservations = kv.watch(Keys::Prefix("reservations/".to_owned()), None).await?;
     workflows.start("order-1", "order", "ada").await?;

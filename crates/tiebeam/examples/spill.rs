@@ -79,7 +79,8 @@ async fn run(seconds: u64, dir: &Path) -> Result<(), BoxError> {
     let pipeline = pipeline.start(node.handle().system()).await?;
 
     let report = |sent: u64, what: &str| -> Result<(), BoxError> {
-        let (handled, disk) = (progress.next.load(Ordering::Relaxed), disk_bytes(dir)? / 1_000_000);
+        let handled = progress.next.load(Ordering::Relaxed);
+        let disk = disk_bytes(dir)? / 1_000_000;
         println!(
             "{what:>8}: {sent:>8} sent, {handled:>8} handled, {:>4} MB of memory, {disk:>4} MB on disk",
             memory_mb().unwrap_or_default()

@@ -294,7 +294,8 @@ impl<A: Actor> Ctx<A> {
         let monitor = self.system().next_ref();
         let nobody = Pid { node: named.node(), incarnation: Incarnation(0), serial: 0 };
         self.relate_to(nobody, |relations| relations.monitors.insert(monitor, nobody));
-        let (system, watcher) = (self.system().clone(), self.process());
+        let system = self.system().clone();
+        let watcher = self.process();
         self.system().find(named.node(), named.name(), move |found| {
             let reason = match found {
                 Ok(pid) => return system.monitor_named_process(&*watcher, monitor, pid),

@@ -66,7 +66,8 @@ impl CallerSpan {
 
     /// Returns the span for a message that this code sends.
     pub(crate) fn current() -> Option<Self> {
-        let (span, trace) = (tracing::Span::current(), spans::current());
+        let span = tracing::Span::current();
+        let trace = spans::current();
         if span.is_none() && trace.is_none() {
             return None;
         }

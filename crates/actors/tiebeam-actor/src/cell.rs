@@ -129,7 +129,8 @@ impl<A: Actor> ActorCell<A> {
 }
 
 fn kill_because_full(process: &dyn Process) {
-    let (pid, kind) = (process.pid(), process.kind());
+    let pid = process.pid();
+    let kind = process.kind();
     tracing::error!(%pid, kind, "mailbox is full: killed the actor, as its overflow policy requires");
     // Fails only if the process has ended.
     let _ = process.signal(Signal::Exit { from: pid, reason: ExitReason::Kill, kind: ExitKind::Sent });
@@ -138,7 +139,8 @@ fn kill_because_full(process: &dyn Process) {
 fn warn_of_loss(process: &dyn Process, system: &System) {
     if let Some(suppressed) = system.loss_log().admit(tiebeam_world::now()) {
         let MessageCounts { refused, dropped, .. } = process.counts();
-        let (pid, kind) = (process.pid(), process.kind());
+        let pid = process.pid();
+        let kind = process.kind();
         tracing::warn!(%pid, kind, refused, dropped, suppressed, "mailbox is full, messages to the actor are lost");
     }
 }

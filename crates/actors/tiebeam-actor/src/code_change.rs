@@ -51,7 +51,8 @@ impl<A: CodeChange> Addr<A> {
     /// [`CallError::NoProc`] if the actor ends before the export, or is on another node.
     pub async fn export_and_stop(&self) -> Result<ExportedState, CallError> {
         tiebeam_world::consume_budget().await;
-        let (cell, (sender, exported)) = (self.local_cell().ok_or(CallError::NoProc)?, channel());
+        let cell = self.local_cell().ok_or(CallError::NoProc)?;
+        let (sender, exported) = channel();
         cell.credits.take_beyond_limit()?;
         cell.push(Envelope::message(ExportAndStop(sender))).map_err(|_| CallError::NoProc)?;
         exported.await.ok_or(CallError::NoProc)

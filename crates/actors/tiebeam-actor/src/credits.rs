@@ -212,7 +212,8 @@ impl Credits {
     pub(crate) fn return_credits(&self, count: u32) {
         let before = self.waiting.fetch_sub(count, Ordering::SeqCst) & !CLOSED;
         let waiting_senders = self.waiting_senders.load(Ordering::SeqCst);
-        let (after, half) = (before - count, self.limit / 2);
+        let after = before - count;
+        let half = self.limit / 2;
         if waiting_senders == 0 || after > half {
             return;
         }

@@ -150,7 +150,8 @@ impl<A: Actor> Ctx<A> {
     /// # Panics
     /// If the actor already has [`TIMERS_MAX`] timers.
     pub fn send_after(&mut self, delay: Duration, tag: u64) -> TimerId {
-        let (process, pid) = (self.process(), self.pid());
+        let process = self.process();
+        let pid = self.pid();
         let extras = self.extras.get_or_insert_default();
         assert!(extras.timers.len() < TIMERS_MAX, "actor {pid} has reached its limit of {TIMERS_MAX} timers");
         TimerId(extras.timers.start(process, delay, tag))
@@ -208,7 +209,8 @@ impl<A: Actor> Ctx<A> {
     /// # Panics
     /// If the actor already runs [`TASKS_MAX`] tasks.
     pub fn spawn_task(&mut self, work: impl Future<Output = ()> + Send + 'static) {
-        let (process, pid) = (self.process(), self.pid());
+        let process = self.process();
+        let pid = self.pid();
         let tasks = &mut self.extras.get_or_insert_default().tasks;
         if tasks.len() >= TASKS_MAX || tasks.len() == tasks.capacity() {
             tasks.retain(|task| !task.is_finished());

@@ -27,7 +27,8 @@ impl LossLog {
     pub(crate) fn admit(&self, now: Instant) -> Option<u64> {
         let mut period = lock(&self.0);
         if now.since(period.began) >= PERIOD {
-            (period.began, period.logged) = (now, 0);
+            period.began = now;
+            period.logged = 0;
         }
         if period.logged >= WARNINGS_MAX {
             period.suppressed += 1;
@@ -45,7 +46,8 @@ mod tests {
     /// A thousand actors that lose messages at once must not fill the log.
     #[test]
     fn twenty_warnings_are_logged_a_minute_and_the_others_counted() {
-        let (log, start) = (LossLog::default(), Instant::default() + PERIOD);
+        let log = LossLog::default();
+        let start = Instant::default() + PERIOD;
         let logged = (0..1_000).filter_map(|_| log.admit(start)).count();
         assert_eq!(logged, 20);
         assert_eq!(log.admit(start + PERIOD), Some(980));

@@ -199,10 +199,13 @@ impl System {
     ) where
         A::Args: Clone + Sync,
     {
-        let (args, encoding, name) = (Arc::new(args), offer.args, Arc::<str>::from(supervisor.into()));
+        let args = Arc::new(args);
+        let encoding = offer.args;
+        let name = Arc::<str>::from(supervisor.into());
         let from_json = start_from_json::<A, Q, _>(Arc::clone(&args));
         let start = move |system: Self, spawner, body: Bytes| -> BoxFuture<'static, _> {
-            let (args, name) = (Arc::clone(&args), Arc::clone(&name));
+            let args = Arc::clone(&args);
+            let name = Arc::clone(&name);
             Box::pin(async move {
                 let args = args(decode(encoding, &body)?);
                 let Some(supervisor) = system.whereis(&name) else {

@@ -36,7 +36,9 @@ impl FromStr for Pid {
         let read = || {
             let mut parts = bare.split('.');
             let mut part = |letter: &str| parts.next()?.strip_prefix(letter)?.parse().ok();
-            let (node, incarnation, serial) = (NodeId(part("n")?), Incarnation(part("i")?), part("")?);
+            let node = NodeId(part("n")?);
+            let incarnation = Incarnation(part("i")?);
+            let serial = part("")?;
             parts.next().is_none().then_some(Self { node, incarnation, serial })
         };
         read().ok_or_else(|| ParsePidError(text.to_owned()))

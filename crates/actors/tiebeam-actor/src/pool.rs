@@ -157,7 +157,8 @@ impl<W: Actor> Pool<W> {
             min <= max && (1..=WORKERS_MAX).contains(&max),
             "pool sizes must satisfy min <= max and 1 <= max <= {WORKERS_MAX}, but min is {min} and max is {max}"
         );
-        let (name, state) = (name.into(), Mutex::new(PoolState::new(config)));
+        let name = name.into();
+        let state = Mutex::new(PoolState::new(config));
         Self { shared: Arc::new(Shared { system: system.clone(), name, config, args: Box::new(args), state }) }
     }
 
@@ -294,7 +295,9 @@ impl<W: Actor> Deref for Worker<W> {
 impl<W: Actor> Drop for Worker<W> {
     fn drop(&mut self) {
         if let Some(addr) = self.addr.take() {
-            let (pool, number, worker) = (self.pool.clone(), self.number, addr.clone());
+            let pool = self.pool.clone();
+            let number = self.number;
+            let worker = addr.clone();
             // Runs after all messages that the caller sent. If the worker has crashed, its replacement joins the pool
             // by itself.
             addr.run_after_queued(move || pool.return_worker(number, worker));

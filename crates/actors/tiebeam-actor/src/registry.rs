@@ -126,7 +126,8 @@ impl<K: Key, V: Value> Registry<K, V> {
     /// [`start`](Self::start) or [`child_spec`](Self::child_spec).
     #[must_use]
     pub fn new(system: &System, config: RegistryConfig) -> Self {
-        let (table, registrar) = (RwLock::default(), Mutex::default());
+        let table = RwLock::default();
+        let registrar = Mutex::default();
         Self { shared: Arc::new(Shared { system: system.clone(), config, table, registrar }) }
     }
 

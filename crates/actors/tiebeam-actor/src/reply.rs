@@ -146,7 +146,9 @@ impl<R: Send + 'static> ReplyTo<R> {
 impl ReplyTo<()> {
     pub(crate) fn remote(system: &System, caller: Option<RemoteCaller>) -> Self {
         let path = caller.map_or(ReplyPath::None, |caller| {
-            let (system, schema, format) = (system.clone(), Schema::STABLE, Format::Plain);
+            let system = system.clone();
+            let schema = Schema::STABLE;
+            let format = Format::Plain;
             ReplyPath::Remote(Box::new(RemoteReply {
                 system,
                 caller,

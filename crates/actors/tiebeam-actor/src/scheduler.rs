@@ -547,7 +547,8 @@ impl Future for Worker {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        let (worker_queue, lifo_slot) = (self.worker_queue.take(), self.lifo_slot.take());
+        let worker_queue = self.worker_queue.take();
+        let lifo_slot = self.lifo_slot.take();
         let previous = (
             WORKER_QUEUE.replace(worker_queue),
             LIFO_SLOT.replace(lifo_slot),
@@ -567,7 +568,8 @@ impl Worker {
     /// Runs processes until none is ready or the time is up. In both cases the worker will be woken again.
     fn work(&mut self, cx: &mut Context<'_>) {
         let started = tiebeam_world::now();
-        let (mut lifo_turns, mut turns) = (0, 0);
+        let mut lifo_turns = 0;
+        let mut turns = 0;
         let budget = TurnBudget::enter();
         // Tokio's other tasks have run since, and may have woken processes.
         self.is_injector_due = true;

@@ -130,7 +130,8 @@ impl Supervisor {
         // The timer of a child that was stopped meanwhile finds nothing to do.
         ctx.send_after(pause, tag);
         for child in &mut self.children[scope] {
-            (child.state, child.pause) = (ChildState::Restarting, Some(tag));
+            child.state = ChildState::Restarting;
+            child.pause = Some(tag);
         }
     }
 

@@ -266,7 +266,8 @@ impl System {
     pub(crate) fn start_workers(&self) {
         // Weak references, because the workers outlive the last handle and must not keep the system alive.
         let start = || {
-            let (inner, found) = (Arc::downgrade(&self.inner), Arc::downgrade(&self.inner));
+            let inner = Arc::downgrade(&self.inner);
+            let found = Arc::downgrade(&self.inner);
             let stuck_after = self.inner.config.handler_stuck;
             let watch = move |shared| {
                 watchdog::start(shared, stuck_after, move |serial| found.upgrade()?.processes.get(serial));

@@ -32,7 +32,8 @@ impl Timers {
     /// Starts a timer that signals `process` after `delay`. Returns its id.
     pub(crate) fn start(&mut self, process: Arc<dyn Process>, delay: Duration, tag: u64) -> u64 {
         self.last_id += 1;
-        let (deadline, id) = (tiebeam_world::now() + delay, self.last_id);
+        let deadline = tiebeam_world::now() + delay;
+        let id = self.last_id;
         let waiting = Arc::clone(self.waiting.get_or_insert_default());
         lock(&waiting).insert((deadline, id), tag);
         let task = tiebeam_world::spawn("actor.timer", async move {

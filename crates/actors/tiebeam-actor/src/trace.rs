@@ -95,7 +95,8 @@ impl Tracer {
     pub(crate) fn record(&mut self, kind: TraceKind) -> bool {
         let at = tiebeam_world::now();
         if at.since(self.second) >= Duration::from_secs(1) {
-            (self.second, self.events_in_second) = (at, 0);
+            self.second = at;
+            self.events_in_second = 0;
         }
         self.events_in_second = self.events_in_second.saturating_add(1);
         let fits = self.events_in_second <= self.limits.events_per_second_max;

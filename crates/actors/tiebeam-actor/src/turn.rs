@@ -353,7 +353,8 @@ impl<A: Actor> Turn<'_, A> {
 
     fn end_span(&mut self) {
         if let Some(extras) = &mut self.state().extras {
-            (extras.caller_span, extras.recorded_span) = (None, None);
+            extras.caller_span = None;
+            extras.recorded_span = None;
         }
     }
 

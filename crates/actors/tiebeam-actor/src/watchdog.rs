@@ -50,7 +50,9 @@ impl TurnWatch {
 }
 
 fn report(process: &dyn Process, stuck_after: Duration) {
-    let (pid, kind, handling) = (process.pid(), process.kind(), process.handling().unwrap_or("nothing"));
+    let pid = process.pid();
+    let kind = process.kind();
+    let handling = process.handling().unwrap_or("nothing");
     tracing::warn!(%pid, kind, handling, ?stuck_after, "handler computes without awaiting and delays other actors");
 }
 
@@ -61,11 +63,9 @@ mod tests {
     #[test]
     fn only_a_turn_that_does_not_end_is_stuck() {
         let mut seen = TurnWatch::default();
-        let (idle, first, second) = (
-            WorkerTurn::default(),
-            WorkerTurn { process_serial: 7, turn: 1 },
-            WorkerTurn { process_serial: 7, turn: 2 },
-        );
+        let idle = WorkerTurn::default();
+        let first = WorkerTurn { process_serial: 7, turn: 1 };
+        let second = WorkerTurn { process_serial: 7, turn: 2 };
         assert_eq!(
             [idle, idle, first, first, first, second, second].map(|turn| seen.count_repeats(turn)),
             [0, 0, 0, 1, 2, 0, 1]

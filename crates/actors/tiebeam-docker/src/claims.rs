@@ -32,7 +32,8 @@ pub(crate) struct Claim {
 impl Claims {
     /// Waits for a holder that is ending, and fails if the holder goes on.
     pub(crate) async fn claim(&self, kind: ObjectKind, name: &str) -> Result<Claim, DockerError> {
-        let (key, mut changes) = ((kind, name.to_owned()), self.0.subscribe());
+        let key = (kind, name.to_owned());
+        let mut changes = self.0.subscribe();
         loop {
             if let Some(claim) = self.try_claim(kind, name) {
                 return Ok(claim);

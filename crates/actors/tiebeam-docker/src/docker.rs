@@ -103,7 +103,8 @@ impl Docker {
     /// If the engine refuses or doesn't answer. Some orphans may have been removed.
     pub fn remove_orphans<'a>(&'a self, keep: &'a [String]) -> BoxFuture<'a, Result<Vec<String>, DockerError>> {
         Box::pin(async move {
-            let (engine, client) = (&self.engine, self.engine.client().await?);
+            let engine = &self.engine;
+            let client = self.engine.client().await?;
             let filters = Some(HashMap::from([("label".to_owned(), vec![format!("{OWNER_LABEL}={}", engine.owner)])]));
             let claim_orphan = |kind, name: &str, labels: Option<&Labels>| {
                 let is_orphan = engine.owns(name, labels) && !keep.iter().any(|kept| kept == name);

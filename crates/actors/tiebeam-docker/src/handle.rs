@@ -120,8 +120,10 @@ impl Usage {
     /// Calculates as `docker stats` does. The statistics of an ended container are empty.
     fn from_stats(stats: ContainerStatsResponse) -> Option<Self> {
         let times = |cpu: &ContainerCpuStats| Some((cpu.cpu_usage.as_ref()?.total_usage?, cpu.system_cpu_usage?));
-        let (cpu, memory) = (stats.cpu_stats?, stats.memory_stats?);
-        let (before, after) = (times(&stats.precpu_stats?)?, times(&cpu)?);
+        let cpu = stats.cpu_stats?;
+        let memory = stats.memory_stats?;
+        let before = times(&stats.precpu_stats?)?;
+        let after = times(&cpu)?;
         let share = after.0.saturating_sub(before.0) as f64 / after.1.saturating_sub(before.1).max(1) as f64;
         let details = memory.stats.unwrap_or_default();
         // The names in cgroup v1 and v2.

@@ -95,7 +95,8 @@ mod tests {
     #[test]
     fn line_is_redacted_before_it_is_cut() {
         let spec = crate::Docker::local("shop").container("web", "web:1").redact(|line| line.replace("sesame", "?"));
-        let (handle, filler) = (spec.handle(), "x".repeat(LINE_BYTES_MAX - 3));
+        let handle = spec.handle();
+        let filler = "x".repeat(LINE_BYTES_MAX - 3);
         handle.0.logs.push("web", LogStream::Stderr, &format!("{filler}sesame"));
         assert_eq!(handle.logs()[0].text, format!("{filler}?"));
     }

@@ -95,7 +95,8 @@ impl Resource {
     pub(crate) async fn find(&self) -> Result<Option<Found>, DockerError> {
         let Self { engine, kind, name } = self;
         kind.check_name(name)?;
-        let (client, action) = (engine.client().await?, format!("inspect the {kind} {name}"));
+        let client = engine.client().await?;
+        let action = format!("inspect the {kind} {name}");
         if *kind == ObjectKind::Volume {
             let volume = engine.find(&action, client.inspect_volume(name)).await?;
             return Ok(volume.map(|volume| Found { is_own: engine.owns(name, Some(&volume.labels)), id: volume.name }));
@@ -126,7 +127,8 @@ impl Resource {
     /// and then refuse each use of the name as ambiguous.
     async fn remove_own_duplicates(&self) -> Result<(), DockerError> {
         let Self { engine, name, .. } = self;
-        let (client, filters) = (engine.client().await?, HashMap::from([("name".to_owned(), vec![name.clone()])]));
+        let client = engine.client().await?;
+        let filters = HashMap::from([("name".to_owned(), vec![name.clone()])]);
         let list = client.list_networks(Some(ListNetworksOptions { filters: Some(filters) }));
         let mut networks = engine.request("list networks", list).await?;
         networks.retain(|network| network.name.as_ref() == Some(name));
@@ -143,7 +145,8 @@ impl Resource {
         if let Some(found) = self.find().await? {
             return Ok(found);
         }
-        let (client, action) = (engine.client().await?, format!("create the {kind} {name}"));
+        let client = engine.client().await?;
+        let action = format!("create the {kind} {name}");
         let (name, labels) = (name.clone(), Some(engine.labels(name)));
         if *kind == ObjectKind::Volume {
             let volume = VolumeCreateRequest { name: Some(name), labels, ..Default::default() };

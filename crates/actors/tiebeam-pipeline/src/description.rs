@@ -51,7 +51,8 @@ impl<O: Send + Sync + 'static> Stage<Infallible, O> {
     ) -> Self {
         let create = Arc::new(create);
         Self::new(name.into(), StageKind::Producer, move |id, name, ports| {
-            let (create, of_worker) = (Arc::clone(&create), (Arc::clone(&ports.wake), Arc::clone(&ports.counters)));
+            let create = Arc::clone(&create);
+            let of_worker = (Arc::clone(&ports.wake), Arc::clone(&ports.counters));
             child(id, name, of_worker, move || ProducerWork {
                 producer: create(),
                 ports: Arc::clone(&ports),
@@ -103,8 +104,8 @@ impl<I: Send + Sync + 'static, O: Send + Sync + 'static> Stage<I, O> {
         prepare: impl Fn(&Arc<Counters>) -> F + Send + Sync + 'static,
     ) -> Self {
         Self::new(name, kind, move |id, name, ports| {
-            let (create, of_worker) =
-                (prepare(&ports.counters), (Arc::clone(&ports.wake), Arc::clone(&ports.counters)));
+            let create = prepare(&ports.counters);
+            let of_worker = (Arc::clone(&ports.wake), Arc::clone(&ports.counters));
             child(id, name, of_worker, move || {
                 // The first events are reported one by one, until the duration of turns is known.
                 ProcessorWork {
@@ -124,7 +125,8 @@ impl<I: Send + Sync + 'static, O: Send + Sync + 'static> Stage<I, O> {
         child: impl Fn(String, String, Arc<Ports<I, O>>) -> ChildSpec + Send + Sync + 'static,
     ) -> Self {
         let failure_policy = FailurePolicy { attempts_max: 3, pause: Duration::from_millis(10), on_failed: None };
-        let (dispatcher, subscriptions) = (Dispatcher::demand(), Vec::new());
+        let dispatcher = Dispatcher::demand();
+        let subscriptions = Vec::new();
         Self {
             name,
             kind,
@@ -203,7 +205,8 @@ impl<I: Send + Sync + 'static> Stage<I, Infallible> {
     ) -> Self {
         let create = Arc::new(create);
         Self::new(name.into(), StageKind::Consumer, move |id, name, ports| {
-            let (create, collected) = (Arc::clone(&create), Arc::new(Collected::new(batching.clone())));
+            let create = Arc::clone(&create);
+            let collected = Arc::new(Collected::new(batching.clone()));
             let of_worker = (Arc::clone(&ports.wake), Arc::clone(&ports.counters));
             child(id, name, of_worker, move || BatchConsumerWork {
                 consumer: create(),

@@ -165,7 +165,8 @@ impl<C: Transform<Input: Clone>> Flow<C> {
 
     /// Calls `f` with each event. Start the returned pipeline to run the flow.
     pub fn for_each(self, f: impl Fn(C::Event) + Send + Sync + 'static) -> Pipeline {
-        let (chain, f) = (Arc::new(self.chain), Arc::new(f));
+        let chain = Arc::new(self.chain);
+        let f = Arc::new(f);
         self.builder.finish(|name| Stage::consumer(name, move || ForEach(Arc::clone(&chain), Arc::clone(&f))))
     }
 
@@ -236,7 +237,9 @@ impl<C: Transform<Input: Clone, Event: Clone>> Flow<C> {
         K: Hash + Eq + Clone + Send + Sync + 'static,
         S: Clone + Send + Sync + 'static,
     {
-        let (key, init, f) = (Arc::new(key), Arc::new(init), Arc::new(f));
+        let key = Arc::new(key);
+        let init = Arc::new(init);
+        let f = Arc::new(f);
         let partitioned = self.partition_by(workers, shared_key_fn(&key));
         partitioned.fold("reduce", move |_| FoldByKey::new(Arc::clone(&key), Arc::clone(&init), Arc::clone(&f)))
     }

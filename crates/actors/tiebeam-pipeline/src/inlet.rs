@@ -149,7 +149,8 @@ impl<T: Send + Sync + 'static> Inlet<T> {
         let Some(link) = state.links.iter_mut().find(|link| link.id == id) else { return };
         link.handled += events;
         if matches!(link.demand, Demand::Automatic { .. }) && link.handled >= link.demand.events_per_request() {
-            let (events, outlet) = (std::mem::take(&mut link.handled), Arc::clone(&link.outlet));
+            let events = std::mem::take(&mut link.handled);
+            let outlet = Arc::clone(&link.outlet);
             drop(state);
             outlet.ask(id, events, Vec::new());
         }

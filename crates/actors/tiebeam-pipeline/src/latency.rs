@@ -45,7 +45,8 @@ impl Latency {
             return;
         }
         self.next_nanos.store((emitted + INTERVAL).nanos, Ordering::Relaxed);
-        let (latency, of_producer) = (Arc::clone(self), batch.ack.take());
+        let latency = Arc::clone(self);
+        let of_producer = batch.ack.take();
         batch.ack = Some(Ack::with_outcome(move |outcome| {
             if outcome == AckOutcome::Dropped {
                 return;

@@ -89,7 +89,8 @@ impl<T: Send + Sync + 'static> Outlet<T> {
 
     pub(crate) fn subscribe(&self, subscriber: Subscriber<T>, inlet: &Arc<Inlet<T>>, events_per_request: usize) {
         let mut state = lock(&self.state);
-        let (queue, inlet) = (Arc::clone(inlet.queue()), Arc::downgrade(inlet));
+        let queue = Arc::clone(inlet.queue());
+        let inlet = Arc::downgrade(inlet);
         state.subscribers.push(Target { id: subscriber.id, queue, events_per_request, inlet });
         state.dispatcher.subscribe(subscriber);
         self.deliver(&mut state);

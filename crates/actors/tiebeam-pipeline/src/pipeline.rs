@@ -152,7 +152,8 @@ impl Parts {
         // Only the worker keeps to the rate.
         let items = items.filter(|_| rate.is_none());
         let failure_policy = Arc::new(failure_policy);
-        let (mut outlets, mut queues): (Vec<_>, Vec<Arc<dyn Queues>>) = (Vec::new(), Vec::new());
+        let mut outlets: Vec<_> = Vec::new();
+        let mut queues: Vec<Arc<dyn Queues>> = Vec::new();
         let mut counters: Vec<Arc<Counters>> = Vec::new();
         let latency = Arc::<Latency>::default();
         for worker in 0..workers.min(WORKERS_MAX) {

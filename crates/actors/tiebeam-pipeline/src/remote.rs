@@ -253,7 +253,8 @@ impl<T: Event + Clone> BatchConsumer for Forward<T> {
     type Event = T;
 
     async fn handle(&mut self, events: &[T]) -> Result<(), BoxError> {
-        let (mut rest, mut count_max) = (events, events.len());
+        let mut rest = events;
+        let mut count_max = events.len();
         let mut rejected = RejectedEvents::default();
         while !rest.is_empty() {
             let (sent, later) = rest.split_at(count_max.min(rest.len()));

@@ -211,7 +211,8 @@ impl BusyTime {
         counters.add_busy(took, 1 + self.skipped);
         let moved = usize::try_from(counters.moved() - moved_before).unwrap_or(usize::MAX);
         let duration = TurnDuration::of(took, moved);
-        (self.skipped, self.skips) = (0, if took < Self::SHORT { Self::SKIPS } else { 0 });
+        self.skipped = 0;
+        self.skips = if took < Self::SHORT { Self::SKIPS } else { 0 };
         Some(duration)
     }
 }

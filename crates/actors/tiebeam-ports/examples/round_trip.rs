@@ -40,7 +40,9 @@ fn main() -> Result<ExitCode> {
     for protocol in [Protocol::Frames, Protocol::Lines, Protocol::JsonLines] {
         let medians = runtime.block_on(async { tiebeam_world::spawn("measure", measure(protocol)).await })??;
         let [blocking, tokio, port] = medians.map(|median| median.as_secs_f64() * 1e6);
-        let (name, to_blocking, to_tokio) = (format!("{protocol:?}"), port / blocking, port / tokio);
+        let name = format!("{protocol:?}");
+        let to_blocking = port / blocking;
+        let to_tokio = port / tokio;
         println!("{name:<10}{blocking:>12.1} µs{tokio:>9.1} µs{port:>7.1} µs{to_blocking:>15.2}{to_tokio:>12.2}");
         is_met &= to_blocking.max(to_tokio) <= RATIO_MAX;
     }
@@ -77,7 +79,8 @@ async fn measure(protocol: Protocol) -> Result<[Duration; 3]> {
         Protocol::Lines => format!("request 10000 {text}\n"),
         _ => format!("{{\"id\":10000,\"request\":{text}}}\n"),
     });
-    let (body, program) = (Bytes::from(text), std::env::current_exe()?);
+    let body = Bytes::from(text);
+    let program = std::env::current_exe()?;
     let worker = || {
         let mut command = Command::new(&program);
         command.arg("--worker").stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -88,7 +91,9 @@ async fn measure(protocol: Protocol) -> Result<[Duration; 3]> {
     let (mut input, mut output) = tokio_worker.stdin.take().zip(tokio_worker.stdout.take()).ok_or("no pipes")?;
     let port = System::local().spawn::<Port>(PortConfig::new(&program).arg("--worker").protocol(protocol)).await?;
 
-    let (mut blocking_times, mut tokio_times, mut port_times) = (Vec::new(), Vec::new(), Vec::new());
+    let mut blocking_times = Vec::new();
+    let mut tokio_times = Vec::new();
+    let mut port_times = Vec::new();
     let mut reply = [0; 256];
     for _ in 0..TURNS {
         let pipes = blocking_worker.stdin.as_mut().zip(blocking_worker.stdout.as_mut());

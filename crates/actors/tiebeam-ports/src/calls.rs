@@ -78,7 +78,8 @@ impl Calls {
     /// Notes which callers have given up, and forgets the calls that were abandoned `hang_timeout` ago.
     pub(crate) fn check(&self, now: Instant, hang_timeout: Duration) -> Progress {
         let State { calls, answers } = &mut *lock(&self.state);
-        let (before, mut progress) = (calls.len(), Progress::Normal);
+        let before = calls.len();
+        let mut progress = Progress::Normal;
         // A program that handles one call at a time can't answer those behind a long one, such as health checks.
         let first_awaited = calls.iter().find(|(_, call)| call.reply_to.is_awaited()).map(|(id, _)| *id);
         calls.retain(|id, call| match call.abandoned {

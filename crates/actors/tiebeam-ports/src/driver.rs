@@ -61,9 +61,11 @@ impl Driver {
             redact: Arc::clone(&config.redact),
             last_error: Mutex::default(),
         });
-        let (reader, decoder) = (Arc::clone(&output), Decoder::new(config.protocol, config.message_bytes_max));
+        let reader = Arc::clone(&output);
+        let decoder = Decoder::new(config.protocol, config.message_bytes_max);
         let stdout = spawn("port.stdout", async move { reader.read(OutputStream::Stdout, stdout, decoder).await });
-        let (reader, decoder) = (Arc::clone(&output), Decoder::new(Protocol::None, config.message_bytes_max));
+        let reader = Arc::clone(&output);
+        let decoder = Decoder::new(Protocol::None, config.message_bytes_max);
         let stderr = spawn("port.stderr", async move { reader.read(OutputStream::Stderr, stderr, decoder).await });
         Self { config, output, is_writing: Arc::default(), stdout: Some(stdout), stderr, deliveries }
     }

@@ -121,16 +121,21 @@ impl Actor for Port {
                 .await
                 .map_err(|error| ExitReason::Other(format!("could not start {}: {error}", config.name)))?;
         ctx.trap_exit();
-        let (os_pid, signaller, addr) = (group.os_pid(), group.signaller(), ctx.addr());
+        let os_pid = group.os_pid();
+        let signaller = group.signaller();
+        let addr = ctx.addr();
         let driver = Driver::new(config.clone(), ctx.pid(), os_pid, stdout, stderr);
-        let (calls, is_writing) = (driver.calls(), driver.is_writing());
-        let ((stop, stop_request), (end, ended)) = (oneshot::channel(), watch::channel(None));
+        let calls = driver.calls();
+        let is_writing = driver.is_writing();
+        let (stop, stop_request) = oneshot::channel();
+        let (end, ended) = watch::channel(None);
         tiebeam_world::spawn("port.driver", async move {
             let reason = driver.run(group, stop_request, end).await;
             // Fails if the port has ended first.
             drop(addr.stop(reason).await);
         });
-        let (buffer, stop) = (Vec::new(), Some(stop));
+        let buffer = Vec::new();
+        let stop = Some(stop);
         Ok(Self { config, os_pid, stdin, buffer, last_call: 0, calls, is_writing, signaller, stop, ended })
     }
 

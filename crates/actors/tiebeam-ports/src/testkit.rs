@@ -9,7 +9,8 @@ use crate::protocol::{Decoder, Item, Protocol};
 pub fn decode_output(bytes: &[u8]) {
     const BODY_BYTES_MAX: usize = 64;
     let answers = |protocol, piece: usize| {
-        let (mut decoder, mut answers) = (Decoder::new(protocol, BODY_BYTES_MAX), Vec::new());
+        let mut decoder = Decoder::new(protocol, BODY_BYTES_MAX);
+        let mut answers = Vec::new();
         for piece in bytes.chunks(piece) {
             decoder.buffer().extend(piece);
             while let Some(item) = decoder.next().ok()? {

@@ -26,7 +26,8 @@ const OUTSIDE_ADDRESSES: [IpAddr; 2] =
 
 /// Returns the address to advertise, or `None` if it is the one that the node binds.
 pub(crate) async fn advertised_address(config: &Config) -> Result<Option<SocketAddr>, StartError> {
-    let (listen, me) = (config.net.listen, config.net.credentials.identity().node);
+    let listen = config.net.listen;
+    let me = config.net.credentials.identity().node;
     if let Some(seed) = &config.advertise {
         let found = retry(|| resolve_first(seed.clone())).await;
         return found.map(Some).ok_or_else(|| StartError::Advertise(format!("{seed} can't be resolved")));

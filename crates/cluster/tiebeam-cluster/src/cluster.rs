@@ -184,7 +184,8 @@ impl Cluster {
             if let Some(first) = first_epoch {
                 endpoint.set_first_epoch(first);
             }
-            let (address, incarnation) = (endpoint.address(), config.net.incarnation);
+            let address = endpoint.address();
+            let incarnation = config.net.incarnation;
             let me = Member::new(identity.node, identity.name, identity.role, address, incarnation);
             let me = Member { live: true, reach: Reach::Connected, ..me };
             let (gossip_in, gossip_out) = mpsc::channel(gossip::MESSAGES_MAX);
@@ -692,7 +693,8 @@ impl Node {
     ) -> Self {
         // Other nodes see the truncated zone, so this node must compare with the same text.
         config.zone = node_info::truncate(&config.zone, ZONE_BYTES_MAX);
-        let (mut dialler, now) = (Dialler::new(config.dial_backoff), tiebeam_world::now());
+        let mut dialler = Dialler::new(config.dial_backoff);
+        let now = tiebeam_world::now();
         config.peers.retain(|(node, _)| *node != me.node);
         for (address, expected) in lookup::addresses(&config).filter(|(address, _)| *address != me.address) {
             dialler.configure(now, address, expected);

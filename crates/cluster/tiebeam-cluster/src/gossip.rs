@@ -42,7 +42,8 @@ const DEAD_GRACE: Duration = Duration::from_secs(120);
 
 /// Starts to gossip with all connected nodes.
 pub(crate) async fn start(node: &Arc<Node>, inbound: Inbox) -> anyhow::Result<ChitchatHandle> {
-    let (me, interval) = (&node.me, node.config.gossip_interval);
+    let me = &node.me;
+    let interval = node.config.gossip_interval;
     let config = ChitchatConfig {
         chitchat_id: ChitchatId::new(me.node.0.to_string(), me.incarnation.0, me.address),
         cluster_id: node.endpoint.identity().cluster.clone(),

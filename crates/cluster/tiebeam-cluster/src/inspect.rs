@@ -256,7 +256,9 @@ impl RemoteTrace {
         while self.events.is_empty() && !self.is_over {
             match self.inspect.send(self.pid.node, &InspectRequest::Events { trace: self.id }, RESPONSE_TIMEOUT).await {
                 Ok(InspectResponse::Events { events, lost, is_over }) => {
-                    (self.events, self.lost, self.is_over) = (events.into(), lost, is_over);
+                    self.events = events.into();
+                    self.lost = lost;
+                    self.is_over = is_over;
                 }
                 Ok(_) => self.is_over = true,
                 Err(error) => {

@@ -33,7 +33,8 @@ impl Member {
     /// Describes a member that is not reachable, and about which nothing else is known yet.
     #[allow(deprecated, reason = "`said` is a copy of `info` for programs that know it by its former name")]
     pub(crate) fn new(node: NodeId, name: String, role: Role, address: SocketAddr, incarnation: Incarnation) -> Self {
-        let (info, said) = (NodeInfo::default(), NodeInfo::default());
+        let info = NodeInfo::default();
+        let said = NodeInfo::default();
         Self { node, name, role, address, incarnation, live: false, info, said, reach: Reach::Known }
     }
 

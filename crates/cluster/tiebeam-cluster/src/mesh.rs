@@ -205,7 +205,8 @@ fn pair_lock(node: &Node, peer: NodeId) -> Arc<tokio::sync::Mutex<()>> {
 
 /// Refuses outdated incarnations, and members beyond the limit.
 fn check_admission(node: &Node, candidate: &Candidate) -> Result<(), (Reason, String)> {
-    let (peer, incarnation) = (candidate.identity().node, candidate.incarnation());
+    let peer = candidate.identity().node;
+    let incarnation = candidate.incarnation();
     if let Some(detail) = superseded_by(node, peer, incarnation) {
         return Err((Reason::StaleIncarnation, detail));
     }

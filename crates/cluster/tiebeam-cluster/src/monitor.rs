@@ -66,7 +66,8 @@ pub(crate) fn start<A>(node: &Arc<Node>, watcher: &Addr<A>) -> Result<MonitorHan
 where
     A: Handler<NodeEvent, Reply = ()>,
 {
-    let (slot, watcher) = (MonitorSlot::take(node)?, watcher.clone());
+    let slot = MonitorSlot::take(node)?;
+    let watcher = watcher.clone();
     let ended = node.system.wait(watcher.pid());
     let task = spawn(&node.runtime, "cluster.monitor", async move {
         tokio::select! {
@@ -82,7 +83,8 @@ where
 async fn report<A: Handler<NodeEvent, Reply = ()>>(node: &Node, watcher: &Addr<A>) {
     let silence_max = node.config.net.idle_timeout / 2;
     let period = (silence_max / 4).max(Duration::from_millis(1));
-    let (mut version, mut reported) = (node.version.subscribe(), ReportedNodes::default());
+    let mut version = node.version.subscribe();
+    let mut reported = ReportedNodes::default();
     let mut detector = SilenceDetector::new(silence_max, period);
     loop {
         // Mark the version as seen before reading the state, so that a concurrent change triggers another read.

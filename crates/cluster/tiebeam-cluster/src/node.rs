@@ -274,7 +274,9 @@ impl Node {
             return false;
         }
         let mut view = self.view();
-        let (address, node, now) = (member.address, member.node, tiebeam_world::now());
+        let address = member.address;
+        let node = member.node;
+        let now = tiebeam_world::now();
         let latest = view.known.get(&node).map(|known| known.member.incarnation);
         if latest.is_some_and(|latest| latest > member.incarnation) {
             return false;

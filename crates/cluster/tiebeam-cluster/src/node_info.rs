@@ -51,7 +51,8 @@ pub(crate) struct LocalNodeInfo(watch::Sender<NodeInfo>);
 
 impl LocalNodeInfo {
     pub(crate) fn new(version: &str, zone: &str) -> Self {
-        let (version, zone) = (truncate(version, VERSION_BYTES_MAX), truncate(zone, ZONE_BYTES_MAX));
+        let version = truncate(version, VERSION_BYTES_MAX);
+        let zone = truncate(zone, ZONE_BYTES_MAX);
         // A node is ready unless the program says otherwise.
         Self(watch::Sender::new(NodeInfo { version, zone, readiness: Readiness::Ready, load_percent: 0 }))
     }

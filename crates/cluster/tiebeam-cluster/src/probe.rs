@@ -67,7 +67,8 @@ mod tests {
 
     #[test]
     fn probe_and_answer_are_golden() {
-        let (version, supported) = (ClusterVersion::V2, ClusterVersion::V3);
+        let version = ClusterVersion::V2;
+        let supported = ClusterVersion::V3;
         let answer = ProbeAnswer { wall_clock_ms: 5, version, supported, is_founding: true, agreed_ms: None };
         assert_eq!(Probe { version }.encode(), [0xf1, 2][..]);
         assert_eq!(answer.encode(), [0xf1, 10, 2, 3, 1, 0][..]);

@@ -53,14 +53,16 @@ pub(crate) fn voters_reached(node: &Node) -> VotersReached {
 
 /// Determines the quorum status, and reports to connected edges. Runs for ever.
 pub(crate) async fn run(node: Arc<Node>) {
-    let (mut version, mut voters) = (node.version.subscribe(), node.voters.watch());
+    let mut version = node.version.subscribe();
+    let mut voters = node.voters.watch();
     let mut detector = QuorumDetector::new(&node.config.quorum);
     let mut sent = BTreeMap::new();
     loop {
         // Mark the versions as seen before reading the state, so that a concurrent change triggers another read.
         version.borrow_and_update();
         voters.borrow_and_update();
-        let (now, reach) = (tiebeam_world::now(), voters_reached(&node));
+        let now = tiebeam_world::now();
+        let reach = voters_reached(&node);
         if node.me.role == Role::Core {
             report_to_edges(&node, &reach, &mut sent);
         }
@@ -86,7 +88,8 @@ fn report_to_edges(node: &Node, reach: &VotersReached, sent: &mut BTreeMap<NodeI
     sent.retain(|edge, (serial, _)| edges.get(edge).is_some_and(|(current, _)| current == serial));
     let outdated = edges.into_iter().filter(|(edge, _)| sent.get(edge).is_none_or(|(_, last)| last != reach));
     let from = Pid { node: node.me.node, incarnation: node.me.incarnation, serial: 0 };
-    let (is_majority, reached) = (reach.is_majority, reach.reached.iter().copied().collect());
+    let is_majority = reach.is_majority;
+    let reached = reach.reached.iter().copied().collect();
     let frame = Multicast::VotersReached { from, is_majority, reached };
     for (edge, (serial, replica)) in outdated.collect::<Vec<_>>() {
         // If this fails the connection is ending, and its end triggers another round.
@@ -103,7 +106,8 @@ fn publish_status(node: &Node, status: QuorumStatus, reach: &VotersReached) {
         return;
     }
     node.quorum.has_majority.send_replace(status == QuorumStatus::Majority);
-    let (reached, voters) = (reach.reached.len(), node.voters.now().nodes.len());
+    let reached = reach.reached.len();
+    let voters = node.voters.now().nodes.len();
     match status {
         QuorumStatus::CutOff { .. } => {
             tracing::warn!(node = %node.me.node, reached, voters, "cut off: no majority of the voters is reached");

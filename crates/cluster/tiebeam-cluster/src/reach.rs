@@ -37,7 +37,8 @@ impl ReachedNodes {
 
     /// Returns the latest incarnation of a node that any core reaches.
     pub(crate) fn latest(&self, node: NodeId) -> Option<(Incarnation, &NodeProfile)> {
-        let (first, last) = (ReplicaId::new(node, Incarnation(0)), ReplicaId::new(node, Incarnation(u64::MAX)));
+        let first = ReplicaId::new(node, Incarnation(0));
+        let last = ReplicaId::new(node, Incarnation(u64::MAX));
         let (replica, (_, profile)) = self.by_replica.range(first..=last).next_back()?;
         Some((replica.incarnation, profile))
     }

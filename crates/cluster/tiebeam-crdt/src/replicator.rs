@@ -190,7 +190,8 @@ where
     /// [`EventError`]. Only [`EventError::OutputsFull`] is worth a retry. Refused messages are counted, and their
     /// content will arrive again.
     pub fn handle(&mut self, now: Instant, event: Event) -> Result<(), EventError> {
-        let (waiting, outputs_max) = (self.outputs.len(), self.config.outputs_max);
+        let waiting = self.outputs.len();
+        let outputs_max = self.config.outputs_max;
         if waiting >= outputs_max {
             return Err(EventError::OutputsFull { waiting, outputs_max });
         }
@@ -325,7 +326,8 @@ where
         shard: ShardId,
         change: impl FnOnce(&DotStore<K, V>, ReplicaId) -> Result<DotStore<K, V>, WriteError>,
     ) -> Result<DotStore<K, V>, UpdateError> {
-        let (waiting, outputs_max) = (self.outputs.len(), self.config.outputs_max);
+        let waiting = self.outputs.len();
+        let outputs_max = self.config.outputs_max;
         if self.expelled {
             return Err(UpdateError::Expelled);
         }

@@ -36,7 +36,8 @@ impl VisibleReplicas {
 
     /// Returns the listed incarnations of `node`, in order.
     pub(crate) fn of(&self, node: NodeId) -> impl DoubleEndedIterator<Item = ReplicaId> {
-        let (first, last) = (ReplicaId::new(node, Incarnation(0)), ReplicaId::new(node, Incarnation(u64::MAX)));
+        let first = ReplicaId::new(node, Incarnation(0));
+        let last = ReplicaId::new(node, Incarnation(u64::MAX));
         let named = match self {
             Self::All => None,
             Self::Only(replicas) => Some(replicas.range(first..=last).copied()),

@@ -65,7 +65,8 @@ impl AdminConnector {
         let v4: (SocketAddr, SocketAddr) = ((Ipv4Addr::UNSPECIFIED, 0).into(), (Ipv4Addr::LOCALHOST, 0).into());
         let v6: (SocketAddr, SocketAddr) = ((Ipv6Addr::UNSPECIFIED, 0).into(), (Ipv6Addr::LOCALHOST, 0).into());
         let bind = |(any, loopback): (SocketAddr, SocketAddr)| {
-            let (credentials, cookie) = (credentials.clone(), cookie.clone());
+            let credentials = credentials.clone();
+            let cookie = cookie.clone();
             Endpoint::bind(Config {
                 advertise: Some(loopback),
                 ..Config::new(any, Incarnation(1), credentials, cookie)

@@ -497,7 +497,8 @@ mod tests {
             let certificate = authority.sign(ada(), &request, valid_for(DAY)).unwrap();
             Credentials::from_pem(authority.pem().as_bytes(), certificate.as_bytes(), key.as_bytes()).unwrap()
         };
-        let (old, new) = (renew(), renew());
+        let old = renew();
+        let new = renew();
         let mut denied = DenyList::default();
         denied.insert(DenyListEntry::Serial(old.serial().clone())).unwrap();
         assert!(denied.denies(&old.leaf, None).is_some());

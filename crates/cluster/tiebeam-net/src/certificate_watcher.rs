@@ -250,7 +250,8 @@ pub(crate) fn decode_renewal(
         RENEW_CHAIN => read_chain(rest.get(size..).ok_or_else(truncated)?).ok_or_else(truncated)?,
         _ => return Err(format!("message has unknown kind {kind}")),
     };
-    let (signature, certificate) = (&rest[..size], chain.remove(0));
+    let signature = &rest[..size];
+    let certificate = chain.remove(0);
     let roots = tls::roots(authorities).map_err(|error| error.to_string())?;
     let algorithms = tls::crypto_provider().signature_verification_algorithms;
     let verified = tls::verify(&certificate, &chain, &roots, tls::now(), algorithms);
@@ -304,7 +305,8 @@ mod tests {
     fn credentials(authority: &Authority) -> Credentials {
         let identity = Identity { node: NodeId(2), name: "bob".into(), role: Role::Edge, cluster: "skies".into() };
         let issued = authority.issue(identity).unwrap();
-        let (certificate, key) = (issued.certificate.as_bytes(), issued.key.as_bytes());
+        let certificate = issued.certificate.as_bytes();
+        let key = issued.key.as_bytes();
         Credentials::from_pem(authority.pem().as_bytes(), certificate, key).unwrap()
     }
 
@@ -332,8 +334,10 @@ mod tests {
 
     #[test]
     fn renewal_with_another_authority_or_another_key_is_refused() {
-        let (ours, theirs) = (Authority::ephemeral("skies").unwrap(), Authority::ephemeral("skies").unwrap());
-        let (good, foreign) = (credentials(&ours), credentials(&theirs));
+        let ours = Authority::ephemeral("skies").unwrap();
+        let theirs = Authority::ephemeral("skies").unwrap();
+        let good = credentials(&ours);
+        let foreign = credentials(&theirs);
         let message = encode_renewal(&foreign, &binding(), ConnectionEnd::Dialler, Features::OURS).unwrap();
         assert!(check(&message, &good, &binding(), ConnectionEnd::Dialler).unwrap_err().contains("certificate"));
         // This uses a certificate that an attacker has observed, with a signature by another key.

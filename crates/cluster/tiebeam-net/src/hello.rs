@@ -134,7 +134,9 @@ impl Hello {
         };
         let agreed = support.agree(theirs).ok_or_else(|| {
             let local = binding.other(end);
-            let (peer, theirs, ours) = (certificate.node, theirs.versions, support.versions);
+            let peer = certificate.node;
+            let theirs = theirs.versions;
+            let ours = support.versions;
             // Both sides read this text, so it names both ranges.
             let detail = format!("{peer} speaks versions {theirs}, {local} {ours}");
             Refusal::local(Reason::VersionMismatch, detail)
@@ -260,7 +262,8 @@ mod tests {
 
     #[test]
     fn hello_is_accepted_with_the_current_or_the_previous_cookie_of_either_side() {
-        let (old, new) = (cookie("the former cookie"), cookie("the later cookie"));
+        let old = cookie("the former cookie");
+        let new = cookie("the later cookie");
         let is_accepted = |sends: &[&Cookie], accepts: &[&Cookie]| {
             let message = hello().encode(OURS, &binding(), ConnectionEnd::Dialler, sends.iter().copied());
             Hello::decode(
@@ -285,7 +288,8 @@ mod tests {
         let message = hello().encode(OURS, &binding(), ConnectionEnd::Dialler, [&cookie(SECRET)]);
         let refused =
             |certificate: &Identity, binding: &Binding, end| check(&message, certificate, binding, end, SECRET);
-        let (c, b) = (certificate(), binding());
+        let c = certificate();
+        let b = binding();
         assert_eq!(refused(&c, &b, ConnectionEnd::Dialler), None);
         // A proof that is returned to its sender, or used on another connection or between other nodes.
         assert_eq!(refused(&c, &b, ConnectionEnd::Acceptor), Some(Reason::WrongCookie));

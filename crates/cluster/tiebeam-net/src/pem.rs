@@ -198,7 +198,8 @@ mod tests {
 
     #[test]
     fn certificates_are_found_however_they_were_saved() {
-        let (one, two) = (pem(), pem());
+        let one = pem();
+        let two = pem();
         let expected = certificates(format!("{one}{two}").as_bytes()).unwrap();
         assert_eq!(expected.len(), 2);
         let around = format!("subject=/CN=a\nBag Attributes: 1\n{one}\n\n# the other one\n{two}the end");

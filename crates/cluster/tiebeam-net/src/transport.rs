@@ -84,7 +84,8 @@ pub(crate) fn bind(address: SocketAddr, buffer_bytes: usize) -> io::Result<UdpSo
     // Some kernels return an error when they grant less, so only the resulting size matters.
     let _ = socket.set_recv_buffer_size(buffer_bytes);
     let _ = socket.set_send_buffer_size(buffer_bytes);
-    let (receive, send) = (socket.recv_buffer_size()?, socket.send_buffer_size()?);
+    let receive = socket.recv_buffer_size()?;
+    let send = socket.send_buffer_size()?;
     if receive.min(send) < buffer_bytes {
         tracing::warn!(
             asked = buffer_bytes,

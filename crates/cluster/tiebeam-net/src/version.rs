@@ -179,7 +179,8 @@ mod tests {
     #[test]
     fn highest_common_version_is_chosen_in_both_directions() {
         let check = |a: (u8, u8), b: (u8, u8), common| {
-            let (a, b) = (versions(a.0, a.1), versions(b.0, b.1));
+            let a = versions(a.0, a.1);
+            let b = versions(b.0, b.1);
             assert_eq!((a.common(b), b.common(a)), (common, common), "{a} and {b}");
         };
         check((1, 2), (1, 2), Some(2));

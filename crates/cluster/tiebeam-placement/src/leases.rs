@@ -423,7 +423,8 @@ pub fn start(node: &Arc<dyn LeasesContext>) -> [TaskGuard; 2] {
 }
 
 fn handle_request(node: &Arc<dyn LeasesContext>, from: &PeerIdentity, request: Request) -> Response {
-    let (leases, now) = (node.leases(), tiebeam_world::now());
+    let leases = node.leases();
+    let now = tiebeam_world::now();
     let holder = (from.node, from.incarnation);
     let answer = match request {
         Request::Acquire(acquire) => lock(&leases.acceptor).handle_acquire(now, holder, &acquire),
@@ -448,7 +449,8 @@ fn handle_request(node: &Arc<dyn LeasesContext>, from: &PeerIdentity, request: R
 /// Handles a request as if it came from a peer, for fuzzing.
 #[cfg(feature = "testkit")]
 pub fn decode(bytes: &[u8]) {
-    let (now, me) = (Instant::default(), NodeId(1));
+    let now = Instant::default();
+    let me = NodeId(1);
     let voters = Voters { version: 0, nodes: [me].into() };
     let mut acceptor = Acceptor::new(now, me, Duration::from_secs(4), voters);
     let holder = (NodeId(2), tiebeam_wire::Incarnation(1));

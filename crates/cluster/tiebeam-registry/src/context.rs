@@ -78,7 +78,8 @@ pub fn on_actor_exit<N: NodeContext + ?Sized>(
     pid: Pid,
     ended: impl FnOnce(&Arc<N>) + Send + 'static,
 ) -> tiebeam_world::Task<()> {
-    let (end, weak) = (node.system().wait(pid), Arc::downgrade(node));
+    let end = node.system().wait(pid);
+    let weak = Arc::downgrade(node);
     spawn(node.runtime(), "cluster.ended", async move {
         end.await;
         if let Some(node) = weak.upgrade() {

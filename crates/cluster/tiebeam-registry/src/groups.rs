@@ -185,7 +185,8 @@ impl<A: Actor> Group<A> {
     /// # Errors
     /// [`ClusterRegistryError`]; then nothing was changed.
     pub fn join(&self, member: &Addr<A>) -> Result<(), ClusterRegistryError> {
-        let (pid, key) = (member.pid(), self.key(member.pid()));
+        let pid = member.pid();
+        let key = self.key(member.pid());
         check_name("scope", &self.scope)?;
         check_name("group", &self.name)?;
         if !self.node.system().is_alive(pid) {
@@ -202,7 +203,8 @@ impl<A: Actor> Group<A> {
     /// # Errors
     /// [`LeaveError::NotMember`] if the actor isn't a member.
     pub fn leave(&self, member: &Addr<A>) -> Result<(), LeaveError> {
-        let (pid, key) = (member.pid(), self.key(member.pid()));
+        let pid = member.pid();
+        let key = self.key(member.pid());
         self.node.groups().change(&self.node, pid, &key, |state| {
             let times = state.entries.get(&self.topic(), &pid).filter(|_| state.owner(&key).is_some());
             match times {
@@ -234,7 +236,8 @@ impl<A: Actor> Group<A> {
         A: Handler<M>,
         M: Clone + Send + 'static,
     {
-        let (me, system) = (self.node.me().node, &self.node.system());
+        let me = self.node.me().node;
+        let system = &self.node.system();
         let pids = self.pids();
         let mut sent = Broadcast::default();
         let nodes: BTreeSet<ReplicaId> = pids
@@ -396,14 +399,17 @@ pub fn members(node: &dyn GroupsContext, topic: &(String, String)) -> Vec<(Pid, 
 /// Delivers a message of another node to this node's members of a group.
 pub fn deliver(node: &dyn GroupsContext, from: Pid, topic: (String, String), tag: u32, body: &Bytes) {
     for (pid, _) in members(node, &topic).into_iter().filter(|(pid, _)| pid.node == node.me().node) {
-        let (to, body) = (Dest::Pid(pid), body.clone());
+        let to = Dest::Pid(pid);
+        let body = body.clone();
         node.system().deliver(from.node, RemoteSignal::Message { from, to, tag, body, reply: None, deadline_ms: 0 });
     }
 }
 
 fn event(change: ChangeOf<GroupsSchema>) -> GroupEvent {
-    let ((scope, group), member) = (change.topic, change.key);
-    let (before, after) = (change.before.unwrap_or(0), change.after.unwrap_or(0));
+    let (scope, group) = change.topic;
+    let member = change.key;
+    let before = change.before.unwrap_or(0);
+    let after = change.after.unwrap_or(0);
     if after > before {
         GroupEvent::Joined { scope, group, member, times: after - before }
     } else {

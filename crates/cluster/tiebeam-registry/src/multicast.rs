@@ -91,7 +91,8 @@ mod tests {
 
     #[test]
     fn forwarded_messages_are_golden() {
-        let (edge, message) = (ReplicaId::new(NodeId(2), Incarnation(3)), Bytes::from_static(b"xy"));
+        let edge = ReplicaId::new(NodeId(2), Incarnation(3));
+        let message = Bytes::from_static(b"xy");
         let forward = Multicast::Forward { to: vec![edge], number: 7, message: message.clone() };
         assert_eq!(codec::encode(MULTICAST_VERSION, &forward), [1, 3, 1, 2, 3, 7, 2, b'x', b'y']);
         let forwarded = Multicast::Forwarded { from: edge, number: 7, message };

@@ -138,7 +138,8 @@ impl Names {
         actor: &Addr<A>,
         on_conflict: OnConflict,
     ) -> Result<(), RegisterNameError> {
-        let (pid, key) = (actor.pid(), name.to_owned());
+        let pid = actor.pid();
+        let key = name.to_owned();
         check_name("name", name)?;
         if !self.node.system().is_alive(pid) {
             return Err(ClusterRegistryError::NoProc { pid }.into());

@@ -224,7 +224,8 @@ impl Topic {
         let meta = encode_meta(meta, self.node.cluster_version())
             .map_err(|error| TrackError::Encode { key: key.to_owned(), reason: error.to_string() })?;
         if meta.len() > METADATA_BYTES_MAX {
-            let (size, limit) = (meta.len(), METADATA_BYTES_MAX);
+            let size = meta.len();
+            let limit = METADATA_BYTES_MAX;
             return Err(ClusterRegistryError::TooLarge { what: "metadata", size, limit }.into());
         }
         if !self.node.system().is_alive(pid) {

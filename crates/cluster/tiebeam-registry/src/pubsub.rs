@@ -124,13 +124,15 @@ impl PubSub {
 impl<M: Message> Topic<M> {
     /// Sends a message to all subscribers on all connected nodes. Never waits.
     pub fn publish(&self, message: &M) -> Published {
-        let (node, me) = (&self.node, self.node.me().node);
+        let node = &self.node;
+        let me = self.node.me().node;
         let subscribed = groups::members(&**node, &(SCOPE.to_owned(), self.name.clone()));
         let others = subscribed.iter().filter(|(pid, _)| pid.node != me);
         let others: BTreeSet<ReplicaId> = others.map(|(pid, _)| ReplicaId::new(pid.node, pid.incarnation)).collect();
         let mut published = Published::default();
         if !others.is_empty() {
-            let (from, topic) = (node.system().sender(), self.name.clone());
+            let from = node.system().sender();
+            let topic = self.name.clone();
             match Schema::of::<M>().encode(node.system().format_for(others.iter().map(|to| to.node)), message) {
                 Ok(body) => {
                     let publish = Multicast::Publish { from, topic, body: body.into() };

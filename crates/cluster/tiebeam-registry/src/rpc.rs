@@ -165,7 +165,8 @@ impl Rpc {
         R: Serialize + Send + 'static,
         F: Future<Output = R> + Send + 'static,
     {
-        let (run, function) = (Arc::new(run), *function);
+        let run = Arc::new(run);
+        let function = *function;
         let entry: Entry = Arc::new(move |caller, body| {
             let run = Arc::clone(&run);
             async move {
@@ -218,7 +219,8 @@ impl Rpc {
         R: DeserializeOwned,
     {
         tiebeam_world::consume_budget().await;
-        let (mut plain, mut checked) = (None, None);
+        let mut plain = None;
+        let mut checked = None;
         let calls = nodes.into_iter().map(|node| {
             let format = self.format_for(node);
             let request = if format == Format::Plain { &mut plain } else { &mut checked };

@@ -166,7 +166,8 @@ impl RemoteTasks {
         let function = *function;
         let entry: Entry = Arc::new(move |body| {
             let argument = decode_value(function.name(), function.argument, &body)?;
-            let (work, format) = (run(argument), Format::of(&body));
+            let work = run(argument);
+            let format = Format::of(&body);
             Some(work.map(move |result| encode_value(function.name(), function.result, format, &result)).boxed())
         });
         let functions = &node.tasks().functions;
@@ -225,7 +226,8 @@ impl RemoteTasks {
         R: DeserializeOwned + Send + 'static,
         I: IntoIterator<Item = Q, IntoIter: Send + 'static>,
     {
-        let (tasks, function) = (self.clone(), *function);
+        let tasks = self.clone();
+        let function = *function;
         let runs = stream::iter(items).map(move |item| {
             let tasks = tasks.clone();
             async move { tasks.run(on, &function, &item, config.timeout).await }

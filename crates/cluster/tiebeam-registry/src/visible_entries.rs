@@ -218,7 +218,8 @@ mod tests {
         let mut entries = Entries::default();
         entries.set(&1, &7, Some(0));
         entries.set(&2, &7, Some(0));
-        let (one, all) = (watch(&mut entries, |topic| *topic == 1), watch(&mut entries, |_| true));
+        let one = watch(&mut entries, |topic| *topic == 1);
+        let all = watch(&mut entries, |_| true);
         assert_eq!(drain_changes(&mut entries, one), ["1 7 - 0"]);
         assert_eq!(drain_changes(&mut entries, all), ["1 7 - 0", "2 7 - 0"]);
         entries.set(&2, &9, Some(1));

@@ -95,7 +95,8 @@ impl<S: RegistrySchema> RegistryWatch<S> {
         A: Handler<M, Reply = ()>,
         M: Send + 'static,
     {
-        let (node, to) = (Arc::clone(&self.node), to.clone());
+        let node = Arc::clone(&self.node);
+        let to = to.clone();
         let ended = node.system().wait(to.pid());
         let task = spawn(node.runtime(), "cluster.monitor", async move {
             let reported = async {

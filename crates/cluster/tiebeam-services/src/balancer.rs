@@ -219,7 +219,8 @@ impl Balancer {
             |proximity| candidates.iter().enumerate().filter(move |(_, candidate)| candidate.proximity == proximity);
         let mut usable = Vec::new();
         for proximity in [Proximity::Node, Proximity::Zone, Proximity::Cluster] {
-            let (all, before) = (of_proximity(proximity).count(), usable.len());
+            let all = of_proximity(proximity).count();
+            let before = usable.len();
             usable.extend(of_proximity(proximity).map(|(index, _)| index).filter(|index| can_be_called[*index]));
             let callable = (usable.len() - before) as u64;
             let Some(percent) = self.policy.near_percent_min else { continue };
@@ -275,7 +276,8 @@ impl Balancer {
     /// Selects by smooth weighted round robin, like nginx, which spreads the turns of a heavy instance among those of
     /// the others.
     fn next_turn(&mut self, candidates: &[Candidate], usable: &[usize]) -> usize {
-        let (mut total, mut best) = (0, (usable[0], i64::MIN));
+        let mut total = 0;
+        let mut best = (usable[0], i64::MIN);
         for index in usable {
             let weight = i64::from(candidates[*index].weight);
             let known = self.state_mut(&candidates[*index].name);

@@ -100,7 +100,8 @@ impl CallMetrics {
 impl Default for CallMetrics {
     fn default() -> Self {
         let [attempts, failures, retries, retries_refused, unanswered] = Default::default();
-        let (latency, clients) = (Histogram::seconds(), Mutex::default());
+        let latency = Histogram::seconds();
+        let clients = Mutex::default();
         Self { attempts, failures, retries, retries_refused, unanswered, latency, clients }
     }
 }

@@ -49,7 +49,8 @@ impl Check {
         let actor = actor.clone();
         let pending_ping = Arc::new(tokio::sync::Mutex::new(None::<BoxFuture<'static, CheckResult>>));
         Self::by(move || {
-            let (actor, pending_ping) = (actor.clone(), Arc::clone(&pending_ping));
+            let actor = actor.clone();
+            let pending_ping = Arc::clone(&pending_ping);
             async move {
                 let mut pending_ping = pending_ping.lock().await;
                 let reply = pending_ping.get_or_insert_with(|| ping(actor).boxed());

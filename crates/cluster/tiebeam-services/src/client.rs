@@ -128,7 +128,8 @@ impl ServiceError {
 
 impl<A: Actor> ServiceClient<A> {
     pub(crate) fn new(node: Arc<dyn ServicesContext>, service: String, policy: Policy) -> Self {
-        let (balancer, budget) = (Balancer::new(policy), RetryBudget::new(policy.budget));
+        let balancer = Balancer::new(policy);
+        let budget = RetryBudget::new(policy.budget);
         let state = Mutex::new(State { balancer, budget, cached: CachedInstances::default() });
         let service = service.into();
         let metrics = node.call_metrics().of(&service);
@@ -165,7 +166,8 @@ impl<A: Actor> ServiceClient<A> {
         Mode: 'static,
     {
         tiebeam_world::consume_budget().await;
-        let (begun, metrics) = (tiebeam_world::now(), &self.inner.metrics);
+        let begun = tiebeam_world::now();
+        let metrics = &self.inner.metrics;
         let answer = self.try_instances(key, message, timeout).await;
         match answer {
             Ok(_) => metrics.latency.record(tiebeam_world::now().since(begun).as_secs_f64()),
@@ -183,14 +185,17 @@ impl<A: Actor> ServiceClient<A> {
         let Inner { node, policy, .. } = &*self.inner;
         let deadline = tiebeam_world::now() + timeout;
         lock(&self.inner.state).budget.request(tiebeam_world::now());
-        let (mut tried, mut failed, mut may_have_run) = (BTreeSet::new(), None, false);
+        let mut tried = BTreeSet::new();
+        let mut failed = None;
+        let mut may_have_run = false;
         loop {
             let chosen = match Inner::choose(&self.inner, key, &tried, CandidateFilter::Actors) {
                 Ok(chosen) => chosen,
                 // The error of the last instance is more useful than the fact that none is left.
                 Err(none) => return Err(failed.unwrap_or(none)),
             };
-            let (name, actor) = (chosen.name.clone(), node.system().addr::<A>(chosen.name.1));
+            let name = chosen.name.clone();
+            let actor = node.system().addr::<A>(chosen.name.1);
             let left = deadline.since(tiebeam_world::now());
             let is_last = tried.len() + 1 >= policy.attempts_max.max(1) as usize;
             let error = match actor.call(message.clone()).timeout(policy.attempt_time(left, is_last)).await {
@@ -203,7 +208,8 @@ impl<A: Actor> ServiceClient<A> {
             chosen.report(outcome_of(&error));
             let is_over = is_last || deadline <= tiebeam_world::now() || !policy.retries_after(&error);
             may_have_run |= error.may_have_been_done();
-            let (service, (id, pid)) = (self.inner.service.to_string(), name.clone());
+            let service = self.inner.service.to_string();
+            let (id, pid) = name.clone();
             failed = Some(ServiceError::Call { service, id, node: pid.node, error, may_have_run });
             tried.insert(name);
             if is_over || !self.inner.may_retry() {
@@ -304,7 +310,8 @@ impl Inner {
 
     /// Updates the candidates if the registry has changed.
     fn refresh_cache(&self, cached: &mut CachedInstances) {
-        let (me, zone) = (self.node.me().node, self.node.zone());
+        let me = self.node.me().node;
+        let zone = self.node.zone();
         let update = self.node.services().read(|registry| {
             let serial = registry.entries.version();
             (cached.serial != Some(serial)).then(|| {

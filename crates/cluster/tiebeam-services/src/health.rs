@@ -84,12 +84,14 @@ impl CheckState {
     /// Records a result.
     pub(crate) fn record(&mut self, result: CheckResult) {
         let found = result.condition();
-        let (is_passing, was_passing) = (found == Condition::Passing, self.condition == Condition::Passing);
+        let is_passing = found == Condition::Passing;
+        let was_passing = self.condition == Condition::Passing;
         if is_passing == was_passing {
             self.contrary_results = 0;
             // A change between warning and critical takes effect at once.
             if !is_passing {
-                (self.condition, self.reason) = (found, result.into_reason());
+                self.condition = found;
+                self.reason = result.into_reason();
             }
             return;
         }
@@ -97,7 +99,8 @@ impl CheckState {
         let needed = if is_passing { self.rise } else { self.fall };
         if self.contrary_results >= needed {
             self.contrary_results = 0;
-            (self.condition, self.reason) = (found, result.into_reason());
+            self.condition = found;
+            self.reason = result.into_reason();
         }
     }
 }
@@ -170,9 +173,10 @@ mod tests {
             check_state
         };
         let of = |text: &str| text.to_owned();
-        let (passing, slow) = (state_after(CheckResult::Passing), state_after(CheckResult::Warning(of("slow"))));
-        let (gone, lost) =
-            (state_after(CheckResult::Critical(of("gone"))), state_after(CheckResult::Critical(of("lost"))));
+        let passing = state_after(CheckResult::Passing);
+        let slow = state_after(CheckResult::Warning(of("slow")));
+        let gone = state_after(CheckResult::Critical(of("gone")));
+        let lost = state_after(CheckResult::Critical(of("lost")));
         assert_eq!(worst(&[passing.clone(), slow.clone()]), (Condition::Warning, "slow"));
         assert_eq!(worst(&[slow, gone, lost, passing]), (Condition::Critical, "gone"));
     }

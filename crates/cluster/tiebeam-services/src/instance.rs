@@ -118,9 +118,13 @@ impl InstanceSpec {
     #[must_use]
     pub fn new(service: impl Into<String>, id: impl Into<String>) -> Self {
         let health = Health { condition: Condition::Passing, reason: String::new(), since_ms: 0 };
-        let (version, zone, metadata) = (String::new(), String::new(), BTreeMap::new());
+        let version = String::new();
+        let zone = String::new();
+        let metadata = BTreeMap::new();
         let details = Details { version, address: None, zone, weight: 1, metadata, health };
-        let (zone, checks, when_cut_off) = (None, Vec::new(), None);
+        let zone = None;
+        let checks = Vec::new();
+        let when_cut_off = None;
         Self { service: service.into(), id: id.into(), details, zone, checks, when_cut_off }
     }
 
@@ -246,7 +250,8 @@ mod tests {
     #[test]
     fn details_of_an_instance_are_golden() {
         let health = Health { condition: Condition::Warning, reason: "r".into(), since_ms: 3 };
-        let (address, metadata) = ("1.2.3.4:5".parse().ok(), [("m".to_owned(), "x".to_owned())].into());
+        let address = "1.2.3.4:5".parse().ok();
+        let metadata = [("m".to_owned(), "x".to_owned())].into();
         let details = Details { version: "v".into(), address, zone: "z".into(), weight: 7, metadata, health };
         let bytes = codec::encode(1, &details);
         let expected = [1, 1, b'v', 1, 0, 1, 2, 3, 4, 5, 1, b'z', 7, 1, 1, b'm', 1, b'x', 1, 1, b'r', 6];

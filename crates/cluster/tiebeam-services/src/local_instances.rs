@@ -239,7 +239,8 @@ impl LocalInstances {
         tracing::info!(service = at.0, instance = at.1, ?before, ?condition, reason, "condition of instance changed");
         instance.details.health = health_now(condition, reason);
         let key = InstanceKey { service: at.0.clone(), id: at.1.clone(), holder: instance.pid };
-        let (pid, shared) = (instance.pid, SharedDetails(Arc::new(instance.details.clone())));
+        let pid = instance.pid;
+        let shared = SharedDetails(Arc::new(instance.details.clone()));
         // Keep the lock, as for a new registration. An instance that ended in the meantime must not be registered
         // again.
         let shared = node.services().change(node, pid, &key, |registry| match registry.owner(&key) {

@@ -83,7 +83,8 @@ impl Services {
     /// # Errors
     /// [`RegisterError`]; then nothing was changed.
     pub fn register_guarded(&self, spec: InstanceSpec) -> Result<Registration, RegisterError> {
-        let (service, id) = (spec.service.clone(), spec.id.clone());
+        let service = spec.service.clone();
+        let id = spec.id.clone();
         let serial = self.node.local_instances().add(&self.node, spec, Lifetime::Guard)?;
         Ok(Registration { node: Arc::clone(&self.node), service, id, serial })
     }
@@ -122,7 +123,8 @@ impl Services {
     /// Returns all instances of a service, healthy or not, in order of ids and nodes.
     #[must_use]
     pub fn list(&self, service: &str) -> Vec<Instance> {
-        let (name, service) = (service.to_owned(), Arc::<str>::from(service));
+        let name = service.to_owned();
+        let service = Arc::<str>::from(service);
         self.node.services().read(|state| {
             state.entries.of_topic(&name).map(|(entry, details)| instance(&service, entry, details)).collect()
         })
@@ -175,7 +177,8 @@ impl Registration {
     /// # Errors
     /// [`RegisterError`]; then the instance remains registered as before.
     pub fn update(&mut self, mut spec: InstanceSpec) -> Result<(), RegisterError> {
-        (spec.service, spec.id) = (self.service.clone(), self.id.clone());
+        spec.service = self.service.clone();
+        spec.id = self.id.clone();
         self.serial = self.node.local_instances().replace(&self.node, spec, self.serial)?;
         Ok(())
     }
@@ -213,7 +216,8 @@ impl fmt::Debug for ServiceEvents {
 }
 
 fn event(change: ChangeOf<ServicesSchema>) -> ServiceEvent {
-    let (service, entry) = (Arc::from(change.topic), change.key);
+    let service = Arc::from(change.topic);
+    let entry = change.key;
     let of = |details: &SharedDetails| instance(&service, &entry, details);
     match (&change.before, &change.after) {
         (Some(before), Some(after)) => ServiceEvent::Changed { before: of(before), after: of(after) },

@@ -227,7 +227,8 @@ impl SharedMap {
     /// # Errors
     /// Returns [`SharedDataError`]. Nothing was changed then.
     pub fn put(&self, key: impl Into<String>, value: impl Into<Bytes>) -> Result<(), SharedDataError> {
-        let (key, value) = (self.key(key.into()), value.into());
+        let key = self.key(key.into());
+        let value = value.into();
         self.data
             .replica
             .change(&self.name, |store, me, timestamp| store.put(me, timestamp, key, EntryValue::Value(value)))

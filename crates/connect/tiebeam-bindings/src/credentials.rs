@@ -105,12 +105,14 @@ impl CredentialSource {
     }
 
     async fn token(&self, task: &TaskCall, input: Value, http: &dyn TaskRunner) -> Result<String, TaskError> {
-        let (request, now) = (input.to_string(), tiebeam_world::std_now());
+        let request = input.to_string();
+        let now = tiebeam_world::std_now();
         if let Some((token, _)) = lock(&self.tokens).get(&request).filter(|(_, renewal)| now < *renewal) {
             return Ok(token.clone());
         }
         // With the key of the task, an issuer could answer with the token that has just been refused.
-        let (resource, key) = (Resource::new(HTTP_INVOKE), format!("{:016x}", tiebeam_world::random()));
+        let resource = Resource::new(HTTP_INVOKE);
+        let key = format!("{:016x}", tiebeam_world::random());
         let answer = http.run(TaskCall { key, resource, input, timeout_seconds: None, ..task.clone() }).await;
         let answer = answer.map_err(|error| binding_failed(format!("the connection got no token: {error}")))?;
         let field = |name: &str| answer.get("ResponseBody")?.get(name);

@@ -65,7 +65,8 @@ impl BindingHost {
         hosts: AllowedHosts,
     ) -> Self {
         let credentials = CredentialSource::new(Settings::new(context.kv.clone(), &*context.name));
-        let (store, http) = (BindingStore::new(context.kv.clone()), Arc::new(HttpTasks::new(hosts)));
+        let store = BindingStore::new(context.kv.clone());
+        let http = Arc::new(HttpTasks::new(hosts));
         Self {
             context: context.clone(),
             store,
@@ -165,7 +166,8 @@ impl BindingHost {
 
 /// Returns what a worker gets. The journal must have room for it.
 fn activity_input(call: &TaskCall) -> Result<Value, TaskError> {
-    let (input, bytes_max) = (binding::payload(&call.resource, &call.input), tiebeam_workflow::limits::STEP_BYTES_MAX);
+    let input = binding::payload(&call.resource, &call.input);
+    let bytes_max = tiebeam_workflow::limits::STEP_BYTES_MAX;
     if input.to_string().len() > bytes_max {
         return Err(TaskError::new(
             names::DATA_LIMIT_EXCEEDED,

@@ -239,7 +239,9 @@ async fn list_items(task: &BoundTask, bucket: &AmazonS3) -> Result<Value, TaskEr
 }
 
 async fn list_all(task: &BoundTask, bucket: &AmazonS3) -> Result<Value, TaskError> {
-    let (mut objects, mut bytes, mut options) = (Vec::new(), 0, list_options(task));
+    let mut objects = Vec::new();
+    let mut bytes = 0;
+    let mut options = list_options(task);
     loop {
         let page =
             bucket.list_paginated(task.text("Prefix"), options.clone()).await.map_err(|error| s3_error(&error))?;

@@ -100,7 +100,8 @@ mod tests {
     #[test]
     fn function_without_a_timeout_may_take_as_long_as_in_lambda() {
         let seconds = |action: &str, timeout_seconds| {
-            let (resource, input) = (Resource::new(&format!("arn:aws:states:::{action}")), Value::empty_object());
+            let resource = Resource::new(&format!("arn:aws:states:::{action}"));
+            let input = Value::empty_object();
             let name = TaskName::of(&resource, &input).unwrap();
             let call = TaskCall { key: "k".into(), state: "A".into(), attempt: 1, resource, input, timeout_seconds };
             BoundTask::new(call, name, None, Arc::new(HttpTasks::default())).timeout().as_secs()

@@ -30,7 +30,8 @@ pub(crate) fn check_writable(topic: &str) -> Result<(), String> {
 /// Publishes the messages of a task, and returns the result that its service gives.
 pub(crate) async fn publish(task: &BoundTask, topics: &Topics, topic: &str) -> Result<Value, TaskError> {
     check_writable(topic).map_err(binding_failed)?;
-    let (input, id) = (&task.call.input, &task.call.key);
+    let input = &task.call.input;
+    let id = &task.call.key;
     let entries = |field: &str| {
         let entries = task.parameter(field).and_then(Value::as_array);
         let entries = entries.ok_or_else(|| binding_failed(format!("{} needs the array {field}", task.name)))?;

@@ -90,15 +90,19 @@ impl Activity {
         let mut failures = lock(&self.failures);
         failures.review(&self.progress.counts());
         self.progress.disconnected();
-        (failures.total, failures.in_a_row, failures.run) = (failures.total + 1, failures.in_a_row + 1, None);
+        failures.total = failures.total + 1;
+        failures.in_a_row = failures.in_a_row + 1;
+        failures.run = None;
         let failure = failures.last.insert(BridgeFailure::default());
-        (failure.at_ms, failure.node) = (at_ms, node.to_owned());
+        failure.at_ms = at_ms;
+        failure.node = node.to_owned();
         error[..error.floor_char_boundary(ERROR_BYTES_MAX)].clone_into(&mut failure.error);
         failures.in_a_row
     }
 
     fn snapshot(&self) -> Snapshot {
-        let (counts, mut failures) = (self.progress.counts(), lock(&self.failures));
+        let counts = self.progress.counts();
+        let mut failures = lock(&self.failures);
         failures.review(&counts);
         let state = match failures.in_a_row {
             FAILURES_MAX.. => BridgeState::Failing,
@@ -110,7 +114,8 @@ impl Activity {
         // Without a connection nobody knows how many records the other system has.
         let lag = counts.is_connected.then(|| counts.lags.values().sum());
         let Counts { copied, skipped, dead_letters, .. } = counts;
-        let (last_error, failures) = (failures.last.clone(), failures.total);
+        let last_error = failures.last.clone();
+        let failures = failures.total;
         Snapshot { version: self.version, state, lag, copied, skipped, dead_letters, failures, last_error }
     }
 }

@@ -174,7 +174,8 @@ impl Bridges {
         // An earlier attempt may have left offsets behind.
         self.remove_offsets(&spec.name, Some(&spec.from)).await.map_err(not_stored)?;
         if spec.start == Some(RouteStart::End) {
-            let (topics, group) = (&self.0.topics, group(&spec.name));
+            let topics = &self.0.topics;
+            let group = group(&spec.name);
             let meta = topics.find_latest(topic).await.map_err(topic_problem)?;
             let ends = topics.cursor(topic, Start::End, None).await.map_err(read_problem)?;
             let commits = meta.partitions.iter().zip(ends.0.into_values());
@@ -187,7 +188,9 @@ impl Bridges {
 
     /// Lets a node with the connector check `spec`.
     async fn ask_connector(&self, spec: &BridgeSpec) -> Result<Result<Checked, String>, Problem> {
-        let (cluster, connectors, kind) = (&self.0.context.cluster, &self.0.local.connectors, ends(spec).1.kind());
+        let cluster = &self.0.context.cluster;
+        let connectors = &self.0.local.connectors;
+        let kind = ends(spec).1.kind();
         if connectors.contains(kind) {
             let bridge = connectors.prepare(spec).map_err(|error| error.0);
             return Ok(bridge.map(|bridge| Checked { remote: bridge.remote(), secrets: bridge.secrets() }));
@@ -275,7 +278,7 @@ pub(crate) fn check_change(former: &BridgeSpec, spec: &BridgeSpec) -> Result<(),
     if kinds(former) == kinds(spec) && (spec.from.kind() == "topics" || ends(former).0 == ends(spec).0) {
         return Ok(());
     }
-    let (name, reason) =
-        (&spec.name, "keeps its position, so its kind, its direction, its start and its topic can't change");
+    let name = &spec.name;
+    let reason = "keeps its position, so its kind, its direction, its start and its topic can't change";
     Err(Problem::conflict(format!("bridge {name} {reason}; hint: tiebeam bridge delete {name}")))
 }

@@ -29,7 +29,8 @@ impl BridgeHost {
     /// Makes the subsystem of a node in the cluster `cluster_name`. A later connector replaces an earlier one of its kind.
     #[must_use]
     pub fn new(context: &Context, topics: Topics, cluster_name: &str, connectors: Vec<Arc<dyn Connector>>) -> Self {
-        let (connectors, activities) = (Connectors::new(connectors), Activities::default());
+        let connectors = Connectors::new(connectors);
+        let activities = Activities::default();
         let local = Responder { connectors, activities, changed: Arc::default() };
         local.clone().serve_on(&context.cluster);
         Self(Runner { context: context.clone(), topics, cluster_name: cluster_name.to_owned(), local })

@@ -66,7 +66,8 @@ impl Runner {
         mark: Revision,
         lease: &Lease,
     ) -> Result<Option<StoredBridge>, tiebeam_admin::Problem> {
-        let (kv, key) = (&self.context.kv, stored::owner_key(name));
+        let kv = &self.context.kv;
+        let key = stored::owner_key(name);
         // A later declaration comes with a later mark.
         let bridge = stored::get(&self.context, name).await?;
         let compare = vec![Compare::changed(stored::mark_key(name), mark), Compare::changed(&key, Revision(0))];
@@ -76,7 +77,8 @@ impl Runner {
     }
 
     async fn run_until_stopped(&self, bridge: &StoredBridge, mut stop: watch::Receiver<bool>) {
-        let (name, activity) = (&bridge.spec.name, Arc::new(Activity::new(bridge.version)));
+        let name = &bridge.spec.name;
+        let activity = Arc::new(Activity::new(bridge.version));
         let _listed = self.local.activities.list(name, Arc::clone(&activity));
         tracing::info!(bridge = name, version = bridge.version, "bridge starts");
         // Only once, since a connector may remember something of its earlier runs.

@@ -32,15 +32,24 @@ pub(crate) fn describe(bridge: &StoredBridge, runs: &Runs, reports: &[(Member, R
         Some(name) => format!("{} {name}", end.kind()),
         None => remote.clone(),
     };
-    let (mut view, name) = (BridgeView::default(), &spec.name);
-    (view.name, view.from, view.to) = (name.clone(), describe(&spec.from), describe(&spec.to));
-    (view.version, view.by, view.at_ms) = (*version, by.clone(), *at_ms);
-    (view.group, view.dead_letter_topic) = (group(name), dead_letter_topic(name));
+    let mut view = BridgeView::default();
+    let name = &spec.name;
+    view.name = name.clone();
+    view.from = describe(&spec.from);
+    view.to = describe(&spec.to);
+    view.version = *version;
+    view.by = by.clone();
+    view.at_ms = *at_ms;
+    view.group = group(name);
+    view.dead_letter_topic = dead_letter_topic(name);
     let owner = reports.iter().find(|(member, _)| runs.owners.get(name) == Some(&member.name));
     view.node = owner.map(|(member, _)| member.name.clone());
     view.state = if owner.is_some() { BridgeState::Starting } else { BridgeState::Unplaced };
     if let Some(of) = owner.and_then(|(_, report)| report.bridges.get(name)).filter(|of| of.version == *version) {
-        (view.state, view.lag, view.copied, view.skipped) = (of.state, of.lag, of.copied, of.skipped);
+        view.state = of.state;
+        view.lag = of.lag;
+        view.copied = of.copied;
+        view.skipped = of.skipped;
         view.last_error.clone_from(&of.last_error);
     }
     if !runs.marks.contains_key(name) {

@@ -126,8 +126,10 @@ mod tests {
             r#"{"id":7,"version":2,"by":"ada","at_ms":1000,"remote":"queue q","#,
             r#""spec":{"name":"in","from":{"rabbitmq":{"queue":"q"}},"to":{"topic":"t"}}}"#
         );
-        let (from, to) = (BridgeEnd::new("rabbitmq", json!({ "queue": "q" })), BridgeEnd::new("topic", "t"));
-        let (spec, remote) = (BridgeSpec::new("in", from, to), "queue q".to_owned());
+        let from = BridgeEnd::new("rabbitmq", json!({ "queue": "q" }));
+        let to = BridgeEnd::new("topic", "t");
+        let spec = BridgeSpec::new("in", from, to);
+        let remote = "queue q".to_owned();
         let bridge = StoredBridge { id: 7, version: 2, by: "ada".into(), at_ms: 1_000, remote, spec };
         assert_eq!(String::from_utf8(bridge.encode()).unwrap(), golden);
         assert_eq!(serde_json::from_str::<StoredBridge>(golden).unwrap(), bridge);

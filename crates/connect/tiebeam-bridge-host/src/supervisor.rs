@@ -108,8 +108,10 @@ impl Holdings {
     }
 
     fn claim(&mut self, runs: &Runs, candidates: &[Candidate]) {
-        let (assigned, node) = (placement::assign(runs, candidates), Arc::clone(&self.runner.context.name));
-        let (former, is_edge) = (std::mem::take(&mut self.unplaced), self.runner.context.cluster.role() == Role::Edge);
+        let assigned = placement::assign(runs, candidates);
+        let node = Arc::clone(&self.runner.context.name);
+        let former = std::mem::take(&mut self.unplaced);
+        let is_edge = self.runner.context.cluster.role() == Role::Edge;
         for (name, mark) in runs.marks.iter().filter(|(name, _)| !runs.owners.contains_key(*name)) {
             let since = former.get(name).copied().unwrap_or_else(now);
             self.unplaced.insert(name.clone(), since);
@@ -120,7 +122,8 @@ impl Holdings {
             if is_chosen && self.runner.local.connectors.contains(&mark.kind) && !self.held.contains_key(name) {
                 let (stop, stopped) = watch::channel(false);
                 self.held.insert(name.clone(), Held { mark: mark.revision, stop });
-                let (hold, name) = (self.runner.clone().hold(name.clone(), mark.revision, stopped), name.clone());
+                let hold = self.runner.clone().hold(name.clone(), mark.revision, stopped);
+                let name = name.clone();
                 self.holds.push(Box::pin(async move {
                     hold.await;
                     name

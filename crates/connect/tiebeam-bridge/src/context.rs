@@ -54,7 +54,8 @@ impl BridgeContext {
     /// Stores a record that can't be copied from or to the local `topic` in the bridge's dead-letter topic. It retries
     /// until that succeeds.
     pub async fn dead_letter(&self, topic: &str, partition: u32, record: Record, reason: &str) {
-        let (failed, reason) = (Delivery { record, partition, attempt: 1 }, self.secrets.redact(reason));
+        let failed = Delivery { record, partition, attempt: 1 };
+        let reason = self.secrets.redact(reason);
         dead_letters(&self.topics, &self.name).publish(topic, &failed, &reason).await;
         self.progress.dead_letter();
     }

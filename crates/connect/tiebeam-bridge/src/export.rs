@@ -95,15 +95,18 @@ impl Span {
         for (partition, offset) in later.from.0 {
             self.from.0.entry(partition).or_insert(offset);
         }
-        (self.to, self.records) = (later.to, self.records + later.records);
+        self.to = later.to;
+        self.records = self.records + later.records;
     }
 }
 
 /// Divides a page that begins at `from` into those of single writes, and returns each with its beginning.
 fn split(mut from: Cursor, page: Page) -> Vec<(Cursor, Page)> {
-    let (mut records, mut parts) = (page.records.into_iter(), Vec::new());
+    let mut records = page.records.into_iter();
+    let mut parts = Vec::new();
     while records.len() > WRITE_RECORDS_MAX {
-        let (records, mut next): (Vec<_>, _) = (records.by_ref().take(WRITE_RECORDS_MAX).collect(), from.clone());
+        let records: Vec<_> = records.by_ref().take(WRITE_RECORDS_MAX).collect();
+        let mut next = from.clone();
         next.0.extend(records.iter().map(|(partition, record)| (*partition, record.offset.advance(1))));
         parts.push((std::mem::replace(&mut from, next.clone()), Page { records, next }));
     }
@@ -165,7 +168,8 @@ impl Export<'_> {
 
     /// Adds the partitions that `cursor` lacks, and reads from there.
     async fn read(&self, cursor: &mut Cursor) -> Result<Page, BridgeError> {
-        let (topics, partitions) = (&self.context.topics, self.partitions().await?);
+        let topics = &self.context.topics;
+        let partitions = self.partitions().await?;
         let new = (0..).zip(&partitions).skip(cursor.0.len()).map(async |(number, partition)| {
             let offset = topics.committed_offset(partition, &self.group).await;
             let failed = |reason| BridgeError(format!("partition {number} of {} doesn't answer: {reason}", self.topic));

@@ -38,7 +38,8 @@ impl Connector for GraphConnector {
         if declaration.direction == Direction::Inbound {
             return Err(declaration.invalid("", "a graph database can only be written; hint: put it under `to`"));
         }
-        let (topic, settings) = (declaration.topic()?.to_owned(), declaration.settings::<SinkSettings>()?);
+        let topic = declaration.topic()?.to_owned();
+        let settings = declaration.settings::<SinkSettings>()?;
         check_name(&settings.database).map_err(|problem| declaration.invalid("database", problem))?;
         check_statement(&settings.statement).map_err(|problem| declaration.invalid("statement", problem))?;
         if settings.batch.is_some_and(|records| !(1..=BATCH_RECORDS_MAX).contains(&records)) {

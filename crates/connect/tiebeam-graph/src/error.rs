@@ -72,7 +72,8 @@ impl GraphError {
             neo4rs::Error::UnknownType(_) => return Self::Invalid("result has a value of an unknown type".to_owned()),
             other => return Self::Unavailable(shorten(&other.to_string())),
         };
-        let (code, message) = (shorten(failure.code()), shorten(failure.message()));
+        let code = shorten(failure.code());
+        let message = shorten(failure.message());
         match failure.kind() {
             // A server that is starting accepts connections before it has opened its databases.
             Neo4jErrorKind::Client(

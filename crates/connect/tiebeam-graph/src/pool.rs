@@ -43,7 +43,8 @@ pub(crate) struct Pool {
 
 impl Pool {
     pub(crate) fn new(name: &str, config: Config) -> Self {
-        let (running_max, wait_max) = (config.setting.connections(), config.setting.timeout());
+        let running_max = config.setting.connections();
+        let wait_max = config.setting.timeout();
         let guard = Guard::new(format!("graph.{name}"))
             .bulkhead(BulkheadConfig { running_max, waiting_max: WAITING_MAX, wait_max })
             .breaker(BreakerConfig { successes_to_close: 1, ..BreakerConfig::default() });
@@ -55,7 +56,8 @@ impl Pool {
     pub(crate) async fn call(&self, work: &Work<'_>, unknown: UnknownCommit) -> Result<(), GraphError> {
         let deadline = tiebeam_world::now() + self.config.setting.timeout();
         let left = || deadline.since(tiebeam_world::now());
-        let (mut attempts, mut unconfirmed) = (0, None);
+        let mut attempts = 0;
+        let mut unconfirmed = None;
         loop {
             let is_committing = AtomicBool::new(false);
             let guard = self.guard.clone().timeout(left());
@@ -135,7 +137,8 @@ impl Pool {
     }
 
     fn set_failure(&self, failure: Option<GraphError>) {
-        let (url, mut last) = (&self.config.setting.url, lock(&self.failure));
+        let url = &self.config.setting.url;
+        let mut last = lock(&self.failure);
         match (&*last, &failure) {
             (None, Some(error)) => tracing::warn!(url, %error, "graph database fails"),
             (Some(_), None) => tracing::info!(url, "graph database answers again"),
@@ -149,14 +152,16 @@ impl Pool {
     }
 
     fn take_idle(&self) -> Option<Connection> {
-        let (mut idle, mut unused) = (lock(&self.idle), lock(&self.unused));
+        let mut idle = lock(&self.idle);
+        let mut unused = lock(&self.unused);
         *unused = idle.len().saturating_sub(1).min(*unused);
         idle.pop()
     }
 
     /// Closes the connections that no call has needed since the last time.
     pub(crate) fn trim(&self) {
-        let (mut idle, mut unused) = (lock(&self.idle), lock(&self.unused));
+        let mut idle = lock(&self.idle);
+        let mut unused = lock(&self.unused);
         idle.drain(..*unused);
         *unused = idle.len();
     }

@@ -74,9 +74,11 @@ fn relation(id: i64, kind: &str, (start, end): (i64, i64), properties: &BoltMap)
 /// Bolt lists each node and relation of a path once. Each step is the number of a relation, from 1 and negative against
 /// its direction, and the index of the next node.
 fn path(path: &BoltPath) -> Option<Value> {
-    let (all_nodes, all_relations) = (path.nodes(), path.rels());
+    let all_nodes = path.nodes();
+    let all_relations = path.rels();
     let mut last = all_nodes.first()?;
-    let (mut nodes, mut relations) = (vec![node(last)?], Vec::new());
+    let mut nodes = vec![node(last)?];
+    let mut relations = Vec::new();
     for step in path.indices().chunks(2) {
         let [number, index] = step else { return None };
         let via = all_relations.get(usize::try_from(number.value.unsigned_abs()).ok()?.checked_sub(1)?)?;

@@ -58,7 +58,9 @@ impl GraphSink {
     /// If the database can't be reached, or refuses the statement even without records.
     pub async fn open(graph: &Graph, statement: &str) -> Result<Self, BridgeError> {
         check_statement(statement).map_err(|problem| BridgeError(format!("statement: {problem}")))?;
-        let (graph, statement, batch_records) = (graph.clone(), statement.to_owned(), BATCH_RECORDS_DEFAULT);
+        let graph = graph.clone();
+        let statement = statement.to_owned();
+        let batch_records = BATCH_RECORDS_DEFAULT;
         let (positions, progress, is_proven) = Default::default();
         let sink = Self { graph, statement, batch_records, positions, progress, is_proven };
         sink.try_without_records().await?;
@@ -81,7 +83,8 @@ impl GraphSink {
     /// # Errors
     /// If the database can't keep positions.
     pub async fn with_positions(self, bridge: String, progress: Progress) -> Result<Self, BridgeError> {
-        let (positions, graph) = (Positions::new(bridge, &self.statement), self.graph.idempotent());
+        let positions = Positions::new(bridge, &self.statement);
+        let graph = self.graph.idempotent();
         let is_proven = positions.open(&graph).await;
         let is_proven = is_proven.map_err(|error| BridgeError::new("positions can't be read", &error))?.into();
         Ok(Self { graph, positions: Some(positions), progress, is_proven, ..self })
@@ -142,7 +145,8 @@ impl Write<'_> {
     async fn run(mut self, parsed: &[Parsed<'_>]) -> Result<Vec<Rejection>, BridgeError> {
         let mut pending = batches(parsed, self.sink.batch_records);
         pending.reverse();
-        let (mut is_checked, mut suspect) = (false, None);
+        let mut is_checked = false;
+        let mut suspect = None;
         let proof = &self.sink.is_proven;
         let is_proven = || proof.load(Ordering::Relaxed);
         while let Some(batch) = pending.pop() {

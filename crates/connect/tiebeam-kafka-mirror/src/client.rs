@@ -31,7 +31,8 @@ pub(crate) struct Client<T: Send + 'static> {
 impl<T: FromClientConfigAndContext<Reports> + Send + Sync + 'static> Client<T> {
     /// Makes a client, which connects in the background.
     pub(crate) async fn open(brokers: &Brokers, config: ClientConfig) -> Result<Arc<Self>, BridgeError> {
-        let (brokers, reports) = (brokers.clone(), Reports::default());
+        let brokers = brokers.clone();
+        let reports = Reports::default();
         let open = move || match config.create_with_context(reports.clone()) {
             Ok(native) => Ok(Arc::new(Self { native: Some(native), reports, brokers })),
             // Its last field is the value, which may be a credential.
@@ -48,9 +49,11 @@ impl<T: FromClientConfigAndContext<Reports> + Send + Sync + 'static> Client<T> {
         what: &str,
         call: impl Fn(&T, Duration) -> KafkaResult<R> + Send + Sync + 'static,
     ) -> Result<R, BridgeError> {
-        let (call, deadline) = (Arc::new(call), tiebeam_world::now() + self.brokers.timeout);
+        let call = Arc::new(call);
+        let deadline = tiebeam_world::now() + self.brokers.timeout;
         loop {
-            let (client, call) = (Arc::clone(self), Arc::clone(&call));
+            let client = Arc::clone(self);
+            let call = Arc::clone(&call);
             let left = deadline.since(tiebeam_world::now());
             let result = tokio::select! {
                 result = blocking(move || call(&client, left)) => result?,

@@ -65,7 +65,8 @@ pub(crate) async fn run(settings: Arc<Settings>, context: BridgeContext) -> Resu
             cluster = cluster => cluster?,
         };
         let run = Arc::new(Run { settings, context: context.clone(), reader, cluster });
-        let (groups, (failures, mut failed)) = (Arc::new(GroupOffsets::default()), mpsc::channel(1));
+        let groups = Arc::new(GroupOffsets::default());
+        let (failures, mut failed) = mpsc::channel(1);
         let copiers = BTreeMap::new();
         let mut mirror = Mirror { run: Arc::clone(&run), groups: Arc::clone(&groups), copiers, failures };
         tokio::select! {
@@ -107,7 +108,8 @@ impl Mirror {
             exists
         });
         for (topic, count) in counts {
-            let (target, topic) = (self.local_topic(&topic, count).await?, Arc::<str>::from(topic));
+            let target = self.local_topic(&topic, count).await?;
+            let topic = Arc::<str>::from(topic);
             for (number, partition) in (0..count).zip(target.partitions) {
                 let source = SourcePartition { topic: Arc::clone(&topic), number };
                 if self.copiers.get(&source).is_none_or(|running| running.target.group != partition.group) {
@@ -124,7 +126,8 @@ impl Mirror {
 
     /// Returns the number of partitions of each topic that is copied.
     async fn source_topics(&self) -> Result<BTreeMap<String, u32>, BridgeError> {
-        let (Settings { selection, template, .. }, client) = (&*self.run.settings, &self.run.reader.client);
+        let Settings { selection, template, .. } = &*self.run.settings;
+        let client = &self.run.reader.client;
         let only = selection.name().map(str::to_owned);
         let listed = client.call("topics can't be listed", move |native, left| {
             partition_counts(native.client(), only.as_deref(), left)
@@ -144,7 +147,8 @@ impl Mirror {
 
     /// Returns the copy of `source`, which gets at least `count` partitions.
     async fn local_topic(&self, source: &str, count: u32) -> Result<TopicMeta, BridgeError> {
-        let (topics, name) = (&self.run.context.topics, self.run.settings.template.render(source));
+        let topics = &self.run.context.topics;
+        let name = self.run.settings.template.render(source);
         if InternalTopic::of(&name).is_some() {
             return Err(BridgeError(format!("the topic {name} belongs to the cluster")));
         }
@@ -185,7 +189,8 @@ impl Mirror {
     fn start(&mut self, source: SourcePartition, target: PartitionMeta) {
         let (surveys, surveyed) = watch::channel(Survey::default());
         let copy = Copier::run(Arc::clone(&self.run), source.clone(), target.clone(), surveyed);
-        let (failures, panicked) = (self.failures.clone(), BridgeError(format!("copying {source} has panicked")));
+        let failures = self.failures.clone();
+        let panicked = BridgeError(format!("copying {source} has panicked"));
         let task = async move {
             let result = AssertUnwindSafe(Box::pin(copy)).catch_unwind().await;
             if let Err(error) = result.unwrap_or(Err(panicked)) {
@@ -198,7 +203,8 @@ impl Mirror {
     }
 
     async fn survey(&self) -> Result<(), BridgeError> {
-        let (client, asked_at) = (Arc::clone(&self.run.reader.client), tiebeam_world::now());
+        let client = Arc::clone(&self.run.reader.client);
+        let asked_at = tiebeam_world::now();
         let partitions: Vec<SourcePartition> = self.copiers.keys().cloned().collect();
         let ask = move || -> KafkaResult<[BTreeMap<SourcePartition, Offset>; 2]> {
             let mut ends = TopicPartitionList::new();

@@ -34,7 +34,8 @@ pub struct Message {
 
 /// Reads up to `count_max` messages that have arrived. It stops at an error, which follows those messages. Blocks.
 pub(crate) fn poll(consumer: &BaseConsumer<Reports>, count_max: usize) -> (Vec<Message>, Option<KafkaError>) {
-    let (mut messages, mut bytes) = (Vec::<Message>::new(), 0);
+    let mut messages = Vec::<Message>::new();
+    let mut bytes = 0;
     while messages.len() < count_max && bytes < POLL_BYTES_MAX {
         let message = match consumer.poll(if messages.is_empty() { POLL_WAIT } else { Duration::ZERO }) {
             Some(Ok(message)) => message,

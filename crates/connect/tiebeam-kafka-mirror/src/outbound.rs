@@ -64,7 +64,8 @@ pub(crate) async fn run(settings: Arc<Settings>, context: BridgeContext) -> Resu
     drop(producer);
     let (stop_exports, stop) = watch::channel(false);
     let run = Arc::new(Run { settings, context: BridgeContext { stop, ..context.clone() }, writer, cluster });
-    let (mut targets, mut exports) = (BTreeMap::<String, (Arc<Target>, TaskGuard)>::new(), FuturesUnordered::new());
+    let mut targets = BTreeMap::<String, (Arc<Target>, TaskGuard)>::new();
+    let mut exports = FuturesUnordered::new();
     let mut pause = Duration::ZERO;
     let result = loop {
         let looked = async {
@@ -135,11 +136,13 @@ impl Run {
         let local = local_topics(&self.settings, &self.context).await?;
         let lags = self.context.progress.counts().lags.into_keys();
         lags.filter(|topic| !local.contains_key(topic)).for_each(|topic| self.context.progress.set_lag(&topic, None));
-        let (producer, only) = (self.writer.producer().await?, selection.name().map(|topic| template.render(topic)));
+        let producer = self.writer.producer().await?;
+        let only = selection.name().map(|topic| template.render(topic));
         let list = move |native: &rdkafka::producer::FutureProducer<Reports>, left| {
             partition_counts(native.client(), only.as_deref(), left)
         };
-        let (remote, mut new) = (producer.call("topics can't be listed", list).await?, Vec::new());
+        let remote = producer.call("topics can't be listed", list).await?;
+        let mut new = Vec::new();
         for (topic, partitions) in local {
             let target = known.get(&topic).map(|(target, _)| Arc::clone(target)).unwrap_or_else(|| {
                 let target = Target {
@@ -186,7 +189,8 @@ impl Target {
 
     /// Creates the topic with the retention of its source, or adds partitions to it, unless it has `wanted` of them.
     async fn grow(&self, wanted: u32) -> Result<(), BridgeError> {
-        let (topic, writer) = (&self.topic, &self.run.writer);
+        let topic = &self.topic;
+        let writer = &self.run.writer;
         if self.partitions.load(Ordering::Relaxed) >= wanted {
             return Ok(());
         }
@@ -237,8 +241,11 @@ impl Sink for Target {
                 }
                 let mut record = record.clone();
                 if let Some(origin) = origin {
-                    let (partition, offset, generation) = (origin.partition, record.offset, origin.incarnation);
-                    let (cluster, topic) = (&context.cluster, &origin.topic);
+                    let partition = origin.partition;
+                    let offset = record.offset;
+                    let generation = origin.incarnation;
+                    let cluster = &context.cluster;
+                    let topic = &origin.topic;
                     record.headers.push(Provenance { cluster, topic, partition, offset, generation }.to_header());
                 }
                 entries.push(Entry { index, partition: origin.as_ref().map(|origin| origin.partition), record });

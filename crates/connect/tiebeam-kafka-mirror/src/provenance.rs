@@ -46,7 +46,9 @@ impl<'a> Provenance<'a> {
         let mut parts = std::str::from_utf8(value).ok()?.rsplitn(5, '/');
         let generation = u64::from_str_radix(parts.next()?, 16).ok()?;
         let offset = Offset::new(parts.next()?.parse().ok()?)?;
-        let (partition, topic, cluster) = (parts.next()?.parse().ok()?, parts.next()?, parts.next()?);
+        let partition = parts.next()?.parse().ok()?;
+        let topic = parts.next()?;
+        let cluster = parts.next()?;
         Some(Self { cluster, topic, partition, offset, generation })
     }
 }

@@ -99,7 +99,8 @@ impl Writer {
 
     /// Returns how many partitions `topic` has; 0 if it doesn't exist.
     pub(crate) async fn partitions(&self, topic: &str) -> Result<u32, BridgeError> {
-        let (what, name) = (format!("topic {topic} can't be looked up"), topic.to_owned());
+        let what = format!("topic {topic} can't be looked up");
+        let name = topic.to_owned();
         let producer = self.producer().await?;
         let counts = producer.call(&what, move |native, left| partition_counts(native.client(), Some(&name), left));
         Ok(counts.await?.get(topic).copied().unwrap_or(0))
@@ -116,7 +117,8 @@ impl Writer {
                 Err(_) => break,
             }
         }
-        let (mut deliveries, mut left) = (deliveries.into_iter(), Vec::new());
+        let mut deliveries = deliveries.into_iter();
+        let mut left = Vec::new();
         for entry in entries {
             match OptionFuture::from(deliveries.next().map(delivered)).await {
                 Some(Ok(())) => {}
@@ -132,7 +134,8 @@ impl Writer {
     /// Finds the records that are at fault: a broker refuses a whole batch for one of them.
     async fn write_singly(&self, topic: &str, entries: Vec<Entry>) -> Result<Vec<Rejection>, BridgeError> {
         use RDKafkaErrorCode::{InvalidRecord, InvalidTimestamp, MessageBatchTooLarge, MessageSizeTooLarge};
-        let (producer, mut rejections) = (open_producer(&self.brokers, AfterFailure::Continue).await?, Vec::new());
+        let producer = open_producer(&self.brokers, AfterFailure::Continue).await?;
+        let mut rejections = Vec::new();
         for entry in entries {
             let Err(error) = async { delivered(send(&producer, topic, &entry).await?).await }.await else { continue };
             match error.rdkafka_error_code() {
@@ -148,7 +151,8 @@ impl Writer {
 }
 
 async fn open_producer(brokers: &Brokers, after_failure: AfterFailure) -> Result<Arc<ProducerClient>, BridgeError> {
-    let (mut config, timeout_ms) = (brokers.config(), brokers.timeout.as_millis().to_string());
+    let mut config = brokers.config();
+    let timeout_ms = brokers.timeout.as_millis().to_string();
     config
         .set("enable.idempotence", "true")
         .set("enable.gapless.guarantee", (after_failure == AfterFailure::Stop).to_string())

@@ -182,7 +182,8 @@ impl Member {
         config.set("enable.auto.commit", "true").set("auto.commit.interval.ms", "1000");
         config.set("auto.offset.reset", "earliest");
         let client: Arc<ConsumerClient> = Client::open(brokers, config).await?;
-        let (subscriber, topics) = (Arc::clone(&client), topics.clone());
+        let subscriber = Arc::clone(&client);
+        let topics = topics.clone();
         let subscribe = move || subscriber.subscribe(&topics.iter().map(String::as_str).collect::<Vec<_>>());
         blocking(subscribe).await?.map_err(|error| client.failure("topics can't be subscribed to", &error))?;
         Ok(Self { client, emitted: Mutex::default() })

@@ -57,7 +57,8 @@ impl Connection {
 
     async fn connect(broker: &Broker, name: &str, repair: Option<Repair>) -> Result<Self, BridgeError> {
         let removed = repair.as_ref().map(|repair| repair.removed.clone()).unwrap_or_default();
-        let (tls, socket) = (tls_connector(broker).await?, Socket::default());
+        let tls = tls_connector(broker).await?;
+        let socket = Socket::default();
         let relay_failure = Arc::<OnceLock<io::Error>>::default();
         let connect = Box::pin(async {
             let runtime = lapin::runtime::default_runtime()?;
@@ -115,7 +116,8 @@ impl Connection {
 
     /// Starts to consume a queue on a new channel, with at most `prefetch` messages that are not acknowledged.
     pub(crate) async fn consume(&self, queue: &str, prefetch: u16) -> Result<(Channel, Consumer), BridgeError> {
-        let (name, channel) = (short_string("queue", queue.as_bytes()).map_err(BridgeError)?, self.channel().await?);
+        let name = short_string("queue", queue.as_bytes()).map_err(BridgeError)?;
+        let channel = self.channel().await?;
         // The default priority, which only streams refuse. They ignore acknowledgements, so each new consumer would
         // miss what has arrived since the last one.
         let mut arguments = FieldTable::default();

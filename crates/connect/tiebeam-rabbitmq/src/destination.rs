@@ -140,11 +140,12 @@ impl Destination {
 impl RabbitSink {
     /// Returns `None` for a record that has come from the same exchange with the same routing key.
     fn message(&self, outbound: &Outbound, places: &mut ExchangePlaces) -> Result<Option<Message>, String> {
-        let (Outbound { origin, record }, Destination { exchange, routing_key, impersonates, .. }) =
-            (outbound, &self.destination);
+        let Outbound { origin, record } = outbound;
+        let Destination { exchange, routing_key, impersonates, .. } = &self.destination;
         let own_key = record.header(ROUTING_KEY).or(record.key.as_ref()).map(Bytes::as_ref);
         let routing_key = routing_key.as_deref().map(str::as_bytes).or(own_key).unwrap_or_default();
-        let (mut via, mut id) = (None, None);
+        let mut via = None;
+        let mut id = None;
         if let Some((context, place)) = &self.bridge {
             let mut passed = Via::of(record);
             if passed.places.contains(&places.get(exchange.as_bytes(), routing_key)) {
@@ -177,7 +178,8 @@ impl RabbitSink {
     }
 
     async fn write_all(&self, records: &[Outbound]) -> Result<Vec<Rejection>, BridgeError> {
-        let (mut messages, mut rejections) = (VecDeque::with_capacity(records.len()), Vec::new());
+        let mut messages = VecDeque::with_capacity(records.len());
+        let mut rejections = Vec::new();
         let mut places = ExchangePlaces::new(self.destination.broker.to_string());
         for (index, record) in records.iter().enumerate() {
             match self.message(record, &mut places) {

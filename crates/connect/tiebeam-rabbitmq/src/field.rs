@@ -62,7 +62,8 @@ fn to_json(value: &AMQPValue) -> (Value, Value) {
             return (values.into(), kinds.into());
         }
         AMQPValue::FieldTable(table) => {
-            let (mut values, mut kinds) = (Map::new(), Map::new());
+            let mut values = Map::new();
+            let mut kinds = Map::new();
             for (name, (value, kind)) in table.into_iter().map(|(name, value)| (name, to_json(value))) {
                 values.insert(name.to_string(), value);
                 kinds.insert(name.to_string(), kind);
@@ -110,7 +111,8 @@ fn parse(text: &str, kind: &str) -> Option<AMQPValue> {
         "f64" => AMQPValue::Double(text.parse().ok().filter(|value: &f64| value.is_finite())?),
         "decimal" => {
             let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-            let (scale, value) = (fraction.len().try_into().ok()?, [whole, fraction].concat().parse().ok()?);
+            let scale = fraction.len().try_into().ok()?;
+            let value = [whole, fraction].concat().parse().ok()?;
             AMQPValue::DecimalValue(DecimalValue { scale, value })
         }
         "bytes" => AMQPValue::ByteArray(BASE64.decode(text).ok()?.into()),

@@ -195,7 +195,8 @@ impl Run<'_> {
         wave: usize,
         mut pending: mpsc::UnboundedReceiver<Pending>,
     ) -> Result<(), BridgeError> {
-        let (mut messages, mut in_wave) = (Vec::new(), 0);
+        let mut messages = Vec::new();
+        let mut in_wave = 0;
         loop {
             // The messages of one wave don't wait for those of the next, which may linger.
             let count_max = ACK_MESSAGES_MAX.min(wave - in_wave);
@@ -225,7 +226,8 @@ impl Run<'_> {
     }
 
     async fn topic_has_grown(&self) {
-        let (topics, partitions) = (&self.context.topics, self.producer.topic().partitions.len());
+        let topics = &self.context.topics;
+        let partitions = self.producer.topic().partitions.len();
         while !topics.find(&self.import.topic).await.is_ok_and(|topic| topic.partitions.len() > partitions) {
             tiebeam_world::sleep(POLL_INTERVAL).await;
         }

@@ -118,7 +118,8 @@ pub(crate) fn to_message<'h>(
         Some(json) => serde_json::from_slice(json).map_err(|_| format!("header {TYPES} is not a JSON object"))?,
         None => Map::new(),
     };
-    let (mut properties, mut headers) = (Properties::default(), BTreeMap::<_, Vec<_>>::new());
+    let mut properties = Properties::default();
+    let mut headers = BTreeMap::<_, Vec<_>>::new();
     let mut flat_bytes_max = FRAME_OVERHEAD_BYTES;
     for (key, value) in sent_headers {
         let text = value.unwrap_or_default();
@@ -150,7 +151,8 @@ pub(crate) fn to_message<'h>(
     if flat_bytes_max > frame_bytes_max || properties.headers().iter().flatten().any(|(_, value)| is_nested(value)) {
         check_frame(&properties, frame_bytes_max)?;
     }
-    let (routing_key, body) = (short_string("routing key", route.key)?, record.value.clone().unwrap_or_default());
+    let routing_key = short_string("routing key", route.key)?;
+    let body = record.value.clone().unwrap_or_default();
     Ok(Message { routing_key, properties, body })
 }
 

@@ -63,7 +63,9 @@ impl Publisher {
         connection: &Connection,
         mut waiting: VecDeque<Numbered>,
     ) -> Result<Vec<Rejection>, BridgeError> {
-        let (mut rejections, mut count_max, mut progress_at) = (Vec::new(), usize::MAX, tiebeam_world::now());
+        let mut rejections = Vec::new();
+        let mut count_max = usize::MAX;
+        let mut progress_at = tiebeam_world::now();
         let mut refusals = Refusals::default();
         while !waiting.is_empty() {
             while self.is_still_full(connection).await? {
@@ -192,7 +194,8 @@ impl Publisher {
         let options = BasicPublishOptions { mandatory: true, immediate: false };
         let mut in_flight = Vec::with_capacity(messages.len());
         for (_, Message { routing_key, properties, body }) in messages {
-            let (exchange, routing_key) = (self.exchange.clone(), routing_key.clone());
+            let exchange = self.exchange.clone();
+            let routing_key = routing_key.clone();
             let written = channel.basic_publish(exchange, routing_key, options, body, properties.clone());
             let mut confirmed = Box::pin(maybe_done(written.try_flatten()));
             // The first poll queues the frames, and so fixes their order.
@@ -224,7 +227,9 @@ fn settle(
     confirmations: Vec<Confirmation>,
     rejections: &mut Vec<Rejection>,
 ) -> Result<Vec<Numbered>, BridgeError> {
-    let (mut taken, mut refused, mut returns) = (VecDeque::new(), Vec::new(), Vec::new());
+    let mut taken = VecDeque::new();
+    let mut refused = Vec::new();
+    let mut returns = Vec::new();
     for (message, confirmation) in sent.into_iter().zip(confirmations) {
         if confirmation.is_ack() {
             taken.push_back(message);
@@ -237,7 +242,8 @@ fn settle(
     for returned in returns {
         let unknown = || BridgeError("the broker has returned a message that was not sent".to_owned());
         let (index, message) = find(&taken, &returned).and_then(|at| taken.remove(at)).ok_or_else(unknown)?;
-        let (exchange, routing_key) = (returned.exchange.as_str(), message.routing_key.as_str());
+        let exchange = returned.exchange.as_str();
+        let routing_key = message.routing_key.as_str();
         let reason = format!("exchange {exchange:?} has no queue for routing key {routing_key:?}");
         rejections.push(Rejection { index, reason: format!("{reason}: {}", returned.reply_text) });
     }

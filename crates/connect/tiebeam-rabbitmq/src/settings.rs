@@ -108,7 +108,8 @@ impl Settings {
 
     pub(crate) fn import(&self, declaration: &Declaration) -> Result<Import, InvalidBridge> {
         let queue = self.queue.clone().ok_or_else(|| declaration.invalid("queue", "is required"))?;
-        let (prefetch, window) = (self.prefetch.unwrap_or(PREFETCH), self.duplicate_window.unwrap_or(WINDOW));
+        let prefetch = self.prefetch.unwrap_or(PREFETCH);
+        let window = self.duplicate_window.unwrap_or(WINDOW);
         // To the broker, 0 means no limit.
         if prefetch == 0 {
             return Err(declaration.invalid("prefetch", format!("must be 1 to {}", u16::MAX)));

@@ -98,7 +98,8 @@ impl Source {
 async fn subscribe(broker: &Broker, queue: &str, prefetch: NonZeroU16) -> Result<Subscription, BridgeError> {
     let connection = Arc::new(Connection::open_to_consume(broker, "tiebeam source").await?);
     let (channel, consumer) = connection.consume(queue, prefetch.get()).await?;
-    let ((emitted, messages), (drained, is_drained)) = (mpsc::unbounded_channel(), oneshot::channel());
+    let (emitted, messages) = mpsc::unbounded_channel();
+    let (drained, is_drained) = oneshot::channel();
     let of_task = Arc::clone(&connection);
     // It outlives the worker, which a drain ends before its last events are handled.
     tiebeam_world::spawn("rabbitmq.source.acks", async move {

@@ -66,7 +66,8 @@ impl Window {
             let unread = marks.start.get()..marks.end.get();
             tails.push(Tail { partition, unread, left, step: FIRST_STEP_RECORDS, oldest_ms: i64::MAX });
         }
-        let (mut newest, mut bytes) = (BinaryHeap::new(), 0);
+        let mut newest = BinaryHeap::new();
+        let mut bytes = 0;
         while !tails.is_empty() && bytes < RECOVERY_BYTES_MAX {
             for tail in &mut tails {
                 let found = |record: &Record| {
@@ -118,8 +119,10 @@ impl Tail<'_> {
         let mut reader = context.topics.reader(self.partition, STEP_BYTES as u32);
         // The open transaction of another producer must not hide the records behind it.
         reader.read_log(Isolation::ReadUncommitted);
-        let (end, mut next) = (self.unread.end, self.unread.end.saturating_sub(self.step).max(self.unread.start));
-        let (mut start, mut bytes) = (next, 0);
+        let end = self.unread.end;
+        let mut next = self.unread.end.saturating_sub(self.step).max(self.unread.start);
+        let mut start = next;
+        let mut bytes = 0;
         while next < end {
             let fetched = reader.fetch_next(Offset::ZERO.advance(next), CATCH_UP_TIMEOUT).await;
             let batches = fetched.map_err(|error| error.to_string())?;
@@ -127,10 +130,11 @@ impl Tail<'_> {
             next = batches.last().map(RecordBatch::end_offset).or_else(|| reader.trimmed()).ok_or_else(behind)?.get();
             // Steps begin and end between batches, so that none is read twice.
             for batch in batches.iter().filter(|batch| batch.base_offset().get() < end) {
-                (start, bytes) = (start.min(batch.base_offset().get()), bytes + batch.uncompressed_size());
+                start = start.min(batch.base_offset().get());
+                bytes = bytes + batch.uncompressed_size();
                 for record in batch.records().filter(|of| of.header(BRIDGE).is_some_and(|name| *name == context.name)) {
-                    (self.left, self.oldest_ms) =
-                        (self.left.saturating_sub(1), self.oldest_ms.min(record.timestamp_ms));
+                    self.left = self.left.saturating_sub(1);
+                    self.oldest_ms = self.oldest_ms.min(record.timestamp_ms);
                     found(&record);
                 }
             }

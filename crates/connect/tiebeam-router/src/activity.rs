@@ -52,7 +52,8 @@ pub(crate) struct Activities(Arc<Mutex<Report>>);
 impl Activity {
     pub(crate) fn set_error(&mut self, node: &str, at_ms: i64, error: &str) {
         let failure = self.last_error.insert(RouteFailure::default());
-        (failure.at_ms, failure.node) = (at_ms, node.to_owned());
+        failure.at_ms = at_ms;
+        failure.node = node.to_owned();
         error[..error.floor_char_boundary(ERROR_BYTES_MAX)].clone_into(&mut failure.error);
     }
 }
@@ -115,7 +116,8 @@ pub(crate) async fn gather_from(
 ) -> (BTreeMap<String, Report>, Vec<UnansweredNode>) {
     let cores = members.into_iter().filter(|member| member.role == Role::Core);
     let mut answers = ask_each(cluster, Service::ROUTER, cores.map(|core| (core, ())).collect());
-    let (mut reports, mut unanswered) = (BTreeMap::new(), Vec::new());
+    let mut reports = BTreeMap::new();
+    let mut unanswered = Vec::new();
     while let Some(answer) = answers.next().await {
         match answer {
             Ok((core, report)) => _ = reports.insert(core.name, report),

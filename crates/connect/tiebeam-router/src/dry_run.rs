@@ -83,7 +83,8 @@ async fn recent(topics: &Topics, rule: &Rule, count: usize) -> Result<Vec<Input>
 
 fn result(rule: &Rule, input: Input, now_ms: i64) -> RouteTestResult {
     let mut result = RouteTestResult::default();
-    (result.partition, result.offset) = (input.partition, input.record.offset.get());
+    result.partition = input.partition;
+    result.offset = input.record.offset.get();
     (result.outcome, result.output) = match rule.apply(input, now_ms) {
         Ok(Some(message)) => {
             let value = message.record.value.unwrap_or_default();

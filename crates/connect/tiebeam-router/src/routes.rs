@@ -100,7 +100,8 @@ impl Routes {
 
     /// Returns the number of dead letters that the route is to send again.
     pub(crate) async fn redrive(&self, name: &str) -> Result<u64, Problem> {
-        let (topics, spec) = (&self.targets.topics, stored::get(&self.context, name).await?.spec);
+        let topics = &self.targets.topics;
+        let spec = stored::get(&self.context, name).await?.spec;
         let mut waiting = 0;
         for topic in source_topics(&spec) {
             match topics.find_latest(topic).await {
@@ -233,7 +234,8 @@ impl Routes {
         let topics = &self.targets.topics;
         let name = &route.spec.name;
         check_change(&route.spec, &stored::connections(&self.context).await?)?;
-        let (before, after) = (former.map(source_topics).unwrap_or_default(), source_topics(&route.spec));
+        let before = former.map(source_topics).unwrap_or_default();
+        let after = source_topics(&route.spec);
         let not_stored = |reason: String| Problem::unavailable(format!("route {name} isn't stored: {reason}"));
         // The offsets come first, so that the route misses no record that is published later.
         for topic in after.difference(&before) {
@@ -292,7 +294,8 @@ impl Routes {
         let group = group(name);
         for topic in topics {
             offsets::remove(&self.targets.topics, topic, &group).await.map_err(|error| {
-                let (reason, hint) = (error_chain(&error), format!("tiebeam group delete {topic} {group}"));
+                let reason = error_chain(&error);
+                let hint = format!("tiebeam group delete {topic} {group}");
                 Problem::conflict(format!("route {name} is {done}, but its offsets remain: {reason}; hint: {hint}"))
             })?;
         }

@@ -146,7 +146,8 @@ impl Rule {
 
     /// Applies the rule to the first inputs, at least one. Stops before a later input that fails.
     pub(crate) fn apply_batch(&self, inputs: Vec<Input>, now_ms: i64) -> Result<Vec<Option<Message>>, RuleError> {
-        let (mut messages, mut bytes) = (Vec::new(), 0);
+        let mut messages = Vec::new();
+        let mut bytes = 0;
         for input in inputs {
             let message = match self.apply(input, now_ms) {
                 Ok(message) => message,
@@ -233,12 +234,14 @@ mod tests {
 
     fn spec(filter: Option<&str>, transform: Option<&str>) -> RouteSpec {
         let mut spec = RouteSpec::new("big", RouteSource::Topic("orders".into()), RouteTarget::Topic("out".into()));
-        (spec.filter, spec.transform) = (filter.map(str::to_owned), transform.map(str::to_owned));
+        spec.filter = filter.map(str::to_owned);
+        spec.transform = transform.map(str::to_owned);
         spec
     }
 
     fn input(value: Option<&[u8]>) -> Input {
-        let (value, offset) = (value.map(Bytes::copy_from_slice), Offset::ZERO.advance(15));
+        let value = value.map(Bytes::copy_from_slice);
+        let offset = Offset::ZERO.advance(15);
         let record = Record { offset, timestamp_ms: 1_000, value, ..Record::default() };
         let record = record.with_key("ada").with_header("shop", "paris");
         Input { topic: "orders".into(), incarnation: 40, partition: 2, record, decoded: None }

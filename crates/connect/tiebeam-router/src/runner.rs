@@ -172,7 +172,9 @@ impl RunningRoute {
             Err(error) => return self.fail_to_start(&error_chain(&error)),
         };
         let topics = source_topics(spec).into_iter().filter(|_| !spec.paused);
-        let (route, rule, stopped) = (&self, &rule, &stopped.shared());
+        let route = &self;
+        let rule = &rule;
+        let stopped = &stopped.shared();
         self.update(|activity| (activity.version, activity.resumes_at_ms) = (*version, 0));
         join_all(topics.map(|topic| async move {
             let consumption = tokio::select! {
@@ -197,14 +199,16 @@ impl RunningRoute {
             drain_timeout: DRAIN_TIMEOUT,
             ..ConsumeOptions::default()
         };
-        let (route, rule) = (Arc::clone(self), Arc::clone(rule));
+        let route = Arc::clone(self);
+        let rule = Arc::clone(rule);
         let handler: Handler = Arc::new(move |origin, first, followers| {
             Arc::clone(&route).handle(Arc::clone(&rule), origin.to_owned(), first, followers).boxed()
         });
         let batching = if matches!(spec.to, RouteTarget::Topic(_)) { Batching::Ordered } else { Batching::Single };
         let letters = offsets::dead_letters(&self.runner.targets.topics, spec, topic);
         let forwarder = Forwarder { handler, batching, letters };
-        let (topics, group) = (self.runner.targets.topics.with_breaker(BreakerConfig::default()), group(&spec.name));
+        let topics = self.runner.targets.topics.with_breaker(BreakerConfig::default());
+        let group = group(&spec.name);
         let mut attempt = 0_u32;
         loop {
             match topics.join_group(topic, &group, options.clone(), forwarder.clone()).await {
@@ -238,7 +242,9 @@ impl RunningRoute {
 
     /// Calls [`RunningRoute::deliver`] within the route's timeout, and reports a failure.
     async fn attempt(&self, rule: &Arc<Rule>, topic: &str, deliveries: &[Delivery]) -> Result<Handled, SendError> {
-        let (partition, offset, spec) = (deliveries[0].partition, deliveries[0].offset, &self.stored.spec);
+        let partition = deliveries[0].partition;
+        let offset = deliveries[0].offset;
+        let spec = &self.stored.spec;
         // These targets apply the timeout themselves, and know better what it means.
         let has_timeout = matches!(spec.to, RouteTarget::Service(_) | RouteTarget::Webhook(_));
         let timeout = spec.timeout.duration() + if has_timeout { TIMEOUT_MARGIN / 2 } else { Duration::ZERO };
@@ -277,7 +283,8 @@ impl RunningRoute {
             record: of.record.clone(),
             decoded: None,
         };
-        let (mut inputs, now_ms): (Vec<_>, _) = (deliveries.iter().map(input).collect(), self.now_ms());
+        let mut inputs: Vec<_> = deliveries.iter().map(input).collect();
+        let now_ms = self.now_ms();
         let decoded = crate::decoding::decode(&targets.topics, &rule, &mut inputs).await;
         decoded.map_err(|error| SendError::Retryable(error.to_string()))?;
         // An expression may take long enough to delay the heartbeats of this thread.
@@ -299,7 +306,8 @@ impl RunningRoute {
         self.update(|activity| {
             activity.filtered += (done - sent) as u64;
             if sent > 0 {
-                (activity.sent, activity.sent_at_ms) = (activity.sent + sent as u64, now_ms);
+                activity.sent = activity.sent + sent as u64;
+                activity.sent_at_ms = now_ms;
             }
         });
         Ok(Handled { followers: done - 1, has_reached_target })

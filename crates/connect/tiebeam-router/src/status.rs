@@ -64,9 +64,14 @@ pub(crate) fn describe(
 ) -> RouteView {
     let StoredRoute { id, version, by, at_ms, spec } = route;
     let mut view = RouteView::default();
-    (view.name, view.from, view.to) = (spec.name.clone(), spec.from.to_string(), spec.to.to_string());
-    (view.version, view.by, view.at_ms) = (*version, by.clone(), *at_ms);
-    (view.group, view.dead_letter_topic) = (group(&spec.name), dead_letter_topic(&spec.name));
+    view.name = spec.name.clone();
+    view.from = spec.from.to_string();
+    view.to = spec.to.to_string();
+    view.version = *version;
+    view.by = by.clone();
+    view.at_ms = *at_ms;
+    view.group = group(&spec.name);
+    view.dead_letter_topic = dead_letter_topic(&spec.name);
     let of_route = |report: &Report| report.activity(&spec.name, *id).cloned().unwrap_or_default();
     let mut activities: Vec<_> = reports.values().map(of_route).collect();
     if let Err(error) = &lag {
@@ -104,7 +109,8 @@ fn state(version: u64, lag: Option<u64>, activities: &[Activity], since_ms: i64)
 }
 
 async fn lag(topics: &Topics, route: &StoredRoute) -> Result<u64, String> {
-    let (group, is_of_events) = (group(&route.spec.name), matches!(route.spec.from, RouteSource::Events(_)));
+    let group = group(&route.spec.name);
+    let is_of_events = matches!(route.spec.from, RouteSource::Events(_));
     let mut lag = 0;
     for topic in source_topics(&route.spec) {
         match topics.backlog(topic, &group).await? {

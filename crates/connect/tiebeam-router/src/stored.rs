@@ -97,9 +97,11 @@ mod tests {
     #[test]
     fn encoding_matches_golden_bytes() {
         let golden = r#"{"id":7,"version":2,"by":"ada","at_ms":1000,"spec":{"name":"big","from":{"topic":"orders"},"to":{"webhook":"https://a.example/"},"filter":"total > 9","transform":"id","headers":{"A":"b"},"secrets":{"C":"tiebeam/secrets/c"},"start":"end","paused":false,"concurrency":1,"retries":["100ms","1s","10s"],"timeout":"30s"}}"#;
-        let (from, to) = (RouteSource::Topic("orders".into()), RouteTarget::Webhook("https://a.example/".into()));
+        let from = RouteSource::Topic("orders".into());
+        let to = RouteTarget::Webhook("https://a.example/".into());
         let mut spec = RouteSpec::new("big", from, to);
-        (spec.filter, spec.transform) = (Some("total > 9".into()), Some("id".into()));
+        spec.filter = Some("total > 9".into());
+        spec.transform = Some("id".into());
         spec.headers.insert("A".into(), "b".into());
         spec.secrets.insert("C".into(), "tiebeam/secrets/c".into());
         let route = StoredRoute { id: 7, version: 2, by: "ada".into(), at_ms: 1_000, spec };

@@ -59,7 +59,8 @@ mod tests {
 
     /// Sends to a target that asks for these pauses and then accepts. Returns the seconds of the requests.
     async fn send(throttle: &Throttle, pauses: &[Duration]) -> (Vec<u64>, bool) {
-        let (requests, began) = (RefCell::new(Vec::new()), now());
+        let requests = RefCell::new(Vec::new());
+        let began = now();
         let target = || async {
             let pause = pauses.get(requests.borrow().len());
             requests.borrow_mut().push(now().since(began).as_secs());
@@ -71,7 +72,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn all_records_wait_for_the_pause_and_use_up_no_attempt() {
-        let (throttle, pauses) = (Throttle::default(), [30, 0, 5].map(Duration::from_secs));
+        let throttle = Throttle::default();
+        let pauses = [30, 0, 5].map(Duration::from_secs);
         let sent = futures::join!(send(&throttle, &pauses), send(&throttle, &[]));
         assert!(matches!(sent.1, (ref seconds, true) if seconds[0] >= 30), "{sent:?}");
         assert_eq!(sent.0, (vec![0, 30, 31, 36], true));

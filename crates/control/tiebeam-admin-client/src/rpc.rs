@@ -160,7 +160,8 @@ impl AdminClient {
     /// Returns the body of a successful answer.
     async fn fetch<O: Operation>(&self, operation: O) -> Result<Vec<u8>, ProxyError> {
         let answer = self.request(operation.to_request().expect("its parameters are numbers")).await?;
-        let (status, mut body) = (answer.status(), answer.into_body());
+        let status = answer.status();
+        let mut body = answer.into_body();
         let mut whole = Vec::new();
         while let Some(bytes) = body.next().await? {
             whole.extend_from_slice(&bytes);
@@ -254,7 +255,8 @@ impl AnswerBody {
                 return Ok(None);
             };
             let Piece { bytes, answer } = exchange(&self.peer, &ClientMessage::NextPiece { answer }).await?;
-            (self.bytes, self.answer) = (Some(bytes), answer);
+            self.bytes = Some(bytes);
+            self.answer = answer;
         }
     }
 }

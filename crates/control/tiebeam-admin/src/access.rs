@@ -279,8 +279,8 @@ impl Gate {
 pub(crate) async fn check(gate: &Gate, route: RouteAccess, mut request: Request, next: impl Chain) -> Response {
     let is_read_only = request.extensions().get::<ReadOnly>().is_some();
     let route = if is_read_only { RouteAccess { role: Role::Viewer, ..route } } else { route };
-    let (token, is_certified) =
-        (bearer_token(request.headers()), request.extensions().get::<CertifiedUser>().is_some());
+    let token = bearer_token(request.headers());
+    let is_certified = request.extensions().get::<CertifiedUser>().is_some();
     if let Err(refusal) = gate.wait_for_users(token, is_certified, rate_limit::address(&request)).await {
         return refusal.to_response();
     }
@@ -382,7 +382,8 @@ fn cookie(headers: &HeaderMap) -> Option<&str> {
 }
 
 fn authorize(names: &HostNames, route: RouteAccess, caller: &Caller, request: &Request) -> Result<(), Refusal> {
-    let (headers, needs_role) = (request.headers(), route.role > Role::Public);
+    let headers = request.headers();
+    let needs_role = route.role > Role::Public;
     if !caller.has_role(route.role) {
         if caller.user().is_none() {
             return Err(Refusal::forbidden(check_local(request).err().unwrap_or_else(|| NO_LOCAL_TRUST.to_owned())));
@@ -448,7 +449,8 @@ mod tests {
     fn route(request: &Request) -> RouteAccess {
         let path = request.uri().path();
         let has_path = |operation: &&Declaration| {
-            let (parts, declared) = (path.split('/'), operation.path.split('/'));
+            let parts = path.split('/');
+            let declared = operation.path.split('/');
             parts.clone().count() == declared.clone().count()
                 && parts.zip(declared).all(|(part, declared)| part == declared || declared.starts_with('{'))
         };

@@ -28,7 +28,8 @@ pub fn operations() -> Operations {
 }
 
 async fn list(call: Call, ListActors { of, after, top, ms, by, .. }: ListActors) -> Result<Vec<ActorView>, Problem> {
-    let (actors, node) = (call.source().actors(), member(&call, of.as_deref())?);
+    let actors = call.source().actors();
+    let node = member(&call, of.as_deref())?;
     let after = after.as_deref().map(parse_pid).transpose()?;
     let rank = if by == Some(ActorRank::Queue) { Rank::QueueLen } else { Rank::Handled };
     Ok(match top {
@@ -55,7 +56,9 @@ async fn inspect(call: Call, request: InspectActor) -> Result<ActorState, Proble
 }
 
 async fn trace(call: Call, request: TraceActor) -> Result<BoxStream<'static, StreamItem<ActorEvent>>, Problem> {
-    let (pid, permit, limits) = (parse_pid(&request.pid)?, call.stream_permit()?, TraceLimits::default());
+    let pid = parse_pid(&request.pid)?;
+    let permit = call.stream_permit()?;
+    let limits = TraceLimits::default();
     let limits = TraceLimits { events_max: request.events.unwrap_or(limits.events_max), ..limits };
     let trace = call.source().actors().trace(pid, limits).await?;
     let events = stream::unfold(Some((trace, permit)), |state| async move {
@@ -70,7 +73,8 @@ async fn trace(call: Call, request: TraceActor) -> Result<BoxStream<'static, Str
 }
 
 async fn control(call: Call, request: ControlActor) -> Result<(), Problem> {
-    let (actors, pid) = (call.source().actors(), parse_pid(&request.pid)?);
+    let actors = call.source().actors();
+    let pid = parse_pid(&request.pid)?;
     let done = match request.what {
         // The work of such a process runs beside its handlers, and wouldn't pause.
         ActorControl::Suspend if actors.info(pid).await?.kind.ends_with("::SupervisedTask") => {

@@ -241,7 +241,8 @@ impl Connections {
             return None;
         }
         open.last += 1;
-        let (number, close) = (open.last, Arc::new(Notify::new()));
+        let number = open.last;
+        let close = Arc::new(Notify::new());
         open.connections.insert(number, Connection { idle: Some(number), close: Arc::clone(&close) });
         Some(ConnectionSlot { connections: self.clone(), number, close, _tracked: self.drain().track() })
     }
@@ -343,7 +344,8 @@ fn answer_requests(
                 // A handler that takes over the connection keeps the request's extensions as long as it uses it.
                 request.extensions_mut().insert(upgrades.subscribe());
             }
-            let (mut active_request, router) = (ActiveRequest::new(&slot), router.clone());
+            let mut active_request = ActiveRequest::new(&slot);
+            let router = router.clone();
             async move {
                 let mut request = request.map(with_read_timeout);
                 request.extensions_mut().insert(ConnectInfo(from));
@@ -561,7 +563,8 @@ mod tests {
     async fn new_connections_replace_idle_ones() {
         let (connections, address, _serve) = start(2, None).await;
         let connect = async || TcpStream::connect(address).await.expect("the server listens");
-        let (mut busy, mut idle) = (connect().await, connect().await);
+        let mut busy = connect().await;
+        let mut idle = connect().await;
         assert!(send_get(&mut busy, "/slow").await.starts_with("HTTP/1.1 200"));
         assert!(send_get(&mut idle, "/").await.ends_with("here"));
         for _ in 0..5 {
@@ -613,7 +616,8 @@ mod tests {
     async fn accept_loop_can_be_restarted() {
         let listener = Arc::new(TcpListener::bind("127.0.0.1:0").await.expect("there is a port"));
         let address = listener.local_addr().expect("it is bound");
-        let (connections, router) = (Connections::new(9, None), Router::new().route("/", get(async || "here")));
+        let connections = Connections::new(9, None);
+        let router = Router::new().route("/", get(async || "here"));
         let run = || {
             tiebeam_world::spawn("admin.http", connections.clone().serve(Arc::clone(&listener), router.clone()))
                 .into_guard()

@@ -52,7 +52,8 @@ async fn get(call: Call, GetKey { key, .. }: GetKey) -> Result<KeyView, Problem>
 
 async fn list(call: Call, request: ListKeys) -> Result<KeyPage, Problem> {
     let kv = call.keys();
-    let (keys, after) = (Keys::Prefix(request.prefix.unwrap_or_default()), request.after.unwrap_or_default());
+    let keys = Keys::Prefix(request.prefix.unwrap_or_default());
+    let after = request.after.unwrap_or_default();
     let page = kv.range(&keys, &after, request.limit.unwrap_or(u32::MAX)).await?;
     // The store also ends a page by its size, so the number of pairs doesn't tell whether it is the last one.
     let next = kv.range(&keys, page.pairs.last().map_or(&after, |pair| &pair.key), 1).await?;
@@ -61,7 +62,8 @@ async fn list(call: Call, request: ListKeys) -> Result<KeyPage, Problem> {
 
 /// Leaves out keys that are attached to a lease or reserved, since they can't be restored.
 async fn copy(call: Call, request: CopyKeys) -> Result<KeyPage, Problem> {
-    let (kv, reserved_prefixes) = (call.keys(), call.source().keys().reserved_prefixes);
+    let kv = call.keys();
+    let reserved_prefixes = call.source().keys().reserved_prefixes;
     let mut page = kv.snapshot(&Keys::Prefix(request.prefix.unwrap_or_default())).await?;
     page.pairs.retain(|pair| !reserved_prefixes.iter().any(|prefix| tiebeam_api::reserves(prefix, &pair.key)));
     Ok(page_view(page))
@@ -76,7 +78,8 @@ async fn delete(call: Call, DeleteKey { key, revision, .. }: DeleteKey) -> Resul
 }
 
 async fn commit(call: &Call, key: &str, revision: Option<u64>, op: Op) -> Result<RevisionView, Problem> {
-    let (kv, reserved_prefixes) = (call.keys(), call.source().keys().reserved_prefixes);
+    let kv = call.keys();
+    let reserved_prefixes = call.source().keys().reserved_prefixes;
     if let Some(prefix) = reserved_prefixes.iter().find(|prefix| tiebeam_api::reserves(prefix, key)) {
         let reason = format!("key {key:?} is the cluster's own, like all keys below {prefix:?}");
         return Err(Problem::forbidden(reason));
@@ -94,7 +97,8 @@ async fn commit(call: &Call, key: &str, revision: Option<u64>, op: Op) -> Result
 
 /// Sends one event for each changed key. Ends with an error if changes were compacted.
 async fn watch(call: Call, request: WatchKeys) -> Result<BoxStream<'static, StreamItem<KeyView>>, Problem> {
-    let (kv, permit) = (call.keys(), call.stream_permit()?);
+    let kv = call.keys();
+    let permit = call.stream_permit()?;
     let watch = kv.watch(Keys::Prefix(request.prefix.unwrap_or_default()), request.after.map(Revision)).await?;
     let batches = stream::unfold(Some((watch, permit)), |state| async move {
         let (mut watch, permit) = state?;

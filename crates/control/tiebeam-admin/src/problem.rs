@@ -127,7 +127,8 @@ pub async fn read(body: Body) -> Vec<u8> {
 
 /// Makes problem details of the errors that axum writes as text, such as those about a missing parameter.
 pub(crate) async fn describe(request: Request, next: impl Chain) -> Response {
-    let (method, uri) = (request.method().clone(), request.uri().clone());
+    let method = request.method().clone();
+    let uri = request.uri().clone();
     let answer = next.run(request).await;
     let is_error = answer.status().is_client_error() || answer.status().is_server_error();
     let kind = answer.headers().get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();

@@ -104,7 +104,8 @@ impl Remote {
                     let (head, body) = answer.into_parts();
                     let reader = AnswerReader { read: Bytes::new(), body: body.into_data_stream() };
                     let piece = self.first_piece(bearer, reader).await?;
-                    let (status, headers) = (head.status.as_u16(), header_pairs(&head.headers));
+                    let status = head.status.as_u16();
+                    let headers = header_pairs(&head.headers);
                     Ok(codec::encode(VERSION, &AnswerHead { status, headers, piece }).into())
                 }
                 ClientMessage::NextPiece { answer } => {

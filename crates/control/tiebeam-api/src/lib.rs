@@ -440,7 +440,9 @@ mod tests {
     use super::*;
 
     fn view(term: u64, leader: u64, applied: u64) -> GroupStatus {
-        let (name, members, holders) = (String::new(), Vec::new(), Vec::new());
+        let name = String::new();
+        let members = Vec::new();
+        let holders = Vec::new();
         GroupStatus {
             group: 1,
             name,
@@ -456,7 +458,9 @@ mod tests {
 
     #[test]
     fn group_is_shown_as_the_leader_of_the_newest_term_sees_it() {
-        let (deposed, leader, follower) = (view(1, 1, 5), view(2, 2, 9), view(2, 2, 7));
+        let deposed = view(1, 1, 5);
+        let leader = view(2, 2, 9);
+        let follower = view(2, 2, 7);
         assert_eq!(best_views([(1, &deposed), (2, &leader), (3, &follower)].into_iter()), [&leader]);
         assert_eq!(best_views([(3, &follower), (2, &leader), (1, &deposed)].into_iter()), [&leader]);
         assert_eq!(best_views([(1, &deposed), (3, &follower)].into_iter()), [&follower]);

@@ -114,7 +114,9 @@ impl FromStr for AttributeFilter {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (mut all, mut name, mut part) = (BTreeMap::new(), None, String::new());
+        let mut all = BTreeMap::new();
+        let mut name = None;
+        let mut part = String::new();
         let mut chars = text.chars();
         loop {
             match chars.next() {

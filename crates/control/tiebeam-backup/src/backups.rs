@@ -37,7 +37,8 @@ impl Subsystem for Backups {
         if !self.service.runs_jobs() {
             return;
         }
-        let (jobs, schedule) = (Arc::clone(&self.service), Arc::clone(&self.service));
+        let jobs = Arc::clone(&self.service);
+        let schedule = Arc::clone(&self.service);
         let backups = Subtree::new("backups", Strategy::OneForOne);
         backups
             .child(task("jobs", move || Arc::clone(&jobs).run_jobs()))

@@ -69,7 +69,8 @@ impl Job {
             }
             Err(error) => {
                 tracing::error!(%kind, backup, %error, "job has failed");
-                (view.status, view.error) = (BackupJobStatus::Failed, truncated(error.to_string()));
+                view.status = BackupJobStatus::Failed;
+                view.error = truncated(error.to_string());
             }
         }
         if let Err(error) = self.claim.finish(view).await {
@@ -113,7 +114,8 @@ impl Job {
         let foreign = own.iter().find(|(id, summary)| summary.sequence > state.sequence && *id != state.attempt);
         state.sequence = own.first().map_or(0, |(_, newest)| newest.sequence);
         if let Some((id, _)) = foreign {
-            (state.cluster_id, state.sequence) = (tiebeam_world::random().max(1), 0);
+            state.cluster_id = tiebeam_world::random().max(1);
+            state.sequence = 0;
             self.progress.warn(format!(
                 "another cluster has made backup {id} under this cluster's id; this one has a new id now, and no \
                  longer removes its earlier backups"
@@ -136,7 +138,8 @@ impl Job {
     }
 
     async fn work(&self, environment: &Environment, backup: &str) -> Result<(), BackupError> {
-        let (Environment { section, context, sources }, Self { claim, progress, .. }) = (environment, self);
+        let Environment { section, context, sources } = environment;
+        let Self { claim, progress, .. } = self;
         let repository = &self.open_repository(section).boxed().await?;
         let cluster_version = context.cluster.version().0;
         let restore = |topic: Option<(String, String)>| {
@@ -157,7 +160,8 @@ impl Job {
                 }
                 self.clean_up_after_failure(repository).boxed().await;
                 self.renew_shared_id(repository, backup).boxed().await?;
-                let (cluster_id, clock) = (claim.state().cluster_id, context.cluster.clock());
+                let cluster_id = claim.state().cluster_id;
+                let clock = context.cluster.clock();
                 let new = NewBackup { id: backup, cluster_id, cluster_version, mode, clock, sources };
                 writer::write(repository, &new, progress).boxed().await?;
                 if self.renew_shared_id(repository, backup).boxed().await? {

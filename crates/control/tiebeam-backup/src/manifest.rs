@@ -220,8 +220,10 @@ mod tests {
         e4fa4b8d91e73f26a3271f";
 
     fn manifest() -> Manifest {
-        let (pack, frame) = (PackId { writer: 7, number: 1 }, hex::decode(PACK).unwrap());
-        let (hash, frame_checksum) = (blob::hash(b"hello"), crc32c::crc32c(&frame));
+        let pack = PackId { writer: 7, number: 1 };
+        let frame = hex::decode(PACK).unwrap();
+        let hash = blob::hash(b"hello");
+        let frame_checksum = crc32c::crc32c(&frame);
         let blob = Blob { hash, bytes: 5, pack, offset: 0, frame_bytes: 14, frame_checksum };
         let summary = Summary {
             cluster_id: 9,

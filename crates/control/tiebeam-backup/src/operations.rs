@@ -52,9 +52,13 @@ fn view(Listed { id, key, summary }: Listed, cluster_id: u64) -> BackupView {
     view.key_id = key.map(|key| key.to_string()).unwrap_or_default();
     match summary {
         Ok(summary) => {
-            (view.cluster, view.is_own) = (format!("{:016x}", summary.cluster_id), summary.cluster_id == cluster_id);
-            (view.started_ms, view.finished_ms) = (summary.started_ms, summary.finished_ms);
-            (view.bytes, view.sent_bytes, view.counts) = (summary.bytes, summary.sent_bytes, summary.counts);
+            view.cluster = format!("{:016x}", summary.cluster_id);
+            view.is_own = summary.cluster_id == cluster_id;
+            view.started_ms = summary.started_ms;
+            view.finished_ms = summary.finished_ms;
+            view.bytes = summary.bytes;
+            view.sent_bytes = summary.sent_bytes;
+            view.counts = summary.counts;
         }
         Err(error) => view.error = error.to_string(),
     }

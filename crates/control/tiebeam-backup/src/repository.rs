@@ -40,7 +40,8 @@ pub(crate) struct Listed {
 /// milliseconds, in three hexadecimal digits.
 pub(crate) fn new_id(now_ms: i64) -> String {
     let digits: String = tiebeam_units::format_timestamp(now_ms).chars().filter(char::is_ascii_digit).collect();
-    let (millisecond, random) = (now_ms.rem_euclid(1_000), tiebeam_world::random() % (1 << 20));
+    let millisecond = now_ms.rem_euclid(1_000);
+    let random = tiebeam_world::random() % (1 << 20);
     format!("{}-{}-{millisecond:03x}{random:05x}", &digits[..8], &digits[8..14])
 }
 

@@ -89,7 +89,8 @@ impl Restorer<'_> {
             state.restores.retain(|one| one.id != id);
             if self.topic.is_none() {
                 // Earlier backups are those of an empty cluster, so the next one is due.
-                (state.attempt_ms, state.success_ms) = (0, 0);
+                state.attempt_ms = 0;
+                state.success_ms = 0;
                 state.restored_key = key;
             }
         };
@@ -148,7 +149,8 @@ impl Restorer<'_> {
     /// Returns the sources that take part, in their order, with their pieces.
     fn readers<'a>(&'a self, manifest: &'a Manifest) -> Result<Vec<Part<'a>>, BackupError> {
         let Self { repository, backup, progress, .. } = *self;
-        let (needed, version) = (manifest.summary.cluster_version, self.cluster_version);
+        let needed = manifest.summary.cluster_version;
+        let version = self.cluster_version;
         if needed > version {
             return Err(BackupError::Refused(format!(
                 "backup {backup} is of cluster version {needed}, but this cluster has version {version}; hint: \
@@ -189,7 +191,8 @@ impl Restorer<'_> {
     fn remember(&self, restores: &mut Vec<UnfinishedRestore>, id: u64) {
         let target = |topic: &Option<(String, String)>| topic.as_ref().map(|(_, target)| target.clone());
         restores.retain(|one| target(&one.topic) != target(&self.topic));
-        let (backup, topic) = (self.backup.to_owned(), self.topic.clone());
+        let backup = self.backup.to_owned();
+        let topic = self.topic.clone();
         restores.insert(0, UnfinishedRestore { id, backup, topic, restored: BTreeSet::new() });
         restores.truncate(UNFINISHED_MAX);
     }

@@ -62,7 +62,9 @@ pub struct BackupSection {
 impl Default for BackupSection {
     fn default() -> Self {
         let (location, endpoint, region, access_key_id, secret_access_key, metadata_endpoint) = Default::default();
-        let (interval_ms, keep, keep_ms) = (0, 7, 0);
+        let interval_ms = 0;
+        let keep = 7;
+        let keep_ms = 0;
         Self {
             location,
             interval_ms,
@@ -228,7 +230,8 @@ mod tests {
     use super::*;
 
     fn s3() -> BackupSection {
-        let (access_key_id, secret_access_key) = ("hunter-id".to_owned(), "hunter2".to_owned());
+        let access_key_id = "hunter-id".to_owned();
+        let secret_access_key = "hunter2".to_owned();
         BackupSection { location: "s3://b/a/b/".into(), access_key_id, secret_access_key, ..BackupSection::default() }
     }
 

@@ -127,7 +127,9 @@ impl Service {
             Request::Verify => BackupJobKind::Verify,
             Request::Restore(_) | Request::Drill => BackupJobKind::Restore,
         };
-        (view.backup, view.node, view.started_ms) = (id, context.name.to_string(), self.now_ms());
+        view.backup = id;
+        view.node = context.name.to_string();
+        view.started_ms = self.now_ms();
         let Some(claim) = Claim::take(&context.kv, seen, &view).await? else { return Ok(None) };
         let progress = Progress::new(view.clone(), Arc::clone(&self.sent_bytes));
         let is_queued = self.queue.try_send(Job { request, claim, progress }).is_ok();
@@ -232,7 +234,8 @@ impl Service {
     }
 
     fn is_overdue(&self, seen: &Snapshot) -> bool {
-        let (success_ms, interval_ms) = (seen.state.success_ms, self.environment.section.interval_ms);
+        let success_ms = seen.state.success_ms;
+        let interval_ms = self.environment.section.interval_ms;
         let age_ms = self.now_ms().abs_diff(if success_ms == 0 { self.started_ms } else { success_ms });
         let awaits_restore = seen.state.attempt_ms == 0 && self.awaits_restore.load(Ordering::Relaxed);
         self.runs_jobs() && interval_ms > 0 && !awaits_restore && !seen.is_drill && age_ms / 2 > interval_ms

@@ -144,15 +144,20 @@ impl Fixture {
 
     /// Returns the id, how many pieces were read, and how many bytes were sent.
     async fn back_up(&self, cluster_id: u64, source: Source) -> Result<(String, usize, u64), BackupError> {
-        let (id, progress, source) = (new_id(1_800_000_000_000), Progress::default(), Arc::new(source));
-        let (mode, clock, sources) = (Mode::Incremental, ClusterClock::default(), &[source.clone() as _]);
+        let id = new_id(1_800_000_000_000);
+        let progress = Progress::default();
+        let source = Arc::new(source);
+        let mode = Mode::Incremental;
+        let clock = ClusterClock::default();
+        let sources = &[source.clone() as _];
         let new = NewBackup { id: &id, cluster_id, cluster_version: self.cluster_version, mode, clock, sources };
         Box::pin(writer::write(&self.repository, &new, &progress)).await?;
         Ok((id, source.read.load(Ordering::Relaxed), progress.view().sent_bytes))
     }
 
     async fn read(&self, id: &str) -> Result<Vec<(String, Bytes)>, BackupError> {
-        let (manifest, progress) = (self.repository.manifest(id).await?, &Progress::default());
+        let manifest = self.repository.manifest(id).await?;
+        let progress = &Progress::default();
         let reader =
             SourceReader { repository: &self.repository, pieces: &manifest.contents.sources["test"], progress };
         let mut pieces = Vec::new();
@@ -216,7 +221,8 @@ async fn many_small_pieces_share_packs_and_the_largest_piece_is_read_back() {
 async fn damaged_pack_is_noticed_and_the_next_backup_sends_it_again() {
     let changes: [fn(&mut Vec<u8>); 2] = [|bytes| bytes[1_000] ^= 1, |bytes| bytes.truncate(1_000)];
     for (change, needs_verification) in changes.into_iter().zip([true, false]) {
-        let (fixture, pieces) = (Fixture::new(), [("log/1", LARGE), ("log/2", 10)]);
+        let fixture = Fixture::new();
+        let pieces = [("log/1", LARGE), ("log/2", 10)];
         let (id, ..) = fixture.back_up(1, source(&pieces)).await.unwrap();
         assert_eq!(fixture.verify(&id).await, Ok(()));
         fixture.damage(PACKS, change).await;
@@ -233,7 +239,8 @@ async fn damaged_pack_is_noticed_and_the_next_backup_sends_it_again() {
 
 #[tokio::test(start_paused = true)]
 async fn interruption_at_any_write_leaves_only_intact_backups_and_no_lasting_garbage() {
-    let (old, new) = ([("a", LARGE), ("log/1", LARGE)], [("b", LARGE), ("c", 10), ("log/1", LARGE)]);
+    let old = [("a", LARGE), ("log/1", LARGE)];
+    let new = [("b", LARGE), ("c", 10), ("log/1", LARGE)];
     for changes in 0.. {
         let fixture = Fixture::new();
         fixture.back_up(1, source(&old)).await.unwrap();

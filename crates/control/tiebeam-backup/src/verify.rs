@@ -62,7 +62,8 @@ pub(crate) fn damage(id: &str, contents: &Contents, damaged: &BTreeSet<PackId>, 
         pieces.map(move |(name, blob)| format!("{source} {name:?} in {PACKS}/{}", blob.pack))
     });
     let named: Vec<String> = affected.by_ref().take(NAMED_MAX).collect();
-    let (count, named) = (named.len() + affected.count(), named.join(", "));
+    let count = named.len() + affected.count();
+    let named = named.join(", ");
     BackupError::Damaged(format!(
         "backup {id} is damaged: {count} of its pieces are in packs that are changed, incomplete or missing, such as \
          {named}; hint: {hint}"

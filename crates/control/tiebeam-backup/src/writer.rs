@@ -187,7 +187,8 @@ impl<'a> Upload<'a> {
             reusable.extend(checkpoint.earlier.blobs().map(|blob| (blob.hash, *blob)));
         }
         let recording = tokio::sync::Mutex::default();
-        let (room, writer) = (Arc::new(Semaphore::new(QUEUE_BYTES_MAX)), tiebeam_world::random());
+        let room = Arc::new(Semaphore::new(QUEUE_BYTES_MAX));
+        let writer = tiebeam_world::random();
         Self { repository, progress, previous, checkpoint, recording, reusable, room, writer, state: Mutex::default() }
     }
 
@@ -226,7 +227,8 @@ impl<'a> Upload<'a> {
         sources: &[Arc<dyn BackupSource>],
         queue: mpsc::UnboundedSender<Queued>,
     ) -> Result<Vec<(&'static str, BTreeMap<String, Hash>)>, BackupError> {
-        let (none, mut writers) = (Pieces::new(), Vec::new());
+        let none = Pieces::new();
+        let mut writers = Vec::new();
         for source in sources.iter().rev() {
             self.progress.report(source.name());
             let previous = self.previous.sources.get(source.name()).unwrap_or(&none);
@@ -254,7 +256,8 @@ impl<'a> Upload<'a> {
         let bytes = data.len() as u32;
         let keys = self.repository.keys.clone();
         let frame = blob::compute(move || keys.encrypt(blob::compress(&data)?)).await??;
-        let (frame_bytes, frame_checksum) = (frame.len() as u32, crc32c::crc32c(&frame));
+        let frame_bytes = frame.len() as u32;
+        let frame_checksum = crc32c::crc32c(&frame);
         let full = {
             let mut state = lock(&self.state);
             let (pack, offset, full) = state.add_frame(self.writer, frame);
@@ -308,7 +311,8 @@ impl UploadState {
             return (new_pack(), 0, Some(frame));
         }
         let (pack, bytes) = self.open.get_or_insert_with(|| (new_pack(), Vec::new()));
-        let (pack, offset) = (*pack, bytes.len() as u32);
+        let pack = *pack;
+        let offset = bytes.len() as u32;
         bytes.extend(frame);
         (pack, offset, self.open.take_if(|(_, bytes)| bytes.len() >= PACK_BYTES).map(|(_, bytes)| bytes))
     }
@@ -337,7 +341,8 @@ impl BackupWriter for SourceWriter<'_> {
 
     fn put(&self, name: String, data: Bytes) -> BoxFuture<'_, Result<(), BackupError>> {
         Box::pin(async move {
-            let (upload, size) = (self.upload, data.len());
+            let upload = self.upload;
+            let size = data.len();
             if size > PIECE_BYTES_MAX || name.len() > PIECE_NAME_BYTES_MAX {
                 return Err(BackupError::Refused(format!(
                     "piece {name:?} of {size} bytes exceeds the limit of {PIECE_BYTES_MAX} bytes, or its name that of \

@@ -72,7 +72,8 @@ impl Line {
     }
 
     fn path(&self, axes: &Axes, bottom: f64, top: f64) -> String {
-        let (mut path, mut before) = (String::new(), None::<Duration>);
+        let mut path = String::new();
+        let mut before = None::<Duration>;
         for (age, value) in &self.points {
             let x = RIGHT - (RIGHT - LEFT) * age.as_secs_f64() / axes.period.as_secs_f64();
             let y = BOTTOM - (BOTTOM - TOP) * (value - bottom) / (top - bottom);
@@ -102,10 +103,12 @@ pub(crate) fn draw(title: &str, lines: &[Line]) -> Markup {
 /// Draws a chart, with the present values above it.
 pub fn render(title: &str, lines: &[Line], axes: &Axes) -> Markup {
     let values = || lines.iter().flat_map(|line| &line.points).map(|(_, value)| *value);
-    let (lowest, peak) = (values().fold(0.0, f64::min), lines.iter().map(Line::peak).fold(0.0, f64::max));
+    let lowest = values().fold(0.0, f64::min);
+    let peak = lines.iter().map(Line::peak).fold(0.0, f64::max);
     let bottom = if lowest < 0.0 { -round_up(-lowest) } else { 0.0 };
     let top = if peak > 0.0 { round_up(peak.max(axes.top_min)) } else { f64::from(bottom == 0.0) };
-    let (format, minutes) = (axes.format, axes.period.as_secs() / 60);
+    let format = axes.format;
+    let minutes = axes.period.as_secs() / 60;
     html! {
         figure {
             figcaption { span.soft { (title) } div { @for line in lines {

@@ -91,7 +91,8 @@ impl Dashboard {
     /// filled from the start.
     #[must_use]
     pub fn run_with_history(&self, source: Arc<dyn Source>) -> BoxFuture<'static, ()> {
-        let (live, history) = (self.live.run(), self.history.clone().run(source));
+        let live = self.live.run();
+        let history = self.history.clone().run(source);
         Box::pin(async move {
             futures::future::join(live, history).await;
         })
@@ -141,7 +142,9 @@ impl Dashboard {
         let context = self.context(server, caller);
         let dashboard = self.clone();
         let render = move || {
-            let (dashboard, context, address) = (dashboard.clone(), context.clone(), address.clone());
+            let dashboard = dashboard.clone();
+            let context = context.clone();
+            let address = address.clone();
             async move { dashboard.parts(&context, &address).await }
         };
         let events = self.live.watch(&name, render).map(move |parts| {
@@ -161,7 +164,9 @@ async fn show(
     Extension(caller): Extension<Caller>,
     uri: Uri,
 ) -> Response {
-    let (context, pages, mut address) = (dashboard.context(server, &caller), &dashboard.pages, Address::of(&uri));
+    let context = dashboard.context(server, &caller);
+    let pages = &dashboard.pages;
+    let mut address = Address::of(&uri);
     // `done` selects the notice of this answer. Links on the page must not repeat it.
     let notice = address.remove("done").and_then(|done| pages.notice(&done));
     match dashboard.view(&context, &address).await {
@@ -182,7 +187,8 @@ async fn submit(
     uri: Uri,
     fields: Result<Form<Vec<(String, String)>>, FormRejection>,
 ) -> Response {
-    let (context, address) = (dashboard.context(server, &caller), Address::of(&uri));
+    let context = dashboard.context(server, &caller);
+    let address = Address::of(&uri);
     let done = async {
         let Form(fields) = fields.map_err(|error| PageError::Invalid(error.body_text()))?;
         // Local users have no name.

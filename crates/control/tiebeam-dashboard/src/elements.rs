@@ -123,7 +123,8 @@ pub fn size(bytes: u64) -> String {
     let mut value = bytes as f64 / 1024.0;
     let mut unit = 0;
     while value >= 1000.0 && unit + 1 < UNITS.len() {
-        (value, unit) = (value / 1024.0, unit + 1);
+        value = value / 1024.0;
+        unit = unit + 1;
     }
     let decimals = if value < 10.0 { 2 } else { usize::from(value < 100.0) };
     format!("{value:.decimals$} {}", UNITS[unit])
@@ -131,7 +132,9 @@ pub fn size(bytes: u64) -> String {
 
 /// Formats milliseconds as `250 ms`, `3.2 s`, `4 min 10 s`, `2 h 5 min` or `3 d 4 h`.
 pub fn duration(ms: i64) -> String {
-    let (s, min, h) = (ms / 1000, ms / 60_000, ms / 3_600_000);
+    let s = ms / 1000;
+    let min = ms / 60_000;
+    let h = ms / 3_600_000;
     match ms {
         ..1_000 => format!("{} ms", ms.max(0)),
         1_000..60_000 => format!("{s}.{} s", ms % 1000 / 100),

@@ -113,8 +113,10 @@ pub fn compute_layout(sizes: &[Size], edges: &[(usize, usize, bool)], start: usi
 fn ranks(count: usize, edges: &[(usize, usize, bool)], start: usize) -> (Vec<usize>, Vec<bool>) {
     let mut outgoing: Vec<Vec<usize>> = vec![Vec::new(); count];
     edges.iter().enumerate().for_each(|(number, edge)| outgoing[edge.0].push(number));
-    let (mut is_open, mut is_seen) = (vec![false; count], vec![false; count]);
-    let (mut back, mut order) = (vec![false; edges.len()], Vec::new());
+    let mut is_open = vec![false; count];
+    let mut is_seen = vec![false; count];
+    let mut back = vec![false; edges.len()];
+    let mut order = Vec::new();
     for root in std::iter::once(start).chain(0..count).filter(|root| *root < count) {
         if std::mem::replace(&mut is_seen[root], true) {
             continue;
@@ -189,7 +191,8 @@ fn align(rows: &[Vec<usize>], items: &mut [Item]) {
             };
             let targets: Vec<f64> = row.iter().map(target_x).collect();
             let distance = |left: usize, right: usize| (items[left].size.width + items[right].size.width) / 2.0 + GAP_X;
-            let (mut from_left, mut from_right) = (targets.clone(), targets);
+            let mut from_left = targets.clone();
+            let mut from_right = targets;
             for at in 1..row.len() {
                 from_left[at] = from_left[at].max(from_left[at - 1] + distance(row[at - 1], row[at]));
             }
@@ -229,7 +232,8 @@ fn finish(
     let has_back = back.iter().any(|is_back| *is_back);
     let side = right - left + BACK_EDGE_MARGIN;
     let line = |number: usize| {
-        let (edge, route) = (&edges[number], &routes[number]);
+        let edge = &edges[number];
+        let route = &routes[number];
         if back[number] {
             let middle = |number: usize| top(number) + items[number].size.height / 2.0;
             let edge_x = |number: usize| items[number].x - left + items[number].size.width / 2.0;

@@ -129,7 +129,8 @@ impl History {
         let replicas: usize = report.health.groups.iter().map(|group| group.replicas.len()).sum();
         state.is_large = report.view.members.len() > UNWATCHED_NODES_MAX || replicas > UNWATCHED_REPLICAS_MAX;
         state.samples.retain(|sample| at.since(sample.at) <= WINDOW);
-        let (totals, mut rates) = (Totals::new(&report.view, at), BTreeMap::new());
+        let totals = Totals::new(&report.view, at);
+        let mut rates = BTreeMap::new();
         if let Some(last) = state.totals.take().filter(|last| at.since(last.at) <= PAUSE_MAX) {
             let period = at.since(last.at);
             for (topic, now) in &totals.records {
@@ -139,7 +140,8 @@ impl History {
             let workflow_rate = rate(&last.workflows, &totals.workflows, period).unwrap_or(0.0);
             state.samples.push_back(Arc::new(sample(report, at, &rates, workflow_rate)));
         }
-        (state.totals, state.rates) = (Some(totals), Arc::new(rates));
+        state.totals = Some(totals);
+        state.rates = Arc::new(rates);
     }
 }
 
@@ -166,7 +168,8 @@ fn rate(before: &BTreeMap<u32, u64>, now: &BTreeMap<u32, u64>, period: Duration)
 }
 
 fn sample(report: &Report, at: Instant, rates: &BTreeMap<String, f64>, workflow_rate: f64) -> Sample {
-    let (mut total, mut topics) = (Traffic::default(), Vec::new());
+    let mut total = Traffic::default();
+    let mut topics = Vec::new();
     for partitions in report.view.partitions().chunk_by(|a, b| a.topic == b.topic) {
         let topic = &partitions[0].topic;
         if is_hidden_topic(topic) {
@@ -204,7 +207,8 @@ mod tests {
     /// Fails if a rate covers the wrong period, or if a stale one is shown as current.
     #[test]
     fn rates_cover_the_time_since_the_last_sample() {
-        let (history, start) = (History::default(), tiebeam_world::now());
+        let history = History::default();
+        let start = tiebeam_world::now();
         let update = |seconds: u64, total: u64| {
             history.add(&report(&[("orders", 0, total)]), start + Duration::from_secs(seconds));
             history.rates().get("orders").copied()
@@ -218,7 +222,8 @@ mod tests {
 
     #[test]
     fn partition_that_comes_back_is_no_burst_of_records() {
-        let (history, start) = (History::default(), tiebeam_world::now());
+        let history = History::default();
+        let start = tiebeam_world::now();
         history.add(&report(&[("t", 0, 100), ("t", 1, 9_000)]), start);
         history.add(&report(&[("t", 0, 110)]), start + INTERVAL);
         history.add(&report(&[("t", 0, 120), ("t", 1, 9_000)]), start + INTERVAL * 2);
@@ -228,7 +233,8 @@ mod tests {
 
     #[test]
     fn only_the_last_minutes_and_the_busiest_topics_are_kept() {
-        let (history, start) = (History::default(), tiebeam_world::now());
+        let history = History::default();
+        let start = tiebeam_world::now();
         let names: Vec<_> = (0..60).map(|number| format!("t{number}")).collect();
         for round in 0..200 {
             let ends = (1..).zip(&names).map(|(speed, name)| (name.as_str(), 0, 5 * speed * u64::from(round)));
@@ -243,7 +249,8 @@ mod tests {
 
     #[test]
     fn large_cluster_is_sampled_only_for_pages() {
-        let (history, start) = (History::default(), tiebeam_world::now());
+        let history = History::default();
+        let start = tiebeam_world::now();
         history.add(&degraded(1_001), start);
         assert!(history.is_large());
         history.add(&degraded(3), start + INTERVAL);

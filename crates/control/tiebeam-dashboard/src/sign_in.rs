@@ -58,7 +58,8 @@ pub(crate) async fn sign_in(
     let from = client_address(&request);
     let form: Result<Form<Vec<(String, String)>>, FormRejection> = Form::from_request(request, &()).await;
     let fields = Fields::new(form.map(|Form(fields)| fields).unwrap_or_default(), "");
-    let (token, to) = (fields.get("token").trim(), destination(&pages, fields.get("to")));
+    let token = fields.get("token").trim();
+    let to = destination(&pages, fields.get("to"));
     match server.check_token(token, from) {
         Ok(()) => {
             let secure = if is_encrypted { "; Secure" } else { "" };

@@ -90,7 +90,8 @@ impl Buffer {
     /// Removes the oldest events, up to `bytes_max` but at least one. Returns `None` if the buffer is empty.
     pub fn take(&self, bytes_max: usize) -> Option<Taken> {
         let mut state = lock(&self.state);
-        let (mut events, mut bytes) = (Vec::new(), 0);
+        let mut events = Vec::new();
+        let mut bytes = 0;
         while let Some(event) = state.events.pop_front_if(|next| bytes == 0 || bytes + next.json.len() <= bytes_max) {
             bytes += event.json.len();
             events.push(event);

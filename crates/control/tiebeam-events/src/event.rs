@@ -185,7 +185,10 @@ pub fn check_kind(kind: &str) -> Result<(), InvalidEvent> {
 
 /// Returns the deepest nesting of valid JSON.
 fn depth(json: &[u8]) -> usize {
-    let (mut depth, mut deepest, mut is_text, mut bytes) = (0_usize, 0, false, json.iter());
+    let mut depth = 0_usize;
+    let mut deepest = 0;
+    let mut is_text = false;
+    let mut bytes = json.iter();
     while let Some(byte) = bytes.next() {
         match (byte, is_text) {
             (b'\\', _) => _ = bytes.next(),

@@ -83,7 +83,8 @@ impl EventRecorder {
     /// Creates the recorder of the node `name`, whose events get their time from `clock`.
     #[must_use]
     pub fn new(name: &str, clock: ClusterClock) -> Self {
-        let (node, has_writer) = (serde_json::Value::from(name).to_string(), false.into());
+        let node = serde_json::Value::from(name).to_string();
+        let has_writer = false.into();
         Self(Arc::new(Inner { node, clock, users: Buffer::default(), cluster: Buffer::default(), has_writer }))
     }
 
@@ -164,7 +165,8 @@ impl EventRecorder {
         if !self.0.has_writer.load(Ordering::Relaxed) {
             self.0.cluster.push(pending);
         } else if let Err(error) = push_and_wait(&self.0.cluster, pending, AUDIT_TIMEOUT).await {
-            let (entry, is_dropped) = (String::from_utf8_lossy(&json), error == StoreError::Dropped);
+            let entry = String::from_utf8_lossy(&json);
+            let is_dropped = error == StoreError::Dropped;
             tracing::warn!(%entry, is_dropped, "audit entry is neither on this node's disk nor in the event store");
         }
     }

@@ -258,7 +258,9 @@ mod tests {
     #[test]
     fn role_is_extended_by_acls_and_never_reduced() {
         let of = |role| permissions(Baseline::Role(role), &["deny all topic hr", "allow write topic own"]);
-        let (viewer, operator, administrator) = (UserRole::Viewer, UserRole::Operator, UserRole::Administrator);
+        let viewer = UserRole::Viewer;
+        let operator = UserRole::Operator;
+        let administrator = UserRole::Administrator;
         for (action, resource, name, expected) in [
             (Read, Topic, "hr", [true, true, true]),
             (Write, Topic, "own", [true, true, true]),

@@ -269,7 +269,8 @@ mod tests {
         ];
         let mut policy = Policy::default();
         keys.iter().zip([USER, ACLS, QUOTA]).for_each(|(key, value)| policy.apply(key, Some(value.as_bytes())));
-        let (user, quota) = (policy.user("ada").unwrap(), policy.quotas().next().unwrap());
+        let user = policy.user("ada").unwrap();
+        let quota = policy.quotas().next().unwrap();
         assert!(user.credentials()[0].accepts_password("pencil"));
         assert_eq!(policy.user_of_token("abc").as_deref(), Some("ada"));
         assert_eq!([user_key("ada"), acls_key("ada"), quota_key(&quota.subject)], keys);

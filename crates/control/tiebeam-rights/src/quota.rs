@@ -105,7 +105,8 @@ impl Meter {
     /// Counts `bytes`, and returns how long the client must pause to keep to its rate.
     #[must_use]
     pub fn charge(&self, now: Instant, bytes: usize) -> Duration {
-        let (mut balances, bytes_per_second) = (lock(&self.balances.0), self.bytes_per_second.max(1) as f64);
+        let mut balances = lock(&self.balances.0);
+        let bytes_per_second = self.bytes_per_second.max(1) as f64;
         let mut key = (self.direction, self.sharers.clone());
         if balances.len() >= BALANCES_MAX && !balances.contains_key(&key) {
             balances.retain(|_, balance| balance.bytes_at(now) < Balance::full(balance.bytes_per_second));

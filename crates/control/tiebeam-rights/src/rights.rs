@@ -120,7 +120,8 @@ impl Rights {
     /// Waits until the user `name`, or the ACLs for that user, are no longer as in `before`.
     #[must_use]
     pub fn wait_for_change(&self, name: &str, before: Arc<Policy>) -> BoxFuture<'static, ()> {
-        let (mut policy, name) = (self.policy.subscribe(), name.to_owned());
+        let mut policy = self.policy.subscribe();
+        let name = name.to_owned();
         Box::pin(async move { drop(policy.wait_for(|now| !now.agrees_on(&name, &before)).await) })
     }
 

@@ -85,7 +85,8 @@ impl Replicas {
     /// Takes the groups of `node`, none of which is open yet. `founders` are the cores that found the cluster.
     #[must_use]
     pub fn new(node: NodeId, groups: Groups, founders: Vec<NodeId>) -> Self {
-        let (found, open) = (groups.stored(), watch::Sender::default());
+        let found = groups.stored();
+        let open = watch::Sender::default();
         let (is_stopped, changes) = Default::default();
         let with_log = std::sync::Mutex::new(found.iter().copied().collect());
         Self { inner: Arc::new(Inner { node, groups, founders, found, with_log, open, is_stopped, changes }) }

@@ -41,7 +41,8 @@ pub(crate) async fn interrupt(root: Subtree, system: System) {
 
 /// Returns the id and the process of the child that is stuck in its start, if another child waits for that.
 fn delaying_start(subtree: &Subtree, system: &System) -> Option<(String, Pid)> {
-    let (supervisor, children) = (subtree.pid()?, subtree.children(system));
+    let supervisor = subtree.pid()?;
+    let children = subtree.children(system);
     let stuck = children.iter().find(|child| child.is_stuck())?;
     if !children.iter().any(|child| !child.is_stuck() && may_need_restart(child, system)) {
         return None;

@@ -91,7 +91,8 @@ impl Subtree {
     /// # Errors
     /// As [`add`](Self::add).
     pub fn find_or_add_subtree(&self, name: &str) -> BoxFuture<'static, Result<Self, ChildError>> {
-        let (parent, subtree) = (self.clone(), Self::new(name, Strategy::OneForOne));
+        let parent = self.clone();
+        let subtree = Self::new(name, Strategy::OneForOne);
         Box::pin(uninterrupted(async move {
             if let Some(found) = parent.state.borrow().subtrees.iter().find(|other| other.name == subtree.name) {
                 return Ok(found.clone());
@@ -133,7 +134,8 @@ impl Subtree {
 
     /// Stops and removes a child, if there is one with this id. If the future is dropped, that happens nevertheless.
     pub fn remove(&self, id: &str) -> BoxFuture<'static, ()> {
-        let (subtree, id) = (self.clone(), id.to_owned());
+        let subtree = self.clone();
+        let id = id.to_owned();
         Box::pin(uninterrupted(async move {
             subtree.forget(&id);
             if subtree.state.borrow().starts > 0
@@ -176,7 +178,8 @@ impl Subtree {
     pub(crate) fn failures(&self, path: &str, system: &System) -> Vec<Unready> {
         let Some(supervisor) = self.pid() else { return Vec::new() };
         let subtrees: Vec<Pid> = self.state.borrow().subtrees.iter().filter_map(Self::pid).collect();
-        let (mut found, mut open) = (Vec::new(), vec![(path.to_owned(), supervisor)]);
+        let mut found = Vec::new();
+        let mut open = vec![(path.to_owned(), supervisor)];
         if system.process_info(supervisor).is_some_and(|info| info.status == ProcessStatus::Suspended) {
             found.push(Unready::new(format!("{} is suspended", if path.is_empty() { &self.name } else { path })));
         }
@@ -219,7 +222,8 @@ impl Subtree {
             }
             let mut children = Vec::new();
             subtree.state.send_modify(|state| {
-                (state.starts, state.supervisor) = (state.starts + 1, None);
+                state.starts = state.starts + 1;
+                state.supervisor = None;
                 children.clone_from(&state.children);
             });
             let spec = SupervisorSpec::new(subtree.strategy).backoff(PAUSES.0, PAUSES.1);

@@ -49,7 +49,8 @@ impl Export {
     /// found. Await the future after the tree has stopped, so that it includes all that the applications have counted.
     #[must_use]
     pub fn last(&self) -> BoxFuture<'static, ()> {
-        let (metrics, spans) = (self.metrics.clone().map(|client| (client, self.scraper.scrape())), self.spans.clone());
+        let metrics = self.metrics.clone().map(|client| (client, self.scraper.scrape()));
+        let spans = self.spans.clone();
         let metrics = OptionFuture::from(metrics.map(|(client, scrape)| async move {
             let Some(families) = scrape.await else { return };
             if let Err(error) = client.send(&families, tiebeam_world::wall_clock_ms()).await {

@@ -34,7 +34,8 @@ impl Subsystem for MetricService {
     }
 
     fn operations(&self) -> Operations {
-        let (for_list, for_query) = (self.0.clone(), self.0.clone());
+        let for_list = self.0.clone();
+        let for_query = self.0.clone();
         Operations::default()
             .with(move |_, request: ListMetrics| {
                 let telemetry = for_list.clone();

@@ -34,14 +34,16 @@ const RANGES: [u64; 5] = [5, 15, 60, 360, 1_440];
 const METRICS_MAX: usize = 300;
 
 pub(crate) fn pages(telemetry: &Telemetry) -> Pages {
-    let (for_list, for_metric) = (telemetry.clone(), telemetry.clone());
+    let for_list = telemetry.clone();
+    let for_metric = telemetry.clone();
     let list = Page::new("telemetry", VIEWER, move |_, at| list(for_list.clone(), at).boxed());
     let metric = Page::new("metric", VIEWER, move |_, at| metric(for_metric.clone(), at).boxed());
     Pages::from_iter([list.in_navigation(Group::Nodes, "Metrics", Some('m')), metric])
 }
 
 async fn list(telemetry: Telemetry, at: &Address) -> Result<View, PageError> {
-    let (range, search) = (range(at)?, at.get("search").unwrap_or_default());
+    let range = range(at)?;
+    let search = at.get("search").unwrap_or_default();
     let queries = OVERVIEW.map(|(_, name, function)| MetricQuery::new(name).function(function).range(range));
     let results = futures::future::join_all(queries.iter().map(|query| telemetry.query(query)));
     let (results, list) = futures::future::join(results, telemetry.list(None)).await;
@@ -93,7 +95,8 @@ fn metric_link(metric: &MetricView) -> String {
 }
 
 async fn metric(telemetry: Telemetry, at: &Address) -> Result<View, PageError> {
-    let (name, range) = (at.require("name")?, range(at)?);
+    let name = at.require("name")?;
+    let range = range(at)?;
     let aggregation = at.get("aggregation").map(str::parse).transpose().map_err(PageError::Invalid)?;
     let mut request = QueryMetric::new(name).labels(at.get("labels")).function(at.get("function")).by(at.get("by"));
     request.aggregation = aggregation;

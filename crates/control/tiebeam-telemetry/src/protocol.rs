@@ -36,7 +36,8 @@ enum Response {
 /// Answers requests for the samples of the node `node` from now on.
 pub(crate) fn serve(cluster: &Cluster, node: Arc<str>, samples: Samples) {
     gather::serve(cluster, Service::METRICS, move |_, request| {
-        let (node, samples) = (Arc::clone(&node), samples.clone());
+        let node = Arc::clone(&node);
+        let samples = samples.clone();
         tiebeam_world::blocking(move || answer(&samples, &node, request))
             .map(|done| done.map_err(|error| error.to_string())?)
     });
@@ -74,7 +75,8 @@ mod tests {
     /// Fails if a format changes, so that nodes of neighbouring versions don't understand each other.
     #[test]
     fn formats_stay_the_same() {
-        let (samples, mut scrape) = (Samples::new(&MetricsSection::default()), Scrape::default());
+        let samples = Samples::new(&MetricsSection::default());
+        let mut scrape = Scrape::default();
         scrape.counters("orders_total", "Orders.", ["shop"], [(["Graz"], 2_u64)]);
         samples.add(scrape.into_families(), tiebeam_world::now());
         let ask =

@@ -49,7 +49,8 @@ impl Samples {
     /// Makes an empty store.
     #[must_use]
     pub fn new(section: &MetricsSection) -> Self {
-        let (timeline, metrics) = (Timeline::default(), BTreeMap::new());
+        let timeline = Timeline::default();
+        let metrics = BTreeMap::new();
         let state = State { section: section.clone(), timeline, metrics, bytes: 0, has_warned: false };
         Self { state: Arc::new(RwLock::new(state)), added: watch::Sender::new(()) }
     }
@@ -116,7 +117,9 @@ impl Samples {
     /// Computes the part of the node `node` in the answer to a query.
     pub(crate) fn evaluate(&self, plan: &Plan, node: &str, now: Instant) -> Result<NodeAnswer, QueryError> {
         let state = read_lock(&self.state);
-        let (section, timeline, covered) = (&state.section, &state.timeline, state.timeline.covered(now));
+        let section = &state.section;
+        let timeline = &state.timeline;
+        let covered = state.timeline.covered(now);
         let Some((metric, view, columns)) = state.find(&plan.query.name) else {
             return Ok(NodeAnswer { covered, partial: None });
         };
@@ -152,7 +155,8 @@ impl State {
         }
         let (histogram, part) = name.rsplit_once('_')?;
         let metric = self.metrics.get(histogram).filter(|metric| metric.kind == Kind::Histogram)?;
-        let (mut view, counts) = (metric.view(name), counts(metric));
+        let mut view = metric.view(name);
+        let counts = counts(metric);
         view.kind = MetricKind::Counter;
         match part {
             "count" => Some((metric, view, counts)),
@@ -163,7 +167,8 @@ impl State {
 
     fn add(&mut self, families: Vec<Family>, at: Instant) {
         let tick = self.timeline.push(at, self.section.retention());
-        let (oldest, mut before) = (self.timeline.oldest(), std::mem::take(&mut self.metrics));
+        let oldest = self.timeline.oldest();
+        let mut before = std::mem::take(&mut self.metrics);
         for Family { name, help, kind, series } in families {
             let known = before.remove(&name).filter(|metric| metric.kind == kind);
             let mut metric = known.unwrap_or_else(|| StoredMetric::new(help, kind));

@@ -58,9 +58,11 @@ impl Target {
     }
 
     async fn sample(self: Arc<Self>, samples: Samples) {
-        let (interval, mut due) = (samples.interval(), tiebeam_world::now());
+        let interval = samples.interval();
+        let mut due = tiebeam_world::now();
         loop {
-            let (target, samples) = (Arc::clone(&self), samples.clone());
+            let target = Arc::clone(&self);
+            let samples = samples.clone();
             let sampled = tiebeam_world::blocking(move || samples.add(target.scrape(), tiebeam_world::now())).await;
             if let Err(error) = sampled {
                 tracing::warn!(%error, "a sample of the metrics was lost");

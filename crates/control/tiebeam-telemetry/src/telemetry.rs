@@ -58,8 +58,10 @@ impl Telemetry {
     /// Returns [`QueryError`]. It is no error if only some nodes answer: see [`MetricResult::unanswered`].
     pub fn query<'a>(&'a self, query: &'a MetricQuery) -> BoxFuture<'a, Result<MetricResult, QueryError>> {
         Box::pin(async move {
-            let (plan, from) = (Plan::new(query.clone(), self.samples.interval())?, query.from.as_deref());
-            let (now_ms, mut merger) = (self.cluster.clock().now_ms(), Merger::new(&plan));
+            let plan = Plan::new(query.clone(), self.samples.interval())?;
+            let from = query.from.as_deref();
+            let now_ms = self.cluster.clock().now_ms();
+            let mut merger = Merger::new(&plan);
             let mut answers = self.ask::<QueryResponse>(from, &Request::Query(Box::new(plan.query.clone())))?;
             while let Some(answer) = answers.next().await {
                 match answer {
@@ -78,7 +80,8 @@ impl Telemetry {
     /// Returns [`QueryError`] if `from` is unknown or doesn't answer.
     pub fn list<'a>(&'a self, from: Option<&'a str>) -> BoxFuture<'a, Result<MetricList, QueryError>> {
         Box::pin(async move {
-            let (mut list, mut metrics) = (MetricList::default(), BTreeMap::<String, MetricView>::new());
+            let mut list = MetricList::default();
+            let mut metrics = BTreeMap::<String, MetricView>::new();
             let mut answers = self.ask::<Vec<MetricView>>(from, &Request::List)?;
             while let Some(answer) = answers.next().await {
                 match answer {

@@ -111,9 +111,12 @@ impl Agent {
 impl Subsystem for Agent {
     fn supervise(&mut self, tree: &Tree) {
         self.serve_logs();
-        let (agent, branch) = (Subtree::new("agent", Strategy::OneForOne), tree.branch(Branch::Services).clone());
+        let agent = Subtree::new("agent", Strategy::OneForOne);
+        let branch = tree.branch(Branch::Services).clone();
         branch.expect_children();
-        let (host, instances, reported) = (Arc::clone(&self.0.host), Arc::clone(&self.0), Arc::clone(&self.0));
+        let host = Arc::clone(&self.0.host);
+        let instances = Arc::clone(&self.0);
+        let reported = Arc::clone(&self.0);
         agent.child(task("assignments", move || assignments::follow(Arc::clone(&host))));
         agent.child(task("instances", move || Arc::clone(&instances).follow(branch.clone())));
         agent.child(task("reports", move || reports::send(Arc::clone(&reported))));
@@ -153,7 +156,8 @@ impl Subsystem for Agent {
             };
             *counts.entry([assignment.deployment, state.to_owned()]).or_default() += 1;
         }
-        let (host, help) = (&self.0.host, "Instances of deployments on this node.");
+        let host = &self.0.host;
+        let help = "Instances of deployments on this node.";
         scrape.gauges("tiebeam_agent_instances", help, ["deployment", "state"], counts);
         let help = "Times that an instance on this node ended by itself or didn't start.";
         scrape.counter("tiebeam_agent_failures_total", help, host.failures.load(Ordering::Relaxed));

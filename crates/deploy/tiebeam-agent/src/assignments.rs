@@ -43,7 +43,8 @@ pub(crate) async fn follow(host: Arc<Host>) {
 
 /// Reads all assignments, and waits until one changes.
 async fn update_and_wait(host: &Host, saved: &mut AssignmentFile) -> Result<(), KvError> {
-    let (kv, prefix) = (&host.context.kv, keys::assignments_of(host.context.cluster.node()));
+    let kv = &host.context.kv;
+    let prefix = keys::assignments_of(host.context.cluster.node());
     let keys = Keys::Prefix(prefix);
     let page = kv.snapshot(&keys).await?;
     let current = host.assignments.borrow().clone().unwrap_or_else(|| saved.clone());
@@ -62,7 +63,8 @@ async fn update_and_wait(host: &Host, saved: &mut AssignmentFile) -> Result<(), 
     let file = AssignmentFile { has_used_docker, assigned };
     // Save first, so that the node knows of each container that it starts.
     if file != *saved {
-        let (dir, written) = (host.node.dir.clone(), file.clone());
+        let dir = host.node.dir.clone();
+        let written = file.clone();
         match uninterrupted(blocking_io(move || written.write(&dir))).await {
             Ok(()) => saved.clone_from(&file),
             Err(error) => tracing::warn!(file = ASSIGNMENTS_FILE, %error, "can't save the assignments"),

@@ -43,7 +43,8 @@ pub(crate) async fn launch(
     let spec = describe(instance, &container, variables);
     let running = instance.running();
     let handle = spec.handle();
-    let (output, cpu_percent) = (handle.subscribe().map(|line| line.text).boxed(), cpu_percent(handle.clone()));
+    let output = handle.subscribe().map(|line| line.text).boxed();
+    let cpu_percent = cpu_percent(handle.clone());
     let start = move |starter: Starter| {
         async move {
             if !container.volumes.is_empty() {
@@ -116,7 +117,8 @@ async fn sweep(host: &Host) -> Result<(), DockerError> {
 }
 
 fn describe(instance: &Instance, container: &ContainerSpec, variables: &Variables) -> tiebeam_docker::ContainerSpec {
-    let (host, resources) = (&instance.host, instance.spec.resources);
+    let host = &instance.host;
+    let resources = instance.spec.resources;
     let port = container.port.or_else(|| instance.spec.tcp?.container_port);
     let with_port =
         |word: &String| port.map_or_else(|| word.clone(), |port| word.replace("${PORT}", &port.to_string()));

@@ -144,7 +144,8 @@ async fn read(instance: &Instance) -> Result<Stored, KvError> {
 
 /// Returns whether the key still had `revision`.
 async fn write(instance: &Instance, revision: Revision, head: &Head, bytes: &[u8]) -> Result<bool, KvError> {
-    let (key, head) = (key(instance), serde_json::json!(head).to_string());
+    let key = key(instance);
+    let head = serde_json::json!(head).to_string();
     let puts = keys::parts(&key, head.as_bytes(), bytes).map(|(key, part)| Op::put(key, part.to_vec()));
     let then = [Op::Delete(Keys::Prefix(key.clone()))].into_iter().chain(puts).collect();
     let txn = Txn { compare: vec![Compare::changed(&key, revision)], then, ..Txn::default() };

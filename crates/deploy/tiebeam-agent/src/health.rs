@@ -50,7 +50,9 @@ impl Health {
     pub(crate) fn follow(&mut self, spec: &DeploymentSpec) {
         let Self { interval, healthy_after, timeout, .. } = Self::new(spec, self.healthy_at);
         self.serves_at_once = false;
-        (self.interval, self.healthy_after, self.timeout) = (interval, healthy_after, timeout);
+        self.interval = interval;
+        self.healthy_after = healthy_after;
+        self.timeout = timeout;
     }
 
     /// Notes that its version is known to be good, so that it isn't watched for the whole `healthy_after`.
@@ -89,7 +91,8 @@ impl Health {
                 return Err(format!("it wasn't healthy for {:?}: {reason}", self.timeout));
             }
             Err(reason) => {
-                (self.failures, self.passing_since) = (self.failures.saturating_add(1), None);
+                self.failures = self.failures.saturating_add(1);
+                self.passing_since = None;
                 // A program needs a moment before it listens.
                 let is_tolerated = match self.state {
                     InstanceState::Starting => now.since(self.healthy_at) < self.timeout / 2,
@@ -142,7 +145,9 @@ mod tests {
 
     #[test]
     fn second_failure_in_a_row_makes_it_unhealthy_until_it_passes_again() {
-        let (pass, fail, unhealthy) = (Ok(()), Err("no"), || Unhealthy("no".to_owned()));
+        let pass = Ok(());
+        let fail = Err("no");
+        let unhealthy = || Unhealthy("no".to_owned());
         let checks = [(0, pass), (2, pass), (4, fail), (6, pass), (8, fail), (10, fail), (12, pass), (14, pass)];
         let expected = [Starting, Healthy, Healthy, Healthy, Healthy, unhealthy(), unhealthy(), Healthy];
         assert_eq!(states(&checks), expected.map(Ok));

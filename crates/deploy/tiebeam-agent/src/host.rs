@@ -116,10 +116,12 @@ impl Host {
     }
 
     pub(crate) fn allowed(&self) -> Allowed {
-        let (system, section) = (&self.context.system, &self.section);
+        let system = &self.context.system;
+        let section = &self.section;
         let offers: BTreeSet<_> = system.offers().into_iter().map(str::to_owned).collect();
         let handovers = offers.iter().filter(|offer| system.handover_of(offer).is_some()).cloned().collect();
-        let (programs, images) = (section.allow_programs.clone(), section.allow_images.clone());
+        let programs = section.allow_programs.clone();
+        let images = section.allow_images.clone();
         Allowed {
             programs,
             images,

@@ -78,10 +78,16 @@ pub(crate) enum Phase {
 
 impl Instance {
     pub(crate) fn new(host: Arc<Host>, assigned: Assigned) -> Self {
-        let (assignment, spec, wanted) = (assigned.assignment.clone(), assigned.spec.clone(), Arc::new(assigned));
-        let (running, refusal, is_mixed, is_suspect) = (Arc::clone(&wanted), None, false, false);
+        let assignment = assigned.assignment.clone();
+        let spec = assigned.spec.clone();
+        let wanted = Arc::new(assigned);
+        let running = Arc::clone(&wanted);
+        let refusal = None;
+        let is_mixed = false;
+        let is_suspect = false;
         let versions = watch::Sender::new(Versions { wanted, running, refusal, is_mixed, is_suspect });
-        let (state, load) = (InstanceState::Starting, Load::default());
+        let state = InstanceState::Starting;
+        let load = Load::default();
         let report = Mutex::new(InstanceReport {
             assignment: assignment.clone(),
             state,
@@ -91,7 +97,9 @@ impl Instance {
             starts_slowly: false,
             details: InstanceDetails::default(),
         });
-        let (phase, run_lock, secrets) = (watch::Sender::new(Phase::New), Arc::default(), Mutex::default());
+        let phase = watch::Sender::new(Phase::New);
+        let run_lock = Arc::default();
+        let secrets = Mutex::default();
         Self {
             host,
             assignment,
@@ -115,7 +123,9 @@ impl Instance {
         let is_changed = self.versions.send_if_modified(|versions| {
             let is_changed = *versions.wanted != *assigned;
             if is_changed {
-                (versions.wanted, versions.refusal, versions.is_suspect) = (Arc::new(assigned.clone()), None, false);
+                versions.wanted = Arc::new(assigned.clone());
+                versions.refusal = None;
+                versions.is_suspect = false;
             }
             is_changed
         });
@@ -232,7 +242,8 @@ impl Instance {
 
     /// Records the event of a failure. The secrets in `reason` are already hidden.
     fn record_failure(&self, reason: &str) {
-        let (running, name) = (self.running(), self.to_string());
+        let running = self.running();
+        let name = self.to_string();
         let Assignment { deployment, version, .. } = &running.assignment;
         let occurrence = Occurrence::new("deployment.instance-failed", "instances", &name).in_series(deployment);
         let details = serde_json::json!({ "deployment": deployment, "version": version, "reason": reason });

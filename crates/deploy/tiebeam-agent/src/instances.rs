@@ -51,9 +51,11 @@ impl Instances {
 
     /// Keeps the children of `branch` in line with the assignments. Never returns.
     pub(crate) async fn follow(self: Arc<Self>, branch: Subtree) {
-        let (mut assignments, mut changes) = (self.host.assignments.subscribe(), self.host.changes.subscribe());
+        let mut assignments = self.host.assignments.subscribe();
+        let mut changes = self.host.changes.subscribe();
         loop {
-            let (instances, branch) = (Arc::clone(&self), branch.clone());
+            let instances = Arc::clone(&self);
+            let branch = branch.clone();
             if let Err(error) = uninterrupted(async move { instances.update(&branch).await }).await {
                 tracing::warn!(%error, "can't add an instance to the supervision tree: trying again");
                 tiebeam_world::sleep(RETRY_PAUSE).await;
@@ -120,7 +122,8 @@ impl Instances {
     /// Returns the ids of all assignments, and the assignments that have no instance; `None` while they are unknown.
     /// The other instances get their assignments as they are now.
     fn compare(&self) -> Option<(BTreeSet<AssignmentId>, Vec<Assigned>)> {
-        let (file, by_id) = (self.host.assignments.borrow(), lock(&self.by_id));
+        let file = self.host.assignments.borrow();
+        let by_id = lock(&self.by_id);
         let assigned = &file.as_ref()?.assigned;
         for assigned in assigned.iter().filter(|assigned| assigned.assignment.module.is_some()) {
             by_id.get(&assigned.assignment.id).into_iter().for_each(|instance| instance.reassign(assigned));

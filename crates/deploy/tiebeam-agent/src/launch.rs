@@ -43,7 +43,8 @@ pub(crate) struct Started {
 
 impl Launch {
     pub(crate) fn actor(instance: &Arc<Instance>, actor: &ActorSpec, variables: &Variables) -> Result<Self, String> {
-        let (offer, args) = (actor.offer.clone(), variables.substitute("actor", &actor.args)?);
+        let offer = actor.offer.clone();
+        let args = variables.substitute("actor", &actor.args)?;
         let instance = Arc::clone(instance);
         let start = move |starter: Starter| {
             async move {
@@ -53,7 +54,8 @@ impl Launch {
             }
             .boxed()
         };
-        let (output, cpu_percent) = (stream::empty().boxed(), stream::empty().boxed());
+        let output = stream::empty().boxed();
+        let cpu_percent = stream::empty().boxed();
         Ok(Self { start: Box::new(start), output, cpu_percent, observer: None })
     }
 }

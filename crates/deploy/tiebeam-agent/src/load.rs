@@ -23,11 +23,13 @@ pub(crate) async fn of_endpoint(instance: &Instance, endpoint: &Mutex<Endpoint>)
     let mut before = (now(), Duration::ZERO);
     loop {
         sleep(INTERVAL).await;
-        let (at, calls) = (now(), lock(endpoint).load());
+        let at = now();
+        let calls = lock(endpoint).load();
         let percent = calls.busy.saturating_sub(before.1).as_micros() * 100 / at.since(before.0).as_micros().max(1);
         before = (at, calls.busy);
         instance.update_load(|load| {
-            (load.mailbox, load.calls) = (calls.in_flight, calls.calls);
+            load.mailbox = calls.in_flight;
+            load.calls = calls.calls;
             load.busy_percent = u32::try_from(percent).unwrap_or(100).min(100);
         });
     }
@@ -42,9 +44,11 @@ pub(crate) async fn of_cpu(instance: &Instance, mut readings: BoxStream<'static,
 /// Measures an actor itself, because other actors send it messages past the endpoint. `checks` counts the messages that
 /// are health checks.
 pub(crate) async fn of_actor(instance: &Instance, pid: Pid, checks: &AtomicU64) -> Infallible {
-    let (system, mut calls) = (&instance.host.context.system, 0);
+    let system = &instance.host.context.system;
+    let mut calls = 0;
     loop {
-        let (mut busy, mut mailbox) = (0, 0);
+        let mut busy = 0;
+        let mut mailbox = 0;
         for _ in 0..SAMPLES {
             sleep(INTERVAL / SAMPLES).await;
             let Some(info) = system.process_info(pid) else { continue };
@@ -54,7 +58,9 @@ pub(crate) async fn of_actor(instance: &Instance, pid: Pid, checks: &AtomicU64) 
             calls = info.handled.saturating_sub(checks.load(Ordering::Relaxed)).max(calls);
         }
         instance.update_load(|load| {
-            (load.mailbox, load.calls, load.busy_percent) = (mailbox, calls, busy * 100 / SAMPLES);
+            load.mailbox = mailbox;
+            load.calls = calls;
+            load.busy_percent = busy * 100 / SAMPLES;
         });
     }
 }

@@ -25,7 +25,8 @@ pub(crate) async fn launch(
     args: Value,
     deadline: Option<Deadline>,
 ) -> Result<Launch, String> {
-    let (version, instance) = (instance.running(), Arc::clone(instance));
+    let version = instance.running();
+    let instance = Arc::clone(instance);
     let release = load(&instance, &version).await?;
     let start = move |starter: Starter| {
         async move {
@@ -39,7 +40,8 @@ pub(crate) async fn launch(
         }
         .boxed()
     };
-    let (output, cpu_percent) = (stream::empty().boxed(), stream::empty().boxed());
+    let output = stream::empty().boxed();
+    let cpu_percent = stream::empty().boxed();
     Ok(Launch { start: Box::new(start), output, cpu_percent, observer: None })
 }
 
@@ -75,7 +77,8 @@ pub(crate) fn choose_version(instance: &Instance) {
     instance.versions.send_modify(|versions| {
         let is_good = versions.wanted.assignment.module.is_some_and(|module| module.canary_percent.is_none());
         if versions.refusal.is_none() || is_good {
-            (versions.running, versions.refusal) = (Arc::clone(&versions.wanted), None);
+            versions.running = Arc::clone(&versions.wanted);
+            versions.refusal = None;
         }
     });
 }
@@ -90,7 +93,8 @@ async fn load(instance: &Arc<Instance>, version: &Arc<Assigned>) -> Result<Arc<R
 
 fn backend(system: System, actor: Pid) -> Backend {
     let call = move |body: Bytes, left| {
-        let (system, json) = (system.clone(), body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body).to_vec());
+        let system = system.clone();
+        let json = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body).to_vec();
         async move { ActorGroup::call_json(&system, actor, json, left).await?.map(Bytes::from).map_err(Failure::Invalid) }
     };
     Backend::calls(call).with_actor(actor)

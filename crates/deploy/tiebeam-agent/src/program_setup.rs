@@ -27,7 +27,8 @@ pub(crate) struct ProgramSetup {
 impl ProgramSetup {
     pub(crate) async fn prepare(instance: &Instance) -> Result<Self, String> {
         let files = files::fetch(instance).await?;
-        let (host, spec) = (&instance.host, &instance.spec);
+        let host = &instance.host;
+        let spec = &instance.spec;
         let number = instance.assignment.instance;
         let data = spec.data.as_ref().map(|_| data_dir::path(&host.services_dir(), &spec.name, number));
         let account = blocking_io({

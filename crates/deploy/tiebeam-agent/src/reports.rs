@@ -19,7 +19,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(50);
 /// Reports at each change, and at least once in each [`REPORT_INTERVAL`]. Never returns.
 pub(crate) async fn send(instances: Arc<Instances>) {
     let host = &instances.host;
-    let (client, mut changes) = (OrchestratorClient::new(host.context.cluster.clone()), host.changes.subscribe());
+    let client = OrchestratorClient::new(host.context.cluster.clone());
+    let mut changes = host.changes.subscribe();
     loop {
         let due = next_tick(REPORT_INTERVAL);
         if host.context.cluster.version() >= ClusterVersion::V3
@@ -37,7 +38,8 @@ pub(crate) async fn send(instances: Arc<Instances>) {
 }
 
 async fn send_once(instances: &Instances, client: &OrchestratorClient) -> Result<(), String> {
-    let (cluster, resources) = (&instances.host.context.cluster, &instances.host.context.resources);
+    let cluster = &instances.host.context.cluster;
+    let resources = &instances.host.context.resources;
     let usage = resources.usage();
     let report = Report {
         node: cluster.node(),
@@ -55,7 +57,8 @@ async fn send_once(instances: &Instances, client: &OrchestratorClient) -> Result
 }
 
 fn profile(host: &Host) -> NodeProfile {
-    let (section, capacity) = (&host.section, host.context.resources.capacity());
+    let section = &host.section;
+    let capacity = host.context.resources.capacity();
     let configured_or = |configured, measured| if configured > 0 { configured } else { measured };
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the section has checked the range")]
     let cpu_millis = (section.cpu * 1e3).round() as u64;

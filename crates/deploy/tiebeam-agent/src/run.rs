@@ -91,7 +91,8 @@ pub(crate) async fn once(instance: &Arc<Instance>, starter: Starter, exits: &Exi
 /// Checks that the instance may run, and collects what its start needs.
 async fn prepare(instance: &Arc<Instance>, guard: &mut RunGuard) -> Result<Launch, String> {
     let RunGuard { lease, setup, .. } = guard;
-    let (host, spec) = (&instance.host, &instance.spec);
+    let host = &instance.host;
+    let spec = &instance.spec;
     host.allowed().permit(spec).map_err(|error| error.to_string())?;
     // A restart adds nothing to the load that the node has accepted.
     if instance.phase() == Phase::New {
@@ -149,7 +150,8 @@ async fn may_follow_exclusive(instance: &Instance) -> Result<bool, String> {
 
 async fn acquire_lease(instance: &Instance) -> Result<Lease, String> {
     instance.set_state(InstanceState::Starting);
-    let (leases, resource) = (instance.host.context.cluster.leases(), format!("tiebeam/deployments/{instance}"));
+    let leases = instance.host.context.cluster.leases();
+    let resource = format!("tiebeam/deployments/{instance}");
     let mut has_noted = false;
     loop {
         match leases.acquire(&resource, LEASE_WAIT).await {
@@ -178,8 +180,8 @@ async fn start_and_serve(
     };
     instance.note("has started");
     instance.update_details(|details| details.address = started.listens_at.map(|address| address.to_string()));
-    let (endpoint, checks) =
-        (Mutex::new(instance.host.clients.gateway.endpoint(started.backend.clone())), AtomicU64::new(0));
+    let endpoint = Mutex::new(instance.host.clients.gateway.endpoint(started.backend.clone()));
+    let checks = AtomicU64::new(0);
     let measure = async {
         match instance.spec.runs_actors() {
             true => load::of_actor(instance, started.pid, &checks).await,
@@ -220,7 +222,8 @@ async fn follow_health(
         // While its code changes, the actor may not know this check. The upgrade has its own.
         let _ = instance.versions.subscribe().wait_for(|it| !it.is_mixed || it.refusal.is_some()).await.map(drop);
         let before = std::mem::replace(&mut running, instance.running());
-        let (Assignment { deployment, instance: number, id, version, .. }, spec) = (&running.assignment, &running.spec);
+        let Assignment { deployment, instance: number, id, version, .. } = &running.assignment;
+        let spec = &running.spec;
         if before.version_id() != running.version_id() {
             health.follow(spec);
             lock(endpoint).set_version(&version.to_string());
@@ -292,7 +295,8 @@ async fn check_unless_busy(
 
 /// Lets the instance finish its calls, and then gives it `stop_timeout` to end.
 async fn stop(instance: &Instance, pid: Pid, mut endpoint: Endpoint) {
-    let (system, stop_timeout) = (&instance.host.context.system, instance.stop_timeout());
+    let system = &instance.host.context.system;
+    let stop_timeout = instance.stop_timeout();
     let (deregistration, cleanup) = match instance.spec.runs_actors() {
         true => (DEREGISTRATION_WAIT, Duration::ZERO),
         // The children of a shell may get the time again.

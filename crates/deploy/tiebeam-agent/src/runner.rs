@@ -28,7 +28,8 @@ impl Actor for Runner {
 
     async fn init(instance: Arc<Instance>, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         ctx.trap_exit();
-        let (starter, exits) = (ctx.starter(), Exits::default());
+        let starter = ctx.starter();
+        let exits = Exits::default();
         ctx.spawn_task(Box::pin(restart_until_stopped(instance, starter, exits.clone())));
         Ok(Self { exits })
     }

@@ -149,7 +149,8 @@ impl Section for ServicesSection {
             return Err(InvalidValue::new("services.allow_modules", "true", reason));
         }
         if !self.docker_socket.is_absolute() {
-            let (value, reason) = (self.docker_socket.display().to_string(), "expected the absolute path of a socket");
+            let value = self.docker_socket.display().to_string();
+            let reason = "expected the absolute path of a socket";
             return Err(InvalidValue::new("services.docker_socket", value, reason));
         }
         if self.cpu != 0.0 && !(0.001..=10_000.0).contains(&self.cpu) {

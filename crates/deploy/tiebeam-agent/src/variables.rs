@@ -23,7 +23,8 @@ pub(crate) struct Variables(BTreeMap<String, Value>);
 impl Variables {
     /// Reads the secrets. Waits for the cores if the instance has never read them.
     pub(crate) async fn read(instance: &Instance) -> Result<Self, String> {
-        let (running, context) = (instance.running(), &instance.host.context);
+        let running = instance.running();
+        let context = &instance.host.context;
         let assignment = &running.assignment;
         let settings = Settings::new(context.kv.clone(), &*context.name);
         let mut all: BTreeMap<_, Value> =

@@ -18,7 +18,9 @@ use it::simulation::{Outcome, PLACED_WITHIN, run};
 
 fn main() -> Result<ExitCode, ParseIntError> {
     let argument = |index: usize, default: u64| std::env::args().nth(index).map_or(Ok(default), |text| text.parse());
-    let (seeds, first, edges) = (argument(1, 100)?, argument(2, 0)?, argument(3, 500)?);
+    let seeds = argument(1, 100)?;
+    let first = argument(2, 0)?;
+    let edges = argument(3, 500)?;
     println!("{edges} edges, {} instances. Targets: healthy within {PLACED_WITHIN:?}, and all invariants.", edges * 20);
     println!("{:>6}{:>16}{:>16}{:>9}{:>11}", "seed", "healthy after", "at rest after", "starts", "real time");
     let threads = std::thread::available_parallelism().map_or(1, NonZero::get);

@@ -418,7 +418,8 @@ impl Deployment {
             self.probation = replaced.map(|replaced| Box::new(Probation { replaced, previous: self.previous }));
             self.previous = self.fallback().map(|version| version.number);
         }
-        (self.rollout, self.failed_update) = (Rollout::Done, None);
+        self.rollout = Rollout::Done;
+        self.failed_update = None;
     }
 
     /// Returns whether the target may give way to `replaced` after the update has ended. An administrator's roll-back is

@@ -259,7 +259,9 @@ impl DeploymentClient {
     }
 
     pub(crate) fn error(&self, of: &Instance, failure: Failure) -> Error {
-        let (service, instance, node) = (self.route.service.clone(), of.id.clone(), of.node);
+        let service = self.route.service.clone();
+        let instance = of.id.clone();
+        let node = of.node;
         match failure {
             Failure::Busy(reason) | Failure::Unreachable(reason) => Error::NoInstance { service, reason },
             Failure::Lost(reason) => Error::Lost { service, instance, node, reason },

@@ -96,7 +96,8 @@ impl Transport {
 
     /// Sends a request to an instance once.
     pub(crate) async fn send(&self, to: &Instance, request: Request, deadline: Instant) -> Reply {
-        let (node, left) = (to.node, || deadline.since(tiebeam_world::now()));
+        let node = to.node;
+        let left = || deadline.since(tiebeam_world::now());
         let call = |request| Call {
             service: to.service.to_string(),
             instance: to.id.clone(),

@@ -101,7 +101,8 @@ mod tests {
     }
 
     fn ready(id: u64, used_ms: u64) -> Usage {
-        let (used, used_fast) = (at(used_ms), Some(at(used_ms)));
+        let used = at(used_ms);
+        let used_fast = Some(at(used_ms));
         Usage { id, state: Ready, memory_bytes: 1, is_reserved: true, used, used_fast, ..Usage::default() }
     }
 
@@ -115,7 +116,8 @@ mod tests {
 
     #[test]
     fn least_recently_used_idle_replica_goes_and_its_room_is_free_only_after_its_end() {
-        let (busy, pinned) = (Usage { requests: 1, ..ready(1, 0) }, Usage { is_pinned: true, ..ready(1, 0) });
+        let busy = Usage { requests: 1, ..ready(1, 0) };
+        let pinned = Usage { is_pinned: true, ..ready(1, 0) };
         assert_eq!(decide_at(500, fast(), &[ready(1, 0)]), Decision::Load);
         assert_eq!(decide_at(500, fast(), &[ready(1, 200), ready(2, 100)]), Decision::Wait(vec![2]));
         assert_eq!(decide_at(5_000, fast(), &[busy, ready(2, 100)]), Decision::Wait(vec![2]));

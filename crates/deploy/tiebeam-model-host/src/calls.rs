@@ -48,7 +48,8 @@ impl Calls {
     /// Begins a call, unless the node has no replica for it.
     pub(crate) fn begin(&self, head: CallHead, body: Bytes) {
         let Some(used) = self.replicas.begin_use(&head.build, head.priority) else { return };
-        let (id, build) = (head.id, head.build.clone());
+        let id = head.id;
+        let build = head.build.clone();
         let (parts, abort) = stream::abortable(answer(used, head, body).boxed().try_flatten_stream().flat_map(split));
         lock(&self.open).insert(id, Call { build, parts: Some(parts.boxed()), abort, fetched: now() });
     }
@@ -57,14 +58,16 @@ impl Calls {
     pub(crate) async fn next(&self, id: u64, wait: Duration) -> Reply<PartHead> {
         let taken = lock(&self.open).get_mut(&id).and_then(|call| call.parts.take());
         let Some(mut parts) = taken else { return Ok((PartHead::Absent, Bytes::new())) };
-        let (mut next, mut bytes) = (timeout(wait, parts.next()).await.ok(), Vec::new());
+        let mut next = timeout(wait, parts.next()).await.ok();
+        let mut bytes = Vec::new();
         while let Some(Some(Ok(Part::More(more)))) = &next {
             bytes.extend_from_slice(more);
             next = if bytes.len() < PART_BYTES_MAX { parts.next().now_or_never() } else { None };
         }
         let Some(end) = next else {
             if let Some(call) = lock(&self.open).get_mut(&id) {
-                (call.parts, call.fetched) = (Some(parts), now());
+                call.parts = Some(parts);
+                call.fetched = now();
             }
             return Ok((PartHead::More, bytes.into()));
         };
@@ -92,9 +95,11 @@ impl Calls {
 
 /// Waits until the replica is ready, and submits the request to it.
 async fn answer(mut used: Use, head: CallHead, body: Bytes) -> Result<Parts, ModelError> {
-    let (time, is_fast) = (Duration::from_micros(head.timeout_us), head.priority == Priority::Fast);
+    let time = Duration::from_micros(head.timeout_us);
+    let is_fast = head.priority == Priority::Fast;
     let time = time - RETURN_TIME_MAX.min(time / 10);
-    let (deadline, wait_max) = (now() + time, if head.has_alternative { time / 2 } else { time });
+    let deadline = now() + time;
+    let wait_max = if head.has_alternative { time / 2 } else { time };
     let loading = || ModelErrorKind::Overloaded.because("it is being loaded, and won't be ready by the deadline");
     if is_fast && used.load_time_left > wait_max {
         return Err(loading());

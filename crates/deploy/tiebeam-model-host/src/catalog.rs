@@ -72,8 +72,9 @@ impl Catalog {
         store.check_put(&entry).await?;
         let not_added = |error: ModelError| error.kind().because(format!("model {name} isn't changed: {error}"));
         let snapshot = self.resolve(spec.clone()).await.map_err(not_added)?;
-        let (build, by, at_ms) =
-            (build(&spec, snapshot.as_ref()), by.to_owned(), self.context.cluster.clock().now_ms());
+        let build = build(&spec, snapshot.as_ref());
+        let by = by.to_owned();
+        let at_ms = self.context.cluster.clock().now_ms();
         let uses_own_layers = spec.onnx.is_some()
             && spec.task == ModelTask::Embedding
             && self.context.cluster.version() >= ClusterVersion::V4
@@ -177,8 +178,9 @@ impl Catalog {
         }
         for (_, report) in reports.by_node {
             let mut node = ModelNode::default();
-            (node.node, node.budget_bytes, node.reserved_bytes) =
-                (report.node, report.budget_bytes, report.reserved_bytes);
+            node.node = report.node;
+            node.budget_bytes = report.budget_bytes;
+            node.reserved_bytes = report.reserved_bytes;
             list.nodes.push(node);
         }
         list.nodes.sort_by(|a, b| a.node.cmp(&b.node));
@@ -237,7 +239,8 @@ impl Catalog {
 
     /// Returns the replicas of a declaration when all are ready, or after a while.
     async fn wait_for_load(&self, declaration: &Declaration) -> Result<Vec<(String, ReplicaReport)>, ModelError> {
-        let (began, mut is_first) = (now(), true);
+        let began = now();
+        let mut is_first = true;
         loop {
             let request = protocol::encode(&Control::Try { declaration: declaration.clone(), is_first }, b"");
             let trial = protocol::ask_coordinator::<Trial>(&self.context.cluster, request).await;
@@ -262,9 +265,10 @@ impl Catalog {
 
     /// Unloads the replicas of a model, and waits until they have ended.
     async fn drain(&self, name: &str) -> Result<(), ModelError> {
-        let (cluster, deadline) = (&self.context.cluster, now() + DRAIN_TIMEOUT);
-        let (Reports { by_node, unanswered }, unload) =
-            (self.reports().await, Control::Unload { model: name.to_owned(), build: None });
+        let cluster = &self.context.cluster;
+        let deadline = now() + DRAIN_TIMEOUT;
+        let Reports { by_node, unanswered } = self.reports().await;
+        let unload = Control::Unload { model: name.to_owned(), build: None };
         try_join_all(by_node.iter().map(|(node, _)| control::ask::<()>(cluster, *node, &unload, REPLY_TIMEOUT)))
             .await?;
         if let Some((_, silent)) = unanswered.first() {
@@ -317,15 +321,22 @@ pub(crate) fn view(declaration: Declaration, reports: &Reports) -> ModelView {
         view.replicas.extend(report.replicas.iter().filter(|of| of.model == spec.name).map(|of| of.view(&report.node)));
         for of in report.failures.iter().filter(|failure| failure.build == build) {
             let mut failure = ModelFailure::default();
-            (failure.node, failure.error) = (report.node.clone(), of.error.clone());
+            failure.node = report.node.clone();
+            failure.error = of.error.clone();
             failure.unresolved = of.is_unresolved;
             view.failures.push(failure);
         }
     }
-    (view.task, view.engine, view.commit) =
-        (spec.task.to_string(), spec.engine().to_owned(), snapshot.map(|of| of.commit));
-    (view.memory_bytes, view.replicas_wanted, view.pinned) = (spec.memory.bytes, spec.replicas, spec.pinned);
-    (view.name, view.version, view.by, view.at_ms) = (spec.name, spec.version, by, at_ms);
+    view.task = spec.task.to_string();
+    view.engine = spec.engine().to_owned();
+    view.commit = snapshot.map(|of| of.commit);
+    view.memory_bytes = spec.memory.bytes;
+    view.replicas_wanted = spec.replicas;
+    view.pinned = spec.pinned;
+    view.name = spec.name;
+    view.version = spec.version;
+    view.by = by;
+    view.at_ms = at_ms;
     view
 }
 

@@ -118,8 +118,10 @@ impl Reports {
 impl ReplicaReport {
     pub(crate) fn view(&self, node: &str) -> ModelReplica {
         let mut view = ModelReplica::default();
-        (view.node, view.version) = (node.to_owned(), self.version.clone());
-        (view.state, view.requests) = (self.state, self.requests);
+        view.node = node.to_owned();
+        view.version = self.version.clone();
+        view.state = self.state;
+        view.requests = self.requests;
         view
     }
 }
@@ -136,7 +138,8 @@ pub(crate) async fn ask<A: DeserializeOwned>(
 /// Asks all nodes that are up, each for as long as `timeout` says.
 pub(crate) async fn reports(cluster: &Cluster, timeout: impl Fn(NodeId) -> Duration) -> Reports {
     let one = |member: Member| {
-        let (cluster, timeout) = (cluster.clone(), timeout(member.node));
+        let cluster = cluster.clone();
+        let timeout = timeout(member.node);
         async move { (ask::<Option<Report>>(&cluster, member.node, &Control::Report, timeout).await, member) }
     };
     let requests: Vec<_> = cluster.members().into_iter().filter(|member| member.live).map(one).collect();

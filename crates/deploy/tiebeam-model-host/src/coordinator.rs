@@ -76,7 +76,8 @@ impl Coordinator {
 
     /// Lets the nodes attempt at once to load a declaration that has failed on all of them.
     pub(crate) async fn forget_failures(&self, declaration: &Declaration) {
-        let (reports, forget) = (self.reports(now()).await, &Control::Forget(declaration.spec.name.clone()));
+        let reports = self.reports(now()).await;
+        let forget = &Control::Forget(declaration.spec.name.clone());
         if reports.by_node.iter().all(|(_, report)| report.replicas.iter().all(|of| of.build != declaration.build)) {
             let failed = reports.by_node.iter().filter(|(_, report)| !report.failures.is_empty());
             join_all(failed.map(|(node, _)| self.send(*node, forget))).await;
@@ -141,7 +142,8 @@ impl Coordinator {
     }
 
     async fn place(&self, declaration: &Declaration, purpose: Purpose, priority: Priority, reports: &Reports) -> Plan {
-        let (plan, is_trial) = (placement::plan(declaration, purpose, &reports.by_node), purpose == Purpose::Try);
+        let plan = placement::plan(declaration, purpose, &reports.by_node);
+        let is_trial = purpose == Purpose::Try;
         let unload =
             |build: &String| Control::Unload { model: declaration.spec.name.clone(), build: Some(build.clone()) };
         let load = Control::Load { declaration: declaration.clone(), priority, is_trial };

@@ -78,7 +78,9 @@ impl FileCache {
             let path = self.folder(snapshot).join(&file.path);
             let entry = Arc::clone(lock(&self.verified).entry(path.clone()).or_default());
             let mut verified = entry.lock().await;
-            let (expected, at, known) = (file.clone(), path.clone(), *verified);
+            let expected = file.clone();
+            let at = path.clone();
+            let known = *verified;
             let verify = move || {
                 let (bytes, changed) = fs::metadata(&at).and_then(|of| Ok((of.len(), of.modified()?)))?;
                 Ok((bytes == expected.bytes && (known == Some(changed) || matches(&at, &expected)?)).then_some(changed))
@@ -138,7 +140,8 @@ impl FileCache {
     /// Deletes the folders of all commits but those that `used` returns. Returns whether any may be left.
     pub(crate) async fn retain(&self, used: impl FnOnce() -> Vec<String>) -> bool {
         let Ok(_deleting) = self.deleting.try_write() else { return true };
-        let (dir, used) = (self.dir.clone(), used());
+        let dir = self.dir.clone();
+        let used = used();
         lock(&self.verified).retain(|path, _| used.iter().any(|commit| path.starts_with(dir.join(commit))));
         let delete = move || {
             let mut has_files = false;
@@ -234,7 +237,8 @@ fn matches(path: &Path, expected: &SnapshotFile) -> io::Result<bool> {
     if !is_large {
         digest.update(format!("blob {}\0", expected.bytes).as_bytes());
     }
-    let (mut file, mut buffer) = (File::open(path)?, vec![0; BUFFER_BYTES]);
+    let mut file = File::open(path)?;
+    let mut buffer = vec![0; BUFFER_BYTES];
     while let read @ 1.. = file.read(&mut buffer)? {
         digest.update(&buffer[..read]);
     }

@@ -87,7 +87,8 @@ impl Subsystem for ModelHost {
             branch.child(local.child());
         }
         if self.is_core() {
-            let (coordinator, workers) = (self.server.coordinator.clone(), self.workers.clone());
+            let coordinator = self.server.coordinator.clone();
+            let workers = self.workers.clone();
             branch.child(task("coordinator", move || coordinator.clone().maintain()));
             branch.child(task("jobs", move || workers.clone().run()));
         }

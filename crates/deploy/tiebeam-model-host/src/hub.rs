@@ -76,15 +76,16 @@ impl Hub {
         let Some((files, repository)) = spec.files.as_ref().and_then(|of| Some((of, of.repository.as_ref()?))) else {
             return Ok(None);
         };
-        let (api, revision) =
-            (format!("{}/api/models/{repository}", self.url), files.revision.as_deref().unwrap_or("main"));
+        let api = format!("{}/api/models/{repository}", self.url);
+        let revision = files.revision.as_deref().unwrap_or("main");
         let mut retries = Retries::within(LIST_RETRY_TIME);
         let (Revision { sha: commit }, _) =
             self.json(&format!("{api}/revision/{}", utf8_percent_encode(revision, SEGMENT)), &mut retries).await?;
         if !is_hash(&commit, 40) {
             return Err(format!("the hub names no commit for {revision}"));
         }
-        let (mut all, mut next) = (BTreeMap::new(), Some(format!("{api}/tree/{commit}?recursive=true")));
+        let mut all = BTreeMap::new();
+        let mut next = Some(format!("{api}/tree/{commit}?recursive=true"));
         for _ in 0..PAGES_MAX {
             let Some(url) = next else { break };
             let entries: Vec<TreeEntry>;
@@ -191,7 +192,8 @@ impl Hub {
             let client = self.client.get_or_init(HttpClient::from_environment);
             let response = timeout(SILENCE_MAX, client.request(request)).await;
             let response = response.map_err(|_| silent(url))?.map_err(|error| HubError::transient(describe(&error)))?;
-            let (status, location) = (response.status(), response.headers().get(header::LOCATION));
+            let status = response.status();
+            let location = response.headers().get(header::LOCATION);
             match location.and_then(|location| location.to_str().ok()).filter(|_| status.is_redirection()) {
                 Some(location) => at = absolute(&at, location).parse().map_err(|error| failed(&error))?,
                 None if status.is_success() => return Ok(response),

@@ -51,7 +51,8 @@ impl LifeCycle {
     }
 
     async fn load_and_serve(&self, owner: &Owner) -> Result<(), String> {
-        let (spec, is_draining) = (&owner.declaration.spec, |usage: &Usage| usage.state == Draining);
+        let spec = &owner.declaration.spec;
+        let is_draining = |usage: &Usage| usage.state == Draining;
         let folder = tokio::select! {
             folder = self.fetch(owner) => folder?,
             () = wait_until(owner, is_draining) => return Ok(()),
@@ -76,7 +77,8 @@ impl LifeCycle {
 
     /// Checks what can be checked before other models make room, and returns the model's folder.
     async fn fetch(&self, owner: &Owner) -> Result<PathBuf, String> {
-        let (spec, snapshot) = (&owner.declaration.spec, owner.declaration.snapshot.as_ref());
+        let spec = &owner.declaration.spec;
+        let snapshot = owner.declaration.snapshot.as_ref();
         let own = spec.files.as_ref().and_then(|files| files.folder.as_ref()).map(PathBuf::from);
         let folder = own.clone().or_else(|| snapshot.map(|snapshot| self.files.folder(snapshot))).unwrap_or_default();
         if let Some(server) = &spec.server {
@@ -102,7 +104,8 @@ impl LifeCycle {
     async fn reserve(&self, owner: &Owner) -> Result<bool, String> {
         owner.enter(Waiting);
         loop {
-            let (changed, usage) = (owner.replicas.changed.notified(), owner.usage());
+            let changed = owner.replicas.changed.notified();
+            let usage = owner.usage();
             let is_needed = usage.is_pinned || (usage.is_urgent() && usage.idle_time(now()) < ROOM_WAIT_MAX);
             if usage.state == Draining {
                 return Ok(false);
@@ -147,7 +150,8 @@ impl LifeCycle {
 
 /// Serves requests until the replica has drained, or its engine has ended.
 async fn serve(owner: &Owner, engine: impl Engine, began: Instant) {
-    let (spec, load_time) = (&owner.declaration.spec, now().since(began));
+    let spec = &owner.declaration.spec;
+    let load_time = now().since(began);
     let scheduler = Arc::new(Scheduler::new(engine, Arc::clone(&owner.metrics)));
     owner.set_ready(Arc::<Scheduler<_>>::clone(&scheduler), load_time);
     tracing::info!(model = spec.name, version = spec.version, ?load_time, "model is loaded");

@@ -20,8 +20,9 @@ pub(crate) struct ModelMetrics {
 
 impl Default for ModelMetrics {
     fn default() -> Self {
-        let (batch_size, queue_seconds, load_seconds) =
-            (Histogram::sizes(), Histogram::seconds(), Histogram::seconds());
+        let batch_size = Histogram::sizes();
+        let queue_seconds = Histogram::seconds();
+        let load_seconds = Histogram::seconds();
         Self { batch_size, queue_seconds, load_seconds, evictions: 0.into(), failures: 0.into() }
     }
 }

@@ -37,7 +37,8 @@ pub(crate) struct Plan {
 }
 
 pub(crate) fn plan(declaration: &Declaration, purpose: Purpose, reports: &[(NodeId, Report)]) -> Plan {
-    let (Declaration { spec, build, .. }, mut plan) = (declaration, Plan::default());
+    let Declaration { spec, build, .. } = declaration;
+    let mut plan = Plan::default();
     let all = reports.iter().flat_map(|(node, report)| report.replicas.iter().map(|replica| (*node, replica)));
     for (node, replica) in all.filter(|(_, of)| of.model == spec.name && of.state != Draining) {
         if replica.build == *build {
@@ -198,14 +199,16 @@ fn room(declaration: &Declaration, purpose: Purpose, report: &Report) -> Result<
     staying.sort_by_key(|replica| replica.idle_ms);
     let draining: i128 =
         report.replicas.iter().filter(|of| of.state == Draining).map(|of| i128::from(of.memory_bytes)).sum();
-    let (mut room, mut bytes) = (Room { idle_ms: u64::MAX, free_bytes: free_bytes - draining }, free_bytes);
+    let mut room = Room { idle_ms: u64::MAX, free_bytes: free_bytes - draining };
+    let mut bytes = free_bytes;
     while bytes < i128::from(spec.memory.bytes) {
         let Some(evicted) = staying.pop() else {
             if has_former && spec.memory.bytes <= report.budget_bytes {
                 let hint = "add room, or remove the model first";
                 return Err(format!("it has no room beside the former version, which is in use; hint: {hint}"));
             }
-            let (budget, left) = (Memory { bytes: report.budget_bytes }, u64::try_from(bytes).unwrap_or(0));
+            let budget = Memory { bytes: report.budget_bytes };
+            let left = u64::try_from(bytes).unwrap_or(0);
             let pinned = if left < budget.bytes {
                 format!(", of which pinned models leave {}", Memory { bytes: left })
             } else {
@@ -213,7 +216,8 @@ fn room(declaration: &Declaration, purpose: Purpose, report: &Report) -> Result<
             };
             return Err(format!("it needs {}, and models.memory_bytes is {budget}{pinned}", spec.memory));
         };
-        (room.idle_ms, bytes) = (evicted.idle_ms, bytes + i128::from(evicted.memory_bytes));
+        room.idle_ms = evicted.idle_ms;
+        bytes = bytes + i128::from(evicted.memory_bytes);
     }
     Ok(room)
 }
@@ -233,7 +237,8 @@ mod tests {
     /// Makes nodes with room for one replica. Each has a model with a build and an idle time, or none.
     fn nodes(held: &[Option<(&str, &str, u64)>]) -> Vec<(NodeId, Report)> {
         let replica = |(model, build, idle_ms): (&str, &str, u64)| {
-            let (model, build) = (model.to_owned(), build.to_owned());
+            let model = model.to_owned();
+            let build = build.to_owned();
             ReplicaReport { model, build, idle_ms, state: Ready, memory_bytes: 1024, ..ReplicaReport::default() }
         };
         let report = |held: Option<_>| Report {
@@ -247,7 +252,8 @@ mod tests {
 
     #[test]
     fn free_room_comes_first_and_then_that_of_the_longest_idle_model() {
-        let (busy, idle) = (Some(("a", "a", 0)), Some(("b", "b", 5_000)));
+        let busy = Some(("a", "a", 0));
+        let idle = Some(("b", "b", 5_000));
         assert_eq!(plan(&model(1), Purpose::Serve, &nodes(&[busy, idle, None])).load, [NodeId(3)]);
         assert_eq!(plan(&model(1), Purpose::Serve, &nodes(&[busy, idle])).load, [NodeId(2)]);
         let mut reports = nodes(&[busy, None]);

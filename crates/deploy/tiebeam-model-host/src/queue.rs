@@ -179,13 +179,15 @@ impl<T: Clone> Queue<T> {
 
     /// Checks the deadlines, if `entry` took `position` among the requests of the fast path.
     fn check(&self, entry: &Entry<T>, position: usize, now: Instant) -> Result<(), Refusal> {
-        let (Limits { concurrency, batch_cost, is_preemptible, .. }, speed) = (self.limits, &self.speed);
+        let Limits { concurrency, batch_cost, is_preemptible, .. } = self.limits;
+        let speed = &self.speed;
         // A request whose deadline is near runs in a batch of its own, so each counts as one.
         let alone = |entry: &Entry<T>| speed.cautious(entry.cost_left + batch_cost);
         let running = self.running.iter().filter(|batch| batch.preemptible.is_none());
         // A batch that is overdue is expected to take as much longer again.
         let left = |batch: &Batch<T>| speed.cautious(batch.cost).abs_diff(now.since(batch.began));
-        let (busy, mut ahead): (_, Duration) = (running.clone().count(), running.map(left).sum());
+        let busy = running.clone().count();
+        let mut ahead: Duration = running.map(left).sum();
         let finish = |entry: &Entry<T>, position: usize, ahead: Duration| {
             let wait = if busy + position < concurrency { Duration::ZERO } else { ahead / concurrency as u32 };
             let is_batched = !wait.is_zero() && !is_preemptible;
@@ -223,8 +225,8 @@ impl<T: Clone> Queue<T> {
         }
         let line = if self.fast.is_empty() { &mut self.slow } else { &mut self.fast };
         let Some(first) = line.front() else { return Step::Wait(None) };
-        let (Limits { batch_size_max, batch_wait, batch_cost, is_preemptible, .. }, time_left) =
-            (self.limits, first.time_left(now));
+        let Limits { batch_size_max, batch_wait, batch_cost, is_preemptible, .. } = self.limits;
+        let time_left = first.time_left(now);
         // Later requests join the first one only as far as that stays in time.
         let cost_in_time = self.speed.cost_within(time_left).max(batch_cost + first.cost_left);
         let cost_max = self.speed.cost_within(BATCH_TIME_MAX).max(BATCH_COST_MIN).min(cost_in_time);
@@ -283,15 +285,18 @@ fn take<T: Clone>(
     cost: &mut u64,
     now: Instant,
 ) -> Vec<(T, Range<usize>, Duration)> {
-    let (mut pieces, mut size) = (Vec::new(), 0);
+    let mut pieces = Vec::new();
+    let mut size = 0;
     while let Some(entry) = line.front_mut() {
         let first = entry.next;
         for input in entry.costs[first..].iter().copied().map(u64::from) {
             if size > 0 && (size >= size_max || *cost + input > cost_max) {
                 break;
             }
-            (size, *cost) = (size + 1, *cost + input);
-            (entry.next, entry.cost_left) = (entry.next + 1, entry.cost_left - input);
+            size = size + 1;
+            *cost = *cost + input;
+            entry.next = entry.next + 1;
+            entry.cost_left = entry.cost_left - input;
         }
         if entry.next > first {
             pieces.push((entry.payload.clone(), first..entry.next, now.since(entry.arrived)));

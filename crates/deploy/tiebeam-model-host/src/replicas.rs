@@ -126,7 +126,8 @@ impl Slot {
     /// A replica that drains stays in that state.
     fn enter(&mut self, state: ModelReplicaState) {
         if self.usage.state != Draining {
-            (self.usage.state, self.usage.since) = (state, now());
+            self.usage.state = state;
+            self.usage.since = now();
         }
     }
 }
@@ -140,14 +141,18 @@ impl Table {
 impl Replicas {
     /// Adds a replica and returns its owner, or updates the one with this build.
     pub(crate) fn add(&self, declaration: Declaration, priority: Priority, is_trial: bool) -> Option<Owner> {
-        let (table, mut owner) = (&mut *lock(&self.table), None);
+        let table = &mut *lock(&self.table);
+        let mut owner = None;
         if table.find(&declaration.build).is_none() {
             table.last_id += 1;
-            let (id, downloaded) = (table.last_id, Arc::<AtomicU64>::default());
+            let id = table.last_id;
+            let downloaded = Arc::<AtomicU64>::default();
             let usage = Usage { id, since: now(), memory_bytes: declaration.spec.memory.bytes, ..Usage::default() };
-            let (status, metrics) =
-                (watch::Sender::new(Status::Starting), table.metrics.entry(declaration.spec.name.clone()).or_default());
-            let (replicas, metrics, declaration) = (self.clone(), Arc::clone(metrics), declaration.clone());
+            let status = watch::Sender::new(Status::Starting);
+            let metrics = table.metrics.entry(declaration.spec.name.clone()).or_default();
+            let replicas = self.clone();
+            let metrics = Arc::clone(metrics);
+            let declaration = declaration.clone();
             let slot = Slot {
                 declaration: declaration.clone(),
                 usage,
@@ -163,7 +168,8 @@ impl Replicas {
         let slot = table.find(&declaration.build).expect("it was there, or was just added");
         slot.touch(priority);
         if !is_trial {
-            (slot.is_trial, slot.usage.is_pinned) = (false, declaration.spec.pinned);
+            slot.is_trial = false;
+            slot.usage.is_pinned = declaration.spec.pinned;
         }
         owner
     }
@@ -227,7 +233,8 @@ impl Replicas {
     /// Drains the replicas up to `last_id` that aren't `declared`, in case the request for that was lost.
     /// Those of `unreadable` models stay.
     pub(crate) fn reconcile(&self, declared: &[Declaration], unreadable: &BTreeSet<String>, last_id: u64) {
-        let (Table { slots, failures, metrics, .. }, now) = (&mut *lock(&self.table), now());
+        let Table { slots, failures, metrics, .. } = &mut *lock(&self.table);
+        let now = now();
         for slot in slots.range_mut(..=last_id).map(|(_, slot)| slot) {
             match declared.iter().find(|of| of.build == slot.declaration.build) {
                 Some(declaration) => (slot.is_trial, slot.usage.is_pinned) = (false, declaration.spec.pinned),
@@ -253,7 +260,8 @@ impl Replicas {
     }
 
     pub(crate) fn report(&self, node: &str, budget_bytes: u64) -> Report {
-        let (table, now) = (lock(&self.table), now());
+        let table = lock(&self.table);
+        let now = now();
         let replica = |slot @ Slot { declaration, usage, is_trial, downloaded, .. }: &Slot| ReplicaReport {
             is_called: slot.is_called(),
             model: declaration.spec.name.clone(),
@@ -269,7 +277,9 @@ impl Replicas {
             load_ms: usage.load_time.as_millis() as u64,
         };
         let failure = |(build, of): (&String, &Failure)| {
-            let (model, build, error) = (of.model.clone(), build.clone(), of.error.clone());
+            let model = of.model.clone();
+            let build = build.clone();
+            let error = of.error.clone();
             FailureReport { model, build, error, is_paused: now < of.paused_until, is_unresolved: of.count > 0 }
         };
         Report {
@@ -294,8 +304,8 @@ impl Replicas {
         let mut gauges: BTreeMap<_, _> = table.metrics.keys().map(|model| (model.as_str(), [0; 3])).collect();
         for slot in table.slots.values() {
             if let Status::Ready(replica) = &*slot.status.borrow() {
-                let ([fast, slow], sums) =
-                    (replica.queue_lengths(), gauges.entry(&slot.declaration.spec.name).or_default());
+                let [fast, slow] = replica.queue_lengths();
+                let sums = gauges.entry(&slot.declaration.spec.name).or_default();
                 *sums = [1, sums[1] + fast, sums[2] + slow];
             }
         }
@@ -324,7 +334,8 @@ impl Owner {
     /// Reserves the replica's memory if it may, and otherwise drains those that are in its way.
     pub(crate) fn reserve(&self, budget_bytes: u64) -> Decision {
         let Table { slots, metrics, .. } = &mut *lock(&self.replicas.table);
-        let (waiter, is_trial) = (slots[&self.id].usage, slots[&self.id].is_trial);
+        let waiter = slots[&self.id].usage;
+        let is_trial = slots[&self.id].is_trial;
         let is_former = |of: &Slot| {
             is_trial && !of.is_trial && of.declaration.spec.name == self.declaration.spec.name && of.is_called()
         };
@@ -360,7 +371,8 @@ impl Owner {
         // A crash stays known, since its replica is usually back before anybody looks.
         lock(&self.replicas.table).failures.entry(self.declaration.build.clone()).and_modify(|of| of.count = 0);
         self.with(|slot| {
-            (slot.usage.load_time, slot.usage.used) = (load_time, now());
+            slot.usage.load_time = load_time;
+            slot.usage.used = now();
             slot.enter(Ready);
             slot.status.send_replace(Status::Ready(replica));
         });
@@ -374,8 +386,8 @@ impl Owner {
     /// Notes that the replica has failed. A crash causes no pause: one request must not keep all others from a model.
     pub(crate) fn fail(&self, error: String) {
         self.metrics.failures.fetch_add(1, Ordering::Relaxed);
-        let (was_ready, build) =
-            (self.with(|slot| matches!(*slot.status.borrow(), Status::Ready(_))), &self.declaration.build);
+        let was_ready = self.with(|slot| matches!(*slot.status.borrow(), Status::Ready(_)));
+        let build = &self.declaration.build;
         let table = &mut *lock(&self.replicas.table);
         let count = if was_ready { 0 } else { table.failures.get(build).map_or(0, |former| former.count) + 1 };
         let pause = count.checked_sub(1).map(|attempt| FAILURE_PAUSE.delay(attempt, tiebeam_world::random()));

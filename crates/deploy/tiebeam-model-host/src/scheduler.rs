@@ -55,8 +55,10 @@ impl<E: Engine> Scheduler<E> {
 
     /// Runs batches until the engine ends. Then fails those that it had, and returns the reason.
     pub(crate) async fn run(&self) -> String {
-        let (_closer, mut ended) = (Closer(self), self.engine.ended());
-        let (mut batches, mut running) = (FuturesUnordered::new(), BTreeMap::<u64, (AbortHandle, Vec<Errors>)>::new());
+        let _closer = Closer(self);
+        let mut ended = self.engine.ended();
+        let mut batches = FuturesUnordered::new();
+        let mut running = BTreeMap::<u64, (AbortHandle, Vec<Errors>)>::new();
         loop {
             let wake_at = match self.step() {
                 Step::Run(id, pieces) => {
@@ -120,7 +122,8 @@ impl<E: Engine> Submit for Scheduler<E> {
         Box::pin(async move {
             let is_stream = request.is_stream;
             let Prepared { work, costs, answer } = self.engine.prepare(request).await?;
-            let ((errors, mut failure), now) = (mpsc::unbounded_channel(), now());
+            let (errors, mut failure) = mpsc::unbounded_channel();
+            let now = now();
             let entry = Entry::new((Arc::new(work), errors), costs, deadline, now);
             if let Some(queue) = &mut *lock(&self.queue) {
                 queue.retain(|(_, errors)| !errors.is_closed());

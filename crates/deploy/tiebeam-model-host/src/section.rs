@@ -34,8 +34,8 @@ impl Section for ModelsSection {
             return Err(InvalidValue::new("models.hub", &self.hub, "expected a URL such as https://huggingface.co"));
         }
         if self.onnx_runtime != Self::default().onnx_runtime && cfg!(not(feature = "onnx")) {
-            let (value, reason) =
-                (self.onnx_runtime.display().to_string(), "this program was built without the feature onnx");
+            let value = self.onnx_runtime.display().to_string();
+            let reason = "this program was built without the feature onnx";
             return Err(InvalidValue::new("models.onnx_runtime", value, reason));
         }
         Ok(())

@@ -49,7 +49,8 @@ impl Server {
                 reply(&self.coordinator.locate(&model, priority, now()).boxed().await)
             }
             (Message::Call(head), Some(local)) => {
-                let (id, wait) = (head.id, if body.len() > LONG_BYTES { LONG_WAIT } else { POLL_INTERVAL });
+                let id = head.id;
+                let wait = if body.len() > LONG_BYTES { LONG_WAIT } else { POLL_INTERVAL };
                 local.calls.begin(head, body);
                 part(local, local.calls.next(id, wait).await)
             }

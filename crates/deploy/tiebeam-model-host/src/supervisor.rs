@@ -84,7 +84,8 @@ impl Local {
     /// Ends what nobody needs any longer: calls, replicas and files. Never returns.
     async fn reconcile(self) {
         let store = self.life_cycle.context.store(&MODELS);
-        let (files, mut has_files) = (&self.life_cycle.files, true);
+        let files = &self.life_cycle.files;
+        let mut has_files = true;
         loop {
             tick(RECONCILE_INTERVAL).await;
             self.calls.expire();
@@ -111,7 +112,8 @@ impl Actor for ReplicaSupervisor {
 
     async fn init(local: Local, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         ctx.trap_exit();
-        let ((sender, starts), (running, ended)) = (mpsc::unbounded_channel(), oneshot::channel());
+        let (sender, starts) = mpsc::unbounded_channel();
+        let (running, ended) = oneshot::channel();
         *lock(&local.starts) = Some(sender);
         let run = local.clone().run(starts);
         ctx.spawn_task(async move {

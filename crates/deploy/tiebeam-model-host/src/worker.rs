@@ -43,7 +43,8 @@ impl Workers {
 
     /// Never returns.
     pub(crate) async fn run(self) {
-        let (mut workers, mut expired) = (BTreeMap::new(), now());
+        let mut workers = BTreeMap::new();
+        let mut expired = now();
         loop {
             if workers.is_empty() && lock(&self.pending).is_empty() {
                 // After an error, the update tries again.
@@ -87,9 +88,11 @@ impl Workers {
     async fn start(&self, model: &str, concurrency: usize) -> Result<Worker, ModelError> {
         let options =
             WorkOptions::default().concurrency(concurrency).handler_timeout(RETENTION).delays([POLL_INTERVAL]);
-        let (models, name) = (self.models.clone(), model.to_owned());
+        let models = self.models.clone();
+        let name = model.to_owned();
         let handler = move |job| {
-            let (models, name) = (models.clone(), name.clone());
+            let models = models.clone();
+            let name = name.clone();
             async move { Ok(Box::pin(handle(&models, name, job)).await?) }
         };
         let worker = self.models.jobs().queue(model).work_with(options, handler).await;
@@ -105,7 +108,8 @@ fn concurrency(Declaration { spec, .. }: &Declaration) -> usize {
 
 /// After an error the job is delivered again.
 async fn handle(models: &Models, model: String, job: Job) -> Result<(), ModelError> {
-    let (id, jobs) = (JobId { submitted_ms: job.timestamp_ms, offset: job.offset, model }, models.jobs());
+    let id = JobId { submitted_ms: job.timestamp_ms, offset: job.offset, model };
+    let jobs = models.jobs();
     if job.deliveries > 1 && jobs.is_finished(&id).await? {
         return Ok(());
     }

@@ -73,7 +73,8 @@ impl Caller {
         options: CallOptions,
     ) -> Result<Answer, ModelError> {
         tiebeam_world::consume_budget().await;
-        let (began, is_fast) = (now(), options.priority == Priority::Fast);
+        let began = now();
+        let is_fast = options.priority == Priority::Fast;
         let time = options.timeout.unwrap_or(TIMEOUT_MAX);
         if time.is_zero() || time > TIMEOUT_MAX {
             return Err(Invalid.because(format!("the timeout is {time:?}, expected more than 0 and at most 1 h")));
@@ -113,7 +114,8 @@ impl Caller {
         (entry, location): (Arc<Entry>, Arc<Location>),
         attempt: Attempt<'_>,
     ) -> Result<Answer, ModelError> {
-        let (model, time) = (location.declaration.spec.name.clone(), attempt.time);
+        let model = location.declaration.spec.name.clone();
+        let time = attempt.time;
         let parts = timeout(attempt.left(), self.send_until_answered(&entry, location, attempt)).await;
         let parts = parts.unwrap_or_else(|_| Err(Timeout.because(format!("it gave no answer within {time:?}"))));
         entry.count(parts.as_ref().map_or_else(|error| error.kind().as_str(), |_| "answered"));
@@ -135,7 +137,9 @@ impl Caller {
             version.require(ClusterVersion::V4, "the route /v1/responses").map_err(|error| Invalid.because(error))?;
         }
         let priority = attempt.options.priority;
-        let (is_patient, mut lost, mut round) = (priority == Priority::Slow, 0, 0_u32);
+        let is_patient = priority == Priority::Slow;
+        let mut lost = 0;
+        let mut round = 0_u32;
         loop {
             attempt.request.endpoint.check(location.declaration.spec.task)?;
             location.replicas.as_ref().map_err(|reason| Unavailable.because(reason))?;
@@ -162,8 +166,10 @@ impl Caller {
         location: &Location,
         attempt: Attempt<'_>,
     ) -> Result<BoxStream<'static, Result<Bytes, ModelError>>, Interruption> {
-        let (Request { endpoint, is_stream, body }, mut tried) = (attempt.request.clone(), Vec::new());
-        let (CallOptions { priority, has_alternative, .. }, mut interruption) = (attempt.options, Interruption::Absent);
+        let Request { endpoint, is_stream, body } = attempt.request.clone();
+        let mut tried = Vec::new();
+        let CallOptions { priority, has_alternative, .. } = attempt.options;
+        let mut interruption = Interruption::Absent;
         while let Some(in_flight) = entry.choose(location, &tried) {
             tried.push(in_flight.node);
             let permit = self.permits.acquire(in_flight.node, &location.declaration.spec.name, priority);
@@ -171,7 +177,8 @@ impl Caller {
                 interruption = Interruption::Refused(Overloaded.because("too many requests wait for it"));
                 continue;
             };
-            let (id, build) = (tiebeam_world::random(), location.declaration.build.clone());
+            let id = tiebeam_world::random();
+            let build = location.declaration.build.clone();
             let timeout_us = attempt.left().as_micros() as u64;
             let head = CallHead { id, build, endpoint, is_stream, priority, timeout_us, has_alternative };
             let mut exchange = Exchange::new(self.locations.cluster.clone(), in_flight, permit);

@@ -116,7 +116,9 @@ impl Drop for Exchange {
     fn drop(&mut self) {
         // Without a runtime, or if this request is lost, the replica ends the call when nobody asks for its next part.
         let Some(id) = self.open.filter(|_| tokio::runtime::Handle::try_current().is_ok()) else { return };
-        let (cluster, node, close) = (self.cluster.clone(), self.in_flight.node, Message::Close(id));
+        let cluster = self.cluster.clone();
+        let node = self.in_flight.node;
+        let close = Message::Close(id);
         drop(tiebeam_world::spawn("models.close", async move {
             drop(protocol::ask::<()>(&cluster, node, protocol::encode(&close, b""), REPLY_TIMEOUT).await);
         }));

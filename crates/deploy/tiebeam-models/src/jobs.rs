@@ -104,7 +104,8 @@ impl Jobs {
                 }
             }
         };
-        let (prefix, keys) = (queue_key(""), self.kv.list(&queue_key("")).await.map_err(unavailable)?);
+        let prefix = queue_key("");
+        let keys = self.kv.list(&queue_key("")).await.map_err(unavailable)?;
         let counts: Vec<_> = keys.iter().map(|pair| count(pair.key[prefix.len()..].to_owned())).collect();
         Ok(stream::iter(counts).buffer_unordered(32).collect::<Vec<_>>().await.into_iter().flatten().collect())
     }
@@ -139,7 +140,8 @@ impl Jobs {
     }
 
     pub(crate) async fn get(&self, id: &JobId) -> Result<ModelJob, ModelError> {
-        let (mut job, missing) = (ModelJob::default(), || JobId::missing(&id.to_string()));
+        let mut job = ModelJob::default();
+        let missing = || JobId::missing(&id.to_string());
         job.id = id.to_string();
         if id.submitted_ms < self.topics.now_ms() - RETENTION_MS {
             return Err(missing());
@@ -202,8 +204,8 @@ impl Jobs {
     }
 
     async fn read(&self, topic: &str, offset: Offset) -> Result<Option<Record>, ModelError> {
-        let (cursor, options) =
-            (Cursor([(0, offset)].into()), ReadOptions { records_max: 1, ..ReadOptions::default() });
+        let cursor = Cursor([(0, offset)].into());
+        let options = ReadOptions { records_max: 1, ..ReadOptions::default() };
         match self.topics.read(topic, &cursor, &options).await {
             Ok(page) => Ok(page.records.into_iter().map(|(_, record)| record).find(|record| record.offset == offset)),
             Err(error @ (ReadError::Unavailable { .. } | ReadError::Topic(TopicError::Unavailable(_)))) => {
@@ -219,8 +221,8 @@ impl JobId {
         let parse = || {
             let (submitted_ms, rest) = text.split_once('-')?;
             let (offset, model) = rest.split_once('-')?;
-            let (submitted_ms, offset) =
-                (i64::from_str_radix(submitted_ms, 16).ok()?, Offset::new(offset.parse().ok()?)?);
+            let submitted_ms = i64::from_str_radix(submitted_ms, 16).ok()?;
+            let offset = Offset::new(offset.parse().ok()?)?;
             check_model_name("model", model).ok().map(|()| Self { submitted_ms, offset, model: model.to_owned() })
         };
         parse().filter(|id| id.to_string() == text).ok_or_else(|| Self::missing(text))

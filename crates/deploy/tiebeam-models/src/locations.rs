@@ -85,10 +85,13 @@ impl Locations {
     ) -> Result<(Arc<Entry>, Arc<Location>), ModelError> {
         check_model_name("name", name).map_err(|_| not_found(name))?;
         let new = || Arc::new(Entry { state: Mutex::default(), asking: Arc::default(), seconds: Histogram::seconds() });
-        let (entry, began) = (Arc::clone(lock(&self.by_name).entry(name.to_owned()).or_insert_with(new)), now());
+        let entry = Arc::clone(lock(&self.by_name).entry(name.to_owned()).or_insert_with(new));
+        let began = now();
         let known = lock(&entry.state).known.clone().filter(|(at, _)| *at >= since && began.since(*at) < AGE_MAX);
         let ask = |is_refresh| {
-            let (this, entry, model) = (self.clone(), Arc::clone(&entry), name.to_owned());
+            let this = self.clone();
+            let entry = Arc::clone(&entry);
+            let model = name.to_owned();
             let request = protocol::encode(&Message::Locate { model: model.clone(), priority, is_refresh }, b"");
             // In a task, so that callers with short deadlines don't keep each other from ever getting an answer.
             tiebeam_world::spawn("models.locate", async move { this.ask(&entry, &model, request, began).await })
@@ -171,7 +174,8 @@ impl Entry {
 
     /// Chooses the least busy replica that isn't `tried`. One that still loads counts only if none is ready.
     pub(crate) fn choose(self: &Arc<Self>, location: &Location, tried: &[NodeId]) -> Option<InFlight> {
-        let (state, replicas) = (&mut *lock(&self.state), location.replicas.as_ref().ok()?);
+        let state = &mut *lock(&self.state);
+        let replicas = location.replicas.as_ref().ok()?;
         let has_ready = replicas.iter().any(|replica| replica.is_ready);
         let candidates = replicas.iter().filter(|of| of.is_ready == has_ready && !tried.contains(&of.node));
         let requests = |node| state.loads.get(node).map_or(0, |load| load.own + load.others);

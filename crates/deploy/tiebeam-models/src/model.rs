@@ -67,7 +67,8 @@ impl Models {
         Box::pin(async move {
             tiebeam_world::consume_budget().await;
             let id = &JobId::parse(id)?;
-            let (deadline, job) = (now() + wait, self.jobs.get(id).await?);
+            let deadline = now() + wait;
+            let job = self.jobs.get(id).await?;
             while job.state == ModelJobState::Pending && now() < deadline {
                 sleep(JOB_POLL_INTERVAL.min(deadline.since(now()))).await;
                 if self.jobs.is_finished(id).await? {
@@ -184,7 +185,8 @@ impl Model {
     pub fn submit_bytes(&self, request: Bytes) -> BoxFuture<'_, Result<String, ModelError>> {
         let submitted = async move {
             tiebeam_world::consume_budget().await;
-            let (jobs, name) = (&self.models.jobs, &self.name);
+            let jobs = &self.models.jobs;
+            let name = &self.name;
             let request = Request::for_model(&Declaration::get(&jobs.kv, name).await?.spec, request)?;
             jobs.submit(name, request.body).await.map(|id| id.to_string())
         };

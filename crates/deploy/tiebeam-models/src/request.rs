@@ -94,7 +94,8 @@ impl Request {
 
     /// Reads a request to a known model: an object, a text in JSON, a list of those, or a plain text.
     pub(crate) fn for_model(spec: &ModelSpec, body: Bytes) -> Result<Self, ModelError> {
-        let (endpoint, mut body) = (Endpoint::of(spec.task), without_byte_order_mark(body));
+        let endpoint = Endpoint::of(spec.task);
+        let mut body = without_byte_order_mark(body);
         if !body.trim_ascii_start().starts_with(b"{") {
             let text = str::from_utf8(&body).map_err(|_| Invalid.because("the request is neither JSON nor UTF-8"))?;
             let is_input = |json: &Value| json.is_string() || json.is_array();

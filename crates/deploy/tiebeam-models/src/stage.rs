@@ -24,7 +24,8 @@ impl Model {
         name: impl Into<String>,
         request: impl Fn(&E) -> Value + Send + Sync + 'static,
     ) -> Stage<E, (E, Value)> {
-        let (model, request): (_, ToRequest<E>) = (self.clone().slow(), Arc::new(request));
+        let model = self.clone().slow();
+        let request: ToRequest<E> = Arc::new(request);
         Stage::processor(name, move || Calls { model: model.clone(), request: Arc::clone(&request) })
     }
 }

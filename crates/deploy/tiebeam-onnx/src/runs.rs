@@ -10,7 +10,8 @@ const PADDING_MAX: usize = 16;
 pub(crate) fn divide(lengths: &[usize]) -> Vec<Vec<usize>> {
     let mut order: Vec<_> = (0..lengths.len()).collect();
     order.sort_by_key(|index| lengths[*index]);
-    let (mut runs, mut tokens) = (Vec::<Vec<usize>>::new(), 0);
+    let mut runs = Vec::<Vec<usize>>::new();
+    let mut tokens = 0;
     for index in order {
         let length = lengths[index];
         match runs.last_mut() {

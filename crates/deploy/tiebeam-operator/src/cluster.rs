@@ -148,10 +148,12 @@ async fn delete_data(cluster: &TiebeamCluster, context: &Context) -> Result<()> 
 
 /// Says in a pool's status if it has no cluster. Otherwise the cluster's reconciliation writes that status.
 async fn check_pool(pool: &TiebeamPool, context: &Context) -> Result<Duration> {
-    let (namespace, cluster) = (pool.namespace().unwrap_or_default(), &pool.spec.cluster);
+    let namespace = pool.namespace().unwrap_or_default();
+    let cluster = &pool.spec.cluster;
     if context.api::<TiebeamCluster>(&namespace).get_opt(cluster).await?.is_none() {
         let mut status = pool.status.clone().unwrap_or_default();
-        (status.details.replicas, status.details.ready_replicas) = (0, 0);
+        status.details.replicas = 0;
+        status.details.ready_replicas = 0;
         let missing = Pending::new("ClusterNotFound", format!("TiebeamCluster {cluster} doesn't exist"));
         context.write_status(pool, pool.status.as_ref(), status, Some(&missing)).await?;
     }

@@ -104,7 +104,9 @@ impl Context {
     /// Makes an object as `wanted` describes it, unless `live` is so already. Returns the object if it was written.
     pub(crate) async fn apply<K: Object>(&self, live: Option<&K>, mut wanted: Value) -> Result<Option<K>> {
         let text = |field: &str| wanted["metadata"][field].as_str().unwrap_or_default().to_owned();
-        let (api, name, kind) = (self.api::<K>(&text("namespace")), text("name"), K::kind(&()));
+        let api = self.api::<K>(&text("namespace"));
+        let name = text("name");
+        let kind = K::kind(&());
         (wanted["apiVersion"], wanted["kind"]) = (json!(K::api_version(&())), json!(kind));
         wanted = json::without_nulls(wanted);
         wanted["metadata"]["annotations"][APPLIED] = json!(json::hash(&wanted));
@@ -167,8 +169,8 @@ impl Context {
     /// Logs something that the operator has done for a resource, and records it as an event.
     pub(crate) async fn report<K: Object>(&self, resource: &K, reason: &'static str, message: impl Into<String>) {
         let Pending { reason, message } = Pending::new(reason, message);
-        let (kind, name) =
-            (K::kind(&()), format!("{}/{}", resource.namespace().unwrap_or_default(), resource.name_any()));
+        let kind = K::kind(&());
+        let name = format!("{}/{}", resource.namespace().unwrap_or_default(), resource.name_any());
         tracing::info!(%kind, name, reason, "{message}");
         let type_ = if WARNINGS.contains(&reason) { EventType::Warning } else { EventType::Normal };
         // The recorder counts events with the same reason and action as one, and keeps only the first note.
@@ -233,6 +235,7 @@ pub(crate) fn labels(cluster: &str) -> Value {
 
 /// Returns the owner references that make Kubernetes delete an object with `owner`.
 pub(crate) fn owned_by<K: Object>(owner: &K) -> Value {
-    let (api_version, kind) = (K::api_version(&()), K::kind(&()));
+    let api_version = K::api_version(&());
+    let kind = K::kind(&());
     json!([{ "apiVersion": api_version, "kind": kind, "name": owner.name_any(), "uid": owner.uid(), "controller": true }])
 }

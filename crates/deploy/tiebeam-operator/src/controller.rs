@@ -37,7 +37,8 @@ pub(crate) async fn run<K: Object + Send + Sync + 'static>(
     let reconcile = |cached: Arc<K>, context: Arc<Context>| {
         let reconcile = reconcile.clone();
         async move {
-            let ([kind, namespace, name], begun) = (key(&*cached), tiebeam_world::now());
+            let [kind, namespace, name] = key(&*cached);
+            let begun = tiebeam_world::now();
             let api = context.api::<K>(&namespace);
             let shared = Arc::clone(&context);
             let work = async move {
@@ -68,7 +69,8 @@ pub(crate) async fn run<K: Object + Send + Sync + 'static>(
             Ok(_) => progress.record(),
             // Each reconciliation schedules another, which finds that the resource is gone.
             Err(controller::Error::ObjectNotFound(gone)) => {
-                let (kind, namespace) = (K::kind(&()).into_owned(), gone.namespace.clone().unwrap_or_default());
+                let kind = K::kind(&()).into_owned();
+                let namespace = gone.namespace.clone().unwrap_or_default();
                 if kind == "TiebeamCluster" {
                     context.connections.remove((&namespace, &gone.name));
                 }

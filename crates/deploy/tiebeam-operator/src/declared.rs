@@ -79,8 +79,10 @@ async fn run_kind<K: Declared>(context: &Arc<Context>) {
 }
 
 async fn reconcile<K: Declared>(resource: &K, all: &Store<K>, context: &Context) -> Result<Duration> {
-    let (namespace, cluster) = (resource.namespace().unwrap_or_default(), resource.target().0);
-    let (is_deleted, rival) = (resource.meta().deletion_timestamp.is_some(), rival(resource, all));
+    let namespace = resource.namespace().unwrap_or_default();
+    let cluster = resource.target().0;
+    let is_deleted = resource.meta().deletion_timestamp.is_some();
+    let rival = rival(resource, all);
     let found = context.api::<TiebeamCluster>(&namespace).get_opt(cluster).await?;
     let has_cluster = found.is_some_and(|cluster| cluster.metadata.deletion_timestamp.is_none());
     let must_remove = resource.owns_object() && rival.is_none() && has_cluster;

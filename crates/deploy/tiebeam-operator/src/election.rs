@@ -38,7 +38,8 @@ impl Election {
     pub(crate) async fn win(&self) -> Instant {
         loop {
             let claim_and_confirm = async {
-                let (has_claimed, begun) = (self.campaign().await?, now());
+                let has_claimed = self.campaign().await?;
+                let begun = now();
                 Ok::<_, Error>((has_claimed && self.holds_lease().await? && now() < begun + VALIDITY).then_some(begun))
             };
             match timeout(2 * VALIDITY + MARGIN, claim_and_confirm).await {

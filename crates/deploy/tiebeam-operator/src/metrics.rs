@@ -63,12 +63,15 @@ impl Metrics {
         let mut scrape = Scrape::default();
         let is_leader = u64::from(self.is_leader.load(Ordering::Relaxed));
         scrape.gauge("tiebeam_operator_leader", "Whether this operator is the one that works.", is_leader);
-        let (help, rows) = ("Reconciliations of resources.", lock(&self.reconciliations).clone());
+        let help = "Reconciliations of resources.";
+        let rows = lock(&self.reconciliations).clone();
         scrape.counters("tiebeam_operator_reconciliations_total", help, ["kind", "result"], rows);
         scrape.histogram("tiebeam_operator_reconciliation_seconds", "Duration of reconciliations.", &self.durations);
-        let (help, rows) = ("Writes to Kubernetes.", lock(&self.writes).clone());
+        let help = "Writes to Kubernetes.";
+        let rows = lock(&self.writes).clone();
         scrape.counters("tiebeam_operator_writes_total", help, ["kind"], rows);
-        let (help, rows) = ("Whether a resource has the condition Ready.", lock(&self.ready).clone());
+        let help = "Whether a resource has the condition Ready.";
+        let rows = lock(&self.ready).clone();
         scrape.gauges("tiebeam_operator_resource_ready", help, ["kind", "resource_namespace", "name"], rows);
         scrape.into_text()
     }

@@ -108,7 +108,9 @@ impl Client {
 
 fn version_view(Version { number, spec, by, at_ms }: Version) -> DeploymentVersionView {
     let mut view = DeploymentVersionView::default();
-    (view.version, view.by, view.at_ms) = (number, by, at_ms);
+    view.version = number;
+    view.by = by;
+    view.at_ms = at_ms;
     view.runs = spec.workload().map(|workload| workload.to_string()).unwrap_or_default();
     view
 }

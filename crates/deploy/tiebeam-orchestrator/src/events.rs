@@ -29,7 +29,8 @@ pub(crate) fn record_placement(context: &Context, change: &Change) {
         Change::Unassign(of) => ("deployment.unassigned", of, None),
         _ => return,
     };
-    let (instance, series) = (format!("{deployment}/{instance}"), format!("{deployment} {version} {cause:?}"));
+    let instance = format!("{deployment}/{instance}");
+    let series = format!("{deployment} {version} {cause:?}");
     let mut details = json!({ "deployment": deployment, "version": version });
     if let Some(cause) = cause {
         details["cause"] = cause.into();

@@ -22,7 +22,8 @@ pub(crate) async fn run(topics: Topics, inbox: Inbox) {
 /// Reports each source in each interval, unless its last report hasn't ended. Sources don't wait for each other, since a
 /// topic that doesn't answer would let the lags of all others expire.
 async fn repeat<F: Future<Output = ()>>(sources: impl Fn() -> Vec<LagSource>, report: impl Fn(LagSource) -> F) {
-    let (mut reports, mut busy) = (FuturesUnordered::new(), BTreeSet::new());
+    let mut reports = FuturesUnordered::new();
+    let mut busy = BTreeSet::new();
     loop {
         let due = tiebeam_world::next_tick(INTERVAL);
         for source in sources().into_iter().filter(|source| busy.insert(source.deployment.clone())) {

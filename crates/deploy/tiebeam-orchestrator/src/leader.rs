@@ -53,7 +53,8 @@ async fn lead(context: &Context, meta: Group<KvState>, inbox: &Inbox) -> RoundEr
     if let Err(error) = confirm(&meta).await {
         return error;
     }
-    let (mut leader, mut logged) = (Leader::new(context, meta.clone(), inbox), String::new());
+    let mut leader = Leader::new(context, meta.clone(), inbox);
+    let mut logged = String::new();
     loop {
         // A write of a deposed leader waits for a long time, and its inbox must not stay open meanwhile.
         let result = tokio::select! {
@@ -72,7 +73,8 @@ async fn lead(context: &Context, meta: Group<KvState>, inbox: &Inbox) -> RoundEr
                 if error != logged {
                     tracing::warn!(error, "instances of deployments can't be placed; trying again");
                 }
-                (leader.fence, logged) = (None, error);
+                leader.fence = None;
+                logged = error;
                 leader.questions.clear();
                 tiebeam_world::sleep(RETRY_PAUSE).await;
             }

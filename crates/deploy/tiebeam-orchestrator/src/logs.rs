@@ -43,7 +43,8 @@ pub(crate) async fn logs(client: Client, _: Call, request: GetDeploymentLogs) ->
         ask(&client.context.cluster, host, request)
     };
     let requests: Vec<_> = hosts.into_iter().map(request).collect();
-    let (mut answers, mut unreachable) = (stream::iter(requests).buffered(NODES_MAX), Vec::new());
+    let mut answers = stream::iter(requests).buffered(NODES_MAX);
+    let mut unreachable = Vec::new();
     while let Some((host, answer)) = answers.next().await {
         match answer {
             Ok(lines) => page.add(&host, lines),
@@ -97,7 +98,10 @@ impl Merger {
         let mut time = i64::MIN;
         for LogLine { sequence, at_ms, instance, version, text } in lines {
             let mut line = LogLineView::default();
-            (line.at_ms, line.instance, line.version, line.text) = (at_ms, instance, version, text);
+            line.at_ms = at_ms;
+            line.instance = instance;
+            line.version = version;
+            line.text = text;
             line.node.clone_from(&host.name);
             time = time.max(at_ms);
             self.lines.insert((time, host.node, sequence), line);

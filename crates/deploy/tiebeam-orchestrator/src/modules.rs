@@ -23,7 +23,8 @@ pub(crate) async fn store(kv: &Kv, name: &str, module: &[u8]) -> Result<String, 
 pub(crate) async fn check_stored(kv: &Kv, spec: &ServiceSpec) -> Result<(), Problem> {
     match &spec.module {
         Some(module) if kv.get(&keys::module(&spec.name, &module.sha256)).await?.is_none() => {
-            let (name, sha256) = (&spec.name, &module.sha256);
+            let name = &spec.name;
+            let sha256 = &module.sha256;
             Err(Problem::conflict(format!("{name} has no module {sha256}; hint: store it, and then apply the spec")))
         }
         _ => Ok(()),

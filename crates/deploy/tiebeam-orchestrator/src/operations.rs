@@ -49,7 +49,8 @@ pub(crate) async fn apply(
     call: Call,
     request: ApplyServiceSpec,
 ) -> Result<AppliedView, Problem> {
-    let (records, spec) = (client.records()?, request.spec);
+    let records = client.records()?;
+    let spec = request.spec;
     spec.check().map_err(|error| Problem::invalid(format!("the deployment is not valid: {error}")))?;
     if let Some(topic) = spec.scale.as_ref().and_then(|scale| scale.topic.as_ref()) {
         topics.find_latest(topic).await.map_err(topic_problem)?;

@@ -57,7 +57,9 @@ impl fmt::Debug for Orchestrator {
 impl Subsystem for Orchestrator {
     fn supervise(&mut self, tree: &Tree) {
         let Some(replicas) = self.replicas.clone() else { return };
-        let (context, topics, inbox) = (self.client.context.clone(), self.topics.clone(), self.inbox.clone());
+        let context = self.client.context.clone();
+        let topics = self.topics.clone();
+        let inbox = self.inbox.clone();
         let run = move || {
             let rounds = leader::run(context.clone(), replicas.clone(), inbox.clone());
             let collection = files::collect(context.clone(), replicas.clone(), topics.clone());

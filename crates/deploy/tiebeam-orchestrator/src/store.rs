@@ -133,7 +133,8 @@ mod tests {
     #[test]
     fn deposed_orchestrator_changes_nothing() {
         let mut state = KvState::default();
-        let (old, new) = (put(&mut state, keys::FENCE), put(&mut state, keys::FENCE));
+        let old = put(&mut state, keys::FENCE);
+        let new = put(&mut state, keys::FENCE);
         let revision = put(&mut state, &keys::deployment("a")).0;
         let changes = [assign(0), Change::Remove { revision, name: "a".to_owned() }];
         assert_eq!((commit(&mut state, old, &changes), state.revision().0), (0, revision));
@@ -143,7 +144,8 @@ mod tests {
     #[test]
     fn many_changes_are_stored_around_a_deployment_that_was_changed_meanwhile() {
         let mut state = KvState::default();
-        let (fence, outdated) = (put(&mut state, keys::FENCE), put(&mut state, &keys::deployment("a")));
+        let fence = put(&mut state, keys::FENCE);
+        let outdated = put(&mut state, &keys::deployment("a"));
         put(&mut state, &keys::deployment("a"));
         let mut changes: Vec<_> = (0..1_000).map(assign).collect();
         changes.insert(500, Change::Remove { revision: outdated.0, name: "a".to_owned() });

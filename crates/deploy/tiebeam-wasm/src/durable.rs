@@ -29,7 +29,10 @@ struct Trap {
 impl Release {
     /// Runs the first of `jobs`, and returns their outcomes. There are none if the release has no memory left.
     pub async fn run_jobs(&self, jobs: Vec<Job>) -> Vec<Outcome> {
-        let (began, mut sandbox, mut outcomes, mut bytes) = (now(), None, Vec::new(), 0);
+        let began = now();
+        let mut sandbox = None;
+        let mut outcomes = Vec::new();
+        let mut bytes = 0;
         for job in jobs {
             let Some((outcome, more)) = Box::pin(self.run_job(&mut sandbox, job)).await else { break };
             outcomes.push(outcome);
@@ -81,7 +84,8 @@ impl Release {
     }
 
     async fn attempt(&self, sandbox: &mut Sandbox, job: &Job) -> Result<(Outcome, usize), Trap> {
-        let (timeout, input) = (self.limits.timeout.min(JOB_TIME_MAX), codec::encode(CODEC_VERSION, job));
+        let timeout = self.limits.timeout.min(JOB_TIME_MAX);
+        let input = codec::encode(CODEC_VERSION, job);
         let output = match sandbox.call_within(timeout, Event::DurableJob, input, &mut WithoutEffects(self)).await {
             Ok(Returned::Done(output)) => output,
             Ok(_) => Vec::new(),

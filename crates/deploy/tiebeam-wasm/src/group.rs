@@ -96,7 +96,8 @@ impl ActorGroup {
     /// # Errors
     /// Stops at the first actor that can't be migrated. That one continues with its old code.
     pub async fn upgrade(&self, release: &Arc<Release>, percent: u32) -> Result<Upgraded, UpgradeError> {
-        let (upgrade, mut done) = (self.begin_upgrade(), Upgraded::default());
+        let upgrade = self.begin_upgrade();
+        let mut done = Upgraded::default();
         // Old code may start further actors meanwhile.
         loop {
             let count = |done: Upgraded, pause: Option<Duration>| async move {
@@ -143,7 +144,8 @@ impl ActorGroup {
         let outdated: Vec<Pid> = outdated.map(|(pid, _)| *pid).collect();
         let left_out = state.releases.len() * 100_usize.saturating_sub(percent as usize) / 100;
         // Taken evenly from old and young actors, which may be of different types.
-        let (all, wanted) = (outdated.len(), outdated.len().saturating_sub(left_out));
+        let all = outdated.len();
+        let wanted = outdated.len().saturating_sub(left_out);
         let chosen = (0..wanted).map(move |index| outdated[index * all / wanted]);
         let turn = Arc::new(tokio::sync::Mutex::new(Duration::ZERO));
         let swap = move |pid| self.swap(pid, Arc::clone(release), upgrade, Arc::clone(&turn));
@@ -158,7 +160,8 @@ impl ActorGroup {
         turn: Arc<tokio::sync::Mutex<Duration>>,
     ) -> Result<Option<Duration>, UpgradeError> {
         // Sandboxes are made outside of their actors, and one at a time, so that this thread serves others in between.
-        let (mut worked, began) = (turn.lock().await, now());
+        let mut worked = turn.lock().await;
+        let began = now();
         let sandbox = release.warm_sandbox().await.map_err(UpgradeError)?;
         *worked += now().since(began);
         if *worked > WORK_TIME_MAX {

@@ -47,7 +47,8 @@ impl Members {
 
     /// Returns the actors of a service that `release` is granted.
     pub(crate) fn instances(&self, release: &Release, service: &str) -> Vec<Pid> {
-        let (instances, mut state) = (release.environment.instances(service), lock(&self.state));
+        let instances = release.environment.instances(service);
+        let mut state = lock(&self.state);
         if state.known.len() + instances.len() > KNOWN_MAX {
             state.known.clear();
         }

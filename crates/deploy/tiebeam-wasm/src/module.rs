@@ -35,7 +35,8 @@ impl Module {
         let module = wasmtime::Module::from_binary(&engine.wasmtime, bytes);
         let module = module.map_err(|error| format!("it isn't valid: {}", error.root_cause()))?;
         if let Some(import) = module.imports().find(|import| import.module() != IMPORTS) {
-            let (from, name) = (import.module(), import.name());
+            let from = import.module();
+            let name = import.name();
             let hint = "build it for wasm32-unknown-unknown, without crates that need WASI or JavaScript";
             return Err(format!("it imports {name:?} from {from:?}; hint: {hint}"));
         }

@@ -49,7 +49,8 @@ impl Release {
         spec: &ModuleSpec,
         environment: Arc<dyn Environment>,
     ) -> Result<Arc<Self>, InvalidModule> {
-        let (limits, grants) = (Arc::new(Limits::of(spec)), spec.allow.clone());
+        let limits = Arc::new(Limits::of(spec));
+        let grants = spec.allow.clone();
         let (description, crashes) = Default::default();
         let mut release = Self { module, description, limits, grants, environment, crashes };
         release.description = Box::pin(release.describe()).await.map_err(InvalidModule)?;
@@ -83,7 +84,8 @@ impl Release {
             let hint = "keep the first actor of tiebeam::export!, or delete the deployment first";
             return Err(format!("its first actor is {} instead of {}; hint: {hint}", new.name, old.name));
         }
-        let (mut sandbox, args) = (self.sandbox(0).await?, args.to_string().into_bytes());
+        let mut sandbox = self.sandbox(0).await?;
+        let args = args.to_string().into_bytes();
         match sandbox.call(Event::CheckArguments(0), args, &mut WithoutEffects(self)).await? {
             Returned::Refused(reason) => Err(format!("it couldn't start again with module.args: {reason}")),
             _ => Ok(()),

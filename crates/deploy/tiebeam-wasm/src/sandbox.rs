@@ -79,7 +79,9 @@ struct Exchange {
 
 impl Limits {
     pub(crate) const fn of(spec: &ModuleSpec) -> Self {
-        let (memory, total_memory, timeout) = (spec.memory, spec.total_memory, spec.timeout);
+        let memory = spec.memory;
+        let total_memory = spec.total_memory;
+        let timeout = spec.timeout;
         Self { memory, total_memory, timeout, used_bytes: AtomicU64::new(0) }
     }
 }
@@ -91,7 +93,9 @@ impl Sandbox {
         limits: &Arc<Limits>,
         spare: usize,
     ) -> Result<Self, String> {
-        let (exchange, timeout, limits) = (Arc::default(), limits.timeout, Arc::clone(limits));
+        let exchange = Arc::default();
+        let timeout = limits.timeout;
+        let limits = Arc::clone(limits);
         let (memory, input, output, ticks, next_limits, bytes) = Default::default();
         let others = SANDBOXES.fetch_add(1, Ordering::Relaxed);
         let mut state = State {
@@ -158,7 +162,8 @@ impl Sandbox {
         let (event, number, id) = event.parameters();
         let length = u32::try_from(input.len()).map_err(|_| "its input exceeds 4 GiB")?;
         let state = self.store.data_mut();
-        (state.input, state.output) = (input, Vec::new());
+        state.input = input;
+        state.output = Vec::new();
         begin(&mut self.store, timeout, slice_ticks);
         let status = {
             let mut call = pin!(self.entry.call_async(&mut self.store, (event, number, id, length)));
@@ -172,7 +177,8 @@ impl Sandbox {
                 match next.await {
                     Ok(status) => break status.map_err(reason)?,
                     Err(request) => {
-                        let (mut served, mut polls) = (server.serve(request.0, request.1), 0_u64);
+                        let mut served = server.serve(request.0, request.1);
+                        let mut polls = 0_u64;
                         let answer = poll_fn(|cx| {
                             polls += 1;
                             served.as_mut().poll(cx)
@@ -202,7 +208,8 @@ impl Sandbox {
 fn begin(store: &mut Store<State>, timeout: TimeSpan, slice_ticks: u64) {
     store.set_epoch_deadline(slice_ticks);
     let state = store.data_mut();
-    (state.timeout, state.ticks) = (timeout, 0);
+    state.timeout = timeout;
+    state.ticks = 0;
     state.engine.keep_ticking();
 }
 
@@ -234,8 +241,10 @@ impl State {
     }
 
     fn take(&mut self, bytes: u64) -> wasmtime::Result<bool> {
-        let (own, next) = (&*self.limits, self.next_limits.as_ref().unwrap_or(&self.limits));
-        let (memory, total_memory) = (own.memory.max(next.memory), own.total_memory.max(next.total_memory));
+        let own = &*self.limits;
+        let next = self.next_limits.as_ref().unwrap_or(&self.limits);
+        let memory = own.memory.max(next.memory);
+        let total_memory = own.total_memory.max(next.total_memory);
         if self.bytes + bytes > memory.bytes + OVERHEAD_BYTES {
             bail!("an actor needs more memory than {memory}; see module.memory");
         }
@@ -304,7 +313,8 @@ async fn request(mut caller: Caller<'_, State>, parts: (u32, u32, u32, u32)) -> 
     // This needs no waker: the caller polls again when it has put the answer.
     let answer = poll_fn(|_| lock(&state.exchange).answer.take().map_or(Poll::Pending, Poll::Ready)).await;
     state.engine.keep_ticking();
-    let (is_error, has_waited) = (answer.is_err(), lock(&state.exchange).has_waited);
+    let is_error = answer.is_err();
+    let has_waited = lock(&state.exchange).has_waited;
     state.input = answer.unwrap_or_else(|error| error.to_string().into_bytes());
     let length = i32::try_from(state.input.len())?;
     if has_waited {

@@ -84,7 +84,8 @@ mod tests {
     #[test]
     fn jump_moves_both_clocks_and_set_wall_only_the_wall_clock() {
         let mut clock = Clock::new();
-        let (monotonic, wall) = (clock.monotonic(5), clock.wall(5));
+        let monotonic = clock.monotonic(5);
+        let wall = clock.wall(5);
         clock.jump(5, 1000);
         assert_eq!((clock.monotonic(5), clock.wall(5)), (monotonic + 1000, wall + 1000));
         clock.set_wall(-50);

@@ -66,7 +66,8 @@ impl Disks {
     }
 
     fn open_disk(node_ctx: &NodeContext, disk: MemDisk, will_fail: bool) -> anyhow::Result<Storage> {
-        let (due, disk) = (Arc::new(Notify::new()), Arc::new(disk));
+        let due = Arc::new(Notify::new());
+        let disk = Arc::new(disk);
         let notify = Arc::clone(&due);
         // With a small cache, readers that are behind read from the disk.
         let cache_bytes_max = pick(&[16 * 1024, 64 * 1024 * 1024]);
@@ -84,7 +85,8 @@ impl Disks {
         let mut disks = lock(&self.0);
         let before = disks.entry(node_ctx.node()).or_default();
         let is_last = node_ctx.cluster.voters().nodes.iter().max() == Some(&node_ctx.node());
-        let (is_unreliable, chance) = (is_last && !node_ctx.env.is_healed(), random_in(0..8));
+        let is_unreliable = is_last && !node_ctx.env.is_healed();
+        let chance = random_in(0..8);
         let (disk, event) = match chance {
             0 if is_unreliable && !node_ctx.env.state().had_too_few_cores => (MemDisk::new(), "finds its disk empty"),
             0..4 => (before.crash(tiebeam_world::random()), "lost power"),

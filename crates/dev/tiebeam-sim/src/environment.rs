@@ -161,7 +161,9 @@ impl State {
     }
 
     pub(crate) fn send(&mut self, datagram: Datagram) {
-        let (from, to, bytes) = (datagram.from, datagram.to, datagram.bytes.len());
+        let from = datagram.from;
+        let to = datagram.to;
+        let bytes = datagram.bytes.len();
         let sum = if self.is_logging_datagrams { crc32c::crc32c(&datagram.bytes) } else { 0 };
         *self.sent_bytes.entry(from).or_default() += bytes as u64;
         let delivery = self.network.send(self.now, datagram);

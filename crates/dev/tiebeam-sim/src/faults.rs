@@ -127,7 +127,8 @@ impl FaultGenerator<'_> {
                 vec![(at, Fault::Cut(pairs.clone())), (self.after(at, 50, 15_000), Fault::Join(pairs))]
             }
             13..16 => {
-                let (other, link) = (self.node(), self.link());
+                let other = self.node();
+                let link = self.link();
                 vec![(at, Fault::Change(node, other, link)), (self.after(at, 1_000, 20_000), Fault::Reset(node, other))]
             }
             16 => {
@@ -141,7 +142,8 @@ impl FaultGenerator<'_> {
 
     /// Returns a hung disk or a broken link, and its repair.
     fn partial_fault(&mut self) -> (Fault, Fault) {
-        let (a, b) = (self.node(), self.node());
+        let a = self.node();
+        let b = self.node();
         if a == b || self.rng.u8(..3) == 0 {
             return (Fault::HangDisk(a), Fault::ReleaseDisk(a));
         }
@@ -152,7 +154,9 @@ impl FaultGenerator<'_> {
     /// Returns the pairs that can't communicate: one direction, all links of one node, two halves, or all nodes except
     /// neighbors in a ring.
     fn split(&mut self) -> Vec<(NodeId, NodeId)> {
-        let (a, b, count) = (self.node(), self.node(), self.nodes.len());
+        let a = self.node();
+        let b = self.node();
+        let count = self.nodes.len();
         let side: Vec<bool> = (0..count).map(|_| self.rng.bool()).collect();
         let kind = self.rng.u8(..6);
         let is_cut = |i: usize, j: usize| match kind {

@@ -50,7 +50,8 @@ pub struct Entry {
 
 impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (seconds, micros) = (self.at / 1_000_000_000, self.at % 1_000_000_000 / 1000);
+        let seconds = self.at / 1_000_000_000;
+        let micros = self.at % 1_000_000_000 / 1000;
         write!(f, "{seconds:4}.{micros:06} {:>4} ", self.node.to_string())?;
         match &self.event {
             Event::Sent { to, bytes, sum, delivery } => {

@@ -314,7 +314,8 @@ fn start_watchdog(repro_command: String) {
 /// Runs seeds in processes of their own, as many at the same time as there are jobs.
 fn run_seeds(cli: &Cli, count: u64) -> anyhow::Result<ExitCode> {
     let executable = std::env::current_exe().context("can't determine the path of this program")?;
-    let (next, failed) = (AtomicU64::new(0), AtomicU64::new(0));
+    let next = AtomicU64::new(0);
+    let failed = AtomicU64::new(0);
     let coverage = Mutex::new(Coverage::default());
     let work = || loop {
         let at = next.fetch_add(1, Ordering::Relaxed);

@@ -125,7 +125,8 @@ fn scenario(plan: Plan, mut simulation: Simulation, records: &Records) -> Result
         together = joined.then(|| simulation.now());
     }
     simulation.run_until(simulation.now() + SETTLE);
-    let (mut joins, mut deaths) = (Vec::new(), Vec::new());
+    let mut joins = Vec::new();
+    let mut deaths = Vec::new();
     for round in 1..=plan.rounds {
         // Not one of the seed nodes.
         let node = nodes[usize::try_from(round * count / (plan.rounds + 1)).unwrap_or(0).max(2).min(nodes.len() - 1)];
@@ -144,7 +145,8 @@ fn scenario(plan: Plan, mut simulation: Simulation, records: &Records) -> Result
     let per_second = |of: &[NodeId], sent: u64| {
         (simulation.env().sent_bytes(of) - sent) / (of.len() as u64).max(1) / (STEADY / SECOND)
     };
-    let (core_bytes_per_second, edge_bytes_per_second) = (per_second(cores, sent[0]), per_second(edges, sent[1]));
+    let core_bytes_per_second = per_second(cores, sent[0]);
+    let edge_bytes_per_second = per_second(edges, sent[1]);
     simulation.network(|network| network.set_default_link(BAD_LINK));
     let from = simulation.now();
     simulation.run_until(from + plan.bad_s * SECOND);

@@ -172,7 +172,8 @@ fn wait_until_finished(
     workloads: &[Arc<dyn Workload>],
     healed_at: u64,
 ) -> Option<FinalState> {
-    let (env, mut logged) = (Arc::clone(simulation.env()), String::new());
+    let env = Arc::clone(simulation.env());
+    let mut logged = String::new();
     while env.failure().is_none() {
         let latest = remaining_nodes(simulation).into_iter().map(|node| (node, simulation.incarnation(node))).collect();
         let end = FinalState { latest, quiet_from: healed_at + JOINED_NANOS_MAX, env: Arc::clone(&env) };

@@ -78,7 +78,9 @@ impl SimNode {
         let cluster = Arc::new(OnceLock::new());
         let limits = tiebeam_actor::SystemConfig { handler_stuck: DAY, ..tiebeam_actor::SystemConfig::default() };
         let system = System::with_config(config.net.credentials.identity().node, self.incarnation, limits);
-        let (nodes, env, started) = (Arc::clone(nodes), Arc::clone(env), Arc::clone(&cluster));
+        let nodes = Arc::clone(nodes);
+        let env = Arc::clone(env);
+        let started = Arc::clone(&cluster);
         {
             let _entered = runtime.enter();
             drop(tiebeam_world::spawn("sim.pulse", async {

@@ -71,7 +71,8 @@ impl Nodes {
         let core_entries: Vec<_> = (0..cores).map(|i| format!("{} = \"{}\"", i + 1, quic[i])).collect();
         let core_entries = core_entries.join(", ");
         for i in 0..=count {
-            let (node, name) = (NodeId(i as u64 + 1), name(cores, i));
+            let node = NodeId(i as u64 + 1);
+            let name = name(cores, i);
             let role = if i < cores { Role::Core } else { Role::Edge };
             let identity = Identity { node, name: name.clone(), role, cluster: CLUSTER.to_owned() };
             authority.issue(identity)?.write(&folder.path().join("certs"))?;

@@ -49,7 +49,8 @@ impl Surface {
     /// Compares the items with the text of [`LIST`], and checks their signatures.
     #[must_use]
     pub fn check(&self, list: &str) -> Vec<Finding> {
-        let (listed, found): (BTreeSet<&str>, BTreeSet<&str>) = (list.lines().collect(), self.names().collect());
+        let listed: BTreeSet<&str> = list.lines().collect();
+        let found: BTreeSet<&str> = self.names().collect();
         let added = found.difference(&listed).map(|item| format!("{item} is documented, but not listed"));
         let removed = listed.difference(&found).map(|item| format!("{item} is listed, but not documented"));
         let leaks = self.0.iter().flat_map(|(item, page)| {

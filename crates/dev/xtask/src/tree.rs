@@ -32,7 +32,8 @@ impl Tree {
         while let Some(folder) = folders.pop() {
             for entry in fs::read_dir(&folder).with_context(|| format!("cannot list {}", folder.display()))? {
                 let entry = entry?;
-                let (path, kind) = (entry.path(), entry.file_type()?);
+                let path = entry.path();
+                let kind = entry.file_type()?;
                 if path.file_name().is_some_and(|name| name == GIT) {
                     continue;
                 }

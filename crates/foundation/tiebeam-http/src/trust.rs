@@ -146,11 +146,13 @@ mod tests {
     fn self_signed_authority_is_accepted_only_as_itself() {
         let issue = || {
             let mut parameters = CertificateParams::new(["core-1".to_owned()]).unwrap();
-            (parameters.is_ca, parameters.not_after) =
-                (IsCa::Ca(BasicConstraints::Unconstrained), date_time_ymd(2030, 1, 1));
+            parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+            parameters.not_after = date_time_ymd(2030, 1, 1);
             parameters.self_signed(&KeyPair::generate().unwrap()).unwrap()
         };
-        let (named, other, file) = (issue(), issue(), tempfile::NamedTempFile::new().unwrap());
+        let named = issue();
+        let other = issue();
+        let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), named.pem()).unwrap();
         let mut trust = Trust::nobody();
         trust.add_file(file.path()).unwrap();

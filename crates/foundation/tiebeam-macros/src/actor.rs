@@ -89,7 +89,8 @@ impl Actor {
     /// Parses the block and removes the markers from its methods.
     fn read(options: TokenStream, block: &mut ItemImpl) -> Result<Self> {
         let mut errors = Vec::new();
-        let (mut methods, mut hooks) = (Vec::new(), Hooks::default());
+        let mut methods = Vec::new();
+        let mut hooks = Hooks::default();
         let owner = (*block.self_ty).clone();
         for item in &mut block.items {
             let ImplItem::Fn(function) = item else { continue };
@@ -181,7 +182,8 @@ impl Actor {
 
 /// Generates the code that adds a tagged message to `table`.
 pub(crate) fn table_entry(method: &Method, message: &TokenStream) -> Option<TokenStream> {
-    let (tag, cfgs) = (method.tag.as_ref()?, &method.cfgs);
+    let tag = method.tag.as_ref()?;
+    let cfgs = &method.cfgs;
     let number = proc_macro2::Literal::u32_suffixed(tag.number);
     let add = match (&method.kind, method.reply_mode()) {
         (Kind::Cast, _) => quote!(cast),

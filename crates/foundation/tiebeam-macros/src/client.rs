@@ -14,7 +14,8 @@ const ADDRESS_METHODS: [&str; 9] = ["call", "cast", "clone", "is_local", "name",
 pub(crate) fn check_names(owner: &Owner<'_>, methods: &[Method]) -> Result<()> {
     let mut errors = Vec::new();
     for (at, method) in methods.iter().enumerate() {
-        let (name, text) = (&method.name, method.name.to_string());
+        let name = &method.name;
+        let text = method.name.to_string();
         if ADDRESS_METHODS.contains(&text.as_str()) {
             let message = format!("`{text}` is already a method of every address; choose another name");
             errors.push(Error::new_spanned(name, message));
@@ -75,8 +76,12 @@ pub(crate) fn try_name(method: &Method) -> Ident {
 
 /// Generates the client trait and its implementations for the types `addresses`.
 pub(crate) fn client(owner: &Owner<'_>, methods: &[Method], addresses: &[&str]) -> TokenStream {
-    let (trait_name, vis, actor, lint_allowances) = (client_name(owner), owner.vis, owner.ty, lint_allowances());
-    let (generics, (parameters, arguments, clause)) = (owner.generics, owner.generics.split_for_impl());
+    let trait_name = client_name(owner);
+    let vis = owner.vis;
+    let actor = owner.ty;
+    let lint_allowances = lint_allowances();
+    let generics = owner.generics;
+    let (parameters, arguments, clause) = owner.generics.split_for_impl();
     let declared = methods.iter().map(|method| declaration(owner, method));
     let docs = format!(
         " The calls and casts of `{}` as methods of its addresses.\n\n\
@@ -108,11 +113,14 @@ pub(crate) fn client(owner: &Owner<'_>, methods: &[Method], addresses: &[&str]) 
 
 /// Generates the trait for the references of virtual actors and singletons. Only messages with a tag reach those.
 fn virtual_client(owner: &Owner<'_>, methods: &[Method]) -> Option<TokenStream> {
-    let (actor, path) = (owner.ty, quote!(::tiebeam::cluster::virtual_actors));
+    let actor = owner.ty;
+    let path = quote!(::tiebeam::cluster::virtual_actors);
     let generate = |method: &Method| {
-        let (Method { name, cfgs, docs, .. }, (names, types)) = (method, method.fields());
-        let (message_type, message, mode) =
-            (owner.message_type(method), owner.message(method, &names), mode(method.reply_mode()));
+        let Method { name, cfgs, docs, .. } = method;
+        let (names, types) = method.fields();
+        let message_type = owner.message_type(method);
+        let message = owner.message(method, &names);
+        let mode = mode(method.reply_mode());
         let (future, send) = match method.kind {
             Kind::Call { .. } => (quote!(VirtualCall), quote!(call)),
             Kind::Cast => (quote!(VirtualCast), quote!(cast)),
@@ -128,8 +136,11 @@ fn virtual_client(owner: &Owner<'_>, methods: &[Method]) -> Option<TokenStream> 
     };
     let (declared, defined): (Vec<_>, Vec<_>) =
         methods.iter().filter(|method| method.tag.is_some()).map(generate).unzip();
-    let (name, vis, lint_allowances) = (format_ident!("{}VirtualClient", owner.name), owner.vis, lint_allowances());
-    let (generics, (parameters, arguments, clause)) = (owner.generics, owner.generics.split_for_impl());
+    let name = format_ident!("{}VirtualClient", owner.name);
+    let vis = owner.vis;
+    let lint_allowances = lint_allowances();
+    let generics = owner.generics;
+    let (parameters, arguments, clause) = owner.generics.split_for_impl();
     let docs = format!(" The messages of `{}` as methods of a virtual actor or a singleton.", owner.name);
     (!declared.is_empty()).then(|| {
         quote! {
@@ -147,8 +158,12 @@ fn virtual_client(owner: &Owner<'_>, methods: &[Method]) -> Option<TokenStream> 
 
 /// Generates the signature of a client method.
 fn method_signature(owner: &Owner<'_>, method: &Method) -> TokenStream {
-    let (span, name, actor) = (spanned_at(method.name.span()), &method.name, owner.ty);
-    let ((names, types), message, mode) = (method.fields(), owner.message_type(method), mode(method.reply_mode()));
+    let span = spanned_at(method.name.span());
+    let name = &method.name;
+    let actor = owner.ty;
+    let (names, types) = method.fields();
+    let message = owner.message_type(method);
+    let mode = mode(method.reply_mode());
     match method.kind {
         Kind::Call { .. } => quote_spanned! {span=>
             fn #name(&self, #(#names: #types),*) -> ::tiebeam::Call<'_, #actor, #message, #mode>
@@ -160,7 +175,9 @@ fn method_signature(owner: &Owner<'_>, method: &Method) -> TokenStream {
 }
 
 fn try_signature(method: &Method) -> TokenStream {
-    let (span, name, (names, types)) = (spanned_at(method.name.span()), try_name(method), method.fields());
+    let span = spanned_at(method.name.span());
+    let name = try_name(method);
+    let (names, types) = method.fields();
     quote_spanned! {span=>
         fn #name(&self, #(#names: #types),*) -> ::core::result::Result<(), ::tiebeam::CallError>
     }
@@ -174,7 +191,9 @@ pub(crate) fn mode(reply_mode: ReplyMode) -> TokenStream {
 }
 
 fn declaration(owner: &Owner<'_>, method: &Method) -> TokenStream {
-    let (method_signature, cfgs, docs) = (method_signature(owner, method), &method.cfgs, &method.docs);
+    let method_signature = method_signature(owner, method);
+    let cfgs = &method.cfgs;
+    let docs = &method.docs;
     match method.kind {
         Kind::Call { .. } => {
             let summary = format!(" Calls `{}`.\n", method.name);
@@ -188,8 +207,8 @@ fn declaration(owner: &Owner<'_>, method: &Method) -> TokenStream {
         }
         Kind::Cast => {
             let summary = format!(" Casts `{}`, and waits while the mailbox is full.\n", method.name);
-            let (try_summary, try_signature) =
-                (format!(" Casts `{}` without waiting.\n", method.name), try_signature(method));
+            let try_summary = format!(" Casts `{}` without waiting.\n", method.name);
+            let try_signature = try_signature(method);
             quote! {
                 #(#cfgs)*
                 #[doc = #summary]
@@ -207,12 +226,16 @@ fn declaration(owner: &Owner<'_>, method: &Method) -> TokenStream {
 }
 
 fn definition(owner: &Owner<'_>, method: &Method) -> TokenStream {
-    let (method_signature, cfgs, (names, _)) = (method_signature(owner, method), &method.cfgs, method.fields());
-    let (span, message) = (spanned_at(method.name.span()), owner.message(method, &names));
+    let method_signature = method_signature(owner, method);
+    let cfgs = &method.cfgs;
+    let (names, _) = method.fields();
+    let span = spanned_at(method.name.span());
+    let message = owner.message(method, &names);
     match method.kind {
         Kind::Call { .. } => quote_spanned!(span=> #(#cfgs)* #method_signature { self.call(#message) }),
         Kind::Cast => {
-            let (try_signature, message_type) = (try_signature(method), owner.message_type(method));
+            let try_signature = try_signature(method);
+            let message_type = owner.message_type(method);
             quote_spanned! {span=>
                 #(#cfgs)*
                 #method_signature { self.cast(#message) }

@@ -52,13 +52,17 @@ fn generate(options: TokenStream, block: &mut ItemImpl) -> Result<TokenStream> {
             "`#[durable]` belongs on an inherent `impl` block without generics",
         ));
     }
-    let (actor, name) = (&*block.self_ty, name_of(&block.self_ty)?);
-    let (Options { kind, version, events, vis }, methods) = (Options::read(options, &name)?, methods?);
+    let actor = &*block.self_ty;
+    let name = name_of(&block.self_ty)?;
+    let Options { kind, version, events, vis } = Options::read(options, &name)?;
+    let methods = methods?;
     if let Some(topic) = events.as_ref().filter(|_| methods.fold.is_none()) {
         return Err(Error::new_spanned(topic, "only an actor that has a method with `#[fold]` has events"));
     }
-    let (handle, sender) = (format_ident!("{name}Ref"), format_ident!("{name}Sender"));
-    let (public, private) = (quote!(::tiebeam::durable), quote!(::tiebeam::durable::__private));
+    let handle = format_ident!("{name}Ref");
+    let sender = format_ident!("{name}Sender");
+    let public = quote!(::tiebeam::durable);
+    let private = quote!(::tiebeam::durable::__private);
     let optional = |value: Option<TokenStream>| match value {
         Some(value) => quote!(::core::option::Option::Some(#value)),
         None => quote!(::core::option::Option::None),
@@ -70,9 +74,13 @@ fn generate(options: TokenStream, block: &mut ItemImpl) -> Result<TokenStream> {
         quote_spanned!(name.span()=> |version, state| Self::#name(version, state).map_err(|error| ::std::format!("{error:#}")))
     }));
     let each = |generate: fn(&Call) -> TokenStream| methods.calls.iter().map(generate).collect::<TokenStream>();
-    let (entries, arms, calls, sends) = (each(Call::entry), each(Call::arm), each(Call::call), each(Call::send));
+    let entries = each(Call::entry);
+    let arms = each(Call::arm);
+    let calls = each(Call::call);
+    let sends = each(Call::send);
     let handles = handles((&handle, calls), (&sender, sends), &name, &vis);
-    let (lint_allowances, variables) = (lint_allowances(), call::variables());
+    let lint_allowances = lint_allowances();
+    let variables = call::variables();
     let [tx, method, arguments] = &variables;
     Ok(quote! {
         #handles
@@ -120,7 +128,8 @@ fn handles(
     name: &Ident,
     vis: &Visibility,
 ) -> TokenStream {
-    let (private, lint_allowances) = (quote!(::tiebeam::durable::__private), lint_allowances());
+    let private = quote!(::tiebeam::durable::__private);
+    let lint_allowances = lint_allowances();
     let handle_docs = format!(" Calls one durable `{name}`. Cheap to clone.");
     let sender_docs = format!(" Chooses the method of a durable `{name}` that handles a message or a timer.");
     quote! {
@@ -158,8 +167,10 @@ fn handles(
 
 impl Options {
     fn read(options: TokenStream, name: &Ident) -> Result<Self> {
-        let (mut kind, mut version) = (LitStr::new(&snake_case(&name.to_string()), name.span()), 1);
-        let (mut events, mut vis) = (None, syn::parse_quote!(pub));
+        let mut kind = LitStr::new(&snake_case(&name.to_string()), name.span());
+        let mut version = 1;
+        let mut events = None;
+        let mut vis = syn::parse_quote!(pub);
         let parser = syn::meta::parser(|option| {
             match option.path.get_ident().map(Ident::to_string).as_deref() {
                 Some("kind") => kind = option.value()?.parse()?,
@@ -195,7 +206,8 @@ fn snake_case(name: &str) -> String {
 impl Methods {
     /// Parses the block, and removes the markers from its methods.
     fn read(block: &mut ItemImpl) -> Result<Self> {
-        let (mut methods, mut errors) = (Self::default(), Vec::new());
+        let mut methods = Self::default();
+        let mut errors = Vec::new();
         for item in &mut block.items {
             if let ImplItem::Fn(function) = item {
                 errors.extend(methods.read_one(function, &block.self_ty).err());

@@ -53,7 +53,8 @@ impl Owner<'_> {
 
     /// Returns a method's message type with its generic parameters.
     pub(crate) fn message_type(&self, method: &Method) -> TokenStream {
-        let (name, (_, parameters, _)) = (self.message_name(method), self.generics.split_for_impl());
+        let name = self.message_name(method);
+        let (_, parameters, _) = self.generics.split_for_impl();
         quote!(#name #parameters)
     }
 
@@ -69,11 +70,17 @@ impl Owner<'_> {
 
     /// Generates the struct of a method's message.
     pub(crate) fn message_struct(&self, method: &Method) -> TokenStream {
-        let (name, (_, types)) = (self.message_name(method), method.fields());
-        let (vis, ty, generics, cfgs, docs) = (self.vis, self.ty, self.generics, &method.cfgs, &method.docs);
+        let name = self.message_name(method);
+        let (_, types) = method.fields();
+        let vis = self.vis;
+        let ty = self.ty;
+        let generics = self.generics;
+        let cfgs = &method.cfgs;
+        let docs = &method.docs;
         let summary = format!(" Message `{}` of `{}`.\n", method.name, self.name);
         let is_generic = !generics.params.is_empty();
-        let (bound, clause) = (is_generic.then(|| quote!(, bound = "")), &generics.where_clause);
+        let bound = is_generic.then(|| quote!(, bound = ""));
+        let clause = &generics.where_clause;
         let serde = method.tag.as_ref().map(|_| {
             quote! {
                 #[derive(::tiebeam::__private::serde::Serialize, ::tiebeam::__private::serde::Deserialize)]
@@ -111,7 +118,10 @@ pub(crate) fn handler(
     generics: &Generics,
 ) -> TokenStream {
     let span = spanned_at(method.name.span());
-    let (name, cfgs, await_token, reply) = (&method.name, &method.cfgs, &method.await_token, method.reply());
+    let name = &method.name;
+    let cfgs = &method.cfgs;
+    let await_token = &method.await_token;
+    let reply = method.reply();
     let mut index = 0..;
     let arguments = method.parameters.iter().map(|parameter| match parameter {
         Parameter::Field(..) => {

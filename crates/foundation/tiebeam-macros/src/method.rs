@@ -54,7 +54,8 @@ pub(crate) fn take_marker(attributes: &mut Vec<Attribute>) -> Result<Option<Mark
         [] => Ok(None),
         [marker] => read_marker(marker).map(Some),
         [first, second, ..] => {
-            let (first, second_name) = (name_of(first), name_of(second));
+            let first = name_of(first);
+            let second_name = name_of(second);
             let message = format!("`#[{second_name}]` after `#[{first}]`: a method handles only one kind of message");
             Err(Error::new_spanned(second, message))
         }
@@ -67,7 +68,8 @@ fn name_of(attribute: &Attribute) -> String {
 
 fn read_marker(marker: &Attribute) -> Result<Marker> {
     let kind = name_of(marker);
-    let (mut deferred, mut tag) = (None, None);
+    let mut deferred = None;
+    let mut tag = None;
     match &marker.meta {
         Meta::Path(_) => {}
         Meta::NameValue(value) => {
@@ -215,7 +217,8 @@ fn call(signature: &Signature, owner: &Type, parameters: &[Parameter], deferred:
         Parameter::ReplyTo(reply_param) => Some(reply_param),
         _ => None,
     });
-    let (reply_param, another) = (reply_params.next(), reply_params.next());
+    let reply_param = reply_params.next();
+    let another = reply_params.next();
     let (reply, reply_mode) = match (deferred, reply_param) {
         (Some(span), None) => {
             let message = format!("deferred call `{name}` must take `reply_to: ReplyTo<_>`");

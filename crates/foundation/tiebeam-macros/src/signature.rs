@@ -35,7 +35,8 @@ pub(crate) fn parameters(signature: &Signature, owner: &Type) -> Result<Vec<Para
             Type::Reference(reference) if is_named(&reference.elem, "ExitReason") => Parameter::Reason,
             ty => {
                 let ty = resolve_self(ty, owner);
-                let (name, reply) = (name(&input.pat, index), reply_type(&ty));
+                let name = name(&input.pat, index);
+                let reply = reply_type(&ty);
                 match reply {
                     Some(reply) => Parameter::ReplyTo(Box::new(ReplyParam { name, ty, reply })),
                     None => Parameter::Field(name, Box::new(ty)),

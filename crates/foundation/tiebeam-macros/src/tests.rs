@@ -29,7 +29,8 @@ fn errors(tokens: TokenStream, found: &mut String) {
             TokenTree::Ident(ident) if ident == "compile_error" => {
                 tokens.next();
                 let Some(TokenTree::Group(message)) = tokens.next() else { panic!("compile_error! has no message") };
-                let (at, what) = (ident.span().start(), ident.span().source_text().unwrap_or_default());
+                let at = ident.span().start();
+                let what = ident.span().source_text().unwrap_or_default();
                 let message: syn::LitStr = syn::parse2(message.stream()).unwrap();
                 found.push_str(&format!("{}:{} {what}: {}\n", at.line, at.column + 1, message.value()));
             }

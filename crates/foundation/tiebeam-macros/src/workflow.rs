@@ -27,7 +27,8 @@ fn constant(options: TokenStream, item: TokenStream) -> syn::Result<TokenStream>
         syn::parse2(item).map_err(|_| Error::new(Span::call_site(), "`#[workflow]` belongs on an async function"))?;
     let function = &sig.ident;
     let name = name(options, function)?;
-    let (types, output) = (argument_types(&sig)?, output_type(&sig)?);
+    let types = argument_types(&sig)?;
+    let output = output_type(&sig)?;
     let [input, context] = [1, 2].map(|at| types.get(at).map_or_else(|| quote!(()), ToTokens::to_token_stream));
     // Hygienic, so that they don't hide a function called `input`.
     let parameters = ["_wf", "_input", "_context"].map(|name| Ident::new(name, Span::mixed_site()));

@@ -79,12 +79,14 @@ impl Buckets {
 #[must_use]
 pub fn quantile(bounds: &[f64], counts: &[f64], share: f64) -> Option<f64> {
     let total: f64 = counts.iter().sum();
-    let (mut rank, mut lower) = (share * total, 0.0);
+    let mut rank = share * total;
+    let mut lower = 0.0;
     for (upper, count) in bounds.iter().zip(counts) {
         if *count > 0.0 && rank <= *count {
             return Some(lower + (upper - lower) * rank / count);
         }
-        (rank, lower) = (rank - count, *upper);
+        rank = rank - count;
+        lower = *upper;
     }
     (total > 0.0).then_some(lower)
 }

@@ -126,7 +126,8 @@ mod tests {
     #[test]
     fn levels_end_below_the_thresholds_at_which_they_begin() {
         let memory = levels(Thresholds::default(), Resource::Memory, [80, 81, 76, 90, 91, 86, 85, 90, 75, 80]);
-        let (warning, refusing) = (Some(Warning), Some(Refusing));
+        let warning = Some(Warning);
+        let refusing = Some(Refusing);
         assert_eq!(memory, [None, warning, warning, warning, refusing, refusing, warning, warning, None, None]);
     }
 

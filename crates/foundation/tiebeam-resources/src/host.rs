@@ -43,7 +43,8 @@ impl Host {
     /// Returns the memory of each control group with a limit, or that of the machine if there is none.
     pub(crate) fn memories(&self) -> Vec<Memory> {
         let Some(machine) = self.machine_memory() else { return Vec::new() };
-        let (v1, v2) = (self.groups("memory"), self.groups(""));
+        let v1 = self.groups("memory");
+        let v2 = self.groups("");
         let groups = v1.iter().filter_map(|group| memory_v1(&self.dir("memory", group), machine));
         let groups: Vec<_> =
             groups.chain(v2.iter().filter_map(|group| memory_v2(&self.dir("", group), machine))).collect();
@@ -83,7 +84,8 @@ impl Host {
 
     fn machine_memory(&self) -> Option<Memory> {
         let info = read(&self.root, "proc/meminfo")?;
-        let (total, available) = (field(&info, "MemTotal:")?, field(&info, "MemAvailable:")?);
+        let total = field(&info, "MemTotal:")?;
+        let available = field(&info, "MemAvailable:")?;
         Some(Memory { limit_bytes: total * 1024, used_bytes: total.saturating_sub(available) * 1024 })
     }
 

@@ -77,7 +77,8 @@ impl ResourceMonitor {
     pub fn record(&self, capacity: Capacity, usage: Usage) {
         let mut state = write_lock(&self.0);
         let was_refusing = state.refusal().is_some();
-        (state.capacity, state.usage) = (capacity, usage);
+        state.capacity = capacity;
+        state.usage = usage;
         for resource in Resource::ALL {
             let (used, limit) = usage.of(resource, &capacity);
             let before = state.alarms.remove(&resource).map(|alarm| alarm.level);

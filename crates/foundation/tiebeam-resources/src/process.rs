@@ -110,8 +110,8 @@ mod tests {
     #[test]
     fn own_process_is_part_of_its_group() {
         while cpu_time().unwrap().is_zero() {}
-        let (own, group) =
-            (cpu_time().unwrap(), Stat::parse(&fs::read_to_string("/proc/self/stat").unwrap()).unwrap().group);
+        let own = cpu_time().unwrap();
+        let group = Stat::parse(&fs::read_to_string("/proc/self/stat").unwrap()).unwrap().group;
         assert!(group_cpu_times()[&group] >= own);
         assert!((1..memory_bytes_max().unwrap()).contains(&memory_bytes().unwrap()));
         assert!((3..open_files_max()).contains(&open_files().unwrap()));

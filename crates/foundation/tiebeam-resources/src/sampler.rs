@@ -42,7 +42,9 @@ impl Sampler {
     #[must_use]
     pub fn new(monitor: ResourceMonitor, dir: PathBuf) -> Self {
         let (capacity, usage, cpu, own_cpu) = Default::default();
-        let (host, own_cpu_average, completed) = (Host::local(), 0.0, None);
+        let host = Host::local();
+        let own_cpu_average = 0.0;
+        let completed = None;
         Self { monitor, host, dir, capacity, usage, cpu, own_cpu, own_cpu_average, completed }
             .sample(tiebeam_world::now())
     }
@@ -62,7 +64,8 @@ impl Sampler {
     /// Takes a sample. A value that can't be read, as when no file handle is left, stays as it was.
     fn sample(mut self, now: Instant) -> Self {
         if let Some(memory) = self.host.memory() {
-            (self.capacity.memory_bytes, self.usage.memory_bytes) = (memory.limit_bytes, memory.used_bytes);
+            self.capacity.memory_bytes = memory.limit_bytes;
+            self.usage.memory_bytes = memory.used_bytes;
         }
         // Two ticks may be a little less than their period apart, but never lie in the same one.
         let interval = u128::from(now.nanos) / INTERVAL_MAX.as_nanos();
@@ -118,7 +121,8 @@ mod tests {
         let monitor = ResourceMonitor::default();
         assert_eq!((monitor.capacity(), monitor.admit()), (Capacity::default(), Ok(())));
         drop(Sampler::new(monitor.clone(), std::env::temp_dir()));
-        let (capacity, usage) = (monitor.capacity(), monitor.usage());
+        let capacity = monitor.capacity();
+        let usage = monitor.usage();
         assert!(capacity.cpu_millis > 0 && capacity.disk_bytes > 0, "{capacity:?}");
         assert!((1..=capacity.memory_bytes).contains(&usage.memory_bytes), "{usage:?} of {capacity:?}");
         assert!((1..capacity.files).contains(&usage.files), "{usage:?} of {capacity:?}");

@@ -144,7 +144,8 @@ fn check_choice(
         let message = format!("The choice '{name}' has no 'Default': the execution fails if no rule holds");
         findings.add("choice-without-default", severity, location.clone(), message);
     }
-    let (options, options_limit) = (rules + usize::from(default), strictness.options_max());
+    let options = rules + usize::from(default);
+    let options_limit = strictness.options_max();
     if options > options_limit {
         let message = format!("The choice '{name}' has {options} options, more than {options_limit}: split it in two");
         findings.add("too-many-options", Severity::Warning, location.field("Choices"), message);

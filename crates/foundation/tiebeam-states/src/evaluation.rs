@@ -281,7 +281,9 @@ fn numeric_order(left: &Value, right: &Value) -> Option<Ordering> {
 /// Whether `text` matches `pattern`, where `*` matches any characters and `\` escapes the next one.
 fn matches(text: &str, pattern: &str) -> bool {
     // Each part must follow the one before; the first and last are at the ends. Greedy matching needs no backtracking.
-    let (mut parts, mut part, mut escaped) = (Vec::new(), String::new(), false);
+    let mut parts = Vec::new();
+    let mut part = String::new();
+    let mut escaped = false;
     for next in pattern.chars() {
         match next {
             _ if escaped => {
@@ -311,7 +313,8 @@ pub(crate) fn unexpected(operand: &Operand, wanted: &str, value: &Value) -> Fail
 }
 
 fn unexpected_in(operand: &Operand, field: &str, wanted: &str, value: &Value) -> Failure {
-    let (found, value) = (value.kind(), quoted(value));
+    let found = value.kind();
+    let value = quoted(value);
     match &operand.value {
         OperandValue::Jsonata(expression) => Failure::evaluation(
             format!(

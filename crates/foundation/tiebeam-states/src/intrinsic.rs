@@ -182,7 +182,8 @@ fn parse_call(cursor: &mut Cursor<'_>, nesting: usize, bytes: &mut usize) -> Res
     }
     let counts = function.argument_counts();
     if !counts.contains(&arguments.len()) {
-        let (min, max) = (counts.start(), counts.end());
+        let min = counts.start();
+        let max = counts.end();
         let wanted = if min == max { min.to_string() } else { format!("{min} to {max}") };
         return Err(cursor.error(format!("{name} takes {wanted} arguments, not {}", arguments.len())));
     }
@@ -226,7 +227,9 @@ fn parse_argument(cursor: &mut Cursor<'_>, nesting: usize, bytes: &mut usize) ->
 
 /// A path ends at the comma or parenthesis that isn't within its own brackets or quotes.
 fn path_text<'a>(cursor: &mut Cursor<'a>) -> &'a str {
-    let (mut open, mut quote, mut escaped) = (0_usize, None, false);
+    let mut open = 0_usize;
+    let mut quote = None;
+    let mut escaped = false;
     cursor.take_while(|next| {
         match (quote, next) {
             _ if escaped => escaped = false,
@@ -249,7 +252,8 @@ mod tests {
     use crate::value::Fields;
 
     fn call(text: &str, input: &str) -> Result<String, String> {
-        let (input, nothing) = (Value::parse(input).unwrap(), Value::Null);
+        let input = Value::parse(input).unwrap();
+        let nothing = Value::Null;
         let scope = Scope { input: &input, context: &nothing, variables: &Fields::new() };
         let call = Call::parse(text).map_err(|error| error.to_string())?;
         call.evaluate(scope, &mut Random::new([7, 8])).map(|v| v.to_string()).map_err(|error| error.to_string())

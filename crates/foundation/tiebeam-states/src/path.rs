@@ -196,7 +196,8 @@ fn find_one<'a>(segments: &[Segment], root: &'a Value) -> Result<&'a Value, Path
         let next = match (segment, value) {
             (Segment::Name(name), Value::Object(fields)) => fields.get(name),
             (Segment::Name(name), Value::Array(_) | Value::String(_) | Value::Number(_) | Value::Bool(_)) => {
-                let (property, path) = (name.to_string(), normalized(&segments[..done]));
+                let property = name.to_string();
+                let path = normalized(&segments[..done]);
                 return Err(PathError::NotAnObject { property, path, found: value.kind() });
             }
             (Segment::Index(index), Value::Array(items)) => {
@@ -232,7 +233,8 @@ fn put(segments: &[Segment], done: usize, root: Value, value: Value) -> Result<V
             Ok(items.into())
         }
         (Segment::Name(name), other) => {
-            let (property, path) = (name.to_string(), normalized(&segments[..done]));
+            let property = name.to_string();
+            let path = normalized(&segments[..done]);
             Err(PathError::NotAnObject { property, path, found: other.kind() })
         }
         _ => Err(PathError::MissingProperty(normalized(&segments[..=done]))),
@@ -375,7 +377,8 @@ fn bounds(start: Option<i64>, end: Option<i64>, length: usize) -> (usize, usize)
     let clamp = |at: i64| {
         if at < 0 { resolve_index(at, length).unwrap_or(0) } else { usize::try_from(at).unwrap_or(length).min(length) }
     };
-    let (start, end) = (start.map_or(0, clamp), end.map_or(length, clamp));
+    let start = start.map_or(0, clamp);
+    let end = end.map_or(length, clamp);
     (start.min(end), end)
 }
 
@@ -384,7 +387,8 @@ mod tests {
     use super::*;
 
     fn find(path: &str, input: &str) -> Result<String, String> {
-        let (input, nothing) = (Value::parse(input).unwrap(), Value::Null);
+        let input = Value::parse(input).unwrap();
+        let nothing = Value::Null;
         let scope = Scope { input: &input, context: &nothing, variables: &Fields::new() };
         Path::parse(path).unwrap().find(scope).map(|value| value.to_string()).map_err(|error| error.to_string())
     }

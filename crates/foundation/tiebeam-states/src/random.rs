@@ -45,7 +45,8 @@ impl Random {
 
     /// A UUID of version 4.
     pub fn uuid(&mut self) -> String {
-        let (high, low) = (self.next(), self.next());
+        let high = self.next();
+        let low = self.next();
         let high = high & !0xf000 | 0x4000;
         let low = low & !(0b11 << 62) | 0b10 << 62;
         format!(
@@ -72,7 +73,8 @@ mod tests {
     #[test]
     fn ids_are_of_version_4_and_differ() {
         let mut random = Random::new([1, 2]);
-        let (a, b) = (random.uuid(), random.uuid());
+        let a = random.uuid();
+        let b = random.uuid();
         assert_ne!(a, b);
         assert_eq!((a.len(), &a[14..15]), (36, "4"));
         assert!("89ab".contains(&a[19..20]));

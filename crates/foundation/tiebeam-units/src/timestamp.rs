@@ -46,7 +46,8 @@ fn parse_time(text: &str, needs_offset: bool) -> Option<i64> {
     };
     let (whole, fraction) = time.split_once('.').unwrap_or((time, "0"));
     let parts: Vec<&str> = whole.split(':').collect();
-    let (hour, minute) = (digits(parts.first()?, 2)?, digits(parts.get(1)?, 2)?);
+    let hour = digits(parts.first()?, 2)?;
+    let minute = digits(parts.get(1)?, 2)?;
     let second = parts.get(2).map_or(Some(0), |second| digits(second, 2))?;
     if hour > 23 || minute > 59 || second > 59 || parts.len() > 3 || fraction.len() > 9 {
         return None;
@@ -56,7 +57,8 @@ fn parse_time(text: &str, needs_offset: bool) -> Option<i64> {
         [b'Z' | b'z'] => 0,
         [sign, ..] => {
             let rest = offset[1..].replace(':', "");
-            let (hours, minutes) = (digits(rest.get(..2)?, 2)?, rest.get(2..).map_or(Some(0), |rest| digits(rest, 2)));
+            let hours = digits(rest.get(..2)?, 2)?;
+            let minutes = rest.get(2..).map_or(Some(0), |rest| digits(rest, 2));
             let minutes = hours * 60 + if rest.len() == 2 { 0 } else { minutes? };
             if hours > 18 {
                 return None;

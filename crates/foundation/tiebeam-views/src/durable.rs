@@ -155,8 +155,10 @@ impl Overview {
         for mut new in other.kinds {
             if let Ok(at) = self.kinds.binary_search_by(|of| of.kind.cmp(&new.kind)) {
                 let old = self.kinds.remove(at);
-                (new.actors, new.messages) = (new.actors + old.actors, new.messages + old.messages);
-                (new.timers, new.dead_letters) = (new.timers + old.timers, new.dead_letters + old.dead_letters);
+                new.actors = new.actors + old.actors;
+                new.messages = new.messages + old.messages;
+                new.timers = new.timers + old.timers;
+                new.dead_letters = new.dead_letters + old.dead_letters;
                 new.nodes.extend(old.nodes);
             }
             new.nodes.sort_unstable();
@@ -166,7 +168,8 @@ impl Overview {
         for mut new in other.outboxes {
             if let Ok(at) = self.outboxes.binary_search_by(|of| of.to.cmp(&new.to)) {
                 let old = self.outboxes.remove(at);
-                (new.waiting, new.problem) = (new.waiting + old.waiting, new.problem.or(old.problem));
+                new.waiting = new.waiting + old.waiting;
+                new.problem = new.problem.or(old.problem);
             }
             self.outboxes.insert(self.outboxes.partition_point(|of| of.to < new.to), new);
         }

@@ -69,7 +69,8 @@ pub fn actor_tree<'a>(actors: &'a [ActorView], children: &'a [SupervisedView]) -
         let parent = actor.parent.as_deref().filter(|parent| by_pid.contains_key(parent) && *parent != actor.pid);
         below.entry(parent).or_default().push(TreeLine { depth: 0, actor: Some(actor), child: None });
     }
-    let (mut open, mut lines) = (below.remove(&None).unwrap_or_default(), Vec::new());
+    let mut open = below.remove(&None).unwrap_or_default();
+    let mut lines = Vec::new();
     open.reverse();
     while let Some(line) = open.pop() {
         // Removed, so that a wrong parent can't cause a cycle.
@@ -118,7 +119,8 @@ mod tests {
     fn outline(actors: &[(&str, &str)], children: &[SupervisedView]) -> Vec<String> {
         let actors: Vec<ActorView> = actors.iter().map(|(pid, parent)| actor(pid, parent)).collect();
         let text = |line: TreeLine<'_>| {
-            let (pid, id) = (line.actor.map_or("-", |actor| &actor.pid), line.child.map_or("", |child| &child.id));
+            let pid = line.actor.map_or("-", |actor| &actor.pid);
+            let id = line.child.map_or("", |child| &child.id);
             format!("{}{pid}{id}", " ".repeat(line.depth))
         };
         actor_tree(&actors, children).into_iter().map(text).collect()

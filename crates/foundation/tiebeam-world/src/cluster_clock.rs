@@ -65,7 +65,8 @@ impl ClusterClock {
             OWN => Some(crate::wall_clock_ms()),
             UNVERIFIED | PENDING => None,
             epoch_ms => {
-                let (own, agreed) = (crate::wall_clock_ms(), epoch_ms.saturating_add(monotonic_ms()));
+                let own = crate::wall_clock_ms();
+                let agreed = epoch_ms.saturating_add(monotonic_ms());
                 Some(if Duration::from_millis(own.abs_diff(agreed)) <= CLOCK_SKEW_MAX { own } else { agreed })
             }
         }

@@ -26,10 +26,13 @@ mod tests {
 
     #[test]
     fn poisoned_locks_keep_their_values() {
-        let (mutex, rw_lock) = (Mutex::new(0), RwLock::new(0));
+        let mutex = Mutex::new(0);
+        let rw_lock = RwLock::new(0);
         let panicked = std::panic::catch_unwind(|| {
-            let (mut first, mut second) = (lock(&mutex), write_lock(&rw_lock));
-            (*first, *second) = (1, 2);
+            let mut first = lock(&mutex);
+            let mut second = write_lock(&rw_lock);
+            *first = 1;
+            *second = 2;
             panic!("intended");
         });
         assert!(panicked.is_err() && mutex.is_poisoned() && rw_lock.is_poisoned());

@@ -127,8 +127,10 @@ impl Span {
     }
 
     fn begin(trace: u128, parent: Option<u64>, name: String) -> Self {
-        let (context, began_ns) = (TraceContext { trace, span: random() | 1 }, wall_clock_ns());
-        let (attributes, error) = (Vec::new(), None);
+        let context = TraceContext { trace, span: random() | 1 };
+        let began_ns = wall_clock_ns();
+        let attributes = Vec::new();
+        let error = None;
         let recorded = FinishedSpan { context, parent, name, began_ns, ended_ns: 0, attributes, error };
         Self { context, recorded: Some(Box::new(recorded)) }
     }
@@ -201,7 +203,8 @@ mod tests {
             inner.fail("gone");
             inner.context()
         });
-        let (inner, outer) = (inner.await, entry.context());
+        let inner = inner.await;
+        let outer = entry.context();
         assert_eq!(current(), None);
         drop(entry);
         let spans = crate::lock(&spans);

@@ -155,7 +155,8 @@ impl Node {
     }
 
     fn trace(&self, pid: &str, events: u64, output: Output) -> Result<()> {
-        let (mut trace, mut out) = (self.send(TraceActor::new(pid).events(events))?, stdout());
+        let mut trace = self.send(TraceActor::new(pid).events(events))?;
+        let mut out = stdout();
         while let Some(event) = self.next_event(&mut trace)? {
             match output {
                 Output::Json => writeln!(out, "{}", serde_json::to_string(&event)?)?,
@@ -200,7 +201,8 @@ fn crash_table(crashes: Vec<CrashView>) -> Table {
     let mut table = table(&["time (UTC)", "actor", "name", "kind", "reason", "handled", "queue"]);
     table.add_rows(crashes.into_iter().map(|crash| {
         let handled = crash.handling.as_deref().map(strip_paths).unwrap_or_default();
-        let (at, names) = (tiebeam_units::format_timestamp(crash.at_ms), crash.names.join(" "));
+        let at = tiebeam_units::format_timestamp(crash.at_ms);
+        let names = crash.names.join(" ");
         cells([at, crash.pid, names, strip_paths(&crash.kind), crash.reason, handled, crash.queue_len.to_string()])
     }));
     table

@@ -97,7 +97,10 @@ pub fn run(args: AlertsArgs) -> Result<ExitCode> {
         AlertsCommand::Apply(files) => apply_kind(&node, "alert-rules", files, args.output),
         AlertsCommand::Set { name, expr, pending, summary, todo } => {
             let mut rule = AlertRule::default();
-            (rule.expr, rule.for_ms, rule.summary, rule.todo) = (expr, pending.map(milliseconds), summary, todo);
+            rule.expr = expr;
+            rule.for_ms = pending.map(milliseconds);
+            rule.summary = summary;
+            rule.todo = todo;
             set(&node, args.output, SetAlertRule::new(name, rule))
         }
         AlertsCommand::Delete { name } => node.send(DeleteAlertRule::new(name)),

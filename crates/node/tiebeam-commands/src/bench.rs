@@ -97,7 +97,8 @@ pub fn run(args: BenchArgs) -> Result<ExitCode> {
 
 /// Ends the measurement at Ctrl-C or SIGTERM, so that it cleans up. Returns at the second one.
 async fn handle_signals(interrupt: &watch::Sender<bool>) -> Result<()> {
-    let (mut ctrl_c, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let mut ctrl_c = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
     loop {
         tokio::select! {
             _ = ctrl_c.recv() => {}

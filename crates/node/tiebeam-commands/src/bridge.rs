@@ -124,7 +124,8 @@ fn execute(node: &Node, command: BridgeCommand, output: Output) -> Result<()> {
 
 fn list(output: Output, bridges: &[BridgeView]) -> Result<()> {
     show(output, &["name", "from", "to", "state", "node", "lag", "dead letters"], bridges, |of| {
-        let (state, node) = (of.state.as_str().to_owned(), of.node.clone().unwrap_or_default());
+        let state = of.state.as_str().to_owned();
+        let node = of.node.clone().unwrap_or_default();
         let lag = loss::beside(count(of.lag), &of.lost);
         [of.name.clone(), of.from.clone(), of.to.clone(), state, node, lag, count(of.dead_letters)]
     })

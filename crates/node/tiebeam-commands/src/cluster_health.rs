@@ -68,7 +68,8 @@ impl Node {
     }
 
     pub(crate) fn show_groups(&self, output: Output) -> Result<()> {
-        let (view, health) = (self.send(GetCluster::new())?, self.cluster_health()?);
+        let view = self.send(GetCluster::new())?;
+        let health = self.cluster_health()?;
         let reported: BTreeMap<_, _> = view.groups().into_iter().map(|group| (group.group, group)).collect();
         let replicas = view.members.iter().flat_map(|member| &member.status).flat_map(|status| &status.groups);
         let stopped: BTreeMap<_, _> = replicas.filter_map(|of| Some((of.group, of.stopped.clone()?))).collect();
@@ -133,7 +134,8 @@ impl Node {
     }
 
     pub(crate) fn describe_topic(&self, topic: &str, output: Output) -> Result<()> {
-        let (details, health) = (self.send(GetTopic::new(topic))?, self.cluster_health()?);
+        let details = self.send(GetTopic::new(topic))?;
+        let health = self.cluster_health()?;
         let groups: BTreeMap<_, _> = health.partitions_of(topic).map(|group| (group.partition, group)).collect();
         let row = |of: TopicPartitionView| {
             let group = groups.get(&Some(of.partition)).copied();

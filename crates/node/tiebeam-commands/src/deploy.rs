@@ -279,7 +279,8 @@ fn describe_deletion(name: &str, wait: WaitArgs, output: Output) -> String {
 
 fn logs(node: &Node, args: &LogsArgs, output: Output) -> Result<()> {
     let request = GetDeploymentLogs::new(&args.name).instance(args.instance);
-    let (mut page, mut warned) = (node.send(request.clone().limit(args.limit))?, Vec::new());
+    let mut page = node.send(request.clone().limit(args.limit))?;
+    let mut warned = Vec::new();
     loop {
         for line in &page.lines {
             let LogLineView { node, instance, version, text, .. } = line;
@@ -309,8 +310,9 @@ fn logs(node: &Node, args: &LogsArgs, output: Output) -> Result<()> {
 
 fn show_deployments(output: Output, deployments: &[DeploymentView]) -> Result<()> {
     show(output, &["name", "runs", "version", "state", "healthy", "count", "waiting for"], deployments, |of| {
-        let (version, state, healthy) =
-            (of.version.to_string(), of.state.to_string(), format!("{} of {}", of.healthy, of.desired));
+        let version = of.version.to_string();
+        let state = of.state.to_string();
+        let healthy = format!("{} of {}", of.healthy, of.desired);
         [of.name.clone(), of.runs.clone(), version, state, healthy, of.scaling.clone(), of.waiting_for.clone()]
     })
 }
@@ -340,7 +342,8 @@ fn show_details(node: &Node, output: Output, details: &DeploymentDetails) -> Res
             &["instance", "version", "node", "state", "restarts", "address", "reason"],
             &details.instances,
             |of| {
-                let (instance, version) = (of.instance.to_string(), of.version.to_string());
+                let instance = of.instance.to_string();
+                let version = of.version.to_string();
                 let address = of.address.clone().unwrap_or_default();
                 [
                     instance,

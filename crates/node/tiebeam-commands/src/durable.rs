@@ -154,7 +154,8 @@ fn kinds(node: &Node, output: Output) -> Result<()> {
 }
 
 fn actors(node: &Node, kind: &str, mut after: Option<String>, limit: Option<u32>, output: Output) -> Result<()> {
-    let (mut all, limit) = (Vec::new(), limit.unwrap_or(PAGE) as usize);
+    let mut all = Vec::new();
+    let limit = limit.unwrap_or(PAGE) as usize;
     while all.len() <= limit {
         let page = node.send(ListDurableActors::new(kind).after(after).limit(PAGE))?;
         let Some(last) = page.last() else { break };

@@ -137,11 +137,13 @@ impl Reader {
 
     /// Prints page after page. Returns the number of events, and the cursor from which a stream continues.
     fn print_all(&self, list: &ListEvents) -> Result<(usize, String)> {
-        let (mut printed, mut cursor) = (0, None::<String>);
+        let mut printed = 0;
+        let mut cursor = None::<String>;
         loop {
             let page = self.page(list.clone().order(EventOrder::Oldest).limit(PAGE_EVENTS).cursor(cursor))?;
             print(self.output, &page.events)?;
-            (printed, cursor) = (printed + page.events.len(), page.next);
+            printed = printed + page.events.len();
+            cursor = page.next;
             if cursor.is_none() {
                 return Ok((printed, page.follow));
             }
@@ -154,7 +156,8 @@ impl Reader {
             self.page(list.clone().limit(missing.clamp(1, PAGE_EVENTS)).cursor(cursor))
         };
         let first = page(count, None)?;
-        let (mut events, mut next): (Vec<_>, _) = (first.events.into_iter().rev().take(count).collect(), first.next);
+        let mut events: Vec<_> = first.events.into_iter().rev().take(count).collect();
+        let mut next = first.next;
         while events.len() < count && next.is_some() {
             let older = page(count - events.len(), next)?;
             events.extend(older.events.into_iter().rev());

@@ -164,7 +164,8 @@ impl Node {
         let cause = causes.last().map(|cause| format!(": {cause}")).unwrap_or_default();
         let hint = match (error.kind(), self.route) {
             (Unreachable | Tls | NoAnswer, Route::Remote) => {
-                let (node, reason) = (self.name(), tiebeam_world::error_chain(error));
+                let node = self.name();
+                let reason = tiebeam_world::error_chain(error);
                 let hint = "check that it is up, and check --identity";
                 return NotReachable(format!("node {node} can't be asked with --to; hint: {hint}: {reason}")).into();
             }

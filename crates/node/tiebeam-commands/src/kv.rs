@@ -236,7 +236,8 @@ impl Node {
             Ok(())
         })?;
         show(Output::Table, &["key", "revision", "value", "hex"], &pairs, |pair| {
-            let (value, hex) = (pair.value.clone().unwrap_or_default(), pair.hex.clone().unwrap_or_default());
+            let value = pair.value.clone().unwrap_or_default();
+            let hex = pair.hex.clone().unwrap_or_default();
             [pair.key.clone(), pair.revision.to_string(), value, hex]
         })
     }

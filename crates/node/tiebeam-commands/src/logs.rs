@@ -177,7 +177,8 @@ fn print_page(page: &LogPage, output: Output) -> Result<()> {
 
 /// Formats a line for people. A text with line feeds stays on one line, so that it can't pose as another.
 fn describe(line: &LogLine) -> String {
-    let (node, level) = (line.node.as_deref().unwrap_or_default(), line.level.to_string().to_uppercase());
+    let node = line.node.as_deref().unwrap_or_default();
+    let level = line.level.to_string().to_uppercase();
     let spans: String = line.spans.iter().map(|span| format!("{span}: ")).collect();
     let mut text = format!("{} {node} {level:5} {spans}{}: {}", line.time, line.target, line.message);
     // Writing into a string never fails.

@@ -89,7 +89,10 @@ impl QueryArgs {
         let chosen = flags.into_iter().find_map(|(is_set, function)| is_set.then_some(function));
         query.function = chosen.or(self.percentile).unwrap_or(query.function);
         query.aggregation = self.aggregation.unwrap_or(query.aggregation);
-        (query.by, query.step, query.window, query.from) = (self.by, self.step, self.window, from);
+        query.by = self.by;
+        query.step = self.step;
+        query.window = self.window;
+        query.from = from;
         Ok(query)
     }
 }

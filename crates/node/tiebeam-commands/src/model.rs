@@ -197,7 +197,8 @@ fn read(request: String) -> Result<Vec<u8>> {
 
 /// Returns what a person wants of an answer: the message, or a line with the label or the vector of each text.
 fn describe(answer: &Value) -> String {
-    let (choices, items) = (answer["choices"].as_array(), answer["data"].as_array());
+    let choices = answer["choices"].as_array();
+    let items = answer["data"].as_array();
     let part = |of: &Value| match [&of["message"]["content"], &of["text"], &of["label"], &of["embedding"]]
         .into_iter()
         .find(|part| !part.is_null())

@@ -55,7 +55,8 @@ impl Node {
                     let sum = |count: fn(&StageView) -> u64| of.stages.iter().map(count).sum::<u64>().to_string();
                     let stages = of.stages.len().to_string();
                     let waiting = sum(|stage| (stage.waiting + stage.buffered) as u64);
-                    let (failed, restarts) = (sum(|stage| stage.failed), sum(|stage| stage.restarts));
+                    let failed = sum(|stage| stage.failed);
+                    let restarts = sum(|stage| stage.restarts);
                     [of.name.clone(), stages, sum(|stage| stage.workers as u64), waiting, failed, restarts]
                 })
             }

@@ -147,7 +147,8 @@ fn severity_label(severity: Severity) -> String {
 impl Node {
     /// Waits a moment for the nodes that have just started and aren't ready, unless one is down: they may need that one.
     fn wait_for_starts(&self) -> Result<()> {
-        let (began, mut should_tell) = (tiebeam_world::now(), std::io::stderr().is_terminal());
+        let began = tiebeam_world::now();
+        let mut should_tell = std::io::stderr().is_terminal();
         while tiebeam_world::now().since(began) < START_TIMEOUT {
             let members = self.send(GetCluster::new())?.members;
             let are_up = members.iter().all(|member| member.up);

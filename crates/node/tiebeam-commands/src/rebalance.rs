@@ -152,7 +152,8 @@ impl Node {
     /// Waits until `goal` is reached, and prints the progress to standard error. Fails if only an operator can help.
     pub(crate) fn wait_for_replicas(&self, goal: Goal<'_>) -> Result<RebalanceView> {
         let polls_per_line = if std::io::stderr().is_terminal() { 1 } else { POLLS_PER_LOGGED_LINE };
-        let (mut printed, mut polls) = (String::new(), 0);
+        let mut printed = String::new();
+        let mut polls = 0;
         loop {
             let request = GetRebalance::new();
             let line = match self.try_send(if let Goal::Topic(topic) = goal { request.topic(topic) } else { request }) {
@@ -165,7 +166,8 @@ impl Node {
             polls += 1;
             if polls >= polls_per_line && line != printed {
                 writeln!(std::io::stderr(), "{line}")?;
-                (printed, polls) = (line, 0);
+                printed = line;
+                polls = 0;
             }
             #[expect(clippy::disallowed_methods, reason = "a command is a plain thread, outside every runtime")]
             std::thread::sleep(POLL_INTERVAL);

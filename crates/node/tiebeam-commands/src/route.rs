@@ -145,7 +145,8 @@ fn read(file: &Path) -> Result<RouteSpec> {
 fn list(output: Output, routes: &[RouteView]) -> Result<()> {
     warn_of_unanswered(routes.first().map_or(&[], |route| &route.unanswered));
     show(output, &["name", "from", "to", "state", "lag", "dead letters", "last error"], routes, |of| {
-        let (state, error) = (of.state.as_str().to_owned(), last_error(of).unwrap_or_default());
+        let state = of.state.as_str().to_owned();
+        let error = last_error(of).unwrap_or_default();
         let lag = loss::beside(count(of.lag), &of.lost);
         [of.name.clone(), of.from.clone(), of.to.clone(), state, lag, count(of.dead_letters), error]
     })

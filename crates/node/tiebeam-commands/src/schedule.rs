@@ -106,7 +106,8 @@ fn execute(node: &Node, command: ScheduleCommand, output: Output) -> Result<()> 
             let parse = |bytes: &[u8]| Ok(ScheduleSpec::from_json(&spec_file::json(bytes)?)?);
             let applied = node.send(ApplySchedule::new(spec_file::read(&file, "schedule", parse)?))?;
             applied.warnings.iter().for_each(|warning| warn(warning));
-            let (schedule, done) = (&applied.schedule, if applied.changed { "stored" } else { "unchanged" });
+            let schedule = &applied.schedule;
+            let done = if applied.changed { "stored" } else { "unchanged" };
             (serde_json::to_string(&applied)?, format!("version {} is {done}; {}", schedule.version, summary(schedule)))
         }
         ScheduleCommand::Show { name, spec: true } => {
@@ -160,7 +161,8 @@ fn list(node: &Node, output: Output) -> Result<()> {
     crate::resource::warn_of_unreadable(node, "schedules");
     show(output, &head, &schedules, |of| {
         let last = of.recent_runs.first().map(|run| format!("{} {}", time(run.due_ms), outcome(run)));
-        let (spec, next) = (&of.spec, next_run(of).unwrap_or_default().to_owned());
+        let spec = &of.spec;
+        let next = next_run(of).unwrap_or_default().to_owned();
         [
             spec.name.clone(),
             of.state.to_string(),
@@ -187,7 +189,8 @@ fn describe(schedule: &ScheduleView) -> String {
     let pinned = pinned.or_else(|| spec.alias.as_ref().map(|alias| format!(" of alias {alias}"))).unwrap_or_default();
     let within = spec.missed_within.map(|within| format!(" within {within}")).unwrap_or_default();
     let next: Vec<_> = schedule.next_runs.iter().map(|next| &*next.local).collect();
-    let (next, condition) = (next.join(", "), if pause.is_some() { " if resumed" } else { "" });
+    let next = next.join(", ");
+    let condition = if pause.is_some() { " if resumed" } else { "" };
     let lines = [
         Some(format!("{} is {state}: workflow {}{pinned}, {}", spec.name, spec.target(), spec.timing())),
         problem.as_ref().map(|problem| format!("problem: {problem}")),

@@ -98,8 +98,10 @@ impl Node {
                 let head = ["instance", "node", "where", "condition", "reason", "version", "zone", "weight"];
                 show(output, &head, &instances, |of| {
                     let at = of.actor.clone().or_else(|| of.address.clone()).unwrap_or_default();
-                    let (condition, reason) = (of.condition.clone(), of.reason.clone());
-                    let (version, zone) = (of.version.clone(), of.zone.clone());
+                    let condition = of.condition.clone();
+                    let reason = of.reason.clone();
+                    let version = of.version.clone();
+                    let zone = of.zone.clone();
                     [of.id.clone(), of.node.to_string(), at, condition, reason, version, zone, of.weight.to_string()]
                 })
             }
@@ -136,7 +138,8 @@ impl Node {
         let registration = RegisterInstance::new(&service, &id, milliseconds(ttl), details);
         self.send(registration.clone())?;
         writeln!(stdout(), "{id} of {service} is registered; Ctrl-C ends it")?;
-        let (runtime, mut interrupted) = (http::runtime()?, std::pin::pin!(tokio::signal::ctrl_c()));
+        let runtime = http::runtime()?;
+        let mut interrupted = std::pin::pin!(tokio::signal::ctrl_c());
         while runtime.block_on(tiebeam_world::timeout(ttl / 3, &mut interrupted)).is_err() {
             // A restarted node has lost the registration, so it is sent again. An unreachable node may return, so
             // errors don't end the loop.

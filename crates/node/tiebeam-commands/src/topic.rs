@@ -126,8 +126,10 @@ impl Node {
             TopicCommand::List => show_topics(output, &self.send(ListTopics::new())?),
             TopicCommand::Create { topic, partitions, replicas, limits, settings, storage, directory } => {
                 let mut options = TopicOptions::default();
-                (options.partitions, options.replicas) = (partitions, replicas);
-                (options.retention, options.preset) = (limits.view(), settings.preset);
+                options.partitions = partitions;
+                options.replicas = replicas;
+                options.retention = limits.view();
+                options.preset = settings.preset;
                 options.settings = settings.values([("storage", storage), ("directory", directory)]);
                 show_replicated(output, self.send(CreateTopic::new(topic, options))?, replicas)
             }

@@ -113,7 +113,8 @@ struct Outcome {
 
 /// Applies the deployment of the inventory as soon as the cores take it.
 fn deploy(cluster: &mut LocalCluster) -> Result<()> {
-    let (watch, start) = (Watch::new(cluster), tiebeam_node::world::now());
+    let watch = Watch::new(cluster);
+    let start = tiebeam_node::world::now();
     while !watch.deploy_inventory()? {
         ensure_nodes_run(cluster)?;
         let now = tiebeam_node::world::now();
@@ -129,7 +130,8 @@ fn deploy(cluster: &mut LocalCluster) -> Result<()> {
 fn stream(cluster: &mut LocalCluster, expected: &Expected, kills: &mut Vec<PlannedInterruption>) -> Result<Outcome> {
     let bars = Bars::new(expected);
     let watch = Watch::new(cluster);
-    let (mut gaps, mut moves) = (Gaps::default(), Vec::new());
+    let mut gaps = Gaps::default();
+    let mut moves = Vec::new();
     let mut progress = Progress::default();
     let mut last_step = tiebeam_node::world::now();
     let mut interruption: Option<Interruption> = None;
@@ -175,8 +177,9 @@ fn stream(cluster: &mut LocalCluster, expected: &Expected, kills: &mut Vec<Plann
 /// Returns an error with the last lines of a node's log if the node ended by itself.
 fn ensure_nodes_run(cluster: &mut LocalCluster) -> Result<()> {
     if let Some(EndedNode { index, status }) = cluster.take_ended()?.first().copied() {
-        let (name, log, last) =
-            (&cluster.nodes()[index].name, cluster.log(index), cluster.last_lines(index, LOG_LINES));
+        let name = &cluster.nodes()[index].name;
+        let log = cluster.log(index);
+        let last = cluster.last_lines(index, LOG_LINES);
         bail!("node {name} ended by itself ({status}); {} ends with:\n{last}", log.display());
     }
     Ok(())

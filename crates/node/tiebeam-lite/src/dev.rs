@@ -194,7 +194,8 @@ fn note(text: &str) {
 
 fn start(args: &DevArgs) -> Result<()> {
     let found = local::laid_out(&args.dir).unwrap_or(DEFAULT_NODE_COUNTS);
-    let (cores, edges) = (args.cores.unwrap_or(found.0), args.edges.unwrap_or(found.1));
+    let cores = args.cores.unwrap_or(found.0);
+    let edges = args.edges.unwrap_or(found.1);
     let ports = if args.free_ports { Ports::Free } else { Ports::Default };
     let services = services::section(&args.allow_program, &args.allow_image, edges)?
         + &services::models(args.onnx_runtime.as_deref(), args.model_memory.as_deref())?;

@@ -112,7 +112,9 @@ fn check(dir: &Path, topics_dirs: &[PathBuf]) -> Result<String> {
         table.add_row([group.0.to_string(), log.first_index().to_string(), log.last_index().to_string(), snapshot]);
     }
     let torn = recovered.torn.map_or_else(String::new, |torn| {
-        let (path, offset, bytes) = (torn.path.display(), torn.offset, torn.bytes);
+        let path = torn.path.display();
+        let offset = torn.offset;
+        let bytes = torn.bytes;
         format!("\n{path} ends with {bytes} unacknowledged bytes from offset {offset}: the node will truncate them")
     });
     let Recovered { segments, records, .. } = recovered;

@@ -156,7 +156,8 @@ impl AdminBackend {
     pub(crate) fn serve_on(self: &Arc<Self>, cluster: &Cluster, remote: Option<Remote>) {
         let status = Arc::downgrade(self);
         let handler = move |from: PeerIdentity, request: Bytes| {
-            let (status, remote) = (status.upgrade(), remote.clone());
+            let status = status.upgrade();
+            let remote = remote.clone();
             async move {
                 let Some(status) = status else { return Err("node is stopping".to_owned()) };
                 if let Some(probe) = Probe::decode(&request) {
@@ -247,8 +248,8 @@ impl AdminBackend {
         }
         reasons.extend(tiebeam_resources::process::open_files_exhausted());
         let quorum = self.handle.cluster().quorum_status();
-        let (reached, voters) =
-            (self.handle.cluster().voters_reached().reached.len(), self.handle.cluster().voters().nodes.len());
+        let reached = self.handle.cluster().voters_reached().reached.len();
+        let voters = self.handle.cluster().voters().nodes.len();
         match quorum {
             QuorumStatus::Majority => {
                 let outage = self.context().availability.outage();
@@ -298,7 +299,8 @@ impl AdminBackend {
     /// make it unready. Any other core isn't ready until it has opened its replicas, also if its disk is empty.
     pub(crate) async fn finish_start_of_spare(&self) {
         let Some(groups) = self.hosted_groups() else { return };
-        let (layout, me) = (self.handle.layout().changed_from(None).await, self.node());
+        let layout = self.handle.layout().changed_from(None).await;
+        let me = self.node();
         if !layout.cores.contains(&me) && !layout.voters.contains(&me) && groups.count() == 0 {
             groups.finish_opening();
         }
@@ -375,7 +377,8 @@ impl AdminBackend {
 }
 
 fn alarm_view(alarm: &Alarm) -> ResourceAlarm {
-    let (resource, refuses_work) = (alarm.resource.name().to_owned(), alarm.level == Level::Refusing);
+    let resource = alarm.resource.name().to_owned();
+    let refuses_work = alarm.level == Level::Refusing;
     ResourceAlarm { resource, what: alarm.to_string(), refuses_work }
 }
 

@@ -39,7 +39,8 @@ pub(crate) fn apply_admission(config: &Config, cluster: &Cluster) -> Result<(), 
 pub(crate) fn credentials(config: &Config) -> Result<Credentials, StartError> {
     let tls = &config.tls;
     let credentials = Credentials::load(&tls.ca, &tls.cert, &tls.key)?;
-    let (named, configured) = (credentials.identity(), config.identity());
+    let named = credentials.identity();
+    let configured = config.identity();
     if *named != configured {
         return Err(StartError::Identity { named: Box::new(named.clone()), configured: Box::new(configured) });
     }
@@ -68,7 +69,8 @@ impl Watcher {
         cluster: Cluster,
         validity: Validity,
     ) -> Self {
-        let (mut files, tls) = (FileChanges::default(), config.borrow().tls.clone());
+        let mut files = FileChanges::default();
+        let tls = config.borrow().tls.clone();
         files.observe(stamps(&tls).await);
         Self { config, cluster, validity, files, expiry: ExpiryLog::default(), renewal: Renewal::default() }
     }
@@ -141,10 +143,12 @@ async fn renew(config: &Config, cluster: &Cluster) -> Result<Credentials, Reload
 
 async fn use_certificate(config: &Config, cluster: &Cluster, pem: &[u8]) -> Result<Credentials, ReloadError> {
     let bad = |error: String| ReloadError::Issued(error);
-    let (config, pem) = (config.clone(), pem.to_vec());
+    let config = config.clone();
+    let pem = pem.to_vec();
     let written = tiebeam_world::blocking(move || {
         let read = |path: &std::path::Path| std::fs::read(path).map_err(|error| error.to_string());
-        let (authority, key) = (read(&config.tls.ca)?, read(&config.tls.key)?);
+        let authority = read(&config.tls.ca)?;
+        let key = read(&config.tls.key)?;
         let credentials = Credentials::from_pem(&authority, &pem, &key).map_err(|error| error.to_string())?;
         if *credentials.identity() != config.identity() {
             return Err(format!("it is for {}", credentials.identity()));
@@ -244,7 +248,8 @@ mod tests {
         };
         assert_eq!([due(168, 0), due(168, 112), due(168, 113), due(168, 500)], [false, false, true, true]);
         assert!(!due(365 * 24, 365 * 24 - 1));
-        let (mut renewal, validity) = (Renewal::default(), Validity { from_ms: 0, until_ms: hours(24) });
+        let mut renewal = Renewal::default();
+        let validity = Validity { from_ms: 0, until_ms: hours(24) };
         let tries = [0, 1, 299, 300, 301, 600]
             .map(|seconds: u64| renewal.is_due(Instant { nanos: seconds * 1_000_000_000 }, validity, hours(23)));
         assert_eq!(tries, [true, false, false, true, false, true]);

@@ -105,7 +105,8 @@ struct Injector {
 impl Injector {
     /// Injects a fault of a random kind. If there is nothing of that kind here, kills an actor.
     fn inject(&mut self, random: u64) {
-        let (kind, random) = (random % 3, random / 3);
+        let kind = random % 3;
+        let random = random / 3;
         let is_done = match kind {
             #[cfg(feature = "durable")]
             0 => self.kill_engine(random),

@@ -153,7 +153,8 @@ pub struct ListenSection {
 
 impl Default for ListenSection {
     fn default() -> Self {
-        let (quic, http) = ((Ipv4Addr::UNSPECIFIED, 4400).into(), (Ipv4Addr::LOCALHOST, 4000).into());
+        let quic = (Ipv4Addr::UNSPECIFIED, 4400).into();
+        let http = (Ipv4Addr::LOCALHOST, 4000).into();
         Self { quic, advertise: String::new(), buffer_bytes: 8 * 1024 * 1024, http, http_names: Vec::new() }
     }
 }
@@ -408,7 +409,8 @@ impl Config {
         }
         self.https.trust_local = other.https.trust_local;
         self.access = other.access.clone();
-        let (cluster, new) = (&mut self.cluster, &other.cluster);
+        let cluster = &mut self.cluster;
+        let new = &other.cluster;
         cluster.cookie.clone_from(&new.cookie);
         cluster.cookie_previous.clone_from(&new.cookie_previous);
         cluster.revoked_nodes.clone_from(&new.revoked_nodes);
@@ -429,7 +431,8 @@ impl Config {
 
     /// Returns the identity that the node's certificate must have.
     pub(crate) fn identity(&self) -> Identity {
-        let (name, cluster) = (self.node.name.clone(), self.cluster.name.clone());
+        let name = self.node.name.clone();
+        let cluster = self.cluster.name.clone();
         Identity { node: self.id(), name, role: self.role(), cluster }
     }
 

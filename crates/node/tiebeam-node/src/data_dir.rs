@@ -454,7 +454,8 @@ mod tests {
     /// Fails if a node that has founded a second cluster still refused its work after its data was set aside.
     #[test]
     fn mark_of_a_second_founding_is_set_aside_with_the_data() {
-        let (dir, mark) = (tempfile::tempdir().unwrap(), tiebeam_log::SECOND_FOUNDING_FILE);
+        let dir = tempfile::tempdir().unwrap();
+        let mark = tiebeam_log::SECOND_FOUNDING_FILE;
         fs::write(dir.path().join(mark), "").unwrap();
         let aside = set_aside(dir.path()).unwrap().unwrap();
         assert!(aside.join(mark).exists() && !dir.path().join(mark).exists());
@@ -471,7 +472,8 @@ mod tests {
     /// back by a day.
     #[test]
     fn incarnation_grows_even_if_the_directory_or_the_clock_went_back() {
-        let (day, now) = (24 * 3_600, wall_clock_s());
+        let day = 24 * 3_600;
+        let now = wall_clock_s();
         let owned = |incarnation: u64| {
             let dir = tempfile::tempdir().unwrap();
             let text = format!("id = 1\ncluster = \"c\"\nincarnation = {incarnation}\n");

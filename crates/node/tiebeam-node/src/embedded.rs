@@ -179,7 +179,8 @@ async fn start_hosted(apps: Vec<Arc<dyn Application>>) -> Result<Node, EmbeddedE
 }
 
 async fn start(node: &LocalNode, apps: Vec<Arc<dyn Application>>) -> Result<Node, EmbeddedError> {
-    let (config, began) = (ConfigSource::read(Some(&node.config)).parse()?, tiebeam_world::now());
+    let config = ConfigSource::read(Some(&node.config)).parse()?;
+    let began = tiebeam_world::now();
     loop {
         match Node::start_embedded(config.clone(), apps.clone()).await {
             // If this process has just stopped a node there, its socket may not be closed yet.

@@ -35,7 +35,8 @@ pub(crate) struct Foundation<'a> {
 impl Foundation<'_> {
     /// Adds the children that follow the cluster, and that tell it about this node.
     pub(crate) fn supervise_cluster(&self, probes: Arc<Probes>) {
-        let (cluster, status) = (self.handle.cluster().clone(), Arc::clone(self.status));
+        let cluster = self.handle.cluster().clone();
+        let status = Arc::clone(self.status);
         status.serve_on(&cluster, None);
         let layout = self.handle.layout().clone();
         self.branch()
@@ -44,7 +45,8 @@ impl Foundation<'_> {
             .child(task(HEALTH, move || health_reporter::run(cluster.clone(), Arc::clone(&status))));
         if let Some(faults) = self.status.faults() {
             tracing::warn!("chaos mode is allowed on this node: tiebeam chaos start kills its actors and connections");
-            let (handle, tree) = (self.handle.clone(), Arc::clone(&self.status.subsystems().tree));
+            let handle = self.handle.clone();
+            let tree = Arc::clone(&self.status.subsystems().tree);
             let run = move || chaos::run(handle.clone(), Arc::clone(&tree), Arc::clone(&faults));
             self.branch().child(task(CHAOS, run));
         }
@@ -130,7 +132,8 @@ impl Foundation<'_> {
         self.status.serve_on(self.handle.cluster(), Some(server.remote()));
         self.status.set_http_drain(server.drain());
         let addresses = (server.address(), server.url());
-        let (telemetry, state) = (self.handle.telemetry().clone(), server.state().clone());
+        let telemetry = self.handle.telemetry().clone();
+        let state = server.state().clone();
         self.branch().child(task("metrics", move || telemetry.sample(state.clone())));
         // The socket stays bound while the listener restarts, so clients only wait.
         admin.child(task("listener", move || server.run()));

@@ -77,7 +77,8 @@ impl LoadAverage {
             let worked = nanos.saturating_sub(self.nanos);
             let share = u64::try_from(u128::from(worked) * 10_000 / u128::from(elapsed)).unwrap_or(10_000).min(10_000);
             self.share = (self.share * (100 - WEIGHT_PERCENT) + share * WEIGHT_PERCENT) / 100;
-            (self.updated, self.nanos) = (now, nanos);
+            self.updated = now;
+            self.nanos = nanos;
         }
         u32::try_from(self.share / 100).unwrap_or(100)
     }

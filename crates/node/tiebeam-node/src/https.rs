@@ -97,7 +97,8 @@ impl Https {
     pub(crate) fn run(&self) -> BoxFuture<'static, ()> {
         let https = self.clone();
         Box::pin(async move {
-            let (mut failures, mut was_valid) = (Failures::default(), true);
+            let mut failures = Failures::default();
+            let mut was_valid = true;
             let mut expiry = ExpiryLog::default();
             loop {
                 tiebeam_world::tick(POLL_INTERVAL).await;

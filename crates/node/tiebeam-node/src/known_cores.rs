@@ -36,7 +36,8 @@ async fn record(cluster: &Cluster, dir: PathBuf) {
         if text.is_empty() || text == written {
             continue;
         }
-        let (to, bytes) = (dir.clone(), text.clone());
+        let to = dir.clone();
+        let bytes = text.clone();
         let done = tiebeam_world::blocking(move || data_dir::replace_file(&to, CORES_FILE, bytes.as_bytes())).await;
         match done.unwrap_or_else(|error| Err(std::io::Error::other(error.to_string()))) {
             Ok(()) => written = text,

@@ -311,7 +311,9 @@ fn write_secret(path: &Path, text: &str) -> Result<(), LocalError> {
 
 fn issue(authority: &Authority, certs: &Path, node: &LocalNode) -> Result<(), LocalError> {
     if !certs.join(format!("{}.pem", node.name)).exists() {
-        let (node, name, role) = (node.id, node.name.clone(), node.role);
+        let name = node.name.clone();
+        let role = node.role;
+        let node = node.id;
         authority.issue(Identity { node, name, role, cluster: CLUSTER.to_owned() })?.write(certs)?;
     }
     Ok(())

@@ -257,7 +257,8 @@ impl Node {
         let directories =
             is_core.then(|| Directories::open(&disk, &config.node.dir, &config.topics, &cluster)).transpose()?;
         let replicas = is_core.then(|| {
-            let (node, transport) = (cluster.node(), Arc::new(cluster.clone()));
+            let node = cluster.node();
+            let transport = Arc::new(cluster.clone());
             Replicas::new(node, Groups::start_verified(node, Arc::new(wal), snapshots, transport, starts), founders)
         });
         let version_file = host.as_ref().filter(|_| replicas.is_some()).map(|host| host.claim.version_file());

@@ -78,7 +78,8 @@ impl Probes {
         let Context { cluster, layout, .. } = context.clone();
         let role = if replicas.is_some() { Role::Core } else { Role::Edge };
         let is_founding = replicas.is_some_and(|replicas| replicas.found_at_start().is_empty());
-        let (versions, clock) = (Versions::new(cluster.clone(), file, is_founding), ClockCheck::new(cluster.clock()));
+        let versions = Versions::new(cluster.clone(), file, is_founding);
+        let clock = ClockCheck::new(cluster.clock());
         Arc::new(Self { cluster, layout, role, is_alone: AtomicBool::new(false), versions, clock })
     }
 
@@ -120,7 +121,9 @@ impl Probes {
             // The configuration names only the founder, and the cluster may have grown since.
             drop(self.layout.changed_from(None).await);
         }
-        let (mut events, mut interval, started) = (self.cluster.subscribe(), INTERVAL_MIN, tiebeam_world::now());
+        let mut events = self.cluster.subscribe();
+        let mut interval = INTERVAL_MIN;
+        let started = tiebeam_world::now();
         loop {
             let outcomes = self.probe_voters().await;
             self.clock.compare(self.cluster.node(), &outcomes);
@@ -168,7 +171,8 @@ impl Probes {
 
     /// Probes all voters. The clock gets each answer at once, because a silent voter delays the end of the round.
     async fn probe_voters(&self) -> BTreeMap<NodeId, Outcome> {
-        let (voters, version) = (self.cluster.voters(), self.cluster.version());
+        let voters = self.cluster.voters();
+        let version = self.cluster.version();
         let probes = voters.nodes.iter().map(|&node| async move {
             let outcome = self.probe(node, version).await;
             self.clock.adopt_if_unverified(&outcome);

@@ -209,7 +209,8 @@ impl Program {
             always.iter().for_each(|name| _ = config.apps.entry((*name).to_owned()).or_default());
             Ok(config)
         };
-        let (path, config) = (path?, parse(source)?);
+        let path = path?;
+        let config = parse(source)?;
         let read = || parse(ConfigSource::read(path.as_deref()).with_host());
         let runtime =
             tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(ProgramError::Runtime)?;
@@ -250,7 +251,8 @@ async fn serve(
 ) -> Result<(), ProgramError> {
     // Before the start, so that no signal during it ends the process.
     let listen = |kind| signal(kind).map_err(ProgramError::Runtime);
-    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let mut terminate = listen(SignalKind::terminate())?;
+    let mut interrupt = listen(SignalKind::interrupt())?;
     let _hangup = listen(SignalKind::hangup())?;
     let mut stop_signal = async || {
         tokio::select! {

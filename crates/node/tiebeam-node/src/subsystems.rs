@@ -241,7 +241,9 @@ fn export(config: &Config, handle: &Handle) -> Export {
     // Only a program that has changed the configuration after reading it gets an error here.
     let report = |error: &ConfigError| tracing::error!(%error, "collector can't be used, and gets nothing");
     let collector = |signal| config.collector(signal).inspect_err(report).ok().flatten();
-    let (cluster, node, now_ms) = (&config.cluster.name, &config.node.name, tiebeam_world::wall_clock_ms());
+    let cluster = &config.cluster.name;
+    let node = &config.node.name;
+    let now_ms = tiebeam_world::wall_clock_ms();
     let metrics = collector(Signal::Metrics).map(|to| MetricsClient::new(to, cluster, node, now_ms));
     let spans = collector(Signal::Traces).map(|to| SpanExport::install(to, config.traces.one_in, cluster, node));
     Export::new(&config.metrics, handle.telemetry(), metrics, spans)

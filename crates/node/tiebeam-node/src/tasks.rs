@@ -177,7 +177,8 @@ impl Tasks {
             return;
         }
         let left = self.list();
-        let (count, oldest) = (left.len(), left.first().map(|task| task.name.as_str()));
+        let count = left.len();
+        let oldest = left.first().map(|task| task.name.as_str());
         tracing::warn!(count, oldest, ?deadline, "tasks did not end within background.drain_ms: cancelling them");
         futures::future::join_all(self.running.pids().into_iter().map(|pid| self.cancel(pid))).await;
     }
@@ -211,7 +212,9 @@ impl Tasks {
     ) -> Result<BackgroundTask<T>, SpawnTaskError> {
         let mut entry = self.running.reserve(slot);
         let supervisor = self.supervisor().await?;
-        let (system, name, (listed, is_listed)) = (self.system.clone(), name.to_owned(), oneshot::channel());
+        let system = self.system.clone();
+        let name = name.to_owned();
+        let (listed, is_listed) = oneshot::channel();
         // The task lists itself, because its starter may be dropped at any await.
         let task = supervisor.async_nolink(async move {
             entry.begin(&system, name);

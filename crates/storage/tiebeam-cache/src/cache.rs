@@ -107,7 +107,8 @@ impl<K, V: Clone + Send + Sync + 'static> Cache<K, V> {
 
 impl<K, V> Clone for Cache<K, V> {
     fn clone(&self) -> Self {
-        let (name, table) = (Arc::clone(&self.name), Arc::clone(&self.table));
+        let name = Arc::clone(&self.name);
+        let table = Arc::clone(&self.table);
         Self { name, table, invalidations: Arc::clone(&self.invalidations), key: PhantomData }
     }
 }

@@ -101,7 +101,8 @@ impl Invalidations {
             self.tables.confirmation.set(asked_at);
             // Any replica answers these requests, so they deliver quickly but prove nothing.
             loop {
-                let (mut seen, waited) = (*applied, tiebeam_world::now().since(asked_at));
+                let mut seen = *applied;
+                let waited = tiebeam_world::now().since(asked_at);
                 let Some(rest) = CONFIRM_INTERVAL.checked_sub(waited) else { break };
                 let changes = tiebeam_world::timeout(rest, self.kv.wait_for_changes(&keys, &mut seen)).await;
                 let Ok(Ok(changes)) = changes else {

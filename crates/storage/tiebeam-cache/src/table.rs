@@ -162,7 +162,8 @@ impl<V: Clone + Send + Sync + 'static> Table<V> {
             // Invalidations can't find this load once it is replaced.
             shared.load.origin.is_invalidated.store(true, Ordering::SeqCst);
         }
-        let (started_at, generation) = (tiebeam_world::now(), self.generation.load(Ordering::SeqCst));
+        let started_at = tiebeam_world::now();
+        let generation = self.generation.load(Ordering::SeqCst);
         let origin = Arc::new(Origin { started_at, generation, is_invalidated: AtomicBool::new(false) });
         let load = Arc::new(Load { origin, outcome: OnceCell::new() });
         loads.insert(key, SharedLoad { load: Arc::clone(&load), callers: 1 });
@@ -204,11 +205,15 @@ impl<V: Clone + Send + Sync + 'static> AnyTable for Table<V> {
     }
 
     fn usage(&self) -> CacheUsage {
-        let (mut usage, count) = (CacheUsage::default(), |count: &AtomicU64| count.load(Ordering::Relaxed));
-        (usage.entries, usage.bytes) = (self.entries.entry_count(), self.entries.weighted_size());
+        let mut usage = CacheUsage::default();
+        let count = |count: &AtomicU64| count.load(Ordering::Relaxed);
+        usage.entries = self.entries.entry_count();
+        usage.bytes = self.entries.weighted_size();
         usage.bytes_max = self.options.limits.bytes_max;
-        (usage.hits, usage.misses) = (count(&self.counts.hits), count(&self.counts.misses));
-        (usage.loads, usage.load_failures) = (count(&self.counts.loads), count(&self.counts.load_failures));
+        usage.hits = count(&self.counts.hits);
+        usage.misses = count(&self.counts.misses);
+        usage.loads = count(&self.counts.loads);
+        usage.load_failures = count(&self.counts.load_failures);
         usage.invalidations = count(&self.counts.invalidations);
         usage
     }

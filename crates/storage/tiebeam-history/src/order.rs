@@ -63,7 +63,8 @@ impl Order {
     /// Removes a call and its return from the list.
     pub(crate) fn unlink(&mut self, call: usize) {
         for at in [call, self.returns[self.events[call].operation()]] {
-            let (previous, next) = (self.previous[at + 1], self.next[at + 1]);
+            let previous = self.previous[at + 1];
+            let next = self.next[at + 1];
             self.next[previous] = next;
             self.previous[next] = previous;
         }
@@ -72,7 +73,8 @@ impl Order {
     /// Restores the call and the return that were removed last.
     pub(crate) fn relink(&mut self, call: usize) {
         for at in [self.returns[self.events[call].operation()], call] {
-            let (previous, next) = (self.previous[at + 1], self.next[at + 1]);
+            let previous = self.previous[at + 1];
+            let next = self.next[at + 1];
             self.next[previous] = at + 1;
             self.previous[next] = at + 1;
         }

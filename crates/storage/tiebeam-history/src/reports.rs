@@ -143,7 +143,8 @@ impl History {
                 }
                 outages.insert(faults.last().map(|fault| fault.time.start));
                 if let Some(omission) = self.omission(&faults, period.start.midpoint(period.end)..period.end) {
-                    let (from, to) = (self.seconds(period.start), self.seconds(period.end));
+                    let from = self.seconds(period.start);
+                    let to = self.seconds(period.end);
                     verdict.violations.push(format!("{} failed from {from} s to {to} s, but {omission}", client.name));
                 }
             }

@@ -48,13 +48,15 @@ pub fn check(
         if *number != *last + 1 {
             violations.push(format!("event {number} of account {account} follows event {last}"));
         }
-        (*last, *sum) = (*number, *sum + cents);
+        *last = *number;
+        *sum = *sum + cents;
         booked.entry(*transfer).or_default().push((*cents, account));
     }
     for (id, Transfer { from, to, cents, is_done }) in transfers {
         let mut found = booked.remove(id).unwrap_or_default();
         found.sort_unstable();
-        let (is_whole, is_absent) = (found == [(-cents, &**from), (*cents, &**to)], found.is_empty());
+        let is_whole = found == [(-cents, &**from), (*cents, &**to)];
+        let is_absent = found.is_empty();
         if !is_done.map_or(is_whole || is_absent, |is_done| if is_done { is_whole } else { is_absent }) {
             violations.push(format!("transfer {id} with the answer {is_done:?} has the bookings {found:?}"));
         }
@@ -84,7 +86,8 @@ mod tests {
 
     #[test]
     fn only_whole_transfers_that_fit_their_answers_pass() {
-        let (whole, twice) = ([("a", 1, -5), ("b", 1, 5)], [("a", 1, -5), ("b", 1, 5), ("a", 2, -5), ("b", 2, 5)]);
+        let whole = [("a", 1, -5), ("b", 1, 5)];
+        let twice = [("a", 1, -5), ("b", 1, 5), ("a", 2, -5), ("b", 2, 5)];
         assert_eq!([Some(true), None, Some(false)].map(|answer| violations(answer, &whole, [-5, 5])), [0, 0, 1]);
         assert_eq!([Some(true), None, Some(false)].map(|answer| violations(answer, &[], [0, 0])), [1, 0, 0]);
         assert_eq!(violations(None, &whole[..1], [-5, 0]), 2);

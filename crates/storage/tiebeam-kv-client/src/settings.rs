@@ -220,14 +220,18 @@ impl Settings {
             {
                 return Err(SettingsError::Check { path: path.to_owned(), value: value.clone(), reason, check });
             }
-            let (node, at_ms) = (node.map(str::to_owned), tiebeam_world::wall_clock_ms());
+            let node = node.map(str::to_owned);
+            let at_ms = tiebeam_world::wall_clock_ms();
             let with = |value: &Option<Value>| {
-                let (path, node, by) = (path.to_owned(), node.clone(), by.to_owned());
+                let path = path.to_owned();
+                let node = node.clone();
+                let by = by.to_owned();
                 Setting { path, node, version: 0, value: value.clone(), by, at_ms }
             };
             let settings: Vec<Setting> = values.iter().map(with).collect();
             let changed = self.kv.transaction_with_revision(|rows| {
-                let (settings, live) = (settings.clone(), self.kv.live_settings.clone());
+                let settings = settings.clone();
+                let live = self.kv.live_settings.clone();
                 Box::pin(async move { write_first_valid(rows, settings, live).await })
             });
             let (outcome, revision) = changed.await?;
@@ -325,7 +329,8 @@ impl Settings {
             for setting in self.kv.table::<Setting>().list("").await? {
                 let Some(value) = &setting.value else { continue };
                 let checked = self.kv.transaction(|rows| {
-                    let (path, value) = (setting.path.clone(), value.clone());
+                    let path = setting.path.clone();
+                    let value = value.clone();
                     Box::pin(async move { check_against_schema(rows, &path, &value).await })
                 });
                 if let Err(refused) = checked.await? {

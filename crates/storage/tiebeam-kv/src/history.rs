@@ -59,7 +59,9 @@ impl History {
         if after.0 + 1 < first.0 && !is_known {
             return Err(first);
         }
-        let (mut upto, mut found, mut bytes) = (after, Vec::new(), 0);
+        let mut upto = after;
+        let mut found = Vec::new();
+        let mut bytes = 0;
         for changes in self.recent.range(start..) {
             if let Some(changes) = filtered(changes, keys) {
                 bytes += size_in_bytes(&changes);

@@ -207,7 +207,8 @@ mod tests {
     }
 
     fn steps() -> impl Strategy<Value = Vec<Step>> {
-        let (key, many) = (0_u16..2_000, 1_u16..600);
+        let key = 0_u16..2_000;
+        let many = 1_u16..600;
         prop::collection::vec(
             prop_oneof![
                 (key.clone(), many.clone()).prop_map(|(from, count)| Step::Insert(from, count)),

@@ -115,7 +115,8 @@ mod tests {
     #[test]
     fn least_recently_used_session_is_evicted() {
         let mut sessions = Sessions::default();
-        let (used, idle) = (sessions.open(1), sessions.open(2));
+        let used = sessions.open(1);
+        let idle = sessions.open(2);
         assert_eq!(sessions.lookup(3, request(used, 0, 0)), RequestStatus::New);
         for index in 4..4 + SESSIONS_MAX as u64 - 1 {
             sessions.open(index);

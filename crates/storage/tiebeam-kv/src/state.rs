@@ -451,7 +451,8 @@ mod tests {
     /// seen lost changes simply went on.
     #[test]
     fn skipped_revisions_and_ids_are_not_used_again() {
-        let (mut state, skip) = (KvState::default(), encode(&Command::SkipRevisions));
+        let mut state = KvState::default();
+        let skip = encode(&Command::SkipRevisions);
         assert_eq!(skip[..], [VERSION, 5], "golden bytes");
         assert!(state.admit(&skip, ClusterVersion::NEWEST).is_err());
         state.commit(&put("a", "1"));

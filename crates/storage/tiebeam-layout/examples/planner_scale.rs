@@ -46,7 +46,8 @@ fn main() -> ExitCode {
         for moves_max in [GROUPS, 500] {
             let Outcome { slowest, copies, least, plans, is_even } = cluster(GROUPS).settle(moves_max);
             let met = slowest < Duration::from_secs(1) && copies * 10 <= least * 12 && plans < PLANS_MAX && is_even;
-            let (ms, ratio) = (slowest.as_millis(), copies as f64 / least as f64);
+            let ms = slowest.as_millis();
+            let ratio = copies as f64 / least as f64;
             let limit = if moves_max == GROUPS { "all".to_owned() } else { moves_max.to_string() };
             let verdict = if met { "ok" } else { "MISSED" };
             println!("{name:<25}{limit:<16}{ms:>9} ms{copies:>7}{least:>7}{ratio:>7.2}{plans:>7}  {verdict}");
@@ -98,18 +99,23 @@ impl Cluster {
         };
         let mut groups: Vec<Group> = (0..groups).map(group).collect();
         for (replicas, group) in place(before, &[], &groups).into_iter().zip(&mut groups) {
-            (group.leader, group.replicas) = (Some(replicas[0]), replicas);
+            group.leader = Some(replicas[0]);
+            group.replicas = replicas;
         }
         Self { cores, groups }
     }
 
     /// Carries out the first moves of each plan, and all its transfers, until a plan is empty.
     fn settle(mut self, moves_max: usize) -> Outcome {
-        let (mut slowest, mut copies, mut plans, least) = (Duration::ZERO, 0, 0, self.least_copies());
+        let mut slowest = Duration::ZERO;
+        let mut copies = 0;
+        let mut plans = 0;
+        let least = self.least_copies();
         while plans < PLANS_MAX {
             let start = Instant::now();
             let plan = plan(&self.cores, &self.groups);
-            (slowest, plans) = (slowest.max(start.elapsed()), plans + 1);
+            slowest = slowest.max(start.elapsed());
+            plans = plans + 1;
             if plan.moves.is_empty() && plan.transfers.is_empty() {
                 break;
             }

@@ -162,7 +162,8 @@ mod tests {
     /// The key store contains these bytes, so a change of the format needs a new cluster version.
     #[test]
     fn encoding_matches_golden_bytes() {
-        let (stored, mut next) = (Assignments::default(), Assignments::default());
+        let stored = Assignments::default();
+        let mut next = Assignments::default();
         let moving = Assignment { nodes: vec![NodeId(4)], origin: vec![NodeId(1)], others: vec![NodeId(2)] };
         next.set(&stored, GroupId(1_000), Some(moving));
         next.set(&stored, GroupId(1_001), on(5));
@@ -175,8 +176,11 @@ mod tests {
     async fn assignment_that_a_recovery_has_undone_is_replaced_by_a_new_one_of_the_same_version() {
         let cluster = Cluster::<KvState>::start(quick()).await;
         let (client, route) = cluster.client();
-        let (kv, group, empty) = (Kv::new(client, route), GroupId(1_000), Assignments::default());
-        let (mut undone, mut stored) = (empty.clone(), empty.clone());
+        let kv = Kv::new(client, route);
+        let group = GroupId(1_000);
+        let empty = Assignments::default();
+        let mut undone = empty.clone();
+        let mut stored = empty.clone();
         undone.set(&empty, group, on(4));
         stored.set(&empty, group, on(5));
         kv.txn(&Txn::of(stored.writes(&empty).unwrap())).await.unwrap();
@@ -193,7 +197,8 @@ mod tests {
 
     #[test]
     fn only_changed_keys_are_written_and_they_fit_into_one_transaction() {
-        let (empty, mut stored) = (Assignments::default(), Assignments::default());
+        let empty = Assignments::default();
+        let mut stored = Assignments::default();
         let taken = (0..200).filter(|shard| stored.set(&empty, GroupId(shard * GROUPS_PER_SHARD), on(1))).count();
         assert_eq!((taken, stored.writes(&empty).unwrap().len()), (CHANGED_SHARDS_MAX, CHANGED_SHARDS_MAX));
         let mut next = stored.clone();

@@ -114,7 +114,8 @@ impl Controller {
     pub fn run(self, meta: Group<KvState>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let Inner { manager, groups, questions, .. } = &*self.inner;
-            let (mut questions, mut memory) = (questions.lock().await, Memory::default());
+            let mut questions = questions.lock().await;
+            let mut memory = Memory::default();
             loop {
                 let mut waiting: Vec<_> = std::iter::from_fn(|| questions.try_recv().ok()).collect();
                 if manager.has_controller() {
@@ -157,8 +158,11 @@ impl Inner {
         });
         memory.presence.observe(&layout, &self.manager.cores_up(), tiebeam_world::now());
         let reports = self.reports(&layout, memory.presence.up()).await;
-        let (presence, lost_after, mut leaders) = (memory.presence.clone(), self.lost_after, memory.leaders.clone());
-        let (stalls, now) = (memory.stalls.clone(), tiebeam_world::now());
+        let presence = memory.presence.clone();
+        let lost_after = self.lost_after;
+        let mut leaders = memory.leaders.clone();
+        let stalls = memory.stalls.clone();
+        let now = tiebeam_world::now();
         let decide = move || {
             let survey = Survey::new(layout, specs, reports, &presence, now);
             let decision = Decision::new(&survey, &deleted, lost_after, &mut leaders, stalls);

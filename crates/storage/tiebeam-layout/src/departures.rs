@@ -32,7 +32,8 @@ mod tests {
 
     #[test]
     fn only_a_node_that_was_up_while_it_left_is_awaited_and_only_for_a_while() {
-        let (mut departures, start) = (Departures::default(), tiebeam_world::now());
+        let mut departures = Departures::default();
+        let start = tiebeam_world::now();
         let mut observe = |seconds, leaving: &[u64], up: &[u64]| {
             let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect();
             departures.observe(&nodes(leaving), &nodes(up), start + Duration::from_secs(seconds));

@@ -157,7 +157,9 @@ impl Layout {
     pub(crate) fn without(&self, lost: &BTreeSet<NodeId>) -> Self {
         let mut next = self.clone();
         lost.iter().for_each(|node| next.remove_core(*node, None));
-        (next.voters, next.leaving, next.removed) = (&next.voters - lost, &next.leaving - lost, &next.removed | lost);
+        next.voters = &next.voters - lost;
+        next.leaving = &next.leaving - lost;
+        next.removed = &next.removed | lost;
         next.placement.retain(&(&next.cores | &next.leaving));
         next
     }
@@ -259,7 +261,8 @@ impl Layout {
     #[must_use]
     pub fn next_voters(&self, up: &BTreeSet<NodeId>) -> Option<BTreeSet<NodeId>> {
         let up = up - &self.placement.hung;
-        let (mut next, intended) = (self.voters.clone(), self.intended_voters());
+        let mut next = self.voters.clone();
+        let intended = self.intended_voters();
         let mut old = self.voters.difference(&intended);
         let mut new = intended.difference(&self.voters).peekable();
         if let Some(dead) = old.clone().find(|node| !up.contains(node)) {
@@ -369,7 +372,8 @@ impl Layout {
         if group >= FIRST_TOPIC_GROUP {
             return founders.to_vec();
         }
-        let (partition, zones) = (group.0.saturating_sub(FIRST_WORKFLOW_GROUP), &self.placement.founder_zones);
+        let partition = group.0.saturating_sub(FIRST_WORKFLOW_GROUP);
+        let zones = &self.placement.founder_zones;
         if zones.is_empty() {
             return rotated(&self.founders, partition).take(self.founders.len().min(WORKFLOW_REPLICAS_MAX)).collect();
         }
@@ -514,7 +518,8 @@ mod tests {
 
     #[test]
     fn replicas_move_to_the_replacement_or_to_a_free_core() {
-        let (topic, up) = (FIRST_TOPIC_GROUP, nodes(&[1, 2, 3, 4, 5]));
+        let topic = FIRST_TOPIC_GROUP;
+        let up = nodes(&[1, 2, 3, 4, 5]);
         let three = Layout::founded(nodes(&[1, 2, 3]));
         let replaced = three.replace(NodeId(2), NodeId(4), &up).unwrap();
         assert_eq!(holders(&replaced, topic, &[1, 2]), [1, 4]);
@@ -545,7 +550,8 @@ mod tests {
             };
             let next = next.unwrap();
             for (group, founders) in &groups {
-                let (before, after) = (holders(&layout, *group, founders), holders(&next, *group, founders));
+                let before = holders(&layout, *group, founders);
+                let after = holders(&next, *group, founders);
                 assert!(before.iter().all(|node| after.contains(node) || *node == old.0), "{before:?}, then {after:?}");
                 assert!(after.iter().all(|node| next.cores.contains(&NodeId(*node))));
                 assert_eq!(nodes(&after).len(), 3, "cores were free");

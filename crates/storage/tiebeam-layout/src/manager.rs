@@ -359,7 +359,8 @@ impl LayoutManager {
         if pair.revision <= self.revision() {
             return Ok(());
         }
-        let (mut layout, before): (Layout, _) = (serde_json::from_slice(&pair.value)?, self.layout());
+        let mut layout: Layout = serde_json::from_slice(&pair.value)?;
+        let before = self.layout();
         self.cluster.set_voters(Voters { version: layout.version, nodes: layout.voters.clone() });
         layout.placement.assignments.load(&self.kv, pair.revision, &before.placement.assignments).await?;
         for gone in layout.removed.difference(&self.layout().removed) {
@@ -393,17 +394,19 @@ impl LayoutManager {
         replace_after: Option<Duration>,
     ) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let (mut down_since, mut departures) = (BTreeMap::new(), Departures::default());
+            let mut down_since = BTreeMap::new();
+            let mut departures = Departures::default();
             // The layout's revision, the number of replicas and the time when all were last found in place.
             let mut in_place: Option<(Revision, usize, Instant)> = None;
             loop {
                 let known = self.current.borrow().clone();
-                let (interval, CurrentLayout { layout: current, revision, has_moves, .. }) =
-                    (known.poll_interval(), known);
+                let interval = known.poll_interval();
+                let CurrentLayout { layout: current, revision, has_moves, .. } = known;
                 if revision > Revision(0) {
                     departures.observe(&current.leaving, &self.cores_up(), tiebeam_world::now());
                 }
-                let (count, now) = (groups.count(), tiebeam_world::now());
+                let count = groups.count();
+                let now = tiebeam_world::now();
                 let pause = if has_moves { interval } else { POLL_INTERVAL } * (count / REPLICAS_PER_POLL) as u32;
                 let mut misplaced = Vec::new();
                 if in_place.is_none_or(|last| (last.0, last.1) != (revision, count) || now.since(last.2) >= pause) {
@@ -435,7 +438,9 @@ impl LayoutManager {
     /// Replaces one core that has been down for `replace_after`, if there is a spare one. `down_since` holds when each
     /// core went down.
     async fn replace_lost(&self, down_since: &mut BTreeMap<NodeId, Instant>, replace_after: Duration) {
-        let (layout, up, now) = (self.layout(), self.cores_up(), tiebeam_world::now());
+        let layout = self.layout();
+        let up = self.cores_up();
+        let now = tiebeam_world::now();
         down_since.retain(|node, _| layout.cores.contains(node) && !up.contains(node));
         layout.cores.difference(&up).for_each(|node| _ = down_since.entry(*node).or_insert(now));
         let lost = down_since.iter().find(|(_, since)| now.since(**since) >= replace_after).map(|(node, _)| *node);

@@ -208,7 +208,8 @@ fn choose_leaders(cores: &[Core], mut groups: Vec<Group>) -> Vec<Move> {
         cores.iter().map(|core| Core { zone: String::new(), free_bytes: u64::MAX, ..core.clone() }).collect();
     for group in &mut groups {
         group.allowed = Some(std::mem::replace(&mut group.replicas, Vec::from_iter(group.leader)));
-        (group.wanted, group.bytes) = (1, 0);
+        group.wanted = 1;
+        group.bytes = 0;
     }
     solve(&cores, &BTreeMap::new(), &groups).moves()
 }

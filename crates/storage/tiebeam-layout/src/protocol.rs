@@ -90,7 +90,8 @@ mod tests {
     /// Sent between nodes of consecutive versions: fields and variants may be added, but never changed.
     #[test]
     fn encoding_matches_golden_bytes() {
-        let (group, node) = (GroupId(7), NodeId(2));
+        let group = GroupId(7);
+        let node = NodeId(2);
         let requests = [
             Request::Report(vec![(group, vec![node])]),
             Request::Transfer(vec![(group, node)]),

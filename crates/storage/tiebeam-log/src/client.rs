@@ -382,7 +382,9 @@ impl Client {
             let request = envelope(route.group, kind, body);
             let attempt_timeout = ATTEMPT_TIMEOUT + transfer_time(&request);
             let mut to = self.leader_hint(route.group).or_else(|| self.replicas(route).first().copied());
-            let (mut round, mut was_tried_before, mut reason) = (0_u32, false, None);
+            let mut round = 0_u32;
+            let mut was_tried_before = false;
+            let mut reason = None;
             loop {
                 self.check_exclusions(route.group, kind, timeout).await?;
                 let left = timeout.saturating_sub(tiebeam_world::now().since(start));

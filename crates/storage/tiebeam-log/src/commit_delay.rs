@@ -53,7 +53,9 @@ impl Sent {
         if is_followed && !is_due {
             append.leader_commit = self.committed;
         } else {
-            (self.committed, self.announced, self.bytes_since) = (append.leader_commit, now, 0);
+            self.committed = append.leader_commit;
+            self.announced = now;
+            self.bytes_since = 0;
         }
     }
 

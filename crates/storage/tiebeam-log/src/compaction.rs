@@ -159,7 +159,8 @@ impl SnapshotProgress {
 
     /// Adds the current state to the candidates. Returns the state that becomes the snapshot now, if any.
     pub(crate) fn add_and_take_due(&self, now: SnapshotCandidate, needed: NeededLog) -> Option<SnapshotCandidate> {
-        let (applied, applied_bytes) = (now.meta.last_log_id.map_or(0, |id| id.index() + 1), now.applied_bytes);
+        let applied = now.meta.last_log_id.map_or(0, |id| id.index() + 1);
+        let applied_bytes = now.applied_bytes;
         let state_bytes = now.state.len() as u64;
         let due = lock(&self.candidates).add_and_take_due(now, needed);
         if needed != NeededLog::Nothing {

@@ -248,7 +248,8 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// [`CommandsError::Io`] if the disk failed. Some commands may be replaced then.
     pub async fn replace_commands(&self, commands: Vec<(u64, Bytes)>) -> Result<(), CommandsError> {
-        let (store, applied) = (self.replica.store(), self.applied());
+        let store = self.replica.store();
+        let applied = self.applied();
         let replaced = store.replace(commands.into_iter().filter(|(index, _)| *index < applied).collect()).await;
         replaced.map_err(|source| CommandsError::Io { group: self.replica.id, source })
     }

@@ -253,7 +253,8 @@ impl Groups {
         misplaced: Vec<Misplaced>,
         members: impl Fn(GroupId, &[NodeId]) -> Option<BTreeSet<NodeId>>,
     ) -> bool {
-        let (mut has_changed, mut behind) = (false, 0);
+        let mut has_changed = false;
+        let mut behind = 0;
         for Misplaced { group, since } in misplaced {
             let replica = read_lock(&self.inner.open).get(&group).cloned();
             let Some(replica) = replica else { continue };

@@ -135,7 +135,8 @@ impl ReplicaClient {
         let mut reader = reader.await.map_err(|error| unreadable_snapshot_error(&error))?;
         // The snapshot on the disk may be newer than the one that openraft knows.
         let meta: Meta = from_disk(reader.meta()).map_err(|error| unreadable_snapshot_error(&error))?;
-        let (bytes_total, mut offset) = (reader.len(), 0);
+        let bytes_total = reader.len();
+        let mut offset = 0;
         loop {
             let read = blocking_io(move || {
                 let mut part = vec![0; SNAPSHOT_CHUNK_BYTES];

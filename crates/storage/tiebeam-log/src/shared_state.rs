@@ -91,7 +91,8 @@ impl SharedState {
         self.answer_changes.send_if_modified(|(last, wakes)| {
             let is_new = version.is_none() || *last != version;
             if is_new {
-                (*last, *wakes) = (version, wakes.wrapping_add(1));
+                *last = version;
+                *wakes = wakes.wrapping_add(1);
             }
             is_new
         });
@@ -128,9 +129,12 @@ impl SharedState {
             let frozen = self.read().freeze();
             return Box::new(move || Ok(frozen()));
         };
-        let (shared, applied, mut state) = (Arc::clone(self), meta.applied(), self.write());
+        let shared = Arc::clone(self);
+        let applied = meta.applied();
+        let mut state = self.write();
         let state = state.stored_mut().expect("only a stored state has files");
-        let (head, mut store) = (state.head(), state.store_mut().seal());
+        let head = state.head();
+        let mut store = state.store_mut().seal();
         Box::new(move || {
             if let Some(failure) = store.failure() {
                 return Err(io::Error::other(failure));

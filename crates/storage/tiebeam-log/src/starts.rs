@@ -154,7 +154,8 @@ impl Starts {
         if self.has_founded_again.swap(true, Ordering::AcqRel) {
             return Ok(());
         }
-        let (dir, disk) = (self.dir.clone(), Arc::clone(&self.disk));
+        let dir = self.dir.clone();
+        let disk = Arc::clone(&self.disk);
         blocking_io(move || {
             disk.create(&dir.join(SECOND_FOUNDING_FILE))?.sync_data()?;
             disk.sync_dir(&dir)
@@ -231,7 +232,8 @@ impl Starts {
         transport: &dyn Transport,
         peers: &impl Fn() -> Option<BTreeSet<NodeId>>,
     ) -> Option<u64> {
-        let (mut answers, mut first_answer) = (BTreeMap::new(), None);
+        let mut answers = BTreeMap::new();
+        let mut first_answer = None;
         for round in 1.. {
             let peers = peers()?;
             let silent: Vec<NodeId> = peers.iter().filter(|peer| !answers.contains_key(*peer)).copied().collect();
@@ -278,7 +280,9 @@ impl Starts {
         let mut changed = record.clone();
         change(&mut changed);
         if changed != *record {
-            let (dir, disk, bytes) = (self.dir.clone(), Arc::clone(&self.disk), encode(&changed));
+            let dir = self.dir.clone();
+            let disk = Arc::clone(&self.disk);
+            let bytes = encode(&changed);
             blocking_io(move || replace(&dir, STARTS_FILE, &bytes, &*disk)).await?;
             *record = changed;
         }

@@ -60,7 +60,8 @@ impl StateMachineAdapter {
                 shared.files.get_or_init(|| Arc::new(StoreFiles::new(Files::new(&snapshots, group))));
             }
             let stored = GroupSnapshots { group, snapshots };
-            let (last_applied, membership) = (None, StoredMembership::default());
+            let last_applied = None;
+            let membership = StoredMembership::default();
             let mut machine = Self { shared, stored, checkpoints, config, log, last_applied, membership };
             if let Some(tiebeam_storage::Snapshot { meta, data, .. }) = latest {
                 let meta = from_disk(&meta)?;
@@ -158,7 +159,9 @@ impl RaftStateMachine<RaftTypes> for StateMachineAdapter {
         let _building = self.shared.snapshots.begin_building();
         let frozen = self.shared.freeze(&self.meta());
         let progress = Arc::clone(&self.shared.snapshots);
-        let (stored, meta, applied_bytes) = (self.stored.clone(), self.meta(), progress.applied_bytes());
+        let stored = self.stored.clone();
+        let meta = self.meta();
+        let applied_bytes = progress.applied_bytes();
         let needed = self.shared.read().needed_log();
         let is_due = needed != NeededLog::Nothing && progress.is_checkpoint_due(&self.config, applied_bytes);
         let checkpoint = self.checkpoints.clone().filter(|_| is_due).map(|checkpoints| (checkpoints, self.log.clone()));
@@ -184,7 +187,8 @@ impl RaftStateMachine<RaftTypes> for StateMachineAdapter {
             return Err(io::Error::other("the snapshot to install is this node's own"));
         };
         let meta = Meta { last_log_id: meta.last_log_id, membership: meta.last_membership.clone() };
-        let (shared, covered) = (Arc::clone(&self.shared), meta.clone());
+        let shared = Arc::clone(&self.shared);
+        let covered = meta.clone();
         shared.is_installing.store(true, Ordering::Release);
         // Restore the state first, because an unreadable snapshot must not become the newest one on the disk.
         let mut draft = blocking_io(move || {
@@ -289,8 +293,12 @@ impl SnapshotBuilder {
             Some((checkpoints, log)) if wait_until_flushed(&log).await => Some(checkpoints),
             _ => None,
         };
-        let (stored, progress, meta) = (self.stored.clone(), Arc::clone(&self.progress), self.meta.clone());
-        let (applied_bytes, needed, outdated) = (self.applied_bytes, self.needed, self.outdated.take());
+        let stored = self.stored.clone();
+        let progress = Arc::clone(&self.progress);
+        let meta = self.meta.clone();
+        let applied_bytes = self.applied_bytes;
+        let needed = self.needed;
+        let outdated = self.outdated.take();
         blocking_io(move || {
             let now = SnapshotCandidate { meta, applied_bytes, state: frozen()? };
             if let Some(checkpoints) = checkpoint {

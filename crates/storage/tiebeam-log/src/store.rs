@@ -311,7 +311,8 @@ impl RaftLogStorage<RaftTypes> for Store {
         std::future::poll_fn(|cx| self.log.poll_room(cx)).await;
         let mut blobs = BTreeMap::new();
         let encode = |entry: Entry| {
-            let (index, payload) = (storage_index(entry.log_id.index()), to_disk(&entry));
+            let index = storage_index(entry.log_id.index());
+            let payload = to_disk(&entry);
             if let (Some(external), EntryPayload::Normal(Command(command))) = (&self.external, &entry.payload) {
                 debug_assert!(payload.ends_with(command), "an encoded entry ends with its command");
                 blobs.extend(external.blob_of(command).map(|blob| (index, blob)));

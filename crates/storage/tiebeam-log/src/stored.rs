@@ -77,7 +77,8 @@ impl StoreFiles {
         let kept = lock(&self.snapshots).iter().find(|(_, store)| store.manifest() == manifest).cloned();
         let Some((_, mut store)) = kept else { return Ok(()) };
         store.adopt(merged);
-        let (rewritten, applied) = (store.manifest(), from_disk::<Meta>(&newest.meta)?.applied());
+        let rewritten = store.manifest();
+        let applied = from_disk::<Meta>(&newest.meta)?.applied();
         if rewritten == manifest {
             return Ok(());
         }

@@ -135,7 +135,8 @@ impl Transport for NodeTransport {
             state.requests += 1;
             state.request_bytes += body.len() as u64;
         }
-        let (asker, delay) = (Asker { node: self.node, role: self.role }, state.answer_delay);
+        let asker = Asker { node: self.node, role: self.role };
+        let delay = state.answer_delay;
         async move {
             let handler = handler.ok_or(TransportError::Unreachable(to))?;
             let delayed = async {

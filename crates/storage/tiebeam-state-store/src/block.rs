@@ -57,7 +57,8 @@ impl Rows {
     /// Returns the lengths of the next key and value, if the block has that many bytes.
     fn lengths(&self) -> Option<(usize, Option<usize>)> {
         let mut header = self.0.get(..ROW_HEADER_BYTES)?;
-        let (key, value) = (header.get_u32_le() as usize, (header.get_u32_le() as usize).checked_sub(1));
+        let key = header.get_u32_le() as usize;
+        let value = (header.get_u32_le() as usize).checked_sub(1);
         (ROW_HEADER_BYTES + key + value.unwrap_or(0) <= self.0.len()).then_some((key, value))
     }
 }

@@ -132,7 +132,8 @@ impl Files {
 
     /// Creates an empty file whose name is durable.
     pub(crate) fn create(&self, id: u64) -> io::Result<Draft> {
-        let (path, mut open) = (self.path(id), lock(&self.open));
+        let path = self.path(id);
+        let mut open = lock(&self.open);
         let created = self.disk.create_dir(&self.dir).and_then(|()| self.disk.create(&path));
         let file = created.and_then(|file| self.disk.sync_dir(&self.dir).map(|()| file)).map_err(at(&path))?;
         let file = Arc::new(OpenFile { id, path, file });
@@ -141,7 +142,8 @@ impl Files {
     }
 
     pub(crate) fn open(&self, id: u64) -> io::Result<Arc<OpenFile>> {
-        let (path, mut open) = (self.path(id), lock(&self.open));
+        let path = self.path(id);
+        let mut open = lock(&self.open);
         if let Some(file) = open.get(&id).and_then(Weak::upgrade) {
             return Ok(file);
         }
@@ -173,7 +175,8 @@ impl OpenFile {
     }
 
     fn verify(&self, info: FileInfo) -> io::Result<()> {
-        let (bytes, mut found) = (self.len()?, 0);
+        let bytes = self.len()?;
+        let mut found = 0;
         for offset in (0..bytes).step_by(PART_BYTES) {
             found = checksum::extend(found, &self.read(offset, (bytes - offset).min(PART_BYTES as u64) as usize)?);
         }

@@ -39,7 +39,8 @@ impl Filter {
 fn probes(hash: u32, bytes: usize) -> impl Iterator<Item = (usize, u8)> {
     let mixed = u64::from(hash).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let mixed = (mixed ^ (mixed >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let (first, step) = (mixed >> 32, (mixed & 0xffff_ffff) | 1);
+    let first = mixed >> 32;
+    let step = (mixed & 0xffff_ffff) | 1;
     (0..PROBES).map(move |probe| {
         let bit = (first + probe * step) % (bytes as u64 * 8);
         ((bit / 8) as usize, 1 << (bit % 8))

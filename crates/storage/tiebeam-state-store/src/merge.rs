@@ -29,7 +29,8 @@ impl Merge {
     /// the size. It takes all runs if half of their rows are garbage.
     #[must_use]
     pub fn due(store: &Store) -> Option<Self> {
-        let (mut newer_bytes, mut count) = (0, 0);
+        let mut newer_bytes = 0;
+        let mut count = 0;
         for (at, run) in store.runs.iter().enumerate() {
             if run.info.bytes <= newer_bytes {
                 count = at + 1;

@@ -55,7 +55,8 @@ impl RunWriter {
         let offset = self.offset();
         self.blocks.shrink_to_fit();
         let last_keys = self.last_keys.into_boxed_slice().into();
-        let (filter, row_bytes) = (Filter::new(&self.hashes), self.row_bytes);
+        let filter = Filter::new(&self.hashes);
+        let row_bytes = self.row_bytes;
         let index = Index { last_keys, blocks: self.blocks, filter, row_bytes, garbage_bytes };
         block::seal(&codec::encode(INDEX_VERSION, &index), &mut self.unwritten)?;
         self.unwritten.extend_from_slice(&offset.to_le_bytes());
@@ -67,7 +68,8 @@ impl RunWriter {
         if self.rows.is_empty() {
             return Ok(());
         }
-        let (offset, key_from) = (self.offset(), self.last_keys.len() as u32);
+        let offset = self.offset();
+        let key_from = self.last_keys.len() as u32;
         block::seal(&self.rows, &mut self.unwritten)?;
         self.row_bytes += self.rows.len() as u64;
         self.rows.clear();

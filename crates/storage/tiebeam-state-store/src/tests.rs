@@ -127,7 +127,8 @@ proptest! {
 fn flushed_rows_survive_a_power_loss_and_other_files_are_removed() {
     let disk = MemDisk::new();
     let before = files(&disk);
-    let (store, _unfinished) = (filled(&before, 10_000), filled(&before, 1));
+    let store = filled(&before, 10_000);
+    let _unfinished = filled(&before, 1);
     let disk = disk.crash(1);
     let files = files(&disk);
     let reopened = Store::open(&files, &store.manifest()).unwrap();
@@ -140,7 +141,8 @@ fn flushed_rows_survive_a_power_loss_and_other_files_are_removed() {
 #[test]
 fn merges_bound_the_files_and_free_the_space_of_deleted_rows() {
     let disk = MemDisk::new();
-    let (files, mut store) = (files(&disk), Store::default());
+    let files = files(&disk);
+    let mut store = Store::default();
     for round in 0..300_u32 {
         store.put(round.to_be_bytes(), random_bytes(1_000));
         if let Some(old) = round.checked_sub(20) {
@@ -175,7 +177,8 @@ fn flipped_bit_fails_the_store_and_names_the_file() {
     let disk = MemDisk::new();
     let files = files(&disk);
     let manifest = filled(&files, 1_000).manifest();
-    let (info, name) = (manifest.0[0], names(&disk).remove(0));
+    let info = manifest.0[0];
+    let name = names(&disk).remove(0);
     let file = disk.open(&Path::new(DIR).join(&name)).unwrap();
     for offset in (0..8).map(|part| (info.bytes - 1) * part / 7) {
         let mut byte = [0];
@@ -200,7 +203,8 @@ fn flipped_bit_fails_the_store_and_names_the_file() {
 
 #[test]
 fn download_copies_a_file_once_and_refuses_other_bytes() {
-    let (source, target) = (files(&MemDisk::new()), files(&MemDisk::new()));
+    let source = files(&MemDisk::new());
+    let target = files(&MemDisk::new());
     let store = filled(&source, 12_000);
     let info = store.manifest().0[0];
     let copy = |change: u8| {
@@ -230,7 +234,8 @@ fn filter_passes_few_missing_keys() {
 /// Users' disks have these bytes: a change of the format needs a new version.
 #[test]
 fn file_and_manifest_are_golden() {
-    let (files, mut store) = (files(&MemDisk::new()), Store::default());
+    let files = files(&MemDisk::new());
+    let mut store = Store::default();
     store.put(b"gone", []);
     flush(&mut store, &files);
     store.put(b"key", b"value");

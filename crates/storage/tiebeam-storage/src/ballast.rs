@@ -34,7 +34,8 @@ impl Ballast {
     /// # Errors
     /// Returns the error of the operating system.
     pub fn adjust(&self) -> io::Result<()> {
-        let (space, len) = (self.disk.space(&self.dir)?, self.len()?);
+        let space = self.disk.space(&self.dir)?;
+        let len = self.len()?;
         let size = size(space);
         if is_full(space) && len > size / 4 {
             self.shorten(size / 4)?;
@@ -87,7 +88,8 @@ mod tests {
 
     #[test]
     fn ballast_is_released_in_steps_and_restored_when_there_is_room() {
-        let (disk, dir) = (Arc::new(MemoryDisk::new(20 << 20)), Path::new("/node"));
+        let disk = Arc::new(MemoryDisk::new(20 << 20));
+        let dir = Path::new("/node");
         let ballast = Ballast::new(dir, disk.clone());
         let other = disk.create("/other".as_ref()).unwrap();
         let fill = || other.truncate(other.len().unwrap() + disk.space(dir).unwrap().free_bytes).unwrap();

@@ -26,7 +26,8 @@ fn actors_are_listed_suspended_traced_and_killed() {
     let (_, actors) = run_command(&["tree", "--output", "json"]);
     let actors: Vec<ActorView> = actors.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let engine = actors.iter().find(|actor| actor.kind.ends_with("::Engine")).unwrap();
-    let (pid, root) = (&*engine.pid, engine.parent.as_deref().unwrap());
+    let pid = &*engine.pid;
+    let root = engine.parent.as_deref().unwrap();
     let (_, tree) = run_command(&["tree", "--of", "core-1"]);
     let line = |start: &str| tree.lines().any(|line| line.starts_with(start));
     assert!(line(&format!("|     {root} ")) && line(&format!("|       {pid} ")), "{tree}");

@@ -52,10 +52,11 @@ fn rules_fire_on_each_node_also_without_a_majority_and_become_events() {
     let core = site.node(1, Role::Core);
     let edge = NodeFile { cores: core.cores.clone(), ..site.node(2, Role::Edge) };
     let start = |node: &NodeFile| site.start(&(node.text() + "[metrics]\ninterval_ms = 200\n"));
-    let (core_process, edge_process) = (start(&core), start(&edge));
+    let core_process = start(&core);
+    let edge_process = start(&edge);
 
-    let (expr, summary) =
-        (r#"increase(tiebeam_admin_responses_total{status="4xx"}[1h]) > 0"#, "<b> {{ $labels.status }}");
+    let expr = r#"increase(tiebeam_admin_responses_total{status="4xx"}[1h]) > 0"#;
+    let summary = "<b> {{ $labels.status }}";
     edge.run_ok(&["alerts", "set", "Refusals", "--expr", expr, "--summary", summary, "--todo", "Ask the client."]);
     assert_refused(&edge, &["alerts", "set", "Bad", "--expr", "rate(a)"], "expected [ at column 7");
     assert_refused(&edge, &["config", "set", "tiebeam/alerts/rules/Bad", r#"{"expr": "a >"}"#], "at the end");
@@ -100,7 +101,8 @@ fn rules_fire_on_each_node_also_without_a_majority_and_become_events() {
 
 /// Answers one request with `status`, and returns its head and its body.
 fn collect(listener: &TcpListener, status: u16) -> (String, Value) {
-    let (mut reader, mut head) = (BufReader::new(listener.accept().unwrap().0), String::new());
+    let mut reader = BufReader::new(listener.accept().unwrap().0);
+    let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
         assert_ne!(reader.read_line(&mut head).unwrap(), 0);
     }
@@ -114,8 +116,10 @@ fn collect(listener: &TcpListener, status: u16) -> (String, Value) {
 
 #[test]
 fn metrics_are_exported_and_a_failure_of_the_collector_is_counted() {
-    let (site, collector) = (Site::new(), TcpListener::bind("127.0.0.1:0").unwrap());
-    let (core, address) = (site.node(1, Role::Core), collector.local_addr().unwrap());
+    let site = Site::new();
+    let collector = TcpListener::bind("127.0.0.1:0").unwrap();
+    let core = site.node(1, Role::Core);
+    let address = collector.local_addr().unwrap();
     let refusal = site.refused(&format!("{}[metrics]\notlp = \"ftp://ada:sesame@{address}\"\n", core.text()));
     assert!(refusal.contains("metrics.otlp") && !refusal.contains("sesame"), "{refusal}");
 
@@ -136,9 +140,11 @@ fn metrics_are_exported_and_a_failure_of_the_collector_is_counted() {
 
 #[test]
 fn node_that_stops_exports_once_more_and_each_collector_gets_its_own_credentials() {
-    let (site, collector) = (Site::new(), TcpListener::bind("127.0.0.1:0").unwrap());
-    let (core, address, (sender, received)) =
-        (site.node(1, Role::Core), collector.local_addr().unwrap(), mpsc::channel());
+    let site = Site::new();
+    let collector = TcpListener::bind("127.0.0.1:0").unwrap();
+    let core = site.node(1, Role::Core);
+    let address = collector.local_addr().unwrap();
+    let (sender, received) = mpsc::channel();
     std::thread::spawn(move || while sender.send(collect(&collector, 200).0).is_ok() {});
     let process = site.start(&format!(
         "{}[metrics]\notlp = \"http://{address}\"\notlp_interval_ms = 3600000\n\

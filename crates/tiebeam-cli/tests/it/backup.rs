@@ -109,7 +109,8 @@ fn flip_bit_of_workflows(repository: &Path) {
 fn restore_that_failed_at_a_flipped_bit_continues_and_its_workflow_finishes() {
     let repository = tempfile::tempdir().unwrap();
     let old = Cluster::start(repository.path(), "");
-    let (id, records) = (old.fill_and_back_up(), old.records("orders"));
+    let id = old.fill_and_back_up();
+    let records = old.records("orders");
     old.run(&["backup", "verify"]);
     drop(old);
 
@@ -251,7 +252,8 @@ fn backups_are_listed_without_a_majority() {
     let repository = tempfile::tempdir().unwrap();
     let id = Cluster::start(repository.path(), "").fill_and_back_up();
     let site = Site::new();
-    let (mut node, absent) = (site.node(1, Role::Core), site.node(2, Role::Core));
+    let mut node = site.node(1, Role::Core);
+    let absent = site.node(2, Role::Core);
     node.cores.insert(absent.id, absent.quic);
     let _process = site.start(&format!("{}[backup]\nlocation = {:?}\n", node.text(), repository.path()));
     assert!(node.run_ok(&["backup", "list"]).contains(&id));
@@ -260,7 +262,8 @@ fn backups_are_listed_without_a_majority() {
 /// Fails if the copy takes the backup that the original has made since for its own, and removes it.
 #[test]
 fn cluster_from_a_copy_of_a_data_directory_leaves_the_backups_of_the_original() {
-    let (repository, keep) = (tempfile::tempdir().unwrap(), "keep = 1\n");
+    let repository = tempfile::tempdir().unwrap();
+    let keep = "keep = 1\n";
     let cluster = Cluster::start(repository.path(), keep);
     cluster.fill_and_back_up();
     let copy = cluster.site.path("copy");
@@ -286,7 +289,8 @@ fn cluster_from_a_copy_of_a_data_directory_leaves_the_backups_of_the_original() 
 fn repeated_restore_brings_back_a_topic_that_was_deleted_after_the_first_attempt() {
     let repository = tempfile::tempdir().unwrap();
     let old = Cluster::start(repository.path(), "");
-    let (id, records) = (old.fill_and_back_up(), old.records("orders"));
+    let id = old.fill_and_back_up();
+    let records = old.records("orders");
     let new = Cluster::start(repository.path(), "");
     flip_bit_of_workflows(repository.path());
     new.assert_refused(&["backup", "restore", &id], "is damaged");

@@ -70,7 +70,8 @@ fn section_of_an_unknown_application_is_refused() {
 fn certificate_of_another_node_is_refused() {
     let change = |site: &Site, node: &mut NodeFile| {
         let other = site.node(2, Role::Core);
-        (node.cert, node.key) = (other.cert, other.key);
+        node.cert = other.cert;
+        node.key = other.key;
         None
     };
     assert_start_refused(
@@ -86,7 +87,8 @@ fn certificate_of_another_node_is_refused() {
 fn core_with_the_certificate_of_an_edge_is_refused() {
     let change = |site: &Site, node: &mut NodeFile| {
         let edge = site.node(1, Role::Edge);
-        (node.cert, node.key) = (edge.cert, edge.key);
+        node.cert = edge.cert;
+        node.key = edge.key;
         None
     };
     assert_start_refused(
@@ -162,7 +164,8 @@ fn unwritable_directory_is_refused() {
 #[test]
 fn directory_of_another_node_is_refused() {
     let site = Site::new();
-    let (one, mut two) = (site.node(1, Role::Core), site.node(2, Role::Core));
+    let one = site.node(1, Role::Core);
+    let mut two = site.node(2, Role::Core);
     assert!(site.start(&one.text()).stop().success());
     two.dir = one.dir;
     let before = files(&two.dir);
@@ -176,7 +179,8 @@ fn directory_of_another_node_is_refused() {
 #[test]
 fn directory_in_use_is_refused_and_its_node_keeps_running() {
     let site = Site::new();
-    let (node, other) = (site.node(1, Role::Core), site.node(1, Role::Core));
+    let node = site.node(1, Role::Core);
+    let other = site.node(1, Role::Core);
     let running = site.start(&node.text());
     expect![[r#"
         error: data directory DIR/core-1 is in use by another process; hint: stop the node that runs on it, or set node.dir

@@ -9,7 +9,8 @@ use crate::deployments::until;
 #[test]
 fn bridge_moves_to_an_edge_and_back_when_that_dies() {
     let site = Site::new();
-    let (core, mut edge) = (site.node(1, Role::Core), site.node(2, Role::Edge));
+    let core = site.node(1, Role::Core);
+    let mut edge = site.node(2, Role::Edge);
     edge.cores.clone_from(&core.cores);
     let _core = site.start(&core.text());
     let expect = |arguments: &[&str], code: i32, text: &str| {
@@ -46,7 +47,9 @@ fn clients_of_the_registry_sign_in_with_a_token_as_their_password() {
     let tokens = AccessRole::ALL.map(|role| format!("{role} = \"{}\"\n", token_entry(role, role.as_str()))).concat();
     let _node = site.start(&format!("{}\n[access.tokens]\n{tokens}", file.text()));
     // `a:viewer`, `a:operator` and `a:wrong` in base64.
-    let (viewer, operator, wrong) = ("YTp2aWV3ZXI=", "YTpvcGVyYXRvcg==", "YTp3cm9uZw==");
+    let viewer = "YTp2aWV3ZXI=";
+    let operator = "YTpvcGVyYXRvcg==";
+    let wrong = "YTp3cm9uZw==";
     for (credentials, request, status, text) in [
         (operator, "POST /schema-registry/subjects/a/versions", 200, r#""id":1"#),
         (viewer, "POST /schema-registry/subjects/a", 200, r#""id":1"#),
@@ -56,8 +59,8 @@ fn clients_of_the_registry_sign_in_with_a_token_as_their_password() {
         (operator, "PUT /schema-registry/config", 403, "administrator"),
         (wrong, "GET /schema-registry/subjects", 401, r#""error_code":401"#),
     ] {
-        let (headers, body) =
-            (format!("Authorization: Basic {credentials}\r\n"), r#"{"schemaType":"JSON","schema":"{}"}"#);
+        let headers = format!("Authorization: Basic {credentials}\r\n");
+        let body = r#"{"schemaType":"JSON","schema":"{}"}"#;
         // A new cluster takes a moment to reach the version that has schemas.
         let answer = until(|| http_request(file.http, request, &headers, body), |answer| !answer.contains("42205"));
         assert!(answer.starts_with(&format!("HTTP/1.1 {status}")) && answer.contains(text), "{request}: {answer}");

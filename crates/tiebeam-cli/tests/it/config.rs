@@ -40,7 +40,8 @@ fn value_comes_from_memory_with_a_warning_if_no_majority_answers() {
     let site = Site::new();
     let core = site.node(1, Role::Core);
     let edge = NodeFile { cores: core.cores.clone(), ..site.node(2, Role::Edge) };
-    let (core_process, _edge_process) = (site.start(&core.text()), site.start(&edge.text()));
+    let core_process = site.start(&core.text());
+    let _edge_process = site.start(&edge.text());
     edge.run_ok(&["config", "set", "limits/rate", "10"]);
     drop(core_process);
     let warning =

@@ -40,7 +40,8 @@ fn fill(node: &NodeFile) {
 
 /// Follows a search to its end. Returns the numbers of the records on each page.
 fn search(node: &NodeFile, query: &str) -> Vec<Vec<u32>> {
-    let (mut pages, mut next) = (Vec::new(), Some(format!("records?topic=orders&{query}")));
+    let mut pages = Vec::new();
+    let mut next = Some(format!("records?topic=orders&{query}"));
     while let Some(address) = next {
         let page = page(node, &address);
         let number = |rest: &str| rest.split_once(';').unwrap().0.parse().unwrap();
@@ -76,8 +77,8 @@ fn published_record_stays_text_and_is_in_the_audit_log() {
     let site = Site::new();
     let node = site.node(1, Role::Core);
     let _running = start(&site, &node);
-    let (add, fields) =
-        ("/topic?name=orders&do=add", "key=%22%3E%3Ci%3E&value=%3Cscript%3E&headers=a%3D%3Cu%3E&partition=1");
+    let add = "/topic?name=orders&do=add";
+    let fields = "key=%22%3E%3Ci%3E&value=%3Cscript%3E&headers=a%3D%3Cu%3E&partition=1";
     let foreign = "Origin: http://other.example\r\nContent-Type: application/x-www-form-urlencoded\r\n";
     assert!(http_request(node.http, &format!("POST {add}"), foreign, fields).starts_with("HTTP/1.1 403"));
     assert!(submit(&node, add, "value=a&partition=2").starts_with("HTTP/1.1 400"));
@@ -102,7 +103,8 @@ async fn group_without_members_is_reset_to_a_position_or_a_time() {
     let topics = topics_client(&site, "ada", &node);
     let handler = |_: Delivery| async { Ok(()) };
     let consumption = topics.consume("orders", "billing", handler).await.unwrap();
-    let (group, reset) = ("group?topic=orders&name=billing", "/group?topic=orders&name=billing&do=reset");
+    let group = "group?topic=orders&name=billing";
+    let reset = "/group?topic=orders&name=billing&do=reset";
     until_page_says(&node, group, "Lag in records</dt><dd>0<");
     let refused = submit(&node, reset, "to=beginning");
     assert!(refused.starts_with("HTTP/1.1 409") && refused.contains("stop them first"), "{refused}");

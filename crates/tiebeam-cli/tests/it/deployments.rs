@@ -59,7 +59,8 @@ impl Cluster {
 
     /// Writes the file of the deployment `talk`, whose script prints `word`, and returns its path.
     fn file(&self, word: &str, first: &str, last: &str) -> String {
-        let (script, file) = (self.site.path("serve.sh"), self.site.path("talk.toml"));
+        let script = self.site.path("serve.sh");
+        let file = self.site.path("talk.toml");
         // A script that is slow to fail must not pass its trial meanwhile.
         let healthy_after = if word == "broken" { "30s" } else { "1s" };
         let text = format!(

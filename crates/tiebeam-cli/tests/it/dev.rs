@@ -110,7 +110,8 @@ fn start_returns_when_the_node_serves_commands_and_fails_if_it_ends() {
 #[test]
 fn nodes_are_stopped_and_killed_from_another_terminal() {
     let dev = Dev::start();
-    let (core, edge) = (dev.pid("core-1"), dev.pid("edge-1"));
+    let core = dev.pid("core-1");
+    let edge = dev.pid("edge-1");
     assert!(dev.command(&["kill", "core-1"]).0);
     until_ended(core);
     assert_eq!(dev.status("core-1"), ("killed".to_owned(), None));

@@ -57,10 +57,12 @@ fn page(node: &NodeFile, address: &str) -> String {
 #[test]
 fn actors_on_an_edge_are_called_shown_and_deleted_through_a_stock_core() {
     let site = Site::new();
-    let (core, mut edge) = (site.node(1, Role::Core), site.node(2, Role::Edge));
+    let core = site.node(1, Role::Core);
+    let mut edge = site.node(2, Role::Edge);
     edge.cores.clone_from(&core.cores);
     let _core = site.start(&core.text());
-    let (runtime, config) = (tokio::runtime::Runtime::new().unwrap(), site.write(&(edge.text() + "[apps.cart]\n")));
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let config = site.write(&(edge.text() + "[apps.cart]\n"));
     let host = runtime.block_on(Node::start(Config::load(&config, []).unwrap(), vec![Arc::new(Cart::APP)])).unwrap();
     let expect = |arguments: &[&str], code: i32, text: &str| {
         let (found, printed) = core.tiebeam(&[&["durable"], arguments].concat());

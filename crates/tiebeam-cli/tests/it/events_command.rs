@@ -44,7 +44,8 @@ fn events_are_recorded_filtered_and_followed_across_a_crash() {
     follower.until("last_stop=unclean");
     assert!(follower.until("audit.change").contains("path=/api/topics/orders"));
 
-    let (by_name, by_address) = (format!("--node {}", file.name), format!("--node {} --from {}", file.http, file.name));
+    let by_name = format!("--node {}", file.name);
+    let by_address = format!("--node {} --from {}", file.http, file.name);
     for (filters, expected) in [
         ("--kind order", json!(["order.placed", "order.paid"])),
         ("--kind order,orders --limit 2", json!(["order.paid", "orders"])),

@@ -75,7 +75,8 @@ fn row<'a>(table: &'a str, column: usize, key: &str) -> Vec<&'a str> {
 fn offline_partition_is_named_everywhere_and_the_others_go_on() {
     let site = Site::new();
     let (files, [_first, _second, third]) = start(&site, 3);
-    let (file, lost) = (&files[0], create_scratch(&files[0]));
+    let file = &files[0];
+    let lost = create_scratch(&files[0]);
     let name = format!("scratch/{lost}");
     let (code, refusal) = file.tiebeam(&["cluster", "can-stop", "core-3"]);
     assert!(code == 1 && refusal.contains(&format!("{name} would be offline")), "{refusal}");
@@ -203,7 +204,8 @@ fn wiped_core_gets_ready_although_one_of_its_groups_is_offline() {
     let status = files[0].run_ok(&["cluster", "status"]);
     let voters: Vec<usize> =
         row(&status, 1, "workflow/0")[2].split(' ').take(3).map(|id| id.parse().unwrap()).collect();
-    let (wiped, dead) = (&files[voters[0] - 1], voters[1] - 1);
+    let wiped = &files[voters[0] - 1];
+    let dead = voters[1] - 1;
     (processes[voters[0] - 1], processes[dead]) = (None, None);
     std::fs::remove_dir_all(&wiped.dir).unwrap();
     let _wiped = site.start(&wiped.text());

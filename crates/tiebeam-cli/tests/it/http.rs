@@ -125,7 +125,8 @@ fn full_disk_is_the_reason_why_a_node_is_not_ready() {
     let large = "x".repeat(1_000_000);
     let puts: Vec<_> = (0..8)
         .map(|key| {
-            let (http, large) = (file.http, large.clone());
+            let http = file.http;
+            let large = large.clone();
             std::thread::spawn(move || {
                 let length = large.len();
                 // The node may not answer the last connections.

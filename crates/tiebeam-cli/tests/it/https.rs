@@ -114,14 +114,16 @@ fn certificate_of_the_node_is_served_and_rotated() {
     let node = site.start(&format!("{}[https]\nenabled = true\n", file.text()));
     let identity = Identity { node: NodeId(1), name: file.name.clone(), role: Role::Core, cluster: CLUSTER.to_owned() };
     assert_has(&node.until("HTTPS uses the node's certificate"), &[&identity.dns_name()]);
-    let (to, url) = (format!("::{}", file.http), format!("https://{}/api/audit", identity.dns_name()));
+    let to = format!("::{}", file.http);
+    let url = format!("https://{}/api/audit", identity.dns_name());
     let shown = || curl(&site, &["--cacert", "ca/ca.pem", "--connect-to", &to, "-w", "%{certs}", &url]);
     let write = |issued: Issued| {
         issued.write(&site.path("certs")).unwrap();
         issued.certificate
     };
     assert_has(&shown(), &["200 OK", &std::fs::read_to_string(&file.cert).unwrap()]);
-    let (address, ca) = (format!("https://{}", file.http), site.path("ca/ca.pem").display().to_string());
+    let address = format!("https://{}", file.http);
+    let ca = site.path("ca/ca.pem").display().to_string();
     let members = ["cluster", "members", "--node", &address, "--ca", &ca];
     assert_has(&file.tiebeam(&members).1, &["can't be reached with TLS", "--tls-server-name"]);
     assert_has(&file.run_ok(&[&members[..], &["--tls-server-name", &identity.dns_name()]].concat()), &["core-1"]);
@@ -151,7 +153,8 @@ fn plain_http_only_reports_health() {
     }
     assert_eq!(file.tiebeam(&["node", "health", "--live"]).0, 0);
 
-    let (address, ca) = (format!("https://{}", file.http), site.path("web.pem").display().to_string());
+    let address = format!("https://{}", file.http);
+    let ca = site.path("web.pem").display().to_string();
     let put = ["kv", "put", "a", "1", "--node", &address, "--token", "secret"];
     let (code, untrusted) = file.tiebeam(&put);
     assert!(code == 3 && untrusted.contains("--ca"), "{untrusted}");

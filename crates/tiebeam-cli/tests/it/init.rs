@@ -21,7 +21,8 @@ fn init(dir: &Path, arguments: &[&str]) -> (bool, String) {
 #[test]
 fn nodes_start_from_the_written_directories_and_more_can_be_added() {
     let dir = tempfile::tempdir().unwrap();
-    let (core, edge) = (format!("1={}:4400", claim_loopback_address()), format!("4={}:4400", claim_loopback_address()));
+    let core = format!("1={}:4400", claim_loopback_address());
+    let edge = format!("4={}:4400", claim_loopback_address());
     let (done, text) = init(dir.path(), &["--cores", &core]);
     assert!(done && text.contains("| core-1 | core | nodes/core-1 | written"), "{text}");
     let key = dir.path().join("nodes/core-1/node.key");

@@ -41,7 +41,8 @@ fn token_and_address_are_enough_to_become_a_member() {
     assert!(made.status.success(), "{}", text(&made.stderr));
     let token = text(&made.stdout);
     // Without the port, which is the usual one.
-    let (dir, join_address) = (site.path("edge-7"), join_address.ip().to_string());
+    let dir = site.path("edge-7");
+    let join_address = join_address.ip().to_string();
     let http = SocketAddr::new(core.quic.ip(), 4007).to_string();
     let join = |dir: &str| {
         let args = ["node", "join", "--token", token.trim(), "--address", &join_address, "--dir", dir];

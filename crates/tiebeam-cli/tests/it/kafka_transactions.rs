@@ -21,7 +21,8 @@ fn run(script: &str, arguments: &[&str]) {
 #[test]
 fn transactions_have_no_anomaly_while_a_broker_is_killed() {
     let dir = tempfile::tempdir().unwrap();
-    let (binary, dir) = (env!("CARGO_BIN_EXE_tiebeam"), dir.path().to_str().unwrap());
+    let binary = env!("CARGO_BIN_EXE_tiebeam");
+    let dir = dir.path().to_str().unwrap();
     run("testbed/suites/kafka/kafka-faults.py", &[binary, "--dir", dir, "--only", "kill", "--minutes", "0.1"]);
 }
 

@@ -66,7 +66,8 @@ impl Application for Shop {
                     clerk.call(3).timeout(TIMEOUT).into_future().instrument(tracing::info_span!("order", id = 7));
                 spans::within(TraceContext { trace: 0xab, span: 1 }, order).await?;
             }
-            let (tasks, kv) = (node.tasks(), node.kv().clone());
+            let tasks = node.tasks();
+            let kv = node.kv().clone();
             tasks.spawn("endless", pending::<()>()).await?;
             assert!(tasks.spawn("faulty", async { panic!("no price list") }).await?.await.is_err());
             let mut stopping = Box::pin(tasks.stopping());

@@ -37,7 +37,8 @@ impl Cluster {
     /// Starts each edge by passing the text of its file to `start_edge`.
     fn start_with(edges: u64, more: &str, start_edge: impl Fn(&Site, &str) -> Process) -> Self {
         let site = Site::new();
-        let (core, mut processes) = (site.node(1, Role::Core), BTreeMap::new());
+        let core = site.node(1, Role::Core);
+        let mut processes = BTreeMap::new();
         processes.insert(core.name.clone(), site.start(&core.text()));
         for id in 2..2 + edges {
             let edge = NodeFile { cores: core.cores.clone(), ..site.node(id, Role::Edge) };
@@ -122,7 +123,8 @@ fn assert_answer(answer: &str, status: u16, text: &str) {
 #[test]
 fn new_version_takes_over_without_a_failed_request_and_a_broken_one_changes_nothing() {
     let cluster = Cluster::start(2, "");
-    let (client, is_done) = (&cluster.client, AtomicBool::new(false));
+    let client = &cluster.client;
+    let is_done = AtomicBool::new(false);
     cluster.add(&spec("m", "first", json!({})), 0, "m: version 1 is stored; edge-");
     thread::scope(|scope| {
         let call = || {
@@ -194,7 +196,8 @@ fn models_load_once_for_all_who_wait_and_the_least_recently_used_one_makes_room(
 #[test]
 fn request_that_would_be_late_is_refused_or_goes_to_the_fallback_or_becomes_a_job() {
     let cluster = Cluster::start(2, "");
-    let (client, hurry) = (&cluster.client, "tiebeam-timeout-ms: 1500\r\n");
+    let client = &cluster.client;
+    let hurry = "tiebeam-timeout-ms: 1500\r\n";
     cluster.add(&spec("small", "small", json!({})), 0, "is stored");
     cluster.add(&spec("large", "large", json!({})), 0, "is stored");
     let long = json!({ "model": "large", "messages": [{ "content": "sleep 600" }] }).to_string();
@@ -300,7 +303,8 @@ fn requests_and_jobs_survive_the_death_of_their_edge_and_jobs_yield_to_requests(
 #[test]
 fn workflows_and_routes_call_models() {
     let cluster = Cluster::start(1, "");
-    let (client, site) = (&cluster.client, &cluster.site);
+    let client = &cluster.client;
+    let site = &cluster.site;
     cluster.add(&spec("m", "m", json!({ "task": "embedding" })), 0, "is stored");
     let post = |path: &str, body: Value| http_request(client.0.http, &format!("POST {path}"), "", &body.to_string());
     let task = json!({ "Type": "Task", "Resource": "model:m", "Parameters": { "input": ["abc"] }, "End": true });

@@ -56,7 +56,8 @@ fn count_records_from_outside(site: &Site, file: &NodeFile, topic: &str) -> usiz
     let credentials = Credentials::load(&file.ca, &site.path("ca/ada.pem"), &site.path("ca/ada.key")).unwrap();
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
         let client = Client::new(credentials, Cookie::new(COOKIE).unwrap(), vec![file.quic]).unwrap();
-        let (cursor, options) = (Cursor([(0, Offset::ZERO)].into()), ReadOptions::default());
+        let cursor = Cursor([(0, Offset::ZERO)].into());
+        let options = ReadOptions::default();
         client.topics().read(topic, &cursor, &options).await.unwrap().records.len()
     })
 }

@@ -44,7 +44,8 @@ fn node_of_the_cluster_is_admitted() {
 
 #[test]
 fn node_of_another_authority_is_refused() {
-    let (ours, theirs) = (Site::new(), Site::new());
+    let ours = Site::new();
+    let theirs = Site::new();
     let one = ours.node(1, Role::Core);
     let host = ours.start(&one.text());
     let outsider = theirs.start(&core_that_dials(&theirs, &one).text());
@@ -77,7 +78,8 @@ fn node_whose_certificate_names_another_node_is_refused() {
 #[tokio::test]
 async fn edge_that_asks_to_vote_is_refused() {
     let site = Site::new();
-    let (one, edge) = (site.node(1, Role::Core), site.node(4, Role::Edge));
+    let one = site.node(1, Role::Core);
+    let edge = site.node(4, Role::Edge);
     let host = site.start(&one.text());
     let log = LogText::default();
     let writer = log.clone();

@@ -168,7 +168,8 @@ fn records_offsets_and_workflows_of_released_versions_are_read() {
         assert_eq!(nodes.nodes.len(), 5);
         // Only the leader of a partition reports it, and leaders change while the nodes start. So the results of
         // several requests are combined.
-        let (mut partitions, mut workflows) = (BTreeMap::new(), BTreeMap::new());
+        let mut partitions = BTreeMap::new();
+        let mut workflows = BTreeMap::new();
         nodes.until_equal(&stored, |nodes| {
             let views = nodes.get_json_from_each::<ClusterView>("/api/cluster");
             for status in views.flat_map(|view| view.members).filter_map(|member| member.status) {
@@ -178,7 +179,8 @@ fn records_offsets_and_workflows_of_released_versions_are_read() {
                     *seen = (partition.end_offset.max(seen.0), read.max(seen.1));
                 }
                 for partition in status.workflows {
-                    let (completed, compensated) = (partition.counts.completed, partition.counts.compensated);
+                    let completed = partition.counts.completed;
+                    let compensated = partition.counts.compensated;
                     let seen = workflows.entry(partition.partition).or_insert((0, 0));
                     *seen = (completed.max(seen.0), compensated.max(seen.1));
                 }
@@ -294,8 +296,8 @@ fn commands_and_flags_of_released_versions_still_exist() {
             // The lists from 51780a2 to f10d5a0 took this word from the description of `--dir`. It never was a flag.
             found.extend((command == "proxy").then(|| "--role".to_owned()));
             broken.extend(released.flags.difference(&found).map(|flag| format!("{command} {flag} is gone")));
-            let (required, was) =
-                (required(&help), released.arguments.iter().filter(|name| name.starts_with('<')).count());
+            let required = required(&help);
+            let was = released.arguments.iter().filter(|name| name.starts_with('<')).count();
             if required > was {
                 broken.push(format!("{command} needs {required} arguments, not {was}"));
             }

@@ -58,7 +58,8 @@ fn commands_reach_a_node_without_its_http_address() {
     assert_eq!(run_remote(&["cluster", "members"]), file.run_ok(&["cluster", "members"]));
     assert!(run_remote(&["node", "health"]).starts_with("node 1 is ready"));
     let identity = site.path("ca/ada.pem").display().to_string();
-    let (members, options) = (["cluster", "members"], ["--to", &to, "--identity", &identity]);
+    let members = ["cluster", "members"];
+    let options = ["--to", &to, "--identity", &identity];
     let nowhere = NodeFile { http: (file.http.ip(), 1).into(), ..file.clone() };
     assert_eq!(nowhere.run_ok(&[&members[..], &options].concat()), run_remote(&members));
     let large = "x".repeat(100_000);

@@ -105,8 +105,8 @@ fn every_route_refuses_a_user_without_rights_and_audits_that() {
         let (status, answer) = cluster.ask(request, "");
         assert!(status == 403 && answer.contains("ada has no role"), "{request}: {status} {answer}");
     }
-    let (mut expected, mut audited) =
-        (Vec::from_iter(requests.iter().map(|of| format!("ada {of}"))), refusals(&cluster.file));
+    let mut expected = Vec::from_iter(requests.iter().map(|of| format!("ada {of}")));
+    let mut audited = refusals(&cluster.file);
     expected.sort();
     audited.sort();
     assert_eq!(audited, expected);
@@ -211,7 +211,8 @@ fn acls_limit_a_user_to_key_prefixes() {
 #[test]
 fn acls_limit_a_user_to_topics_and_definitions() {
     let cluster = Cluster::start();
-    let (definition, record) = (cluster.site.path("wait.json"), r#"{"records": [{"value": "a"}]}"#);
+    let definition = cluster.site.path("wait.json");
+    let record = r#"{"records": [{"value": "a"}]}"#;
     std::fs::write(&definition, DEFINITION).unwrap();
     cluster.run(&[
         "topic create orders",
@@ -379,7 +380,8 @@ fn commands_change_rights_and_explain_mistakes() {
 #[test]
 fn certificate_of_a_user_has_only_the_rights_of_that_user() {
     let cluster = Cluster::start();
-    let (ca, to) = (cluster.site.path("ca"), cluster.file.quic);
+    let ca = cluster.site.path("ca");
+    let to = cluster.file.quic;
     std::fs::write(ca.join("cookie"), COOKIE).unwrap();
     let issue = format!("ca user --dir {} --name ada --cluster {CLUSTER}", ca.display());
     cluster.run(&[&issue, "kv put other 1", "acl add ada read,write key a"]);
@@ -421,9 +423,11 @@ fn certificate_of_a_deleted_user_is_shut_out_until_the_user_is_created_again() {
 #[test]
 fn rights_reach_all_nodes_and_outlive_them() {
     let site = Site::new();
-    let (core, mut edge) = (site.node(1, Role::Core), site.node(2, Role::Edge));
+    let core = site.node(1, Role::Core);
+    let mut edge = site.node(2, Role::Edge);
     edge.cores = BTreeMap::from([(1, core.quic)]);
-    let (node, _edge) = (site.start(&core.text()), site.start(&edge.text()));
+    let node = site.start(&core.text());
+    let _edge = site.start(&edge.text());
     let run = |command| core.run_ok(&words(command));
     let token = ["user set ada", "acl add ada write key a", "user token ada"].map(run)[2].trim().to_owned();
     let bearer = format!("Authorization: Bearer {token}\r\n");
@@ -460,8 +464,10 @@ fn kcat_signs_in_with_each_mechanism_and_with_a_certificate() {
     }
     let site = Site::new();
     let file = site.node(1, Role::Core);
-    let (broker, ca) = (format!("{}:9092", file.http.ip()), site.path("ca").display().to_string());
-    let (cert, key) = (&file.cert, &file.key);
+    let broker = format!("{}:9092", file.http.ip());
+    let ca = site.path("ca").display().to_string();
+    let cert = &file.cert;
+    let key = &file.key;
     let clients = site.path("clients.pem");
     std::fs::copy(site.path("ca/ca.pem"), &clients).unwrap();
     let kafka = format!("[kafka]\nlisten = \"{broker}\"\ncert = {cert:?}\nkey = {key:?}\nclient_ca = {clients:?}\n");

@@ -36,11 +36,13 @@ impl Cluster {
     /// Starts the nodes, with `more` in the configuration of the core.
     fn start(more: &str) -> Self {
         let site = Site::new();
-        let (core, mut edge) = (site.node(1, Role::Core), site.node(2, Role::Edge));
+        let core = site.node(1, Role::Core);
+        let mut edge = site.node(2, Role::Edge);
         edge.cores.clone_from(&core.cores);
         std::fs::write(site.path("serve.sh"), SERVICE).unwrap();
         let allowed = format!("[services]\nallow_programs = [\"sh {}\"]\n", site.path("serve.sh").display());
-        let (core_process, _edge_process) = (site.start(&(core.text() + more)), site.start(&(edge.text() + &allowed)));
+        let core_process = site.start(&(core.text() + more));
+        let _edge_process = site.start(&(edge.text() + &allowed));
         // Deployments need the same cluster version as routes.
         until(|| edge.tiebeam(&["deploy", "list"]), |(code, _)| *code == 0);
         Self { core_process: Some(core_process), _edge_process, core, edge, site }
@@ -64,7 +66,8 @@ impl Cluster {
 
     fn publish(&self, topic: &str, values: &[Value]) {
         let records: Vec<_> = values.iter().map(|value| json!({ "key": "ada", "value": value.to_string() })).collect();
-        let (request, body) = (format!("POST /api/topics/{topic}/records"), json!({ "records": records }).to_string());
+        let request = format!("POST /api/topics/{topic}/records");
+        let body = json!({ "records": records }).to_string();
         let answer = tiebeam_testkit::http_request(self.edge.http, &request, "", &body);
         assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
     }

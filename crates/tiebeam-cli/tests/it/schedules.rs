@@ -25,7 +25,8 @@ impl Cluster {
     /// Starts the nodes, with `more` in the configuration of the core.
     fn start(more: &str) -> Self {
         let site = Site::new();
-        let (core, mut edge) = (site.node(1, Role::Core), site.node(2, Role::Edge));
+        let core = site.node(1, Role::Core);
+        let mut edge = site.node(2, Role::Edge);
         edge.cores.clone_from(&core.cores);
         let _processes = [site.start(&(core.text() + more)), site.start(&edge.text())];
         // Deployments need the same cluster version as schedules.

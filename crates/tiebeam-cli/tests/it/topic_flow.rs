@@ -58,7 +58,8 @@ fn kill_workers(nodes: &[NodeFile]) -> usize {
 }
 
 async fn counts(topics: &Topics) -> Vec<(String, i64, u64)> {
-    let (mut cursor, mut counts) = (topics.cursor(COUNTS_TOPIC, Start::Beginning, None).await.unwrap(), Vec::new());
+    let mut cursor = topics.cursor(COUNTS_TOPIC, Start::Beginning, None).await.unwrap();
+    let mut counts = Vec::new();
     loop {
         let page = topics.read(COUNTS_TOPIC, &cursor, &ReadOptions::default()).await.unwrap();
         if page.records.is_empty() {

@@ -26,7 +26,8 @@ fn topic(file: &NodeFile, arguments: &[&str]) -> (i32, String) {
 
 /// A core node, and an edge node that holds no records.
 fn core_and_edge(site: &Site) -> ([NodeFile; 2], [Process; 2]) {
-    let (core, mut edge) = (site.node(1, Role::Core), site.node(2, Role::Edge));
+    let core = site.node(1, Role::Core);
+    let mut edge = site.node(2, Role::Edge);
     edge.cores.clone_from(&core.cores);
     let nodes = [site.start(&core.text()), site.start(&edge.text())];
     ([core, edge], nodes)

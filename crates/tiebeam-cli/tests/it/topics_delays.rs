@@ -94,7 +94,8 @@ async fn delayed_records_survive_a_failover() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn topic_of_delayed_records_can_only_be_deleted_and_needs_room_for_its_name() {
     let node = Node::in_memory().await.unwrap();
-    let (topics, queues) = (node.handle().topics(), delay_topic("orders"));
+    let topics = node.handle().topics();
+    let queues = delay_topic("orders");
     topics.create("orders", 1).await.unwrap();
     let created = topics.create(&queues, 1).await;
     topics.publish_delayed("orders", "a", DAY).await.unwrap();

@@ -64,7 +64,8 @@ fn check_attempts(attempts: &[String]) {
         }
     }
     assert_eq!(first, ["bad", "one", "worse", "two", "once"]);
-    let (one, bad) = (attempts.iter().position(|v| v == "one"), attempts.iter().rposition(|v| v == "bad"));
+    let one = attempts.iter().position(|v| v == "one");
+    let bad = attempts.iter().rposition(|v| v == "bad");
     assert!(one < bad, "{attempts:?}");
 }
 
@@ -156,13 +157,16 @@ async fn members_share_partitions_and_take_over() {
     let site = Site::new();
     let file = site.node(1, Role::Core);
     let _node = site.start(&file.text());
-    let (shop, office) = (topics_client(&site, "shop", &file), topics_client(&site, "office", &file));
+    let shop = topics_client(&site, "shop", &file);
+    let office = topics_client(&site, "office", &file);
     shop.create("orders", 4).await.unwrap();
     let publish = async |numbers: std::ops::Range<u32>| {
         let record = |number: u32| (Some(number % 4), Record::new(number.to_string()));
         shop.publish_all("orders", numbers.map(record).collect()).await.unwrap();
     };
-    let (one, two, other) = (Seen::default(), Seen::default(), Seen::default());
+    let one = Seen::default();
+    let two = Seen::default();
+    let other = Seen::default();
     let first = consume(&shop, "orders", "billing", &one).await;
     publish(0..8).await;
     one.until(|seen| seen.len() == 8).await;

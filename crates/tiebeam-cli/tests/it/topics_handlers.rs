@@ -96,7 +96,8 @@ async fn open_breaker_pauses_a_group_without_dead_letters() {
     let topics = node.handle().topics();
     topics.create("orders", 1).await.unwrap();
     topics.publish_all("orders", (0..20).map(|n| (None, Record::new(n.to_string()))).collect()).await.unwrap();
-    let (is_down, (sender, mut calls)) = (Arc::new(AtomicBool::new(true)), channel(10_000));
+    let is_down = Arc::new(AtomicBool::new(true));
+    let (sender, mut calls) = channel(10_000);
     let service_is_down = Arc::clone(&is_down);
     let handler = move |order: Delivery| {
         let fails = service_is_down.load(Ordering::Relaxed) || text(&order) == "0";
@@ -308,7 +309,8 @@ async fn dead_letters_that_fail_again_do_not_open_the_breaker() {
     topics.create("orders", 1).await.unwrap();
     topics.publish_all("orders", vec![(None, Record::new("bad")); 10]).await.unwrap();
     let options = ConsumeOptions { retries: vec![Duration::ZERO], ..ConsumeOptions::default() };
-    let (handler, letters) = (|_| async { Err("no".into()) }, dead_letter_topic("orders", "billing"));
+    let handler = |_| async { Err("no".into()) };
+    let letters = dead_letter_topic("orders", "billing");
     let billing = topics.consume_with("orders", "billing", options.clone(), handler).await.unwrap();
     records(topics, &letters, 10).await;
     billing.stop().await;

@@ -151,7 +151,8 @@ async fn queue_does_not_exist_until_a_creation_has_reached_all_partitions() {
     let topics = node.handle().topics();
     topics.create("jobs", 2).await.unwrap();
     // A partition of dead letters that has the most queues interrupts the creation.
-    let (queue, letters) = (topics.queue("jobs", "work"), "jobs.work.dead-letter");
+    let queue = topics.queue("jobs", "work");
+    let letters = "jobs.work.dead-letter";
     topics.create(letters, 1).await.unwrap();
     topics.publish(letters, "letter of a deleted queue").await.unwrap();
     let filler = topics.queue(letters, "filler");
@@ -183,9 +184,11 @@ async fn fill_with_copies(topics: &Topics, topic: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn offsets_that_compaction_has_removed_are_skipped() {
-    let (site, values) = (tempfile::tempdir().unwrap(), 0..4_000);
+    let site = tempfile::tempdir().unwrap();
+    let values = 0..4_000;
     let node = Node::embedded(site.path()).await.unwrap();
-    let (topics, retention) = (node.handle().topics(), Retention { compact: true, ..Retention::default() });
+    let topics = node.handle().topics();
+    let retention = Retention { compact: true, ..Retention::default() };
     topics.create_with(NewTopic { name: "jobs".to_owned(), partitions: 1, replicas: None, retention }).await.unwrap();
     for first in values.step_by(100) {
         let record = |number: usize| (None, Record::new(number.to_string()).with_key((number % 5).to_string()));
@@ -219,9 +222,11 @@ async fn worker_outside_the_cluster_extends_retries_rejects_and_gives_back_at_a_
     for value in [r#""stuck""#, r#""flaky""#, r#""panics""#, r#""invalid""#, "no JSON", r#""plain""#] {
         topics.publish("jobs", value).await.unwrap();
     }
-    let ((calls, mut called), never) = (channel(100), Arc::new(Semaphore::new(0)));
+    let (calls, mut called) = channel(100);
+    let never = Arc::new(Semaphore::new(0));
     let handler = move |value: String, job: Job| {
-        let (calls, never) = (calls.clone(), Arc::clone(&never));
+        let calls = calls.clone();
+        let never = Arc::clone(&never);
         async move {
             calls.send(format!("{value} {}", job.deliveries)).await?;
             match &*value {

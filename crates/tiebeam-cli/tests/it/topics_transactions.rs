@@ -16,7 +16,8 @@ async fn operator_finds_the_transaction_that_holds_up_readers_and_aborts_it() {
     let _node = site.start(&file.text());
     until(|| file.tiebeam(&["transaction", "list"]), |(code, _)| *code == 0);
     file.run_ok(&["topic", "create", "orders"]);
-    let (topics, id) = (topics_client(&site, "shop", &file), "shop/billing 1");
+    let topics = topics_client(&site, "shop", &file);
+    let id = "shop/billing 1";
     let mut producer = topics.transactional_producer(id, Duration::from_mins(10)).await.unwrap();
     let mut transaction = producer.begin().await.unwrap();
     transaction.publish("orders", "open").await.unwrap();

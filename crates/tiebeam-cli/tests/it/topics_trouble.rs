@@ -129,7 +129,10 @@ async fn slow_stuck_and_dying_consumers_do_not_affect_the_others() {
     publish(&topics).await;
     let before = resident_bytes();
 
-    let (steady, slow, stuck, dying) = (Handled::default(), Handled::default(), Handled::default(), Handled::default());
+    let steady = Handled::default();
+    let slow = Handled::default();
+    let stuck = Handled::default();
+    let dying = Handled::default();
     let options = || ConsumeOptions { retries: vec![Duration::from_millis(50); 2], ..ConsumeOptions::default() };
     let hangs = stuck.clone();
     let _stuck = topics

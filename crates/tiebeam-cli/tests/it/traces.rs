@@ -15,7 +15,8 @@ const PARENT: &str = "00f067aa0ba902b7";
 /// Accepts everything that is sent to `/v1/traces`.
 fn collector() -> (SocketAddr, mpsc::Receiver<Value>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (address, (sender, received)) = (listener.local_addr().unwrap(), mpsc::channel());
+    let address = listener.local_addr().unwrap();
+    let (sender, received) = mpsc::channel();
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let sender = sender.clone();
@@ -76,7 +77,8 @@ fn request_to_an_edge_is_one_trace_with_the_core_that_handles_it() {
             }
         }
     }
-    let (core, edge) = (&spans["core-1"], &spans["edge-2"]);
+    let core = &spans["core-1"];
+    let edge = &spans["edge-2"];
     assert_eq!((&edge["name"], &edge["parentSpanId"]), (&"PUT /api/kv/{*key}".into(), &PARENT.into()));
     assert_eq!((&core["name"], &core["parentSpanId"]), (&"group".into(), &edge["spanId"]));
 }

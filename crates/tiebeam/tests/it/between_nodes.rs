@@ -85,7 +85,8 @@ impl Stock for Shop {
 
 /// Starts a shop on one node and returns its address on another node.
 async fn shop() -> Addr<Shop> {
-    let (local_system, remote_system) = (system(1), system(2));
+    let local_system = system(1);
+    let remote_system = system(2);
     local_system.install_router(Arc::new(OneWayLink { from: local_system.node(), to: remote_system.clone() }));
     remote_system.install_router(Arc::new(OneWayLink { from: remote_system.node(), to: local_system.clone() }));
     let shop = remote_system.spawn::<Shop>(()).await.unwrap();

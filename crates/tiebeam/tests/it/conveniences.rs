@@ -45,7 +45,8 @@ async fn virtual_actors_and_singletons_have_the_methods_of_their_actor() {
     const TALLIES: Kind<Tally> = Kind::new("tallies");
     const TOTAL: Singleton<Tally> = Singleton::new("total");
     let node = Node::in_memory().await.unwrap();
-    let (actors, singletons) = (node.handle().cluster().virtual_actors(), node.handle().cluster().singletons());
+    let actors = node.handle().cluster().virtual_actors();
+    let singletons = node.handle().cluster().singletons();
     actors.host(&TALLIES, HostingConfig::default(), |activation| activation.key.to_string()).await.unwrap();
     singletons.host(&TOTAL, None, |_| "7".to_owned()).await.unwrap();
     let patience = Duration::from_secs(60);
@@ -83,7 +84,8 @@ impl From<TableError> for BookingError {
 #[tokio::test]
 async fn keys_take_borrowed_values_and_leases_and_transactions_return_the_callers_error() {
     let node = Node::in_memory().await.unwrap();
-    let (kv, text) = (node.handle().kv(), String::from("a b"));
+    let kv = node.handle().kv();
+    let text = String::from("a b");
     let word = text.split(' ').next().unwrap();
     let lease = kv.lease(Duration::from_secs(60)).await.unwrap();
     kv.put("text", &text).await.unwrap();

@@ -38,7 +38,9 @@ const UNKNOWN: Advice = Advice { is_retryable: true, may_have_been_done: true };
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_requests_to_keys_topics_and_workflows_are_not_retryable() {
     let node = Node::in_memory().await.unwrap();
-    let (kv, topics, workflows) = (node.handle().kv(), node.handle().topics(), node.handle().workflows());
+    let kv = node.handle().kv();
+    let topics = node.handle().topics();
+    let workflows = node.handle().workflows();
 
     let error = kv.put("a", oversized()).await.unwrap_err();
     assert!(matches!(error, KvError::Invalid(_)));
@@ -85,8 +87,11 @@ async fn requests_without_an_answer_are_retryable_and_may_have_been_done() {
         handle.workflows().start("order-1", "order", "ada"),
         handle.workflows().signal("order-1", "paid", ""),
     );
-    let (key, setting, topic) = (key.unwrap_err(), setting.unwrap_err(), topic.unwrap_err());
-    let (start, signal) = (start.unwrap_err(), signal.unwrap_err());
+    let key = key.unwrap_err();
+    let setting = setting.unwrap_err();
+    let topic = topic.unwrap_err();
+    let start = start.unwrap_err();
+    let signal = signal.unwrap_err();
     assert!(matches!(key, KvError::Unreachable(_)));
     assert_eq!([advice!(key), advice!(setting), advice!(topic), advice!(start), advice!(signal)], [UNKNOWN; 5]);
 }
@@ -163,8 +168,10 @@ async fn oversized_message_to_another_node_is_no_lost_connection() {
     let dir = std::env::temp_dir().join(format!("tiebeam-errors-{}", std::process::id()));
     let first = Node::embedded(&dir).await.unwrap();
     let second = Node::join_embedded(&dir).await.unwrap();
-    let (there, here) = (first.handle(), second.handle());
-    let (node, patience) = (there.cluster().node(), Duration::from_secs(60));
+    let there = first.handle();
+    let here = second.handle();
+    let node = there.cluster().node();
+    let patience = Duration::from_secs(60);
 
     there.system().offer(&MEASURE, |()| ());
     let measure = here.system().spawn_on(node, &MEASURE, ()).await.unwrap();

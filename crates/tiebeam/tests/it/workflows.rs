@@ -237,8 +237,10 @@ async fn untyped_start_takes_each_id_that_coerces_to_text() {
     let workflows = kit.workflows().clone();
     // A spawned task must be `Send` for all lifetimes.
     let starts = tiebeam_world::spawn("test.start", async move {
-        let (name, owned, shared, cow) =
-            ("pay-later".to_owned(), "a".to_owned(), Arc::<str>::from("b"), Cow::from("c"));
+        let name = "pay-later".to_owned();
+        let owned = "a".to_owned();
+        let shared = Arc::<str>::from("b");
+        let cow = Cow::from("c");
         let mut started = vec![workflows.start(&owned, &name, "1").await.unwrap()];
         started.push(workflows.start(&shared, &name, vec![b'1']).await.unwrap());
         started.push(workflows.start(&cow, &name, 1.to_string()).await.unwrap());

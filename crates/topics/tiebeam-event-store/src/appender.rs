@@ -50,7 +50,9 @@ impl Appender {
     /// begin with the same events.
     pub(crate) async fn append(&mut self, stream: u64, first: u64, events: &[Bytes]) -> Option<u64> {
         if self.stream != stream {
-            (self.stream, self.producer, self.uncounted) = (stream, None, 0);
+            self.stream = stream;
+            self.producer = None;
+            self.uncounted = 0;
         }
         let mut failures = 0_u32;
         loop {
@@ -111,7 +113,8 @@ impl Appender {
 
 /// Packs `events` into the batches of `producer`, which has appended `sequence` records before them.
 pub(crate) fn batches(producer: &Opened, mut sequence: u64, events: &[Bytes]) -> Result<Vec<EncodedBatch>, String> {
-    let (mut batches, mut builder) = (Vec::new(), BatchBuilder::default());
+    let mut batches = Vec::new();
+    let mut builder = BatchBuilder::default();
     for (number, event) in (1..).zip(events) {
         builder.push(&Record::new(event.clone())).map_err(|error| error.to_string())?;
         if builder.size() >= BATCH_BYTES || number == events.len() {

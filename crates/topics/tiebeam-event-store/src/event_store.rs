@@ -45,7 +45,8 @@ impl EventStore {
     #[must_use]
     pub fn new(context: &Context, events: Events, disk: Arc<dyn Disk>, dir: &Path, replica: LocalReplica) -> Self {
         // Zero is no stream.
-        let (dir, stream) = (dir.join("events"), tiebeam_world::random().max(1));
+        let dir = dir.join("events");
+        let stream = tiebeam_world::random().max(1);
         let replicas = Arc::new(Replicas::new(replica, &disk, &dir));
         let spool = Spool::open(events.recorder.clone(), disk, &dir, stream);
         let writer = Arc::new(Writer::new(events.recorder.clone(), events.topics.clone(), spool, stream));

@@ -75,7 +75,8 @@ impl Merge {
 pub(crate) async fn page(topics: &EventTopics, request: ListEvents) -> Result<EventPage, QueryError> {
     tiebeam_world::consume_budget().await;
     let ListEvents { since_ms, until_ms, kind, node, correlation, trace, limit, order, cursor, .. } = request;
-    let (limit, order) = (limit.unwrap_or(PAGE_EVENTS_DEFAULT), order.unwrap_or(EventOrder::Newest));
+    let limit = limit.unwrap_or(PAGE_EVENTS_DEFAULT);
+    let order = order.unwrap_or(EventOrder::Newest);
     if !(1..=PAGE_EVENTS_MAX).contains(&limit) {
         return Err(QueryError::Invalid(format!("limit is {limit}, expected 1 to {PAGE_EVENTS_MAX}")));
     }
@@ -83,7 +84,9 @@ pub(crate) async fn page(topics: &EventTopics, request: ListEvents) -> Result<Ev
     let cursor = cursor.as_deref().map(parse_cursor).transpose()?;
     // One more event shows whether there is a next page.
     let mut merge = Merge::begin(topics, filter, (order, cursor), limit + 1).await?;
-    let (mut page, mut bytes, began) = (EventPage::default(), 0, tiebeam_world::now());
+    let mut page = EventPage::default();
+    let mut bytes = 0;
+    let began = tiebeam_world::now();
     while page.events.len() < limit && bytes < PAGE_BYTES_MAX && tiebeam_world::now().since(began) < PAGE_TIME {
         if let Some(scan) = merge.scans.iter_mut().find(|scan| scan.needs_refill()) {
             scan.refill(limit + 1 - page.events.len()).await?;
@@ -149,7 +152,8 @@ impl Stage {
                             return Err(expired(before, at, start));
                         }
                     }
-                    let (next, positions) = (merge.pop(), merge.positions());
+                    let next = merge.pop();
+                    let positions = merge.positions();
                     let Some((_, event)) = next else {
                         let [cluster, user] = merge.scans;
                         let both = stream::select(live(cluster, Source::Cluster), live(user, Source::User));

@@ -71,7 +71,9 @@ impl Replicas {
 
     /// Keeps the index of `source` current. Never returns.
     pub(crate) async fn index(&self, source: Source) {
-        let (index, mut absences, mut is_failing) = (&self.indexes[source as usize], 0_u32, false);
+        let index = &self.indexes[source as usize];
+        let mut absences = 0_u32;
+        let mut is_failing = false;
         loop {
             let Some(group) = (self.find)(source.topic()) else {
                 absences = absences.saturating_add(1);
@@ -102,12 +104,16 @@ impl Replicas {
         }
         let extent = readable(&group).await;
         let _permit = self.searches.acquire().await;
-        let (index, filter) = (&self.indexes[source as usize], Arc::new(filter));
-        let (is_verified, began) = (verify(&group, index).await?, tiebeam_world::now());
+        let index = &self.indexes[source as usize];
+        let filter = Arc::new(filter);
+        let is_verified = verify(&group, index).await?;
+        let began = tiebeam_world::now();
         let mut matches = Matches { filter: &filter, order, events: Vec::new(), room: (limit, FOUND_BYTES_MAX) };
         let mut rest = offsets.start.max(extent.start)..offsets.end.min(extent.end);
         'search: while !rest.is_empty() {
-            let (index, filter, offsets) = (Arc::clone(index), Arc::clone(&filter), rest.clone());
+            let index = Arc::clone(index);
+            let filter = Arc::clone(&filter);
+            let offsets = rest.clone();
             let found = match is_verified {
                 true => tiebeam_world::blocking_io(move || index.candidates(&filter, offsets, order)).await,
                 false => Ok(Candidates::unindexed(offsets, order)),
@@ -135,13 +141,16 @@ impl Matches<'_> {
 
     /// Adds the matching events of `range` while there is room. Returns the part of it that needs no further search.
     async fn scan(&mut self, group: &Group<Partition>, mut range: Range<u64>) -> Result<Range<u64>, String> {
-        let (mut found, mut bytes, mut next) = (VecDeque::<(u64, Bytes)>::new(), 0, range.start);
+        let mut found = VecDeque::<(u64, Bytes)>::new();
+        let mut bytes = 0;
+        let mut next = range.start;
         while next < range.end {
             let batches = read(group, next, SEARCH_READ_BYTES).await?;
             let Some(last) = batches.last() else { break };
             let wanted = next..range.end;
             for record in batches.iter().flat_map(RecordBatch::records) {
-                let (offset, json) = (record.offset.get(), record.value.unwrap_or_default());
+                let offset = record.offset.get();
+                let json = record.value.unwrap_or_default();
                 if !wanted.contains(&offset) || !Fields::parse(&json).is_some_and(|event| self.filter.matches(&event)) {
                     continue;
                 }
@@ -157,7 +166,8 @@ impl Matches<'_> {
                     && (found.len() > self.room.0 || bytes - json.len() >= self.room.1)
                     && self.order == EventOrder::Newest
                 {
-                    (range.start, bytes) = (oldest + 1, bytes - json.len());
+                    range.start = oldest + 1;
+                    bytes = bytes - json.len();
                     found.pop_front();
                 }
             }
@@ -177,7 +187,8 @@ async fn index_next(group: &Group<Partition>, index: &Arc<Index>) -> Result<(), 
     // A replica that still applies its log has a lower end than its index.
     let is_complete = group.has_caught_up();
     let extent = readable(group).await;
-    let (retained, shared) = (extent.start..if is_complete { extent.end } else { u64::MAX }, Arc::clone(index));
+    let retained = extent.start..if is_complete { extent.end } else { u64::MAX };
+    let shared = Arc::clone(index);
     let next = tiebeam_world::blocking(move || shared.retain(retained)).await.map_err(|error| error.to_string())?;
     if next >= extent.end {
         wait_past(group, Offset::ZERO.advance(extent.end), FETCH_WAIT_MAX).await;
@@ -187,7 +198,8 @@ async fn index_next(group: &Group<Partition>, index: &Arc<Index>) -> Result<(), 
     if !verify(group, index).await? {
         return Ok(());
     }
-    let (batches, index) = (read(group, next, INDEX_READ_BYTES).await?, Arc::clone(index));
+    let batches = read(group, next, INDEX_READ_BYTES).await?;
+    let index = Arc::clone(index);
     let add = move || index.add(next, batches.iter().flat_map(RecordBatch::records));
     tiebeam_world::blocking_io(add).await.map_err(|error| error.to_string())
 }

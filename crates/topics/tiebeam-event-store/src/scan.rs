@@ -76,7 +76,9 @@ impl Scan {
             EventOrder::Newest => 0..position.or(end).unwrap_or(u64::MAX),
             EventOrder::Oldest => position.unwrap_or(0)..end.unwrap_or(u64::MAX),
         };
-        let (found, extent, is_confirmed) = (VecDeque::new(), 0..end.unwrap_or(0), end.is_some());
+        let found = VecDeque::new();
+        let extent = 0..end.unwrap_or(0);
+        let is_confirmed = end.is_some();
         let mut scan = Self { topics, source, filter, order, found, rest, extent, is_confirmed, refusal: None };
         let extent = scan.refill(limit).await?;
         scan.extent = extent.start..end.unwrap_or(extent.end);
@@ -133,7 +135,8 @@ impl Scan {
     }
 
     fn search(&self, offsets: Range<u64>, limit: usize, awaited_end: u64, wait: Duration) -> Search {
-        let (filter, wait_ms) = (self.filter.clone(), wait.as_millis() as u64);
+        let filter = self.filter.clone();
+        let wait_ms = wait.as_millis() as u64;
         Search { source: self.source, filter, offsets, order: self.order, limit, awaited_end, wait_ms }
     }
 
@@ -149,7 +152,8 @@ impl Scan {
                 }
             }
         }
-        (self.rest, self.refusal) = (rest, refusal);
+        self.rest = rest;
+        self.refusal = refusal;
         extent
     }
 
@@ -157,7 +161,8 @@ impl Scan {
     async fn ask(&self, search: &Search, end: u64, patience: Duration) -> Result<Found, QueryError> {
         let body = Bytes::from(codec::encode(VERSION, search));
         let timeout = Duration::from_millis(search.wait_ms) + SEARCH_TIMEOUT;
-        let (mut reason, mut first_failure) = ("no core with a replica is reachable".to_owned(), None);
+        let mut reason = "no core with a replica is reachable".to_owned();
+        let mut first_failure = None;
         for attempt in 0.. {
             for node in self.nodes() {
                 let answer = self.topics.cluster.request(node, Service::EVENTS, body.clone(), timeout).await;

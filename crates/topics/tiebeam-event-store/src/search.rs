@@ -47,7 +47,8 @@ mod tests {
     #[test]
     fn messages_match_golden_bytes() {
         let filter = Filter { since_ms: Some(1), kind: Some("k".into()), trace: Some("t".into()), ..Filter::default() };
-        let (source, order) = (Source::User, EventOrder::Oldest);
+        let source = Source::User;
+        let order = EventOrder::Oldest;
         let search = Search { source, filter, offsets: 2..3, order, limit: 4, awaited_end: 5, wait_ms: 6 };
         assert_eq!(
             codec::encode(VERSION, &search),

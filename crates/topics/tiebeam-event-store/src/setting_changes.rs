@@ -66,7 +66,8 @@ impl Events {
         let mut history = SettingHistory::new(kv.clone(), last.after);
         let mut versions = history.next(BATCH_EVENTS).await.map_err(|error| error_chain(&error))?;
 
-        let (client, partition) = (self.topics.client(), self.topics.look_up(Source::Cluster).await?);
+        let client = self.topics.client();
+        let partition = self.topics.look_up(Source::Cluster).await?;
         let opened = client.open_producer(&partition, PRODUCER.to_owned(), tiebeam_world::random(), ATTEMPT_TIMEOUT);
         let producer = match opened.await? {
             OpenReply::Opened(producer) => producer,
@@ -85,7 +86,9 @@ impl Events {
                     AppendReply::Appended { .. } | AppendReply::Duplicate { .. } => {}
                     refusal => return Err(format!("partition answered {refusal:?}")),
                 }
-                (after, appended, *failures) = (upto, appended + versions.len() as u64, 0);
+                after = upto;
+                appended = appended + versions.len() as u64;
+                *failures = 0;
             }
             versions = history.next(BATCH_EVENTS).await.map_err(|error| error_chain(&error))?;
         }
@@ -123,8 +126,8 @@ mod tests {
 
     #[test]
     fn progress_matches_golden_bytes() {
-        let (golden, progress) =
-            (r#"{"after":3,"upto":9,"appended":2}"#, Progress { after: Revision(3), upto: Revision(9), appended: 2 });
+        let golden = r#"{"after":3,"upto":9,"appended":2}"#;
+        let progress = Progress { after: Revision(3), upto: Revision(9), appended: 2 };
         assert_eq!(serde_json::to_string(&progress).unwrap(), golden);
         assert_eq!(serde_json::from_str::<Progress>(golden).unwrap(), progress);
         assert!(tiebeam_api::RESERVED_PREFIXES.iter().any(|prefix| PROGRESS_KEY.starts_with(prefix)));

@@ -78,7 +78,8 @@ pub(crate) struct Unsent {
 impl Spool {
     /// Loads the events that earlier starts have left in `dir`. Blocks.
     pub(crate) fn open(recorder: EventRecorder, disk: Arc<dyn Disk>, dir: &Path, stream: u64) -> Self {
-        let (file, mut queue) = (SpoolFile::new(disk, dir), Queue { stream, ..Queue::default() });
+        let file = SpoolFile::new(disk, dir);
+        let mut queue = Queue { stream, ..Queue::default() };
         let read = file.read(2 * SPOOL_BYTES_MAX).unwrap_or_else(|error| {
             tracing::error!(%error, dir = %dir.display(), "spool of events can't be read, its events are lost");
             None
@@ -91,10 +92,12 @@ impl Spool {
 
     /// Moves all events from the recorder's buffer into the spool's memory.
     pub(crate) fn fill(&self) {
-        let (buffer, mut queue) = (self.recorder.cluster_buffer(), lock(&self.queue));
+        let buffer = self.recorder.cluster_buffer();
+        let mut queue = lock(&self.queue);
         let Some(taken) = buffer.take(usize::MAX) else { return };
         let first = taken.end - taken.events.len() as u64;
-        let (dropped_by_buffer, mut dropped) = (first - queue.taken, 0);
+        let dropped_by_buffer = first - queue.taken;
+        let mut dropped = 0;
         for (end, event) in (first + 1..).zip(taken.events) {
             queue.taken = end;
             let bytes_max = if event.is_audit { SPOOL_BYTES_MAX } else { SPOOL_BYTES_MAX - AUDIT_RESERVE_BYTES };
@@ -119,7 +122,8 @@ impl Spool {
 
     /// Brings the file up to date, and releases the audit entries that wait for it. Blocks.
     pub(crate) fn save(&self) -> io::Result<()> {
-        let (mut file, queue) = (lock(&self.file), lock(&self.queue));
+        let mut file = lock(&self.file);
+        let queue = lock(&self.queue);
         let len = file.len().filter(|len| *len <= (queue.bytes + OBSOLETE_BYTES_MAX) as u64);
         let is_obsolete = queue.saved <= queue.front && queue.unreported_in_file == 0;
         let kept = if is_obsolete { file.len().map(|_| 0) } else { len };
@@ -128,7 +132,8 @@ impl Spool {
         for Entry { stream, number, event, .. } in queue.entries.iter().skip(skipped) {
             Frame { stream: *stream, number: *number, json: event.json.clone() }.write_to(&mut frames);
         }
-        let (end, unreported) = (queue.front + queue.entries.len() as u64, queue.unreported);
+        let end = queue.front + queue.entries.len() as u64;
+        let unreported = queue.unreported;
         if unreported.max(queue.unreported_in_file) > 0 {
             Frame { stream: 0, number: unreported, json: Bytes::new() }.write_to(&mut frames);
         }
@@ -139,7 +144,9 @@ impl Spool {
         }
         let mut queue = lock(&self.queue);
         queue.release_audit_entries(end);
-        (queue.saved, queue.unreported_in_file, queue.has_file) = (end, unreported, true);
+        queue.saved = end;
+        queue.unreported_in_file = unreported;
+        queue.has_file = true;
         Ok(())
     }
 
@@ -164,7 +171,8 @@ impl Spool {
     /// Removes the oldest `count` events, which the topic has. Returns whether there was room for a report of dropped
     /// events now, which is yet to be saved.
     pub(crate) fn confirm(&self, count: usize) -> bool {
-        let (buffer, mut queue) = (self.recorder.cluster_buffer(), lock(&self.queue));
+        let buffer = self.recorder.cluster_buffer();
+        let mut queue = lock(&self.queue);
         let stored: Vec<Entry> = queue.entries.drain(..count).collect();
         queue.front += count as u64;
         queue.bytes -= stored.iter().map(|entry| FRAME_BYTES + entry.event.json.len()).sum::<usize>();
@@ -254,7 +262,8 @@ impl Queue {
     }
 
     fn unsent(&self, bytes_max: usize) -> Option<Unsent> {
-        let (&Entry { stream, number: first, .. }, mut bytes) = (self.entries.front()?, 0);
+        let &Entry { stream, number: first, .. } = self.entries.front()?;
+        let mut bytes = 0;
         let follows = |(number, entry): &(u64, &Entry)| {
             bytes += entry.event.json.len();
             (entry.stream, entry.number) == (stream, *number) && (*number == first || bytes <= bytes_max)

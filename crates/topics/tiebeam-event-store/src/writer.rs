@@ -98,7 +98,8 @@ impl Writer {
 
     /// Writes the programs' events to their topic. Never returns.
     pub(crate) async fn write_user_events(&self) {
-        let (buffer, mut writer) = (self.recorder.user_buffer(), self.users.lock().await);
+        let buffer = self.recorder.user_buffer();
+        let mut writer = self.users.lock().await;
         let UserWriter { appender, in_flight, reported } = &mut *writer;
         self.topics.wait_until_enabled().await;
         loop {
@@ -110,7 +111,8 @@ impl Writer {
             let events: Vec<Bytes> = taken.events.iter().map(|event| event.json.clone()).collect();
             let offset = appender.append(self.stream, buffer.counts().stored, &events).await;
             buffer.count(events.len() as u64, 0);
-            let (counts, now) = (buffer.counts(), tiebeam_world::now());
+            let counts = buffer.counts();
+            let now = tiebeam_world::now();
             let is_due = counts.recorded == taken.end || now.since(reported.1) >= REPORT_INTERVAL;
             if counts.dropped > reported.0 && is_due {
                 self.recorder.record_system(report_drops(Source::User, counts.dropped - reported.0));
@@ -127,7 +129,8 @@ impl Writer {
 
     /// Stores the waiting events if the cluster takes them soon, and saves the spool. The tree must have stopped.
     pub(crate) async fn close(&self) {
-        let (users, cluster) = (self.recorder.user_buffer(), self.recorder.cluster_buffer());
+        let users = self.recorder.user_buffer();
+        let cluster = self.recorder.cluster_buffer();
         if self.topics.are_enabled() && self.topics.cluster.quorum_status() == QuorumStatus::Majority {
             let is_core = self.topics.cluster.role() == Role::Core;
             let flushed = join(

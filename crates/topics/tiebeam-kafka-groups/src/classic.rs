@@ -280,7 +280,8 @@ impl ClassicGroup {
     pub fn cancel_request(&mut self, now: Instant, ticket: Ticket) {
         let waits = |member: &Member| member.joining == Some(ticket) || member.syncing == Some(ticket);
         let Some((id, member)) = self.members.iter_mut().find(|(_, member)| waits(member)) else { return };
-        (member.joining, member.syncing) = (None, None);
+        member.joining = None;
+        member.syncing = None;
         // A static member may return to its partitions until its session ends.
         if member.instance.is_none() {
             let id = id.clone();

@@ -191,7 +191,8 @@ impl ConsumerGroup {
             (true, true) => self.next_epoch(),
             (false, _) => {}
         }
-        let (assignor, subscribed) = (self.assignor(), &self.subscribed);
+        let assignor = self.assignor();
+        let subscribed = &self.subscribed;
         let mut members: Vec<&mut Member> = self.members.values_mut().collect();
         // The id of a static member changes with each restart, and its range must not.
         members.sort_by(|a, b| a.instance.cmp(&b.instance));
@@ -202,7 +203,8 @@ impl ConsumerGroup {
         let topics: Vec<Topic> = subscribed.all().values().copied().collect();
         let targets = assignor.assign(&topics, &subscribers.collect::<Vec<_>>());
         members.into_iter().zip(targets).for_each(|(member, target)| member.target = target);
-        (self.assignment_epoch, self.is_changed) = (self.epoch, true);
+        self.assignment_epoch = self.epoch;
+        self.is_changed = true;
     }
 
     /// Returns the partitions that a member lacks and can have now, and whether it lacks others too.
@@ -252,7 +254,8 @@ impl ConsumerGroup {
     /// Returns by about how many bytes `beat` would let the group grow; 0 for a member that stays as it is.
     #[must_use]
     pub fn growth_by(&self, beat: &Heartbeat) -> usize {
-        let (known, none) = (self.members.get(&beat.member).map(|member| &member.subscription), BTreeSet::new());
+        let known = self.members.get(&beat.member).map(|member| &member.subscription);
+        let none = BTreeSet::new();
         let (topics, pattern) = known.map_or((&none, None), |known| (&known.topics, known.pattern.as_ref()));
         let after = subscription_bytes(beat.topics.as_ref().unwrap_or(topics), beat.pattern.as_ref().or(pattern));
         let new = if known.is_none() && beat.epoch == JOIN_EPOCH { MEMBER_BYTES } else { 0 };
@@ -282,7 +285,8 @@ impl ConsumerGroup {
     }
 
     fn next_epoch(&mut self) {
-        (self.epoch, self.is_changed) = (self.epoch.wrapping_add(1).max(1), true);
+        self.epoch = self.epoch.wrapping_add(1).max(1);
+        self.is_changed = true;
     }
 }
 

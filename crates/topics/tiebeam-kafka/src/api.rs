@@ -47,7 +47,9 @@ impl Request {
         if first.len() < 8 {
             return Err(ApiError::Short(frame.len()));
         }
-        let (number, version, correlation) = (first.get_i16(), first.get_i16(), first.get_i32());
+        let number = first.get_i16();
+        let version = first.get_i16();
+        let correlation = first.get_i32();
         let unsupported = ApiError::Unsupported { key: number, version };
         let Some((key, subject, served)) = table::find(number) else {
             return Err(unsupported);
@@ -57,7 +59,8 @@ impl Request {
         let is_supported = served.versions.contains(&version) && (key != ApiKey::Produce || version >= PRODUCE_MIN);
         if !is_supported {
             // A newer client learns from this answer which versions the listener supports.
-            let (client, body) = (String::new(), Bytes::new());
+            let client = String::new();
+            let body = Bytes::new();
             return match key {
                 ApiKey::ApiVersions => Ok(Self {
                     key,

@@ -251,7 +251,8 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         session: &Session,
         broker: &Broker,
     ) -> Result<Option<(Duration, Option<Bytes>)>, ApiError> {
-        let (policy, host) = (policy(broker).await?, format!("/{from}"));
+        let policy = policy(broker).await?;
+        let host = format!("/{from}");
         let Some(principal) = principal(&policy, (from, session), broker) else {
             broker.audit(Outcome::Unauthenticated, format!("{:?} from {from}", request.key)).await;
             return Err(ApiError::Unauthenticated);

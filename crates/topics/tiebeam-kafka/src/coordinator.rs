@@ -113,7 +113,8 @@ mod tests {
 
     #[tokio::test]
     async fn members_are_refused_when_their_group_or_the_node_is_full() {
-        let (coordinator, metadata) = (Coordinator::default(), Bytes::from(vec![0; MIB]));
+        let coordinator = Coordinator::default();
+        let metadata = Bytes::from(vec![0; MIB]);
         let refusal = |group: &str, name: &str| {
             let join = Join { rebalance_timeout: Duration::from_secs(600), ..member(name, &metadata) };
             coordinator.host(group).unwrap().join(join).now_or_never().map(|joined| joined.unwrap_err().0)

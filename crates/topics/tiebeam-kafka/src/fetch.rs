@@ -71,7 +71,8 @@ impl Broker {
         let bytes_min = usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max);
         let isolation = isolation_of(request.isolation_level);
         let mut topics = Vec::with_capacity(request.topics.len());
-        let (mut wanted, mut seen) = (Vec::new(), HashSet::new());
+        let mut wanted = Vec::new();
+        let mut seen = HashSet::new();
         for FetchTopic { topic, partitions, .. } in request.topics {
             for partition in &partitions {
                 let FetchPartition { partition: index, fetch_offset: offset, partition_max_bytes, .. } = *partition;
@@ -106,7 +107,8 @@ impl Broker {
     async fn read_all(&self, wanted: &mut [PartitionFetch], bytes_max: usize) {
         let reads: Vec<_> = wanted.iter().map(|wanted| self.read_now(wanted).boxed()).collect();
         let mut reads = stream::iter(reads).buffered(PARTITIONS_AT_ONCE);
-        let (mut results, mut bytes) = (Vec::new(), 0);
+        let mut results = Vec::new();
+        let mut bytes = 0;
         while let Some(found) = reads.next().await {
             bytes += found.as_ref().map_or(0, |found| found.bytes.len());
             results.push(found);
@@ -238,7 +240,8 @@ impl PartitionFetch {
                 bytes.extend_from_slice(&more.bytes);
                 let mut aborted = std::mem::take(&mut self.found.aborted);
                 aborted.extend(&more.aborted);
-                let (next, stable) = (more.next.or(self.found.next), more.stable.max(self.found.stable));
+                let next = more.next.or(self.found.next);
+                let stable = more.stable.max(self.found.stable);
                 self.found = Fetched { bytes: bytes.freeze(), next, stable, aborted, ..more };
             }
             // The answer has the records found before. If the error persists, the next fetch reports it.

@@ -185,7 +185,8 @@ impl Broker {
         match synced.await {
             Ok(synced) => {
                 let answer = answer.with_assignment(synced.assignment);
-                let (kind, protocol) = (synced.protocol_type, synced.protocol);
+                let kind = synced.protocol_type;
+                let protocol = synced.protocol;
                 let answer = answer.with_protocol_type(Some(StrBytes::from_string(kind)));
                 answer.with_protocol_name(Some(StrBytes::from_string(protocol)))
             }

@@ -192,7 +192,8 @@ impl Broker {
     }
 
     async fn append(&self, request: &Appends<'_>, at: (&str, i32), records: Bytes) -> Result<Stored, Failure> {
-        let (timeout, first) = (request.timeout, records::first_producer(&records));
+        let timeout = request.timeout;
+        let first = records::first_producer(&records);
         check_not_internal(at.0)?;
         // Wait before reserving memory: the earlier request may still need it, and both would deadlock.
         let turn = request.turns.of(at);
@@ -284,7 +285,8 @@ impl Broker {
         let began = tiebeam_world::now();
         let left = || timeout.saturating_sub(tiebeam_world::now().since(began));
         if let (Command::Produce(produce), [batch]) = (current(), &batches[..]) {
-            let (lock, mut is_appended) = (self.append_locks.of(partition.group), false);
+            let lock = self.append_locks.of(partition.group);
+            let mut is_appended = false;
             let local = async {
                 let _shared = lock.read().await;
                 let on_appended = |term| {
@@ -358,7 +360,8 @@ impl Broker {
         timeout: Duration,
     ) -> Result<(Vec<EncodedBatch>, Option<OwnedSemaphorePermit>), Failure> {
         let version = self.topics.cluster_version(timeout).await.map_err(|_| ResponseError::RequestTimedOut)?;
-        let (format, retention) = (Format::new(kind, settings, version), settings.retention);
+        let format = Format::new(kind, settings, version);
+        let retention = settings.retention;
         let timestamps = TimestampLimits::of(settings, || self.clock.now_ms());
         let memory = match records::is_compressed(&records) {
             // The records exist twice for a moment: decompressed, and in their new batches.
@@ -419,7 +422,9 @@ impl Broker {
             }
         };
         let _guards = tiebeam_world::timeout(timeout, guards).await.map_err(|_| ResponseError::RequestTimedOut)?;
-        let (mut appended, mut rest, mut count_max) = (Vec::new(), &batches[..], usize::MAX);
+        let mut appended = Vec::new();
+        let mut rest = &batches[..];
+        let mut count_max = usize::MAX;
         let mut append_time_ms = batches.first().and_then(EncodedBatch::append_time_ms);
         let mut start = None;
         while !rest.is_empty() {
@@ -433,7 +438,8 @@ impl Broker {
                     let stored = stored?;
                     append_time_ms = append_time_ms.and(stored.append_time_ms);
                     appended.push((stored.base_offset, first.iter().map(EncodedBatch::records_count).sum()));
-                    (rest, start) = (others, stored.start);
+                    rest = others;
+                    start = stored.start;
                 }
             }
         }

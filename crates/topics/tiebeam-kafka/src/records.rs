@@ -116,12 +116,16 @@ struct Header {
 impl Header {
     fn read(mut batch: &[u8]) -> Self {
         batch.advance(16);
-        let (magic, checksum, attributes) = (batch.get_u8(), batch.get_u32(), batch.get_u16());
+        let magic = batch.get_u8();
+        let checksum = batch.get_u32();
+        let attributes = batch.get_u16();
         batch.advance(4);
         let base_timestamp_ms = batch.get_i64();
         batch.advance(8);
-        let (producer_id, producer_epoch) = (batch.get_i64(), batch.get_i16());
-        let (base_sequence, count) = (batch.get_i32(), batch.get_i32());
+        let producer_id = batch.get_i64();
+        let producer_epoch = batch.get_i16();
+        let base_sequence = batch.get_i32();
+        let count = batch.get_i32();
         Self { magic, checksum, attributes, base_timestamp_ms, producer_id, producer_epoch, base_sequence, count }
     }
 
@@ -166,7 +170,8 @@ fn first_length(records: &[u8]) -> Option<usize> {
 
 /// Reads all batches that a producer sent for a partition; at least one.
 pub(crate) fn read_batches(mut records: Bytes, format: Format) -> Result<Vec<RecordBatch>, InvalidRecords> {
-    let (mut batches, mut room) = (Vec::new(), UNCOMPRESSED_BYTES_MAX);
+    let mut batches = Vec::new();
+    let mut room = UNCOMPRESSED_BYTES_MAX;
     while !records.is_empty() {
         let short = || InvalidRecords::new(ResponseError::CorruptMessage, "records end before their batch does");
         if records.len() < BATCH_HEADER_BYTES {

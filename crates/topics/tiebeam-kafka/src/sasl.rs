@@ -163,7 +163,8 @@ async fn check_password(users: &Users, policy: &Policy, message: &str) -> Result
     let [acts_as, name, password] = message.splitn(4, '\0').collect::<Vec<_>>()[..] else {
         return Err(Failed::default());
     };
-    let ((identity, credential), password) = (users.find(policy, name, None), password.to_owned());
+    let (identity, credential) = users.find(policy, name, None);
+    let password = password.to_owned();
     let is_right = tiebeam_world::blocking(move || credential.accepts_password(&password)).await.unwrap_or(false);
     match is_right && (acts_as.is_empty() || acts_as == name) {
         true => Ok(identity),

@@ -111,7 +111,8 @@ impl Bound {
         let advertised = config.advertised.clone().unwrap_or_else(|| reachable(address, &cluster));
         tracing::info!(%address, %advertised, "Kafka's clients can connect");
         let broker = Arc::new(Broker::new(topics, kv, cluster, advertised, config, access));
-        let (listener, connections) = (Arc::new(listener), Arc::new(Semaphore::new(CONNECTIONS_MAX)));
+        let listener = Arc::new(listener);
+        let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         let permits = Arc::clone(&connections);
         let mut parts = vec![
             part("sessions", &broker, |broker| broker.coordinator.clone().expire_members()),

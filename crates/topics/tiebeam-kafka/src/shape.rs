@@ -110,7 +110,8 @@ impl Walk<'_> {
     fn tagged_fields(&mut self) -> Result<(), ShapeError> {
         let count = if self.is_flexible { self.varint()? } else { 0 };
         for _ in 0..self.add_entries(count)? {
-            let (_tag, bytes) = (self.varint()?, self.varint()?);
+            let _tag = self.varint()?;
+            let bytes = self.varint()?;
             self.skip(bytes)?;
         }
         Ok(())

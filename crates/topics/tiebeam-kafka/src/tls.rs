@@ -130,7 +130,9 @@ impl Files {
     }
 
     fn load(&self) -> Result<TlsAcceptor, TlsError> {
-        let (certificate, key, authorities) = (&*self.certificate, &*self.key, self.authorities.as_deref());
+        let certificate = &*self.certificate;
+        let key = &*self.key;
+        let authorities = self.authorities.as_deref();
         let chain = read_certificates(certificate)?;
         let no_key = |source| TlsError::File { path: key.to_owned(), what: "private key", source };
         let private = PrivateKeyDer::from_pem_file(key).map_err(no_key)?;

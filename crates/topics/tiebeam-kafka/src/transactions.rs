@@ -66,7 +66,8 @@ impl Broker {
         let timeout_ms = u32::try_from(request.transaction_timeout_ms).ok().filter(is_allowed);
         let timeout_ms = timeout_ms.ok_or(ResponseError::InvalidTransactionTimeout)?;
         let asking = ProducerEpoch { id: request.producer_id.0, epoch: request.producer_epoch };
-        let (timeout, current) = (Duration::from_millis(timeout_ms.into()), (asking.id >= 0).then_some(asking));
+        let timeout = Duration::from_millis(timeout_ms.into());
+        let current = (asking.id >= 0).then_some(asking);
         match unless_staged(self.transactions.begin_epoch(id, timeout, current).await) {
             Some(begun) => begun,
             None => {

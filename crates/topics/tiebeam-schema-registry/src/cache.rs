@@ -113,7 +113,8 @@ impl SchemaCache {
 
     /// Parses a schema with all that it refers to.
     pub(crate) async fn parse(&self, stored: StoredSchema) -> Result<Parsed, Error> {
-        let (mut sources, mut wanted) = (Vec::<Source>::new(), stored.references.clone());
+        let mut sources = Vec::<Source>::new();
+        let mut wanted = stored.references.clone();
         wanted.reverse();
         while let Some(reference) = wanted.pop() {
             if sources.len() >= REFERENCES_MAX {
@@ -215,7 +216,8 @@ impl SchemaCache {
 
     async fn convert(&self, data: Vec<Option<Bytes>>) -> Result<Vec<Option<Bytes>>, Error> {
         let ids: BTreeSet<_> = data.iter().flatten().filter_map(|data| schema_id(data).ok()).collect();
-        let (mut schemas, mut last_id) = (BTreeMap::new(), None);
+        let mut schemas = BTreeMap::new();
+        let mut last_id = None;
         let mut gap = Range::<String>::default();
         for id in ids {
             // Other binary data may name thousands of ids, which one read rules out.

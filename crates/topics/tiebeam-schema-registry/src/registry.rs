@@ -86,7 +86,8 @@ impl Registry {
             };
             references.push(Reference { name, subject, version, id });
         }
-        let (format, text) = (new.schema_type.unwrap_or_else(|| "AVRO".to_owned()), new.schema);
+        let format = new.schema_type.unwrap_or_else(|| "AVRO".to_owned());
+        let text = new.schema;
         let text = text.trim_start_matches('\u{feff}').to_owned();
         let parsed = self.cache.parse(StoredSchema { format, text, references }).await?;
         Ok(Draft { hash: parsed.stored.hash(parsed.schema.canonical()), parsed: Arc::new(parsed), charged_to: None })
@@ -207,7 +208,8 @@ impl Registry {
         for Version { version, id, .. } in
             versions.iter().rev().filter(|of| !of.deleted).take(level.versions_compared())
         {
-            let (new, earlier) = (Arc::clone(&draft.parsed), self.cache.get(*id).await?);
+            let new = Arc::clone(&draft.parsed);
+            let earlier = self.cache.get(*id).await?;
             let reasons = blocking(move || new.schema.conflicts_with(&earlier.schema, level)).await?;
             if !reasons.is_empty() {
                 return Ok(reasons.into_iter().map(|reason| format!("version {version}, {level}: {reason}")).collect());

@@ -139,7 +139,9 @@ fn has_uninterpreted_options(message: &DynamicMessage) -> bool {
 
 /// Refuses a text whose brackets are nested too deeply. Those in strings and comments don't count.
 fn check_brackets(text: &str) -> Result<(), InvalidSchema> {
-    let (mut rest, mut depth, mut dots) = (text.as_bytes(), 0_usize, 0);
+    let mut rest = text.as_bytes();
+    let mut depth = 0_usize;
+    let mut dots = 0;
     while let [first, after @ ..] = rest {
         rest = after;
         match (first, after.first()) {

@@ -198,7 +198,8 @@ impl Catalog {
     /// # Errors
     /// Returns [`CreateTopicError::Kv`] or [`CreateTopicError::Entry`].
     pub async fn list_with_settings(&self) -> Result<Vec<(TopicMeta, TopicSettings)>, CreateTopicError> {
-        let (mut topics, mut after) = (Vec::new(), String::new());
+        let mut topics = Vec::new();
+        let mut after = String::new();
         loop {
             let page = self.kv.range(&Keys::Prefix(PREFIX.to_owned()), &after, u32::MAX).await?;
             let Some(last) = page.pairs.last() else { return Ok(topics) };

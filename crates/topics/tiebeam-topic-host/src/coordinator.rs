@@ -171,9 +171,11 @@ impl Membership {
         assign: &mpsc::Sender<Assignment>,
         released: &mut mpsc::Receiver<u32>,
     ) -> Ended {
-        let (me, prefix) = (self.key(lease), format!("{MEMBERS}{}/", self.path));
+        let me = self.key(lease);
+        let prefix = format!("{MEMBERS}{}/", self.path);
         let mut share = Share::new(self, lease, assign);
-        let (mut watch, mut failures) = (None, 0);
+        let mut watch = None;
+        let mut failures = 0;
         loop {
             // The watch starts before the list is read, so that no change in between is missed.
             if watch.is_none() {
@@ -218,7 +220,9 @@ impl Membership {
     }
 
     fn lock(&self, partition: u32, lease: &Arc<Lease>) -> BoxFuture<'static, (u32, Result<HeldLock, KvError>)> {
-        let (kv, lease, name) = (self.kv.clone(), Arc::clone(lease), format!("groups/{}/{partition}", self.path));
+        let kv = self.kv.clone();
+        let lease = Arc::clone(lease);
+        let name = format!("groups/{}/{partition}", self.path);
         async move { (partition, kv.lock(&name, &lease).await) }.boxed()
     }
 }
@@ -240,7 +244,10 @@ struct Share<'a> {
 
 impl<'a> Share<'a> {
     fn new(membership: &'a Membership, lease: &'a Arc<Lease>, assign: &'a mpsc::Sender<Assignment>) -> Self {
-        let (wanted, held, awaited, waiting) = (BTreeSet::new(), BTreeMap::new(), BTreeSet::new(), Waiting::new());
+        let wanted = BTreeSet::new();
+        let held = BTreeMap::new();
+        let awaited = BTreeSet::new();
+        let waiting = Waiting::new();
         Self { membership, lease, assign, wanted, held, awaited, waiting }
     }
 
@@ -316,7 +323,8 @@ async fn unlock(lock: HeldLock) {
 /// has its own order of preferred members (rendezvous hashing), so few partitions move when a member joins or leaves.
 fn share_of(me: &str, members: &[String], partitions: u32) -> BTreeSet<u32> {
     let count = members.len().max(1);
-    let (least, more) = (partitions as usize / count, partitions as usize % count);
+    let least = partitions as usize / count;
+    let more = partitions as usize % count;
     let mut shares = vec![0_usize; members.len()];
     let mut mine = BTreeSet::new();
     let mut above_least = 0;
@@ -360,7 +368,8 @@ mod tests {
     fn most_partitions_stay_when_a_member_joins() {
         let members: Vec<String> = (0..5).map(|n| format!("member-{n}")).collect();
         let stay = |me: &String| {
-            let (before, after) = (share_of(me, &members[..4], 64), share_of(me, &members, 64));
+            let before = share_of(me, &members[..4], 64);
+            let after = share_of(me, &members, 64);
             before.intersection(&after).count()
         };
         let stayed: usize = members[..4].iter().map(stay).sum();

@@ -59,8 +59,8 @@ impl Default for TopicsSection {
 impl Section for TopicsSection {
     fn check(&self) -> Result<(), InvalidValue> {
         if self.copy_bytes_per_second < COPY_RATE_MIN {
-            let (value, reason) =
-                (self.copy_bytes_per_second.to_string(), format!("expected at least {COPY_RATE_MIN}"));
+            let value = self.copy_bytes_per_second.to_string();
+            let reason = format!("expected at least {COPY_RATE_MIN}");
             return Err(InvalidValue::new("topics.copy_bytes_per_second", value, reason));
         }
         if self.memory_bytes < MEMORY_BYTES_MIN {
@@ -245,7 +245,8 @@ mod tests {
     #[test]
     fn directory_whose_volume_is_gone_is_refused_until_it_is_declared_new() {
         let root = tempfile::tempdir().unwrap();
-        let (used, cold) = (root.path().join("used"), root.path().join("cold"));
+        let used = root.path().join("used");
+        let cold = root.path().join("cold");
         let open = || lock_directory(&RealDisk, &used, "cold", &cold).map(drop);
         open().and_then(|()| open()).unwrap();
         std::fs::remove_file(cold.join(LOCK_FILE)).unwrap();

@@ -76,7 +76,8 @@ async fn answer_while_able(replicas: FetchServer, availability: Availability, bo
 fn successor(manager: &LayoutManager, addressed: NodeId, request: &[u8]) -> Option<NodeId> {
     let layout = manager.layout();
     let group = FetchRequest::decode(request).ok().map(|request| request.group).filter(|of| layout.is_assigned(*of))?;
-    let ((holders, before), up) = (layout.locate(group, &[]), manager.cores_up());
+    let (holders, before) = layout.locate(group, &[]);
+    let up = manager.cores_up();
     // The nodes that a partition is leaving have all records.
     let mut nodes = [before, holders].concat();
     nodes.retain(|node| up.contains(node));

@@ -83,7 +83,8 @@ impl ReplicaAdmin for KafkaReplicas {
     }
 
     fn log_dirs(&self) -> BoxFuture<'_, Vec<LogDir>> {
-        let (directories, held) = (self.directories.clone(), self.node.consumers.partitions());
+        let directories = self.directories.clone();
+        let held = self.node.consumers.partitions();
         let measure = move || directories.map(|directories| log_dirs(&directories, &held)).unwrap_or_default();
         async move { tiebeam_world::blocking(measure).await.unwrap_or_default() }.boxed()
     }
@@ -91,7 +92,8 @@ impl ReplicaAdmin for KafkaReplicas {
 
 /// Returns where `partition` is to be: where its `pin` says while that is in force, else where the controller puts it.
 fn assignment(layout: &Layout, partition: &PartitionMeta, pin: Option<&Pin>) -> Assignment {
-    let (nodes, origin) = (layout.replica_nodes(partition.group, &partition.replicas), layout.origin(partition.group));
+    let nodes = layout.replica_nodes(partition.group, &partition.replicas);
+    let origin = layout.origin(partition.group);
     let Some(pin) = pin.filter(|pin| layout.honors(&pin.nodes)) else {
         let ordered = |nodes: &[NodeId]| preferred_first(nodes.to_vec(), partition.group, pin);
         return Assignment { nodes: ordered(&nodes), moves_from: origin.map(ordered) };

@@ -87,7 +87,8 @@ impl MemoryReplicas {
 
     /// Records the `state` of a replica. Returns its topic and its group if it has no way to rejoin.
     fn lost(&self, group: GroupId, state: Option<Rejoining>) -> Option<(Arc<str>, GroupId)> {
-        let (mut all, now) = (lock(&self.restarted), tiebeam_world::now());
+        let mut all = lock(&self.restarted);
+        let now = tiebeam_world::now();
         let Some(state) = state else {
             all.remove(&group);
             return None;
@@ -118,7 +119,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn partition_is_lost_only_after_its_replicas_have_reported_it_for_a_while() {
         use Rejoining::{AllAnswer, NoMajority, Unknown};
-        let (replicas, group) = (MemoryReplicas::default(), GroupId(7));
+        let replicas = MemoryReplicas::default();
+        let group = GroupId(7);
         replicas.insert("t".into(), group);
         for (seconds, state, is_lost) in [
             (3_600, Some(Unknown), false),

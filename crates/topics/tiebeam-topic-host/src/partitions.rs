@@ -74,7 +74,9 @@ impl Partitions {
         let meta: Group<KvState> = self.replicas.wait_for(GroupId::META).await;
         drop(self.layout.changed_from(None).await);
         // A crash may have left the segments of a replica whose log was removed.
-        let (mut hosted, mut has_leftovers, mut has_opened) = (BTreeSet::new(), true, false);
+        let mut hosted = BTreeSet::new();
+        let mut has_leftovers = true;
+        let mut has_opened = false;
         loop {
             let is_current = meta.has_caught_up();
             let (mut known, revision) = meta.read(|state| {
@@ -147,9 +149,11 @@ impl Partitions {
         if !*has_leftovers {
             return Ok(!moved.is_pending);
         }
-        let (latest, stored) = (self.replicas.latest_layout(&self.layout).await, self.replicas.stored().await);
+        let latest = self.replicas.latest_layout(&self.layout).await;
+        let stored = self.replicas.stored().await;
         *has_leftovers = latest.is_none();
-        let (directories, node) = (self.directories.clone(), self.node);
+        let directories = self.directories.clone();
+        let node = self.node;
         let remove = move || {
             let has_moved = |group| latest.as_ref().is_some_and(|layout| layout.has_moved_off(group, node));
             directories.all().try_for_each(|store| {
@@ -239,7 +243,8 @@ impl Partitions {
         group: GroupId,
         settings: SharedSettings,
     ) -> std::io::Result<Partition> {
-        let (store, name) = (self.directories.find(&Volume::of(&settings.get()))?.clone(), name.clone());
+        let store = self.directories.find(&Volume::of(&settings.get()))?.clone();
+        let name = name.clone();
         let has_log = self.replicas.had_log(group);
         let open = move || {
             if !has_log {

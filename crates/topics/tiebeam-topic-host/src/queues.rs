@@ -74,7 +74,9 @@ pub(crate) fn register_counters(node: &NodeTopics) {
 }
 
 fn led_queues(node: &NodeTopics) -> Vec<(HostedPartition, String, QueueSummary)> {
-    let (me, now_ms, mut found) = (node.cluster.node(), node.cluster.clock().now_ms(), Vec::new());
+    let me = node.cluster.node();
+    let now_ms = node.cluster.clock().now_ms();
+    let mut found = Vec::new();
     for partition in node.consumers.partitions().into_iter().filter(|of| of.group.leader() == Some(me)) {
         let queues = partition.group.read(|state| state.queues(now_ms));
         if !queues.is_empty() && partition.group.read(|state| state.settings().get().restore.is_none()) {
@@ -85,7 +87,8 @@ fn led_queues(node: &NodeTopics) -> Vec<(HostedPartition, String, QueueSummary)>
 }
 
 fn start_mover(topics: Topics, partition: &HostedPartition, queue: String) -> Mover {
-    let (topic, group) = (partition.name.topic.to_string(), partition.group.id());
+    let topic = partition.name.topic.to_string();
+    let group = partition.group.id();
     Mover(tiebeam_world::spawn("topics.failed_jobs", async move {
         if let Err(error) = topics.move_failed_jobs(&topic, group, &queue).await {
             let error = error_chain(&error);
@@ -118,7 +121,8 @@ impl OldestJobs {
 
     /// Writes the depth and the age of each queue, over the partitions that this node leads.
     pub(crate) fn measure(&self, node: &NodeTopics, scrape: &mut Scrape) {
-        let (now_ms, oldest) = (node.cluster.clock().now_ms(), lock(&self.0).clone());
+        let now_ms = node.cluster.clock().now_ms();
+        let oldest = lock(&self.0).clone();
         let mut queues: BTreeMap<[String; 2], (JobCounts, i64)> = BTreeMap::new();
         for (partition, name, queue) in led_queues(node) {
             let labels = redriven_queue(&name).unwrap_or((&partition.name.topic, &name));

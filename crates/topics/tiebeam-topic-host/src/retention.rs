@@ -315,7 +315,8 @@ mod tests {
     #[test]
     fn records_with_true_timestamps_are_not_from_the_future_while_the_clock_lags() {
         let timestamp_ms = 1_800_000_000_000;
-        let (mut partition, mut batch) = (Partition::default(), BatchBuilder::default());
+        let mut partition = Partition::default();
+        let mut batch = BatchBuilder::default();
         batch.push(&Record { timestamp_ms, ..Record::new("a") }).unwrap();
         partition.apply(1, &tiebeam_topics::partition::append(&batch.build(None).unwrap()));
         let after_lag = |seconds: i64| has_future_records(&partition, timestamp_ms - seconds * 1_000);

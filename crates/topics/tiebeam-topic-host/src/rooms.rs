@@ -47,11 +47,14 @@ pub(crate) struct Rooms(Arc<Mutex<BTreeMap<NodeId, Report>>>);
 impl Rooms {
     /// Keeps the reports up to date. Never returns.
     pub(crate) async fn follow(self, cluster: Cluster, storage: CoreStorage) {
-        let (mut was_full, mut unmoved, mut counted) = (false, storage.unmoved(), tiebeam_world::now());
+        let mut was_full = false;
+        let mut unmoved = storage.unmoved();
+        let mut counted = tiebeam_world::now();
         loop {
             let now = tiebeam_world::now();
             if !are_many(&storage.partitions) || now.since(counted) >= paced(INTERVAL_MAX, &storage.partitions) {
-                (unmoved, counted) = (storage.unmoved(), now);
+                unmoved = storage.unmoved();
+                counted = now;
             }
             join(self.measure_own(cluster.node(), storage.clone(), unmoved.clone()), self.ask_others(&cluster)).await;
             match (was_full, self.full_volume(cluster.node())) {

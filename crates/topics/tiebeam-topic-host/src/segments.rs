@@ -53,7 +53,8 @@ const VERIFY_AGAIN_AFTER: Duration = Duration::from_hours(24);
 pub(crate) async fn fill(replicas: FetchServer) {
     loop {
         tiebeam_world::tick(paced(CHECK_INTERVAL, &replicas)).await;
-        let (mut due, are_many) = (replicas.groups(), are_many(&replicas));
+        let mut due = replicas.groups();
+        let are_many = are_many(&replicas);
         due.retain(|group| {
             group.read(Partition::uses_segments)
                 && (group.read(|partition| is_overdue(partition, are_many)) || group.keeps_old_segments())
@@ -76,12 +77,14 @@ fn is_overdue(partition: &Partition, are_many: bool) -> bool {
 /// Removes the files of deleted topics. Never returns.
 pub(crate) async fn remove_topics(directories: Directories, replicas: Replicas) {
     let meta: Group<KvState> = replicas.wait_for(GroupId::META).await;
-    let (mut removed, mut is_logged) = (DeletedGroups::default(), false);
+    let mut removed = DeletedGroups::default();
+    let mut is_logged = false;
     loop {
         let applied = meta.applied();
         let deleted = meta.read(catalog::deleted_groups);
         if deleted != removed {
-            let (directories, groups) = (directories.clone(), deleted.clone());
+            let directories = directories.clone();
+            let groups = deleted.clone();
             let remove = move || {
                 directories.all().map(|store| store.remove(|group| groups.contains(group))).fold(Ok(()), Result::and)
             };

@@ -71,7 +71,8 @@ impl TopicHost {
         let oldest_jobs = OldestJobs::default();
         let reporter = Reporter::new(context.cluster.node(), node.consumers.clone(), oldest_jobs.clone());
         fetch_service::serve(context, fetch.clone(), rooms.clone(), offline, reporter);
-        let (me, layout) = (context.cluster.node(), context.layout.clone());
+        let me = context.cluster.node();
+        let layout = context.layout.clone();
         let groups = Arc::new(TopicGroups { node: me, layout, partitions: fetch.clone(), rooms: rooms.clone() });
         context.layout.add_source(&(Arc::clone(&groups) as Arc<dyn GroupSource>));
         Self {
@@ -107,9 +108,13 @@ impl TopicHost {
 impl Subsystem for TopicHost {
     fn supervise(&mut self, tree: &Tree) {
         let Some((replicas, directories)) = &self.storage else { return };
-        let (catalog, consumers) = (self.node.catalog().clone(), self.node.consumers.clone());
-        let (layout, fetch) = (self.layout.clone(), self.fetch.clone());
-        let (settings, rooms, directories) = (LocalSettings::default(), self.rooms.clone(), directories.clone());
+        let catalog = self.node.catalog().clone();
+        let consumers = self.node.consumers.clone();
+        let layout = self.layout.clone();
+        let fetch = self.fetch.clone();
+        let settings = LocalSettings::default();
+        let rooms = self.rooms.clone();
+        let directories = directories.clone();
         let partitions = Partitions {
             node: self.node.cluster.node(),
             layout,
@@ -124,11 +129,15 @@ impl Subsystem for TopicHost {
             memory: MemoryReplicas::default(),
         };
 
-        let (node, fetch) = (self.node.clone(), self.fetch.clone());
+        let node = self.node.clone();
+        let fetch = self.fetch.clone();
         let retention = move || retention::enforce(node.clone(), fetch.clone());
-        let (node, fetch, events) = (self.node.clone(), self.fetch.clone(), self.events.clone());
+        let node = self.node.clone();
+        let fetch = self.fetch.clone();
+        let events = self.events.clone();
         let losses = move || losses::report(node.clone(), fetch.clone(), events.clone());
-        let (cluster, Partitions { catalog, fetch, replicas, .. }) = (self.node.cluster.clone(), partitions.clone());
+        let cluster = self.node.cluster.clone();
+        let Partitions { catalog, fetch, replicas, .. } = partitions.clone();
         let compaction =
             move || compactor::compact(catalog.clone(), fetch.clone(), replicas.groups().clone(), cluster.clone());
         let Partitions { settings, replicas, catalog, .. } = partitions.clone();
@@ -140,11 +149,16 @@ impl Subsystem for TopicHost {
         let room = move || rooms.clone().follow(cluster.clone(), storage.clone());
         let memory = move || memory.clone().renew_lost(replicas.groups().clone(), catalog.clone());
 
-        let (node, fetch, oldest) = (self.node.clone(), self.fetch.clone(), self.oldest_jobs.clone());
+        let node = self.node.clone();
+        let fetch = self.fetch.clone();
+        let oldest = self.oldest_jobs.clone();
         let queues = move || queues::tend(node.clone(), fetch.clone(), oldest.clone());
-        let (node, replicas) = (self.node.clone(), partitions.replicas.clone());
+        let node = self.node.clone();
+        let replicas = partitions.replicas.clone();
         let transactions = move || transactions::end_abandoned(node.clone(), replicas.clone());
-        let (node, replicas, layout) = (self.node.clone(), partitions.replicas.clone(), self.layout.clone());
+        let node = self.node.clone();
+        let replicas = partitions.replicas.clone();
+        let layout = self.layout.clone();
         let letters = move || dead_letters::follow_replicas(node.clone(), replicas.clone(), layout.clone());
         let node = self.node.clone();
 

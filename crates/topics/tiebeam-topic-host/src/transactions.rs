@@ -158,7 +158,8 @@ async fn end_orphans(node: &NodeTopics, replicas: &Replicas) {
 }
 
 async fn end_expired(node: &NodeTopics, replicas: &Replicas) {
-    let (coordinator, me) = (node.topics().transaction_coordinator(None), node.cluster.node());
+    let coordinator = node.topics().transaction_coordinator(None);
+    let me = node.cluster.node();
     let mut pause = SCAN_INTERVAL;
     loop {
         tiebeam_world::tick(pause).await;

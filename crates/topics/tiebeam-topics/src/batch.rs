@@ -274,7 +274,8 @@ impl RecordBatch {
     /// Decodes the first of `batches`, and further ones until the compressed ones among them have decompressed to
     /// `bytes_max` bytes. This bounds the memory of a reader, however well the records compress.
     pub(crate) fn decode_within(batches: Vec<EncodedBatch>, bytes_max: usize) -> Result<Vec<Self>, BatchError> {
-        let (mut decoded, mut bytes) = (Vec::with_capacity(batches.len()), 0);
+        let mut decoded = Vec::with_capacity(batches.len());
+        let mut bytes = 0;
         for batch in batches {
             let batch = Self::try_from(batch)?;
             bytes += batch.decompressed.as_ref().map_or(0, Bytes::len);
@@ -401,7 +402,8 @@ impl RecordBatch {
     /// Reads the records, in order of offset. Keys and values share the batch's memory.
     pub fn records(&self) -> impl Iterator<Item = Record> + '_ {
         let (bytes, start) = self.uncompressed();
-        let (mut cursor, mut deltas) = (Cursor::new(bytes, start), self.offset_deltas());
+        let mut cursor = Cursor::new(bytes, start);
+        let mut deltas = self.offset_deltas();
         (0..self.encoded.records).map(move |_| {
             let raw = deltas.next_record(&mut cursor).expect("every record was read when the batch was decoded");
             self.record(raw, bytes)
@@ -429,7 +431,8 @@ impl RecordBatch {
     fn check_records(&self) -> Result<bool, BatchError> {
         let EncodedBatch { records, base_timestamp_ms, max_timestamp_ms, has_append_time, .. } = self.encoded;
         let (bytes, start) = self.uncompressed();
-        let (mut cursor, mut deltas) = (Cursor::new(bytes, start), self.offset_deltas());
+        let mut cursor = Cursor::new(bytes, start);
+        let mut deltas = self.offset_deltas();
         // A batch without records keeps its timestamp.
         let mut found = if records == 0 { max_timestamp_ms } else { i64::MIN };
         let mut has_many_headers = false;
@@ -494,7 +497,8 @@ pub fn iter_records(
     count: u32,
     base_timestamp_ms: i64,
 ) -> impl Iterator<Item = Result<Record, BatchError>> + '_ {
-    let (mut cursor, mut next) = (Cursor::new(bytes, 0), Some(0));
+    let mut cursor = Cursor::new(bytes, 0);
+    let mut next = Some(0);
     std::iter::from_fn(move || {
         let number = next.take()?;
         if number == count {

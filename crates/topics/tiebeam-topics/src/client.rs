@@ -153,7 +153,8 @@ impl Topics {
     /// # Errors
     /// [`TopicError`].
     pub async fn create(&self, topic: &str, partitions: u32) -> Result<TopicMeta, TopicError> {
-        let (name, retention) = (topic.to_owned(), Retention::default());
+        let name = topic.to_owned();
+        let retention = Retention::default();
         self.create_with(NewTopic { name, partitions, replicas: None, retention }).await
     }
 

@@ -171,7 +171,8 @@ impl Compaction {
             self.tombstones.expire(TOMBSTONE_RETENTION_MS, bounds.replicated, now_ms);
             let (start, last_batch, to) = group
                 .read(|partition| (partition.start(), partition.last_batch(), partition.stable_end().min(bounds.end)));
-            let (mut next, mut last) = (self.clean.max(start), LastWrites::default());
+            let mut next = self.clean.max(start);
+            let mut last = LastWrites::default();
             while next < to && last.0.len() < KEYS_PER_RUN_MAX {
                 let entries = read_indexed(group, next, BYTES_AT_ONCE).await?;
                 for batch in entries.iter().flat_map(|(_, batches)| batches).filter(|batch| batch.base_offset() < to) {
@@ -182,9 +183,13 @@ impl Compaction {
                     break;
                 }
             }
-            let (end, expired) = (next.min(last_batch), self.tombstones.expired);
+            let end = next.min(last_batch);
+            let expired = self.tombstones.expired;
             let is_expired_tombstone = |record: &Record| is_tombstone(record) && record.offset < expired;
-            let (mut next, mut compacted, mut changed, mut bytes) = (start, Compacted::default(), Vec::new(), 0);
+            let mut next = start;
+            let mut compacted = Compacted::default();
+            let mut changed = Vec::new();
+            let mut bytes = 0;
             while next < end {
                 let entries = read_indexed(group, next, BYTES_AT_ONCE).await?;
                 let Some(newest) = entries.last().and_then(|(_, batches)| batches.last()) else { break };
@@ -213,7 +218,8 @@ impl Compaction {
                 }
             }
             replace(group, &mut changed).await?;
-            (self.clean, self.kept) = (end, compacted.records - compacted.removed);
+            self.clean = end;
+            self.kept = compacted.records - compacted.removed;
             self.tombstones.waiting.get_or_insert((end, now_ms));
             Ok(compacted)
         })

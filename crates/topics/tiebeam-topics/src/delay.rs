@@ -106,7 +106,8 @@ impl Topics {
 
     /// Returns the name of the topic in which the delayed records of `topic` wait.
     async fn find_or_create_queues(&self, topic: &str) -> Result<String, PublishError> {
-        let (queues, name_bytes_max) = (delay_topic(topic), TOPIC_NAME_BYTES_MAX - PREFIX.len());
+        let queues = delay_topic(topic);
+        let name_bytes_max = TOPIC_NAME_BYTES_MAX - PREFIX.len();
         if topic.len() > name_bytes_max {
             let reason = format!("topic {topic} can't have delayed records: its name is over {name_bytes_max} bytes");
             return Err(TopicError::Invalid(reason).into());

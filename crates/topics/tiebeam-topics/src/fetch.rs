@@ -132,7 +132,8 @@ pub async fn read_batches(
 ) -> Result<Vec<RecordBatch>, FetchError> {
     let group = group.clone();
     blocking(move || {
-        let (mut next, mut skipped) = (offset, None);
+        let mut next = offset;
+        let mut skipped = None;
         loop {
             let found = read_raw(&group, next, bytes_max, View::Records)?.into_iter();
             let damaged = |offset, source| FetchError::Damaged { group: group.id(), offset, source };
@@ -310,7 +311,8 @@ fn read_log(
     let Some(first) = locations.first() else { return Ok(Vec::new()) };
     let commands = group.commands(first.index, bytes_max);
     let commands = commands.map_err(|source| FetchError::Log { offset: first.base_offset, source })?;
-    let (mut items, mut found) = (commands.items.into_iter(), Vec::new());
+    let mut items = commands.items.into_iter();
+    let mut found = Vec::new();
     for location in locations.iter().take_while(|location| location.index < commands.next) {
         // The log also has commits and repeated batches. The index contains neither.
         let command = items.find(|(index, _)| *index == location.index);

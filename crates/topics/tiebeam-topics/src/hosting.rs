@@ -63,7 +63,8 @@ impl PartitionStore {
         let segments = Arc::new(Segments::open(Arc::clone(&self.disk), self.dir_of(name), group, settings.clone())?);
         lock(&self.open).insert(group, Arc::downgrade(&segments));
         lock(&self.index).dirs.insert((group, self.dir_of(name)));
-        let (tail, copier) = (Arc::default(), self.copier.clone());
+        let tail = Arc::default();
+        let copier = self.copier.clone();
         let mover = Mover {
             group,
             segments: Arc::clone(&segments),

@@ -206,7 +206,8 @@ mod tests {
 
     #[test]
     fn opposite_bridges_that_rename_all_topics_stop_creating_topics() {
-        let (mut a, mut b) = (BTreeSet::from(["orders".to_owned()]), BTreeSet::new());
+        let mut a = BTreeSet::from(["orders".to_owned()]);
+        let mut b = BTreeSet::new();
         for _ in 0..5 {
             b.extend(copies(".*", "a.{topic}", a.iter().map(String::as_str)));
             a.extend(copies(".*", "{topic}-b", b.iter().map(String::as_str)));

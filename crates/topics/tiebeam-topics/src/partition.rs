@@ -194,7 +194,9 @@ impl Partition {
     /// Returns the range of records, and the offset of each consumer.
     #[must_use]
     pub fn extent(&self) -> Extent {
-        let (start, end, bytes) = (self.start(), self.end(), self.stored_bytes());
+        let start = self.start();
+        let end = self.end();
+        let bytes = self.stored_bytes();
         Extent { start, end, bytes, consumers: self.consumers.offsets() }
     }
 

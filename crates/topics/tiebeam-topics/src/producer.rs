@@ -533,9 +533,11 @@ impl Producer {
             Some(stopped) if stopped.has_stopped_for_room() => Arc::default(),
             _ => Arc::clone(sender),
         };
-        let (topic, senders) = (topic.clone(), senders.iter().map(resume).collect());
-        let (context, room, round_robin) =
-            (Arc::clone(context), Arc::clone(room), round_robin.load(Ordering::Relaxed).into());
+        let topic = topic.clone();
+        let senders = senders.iter().map(resume).collect();
+        let context = Arc::clone(context);
+        let room = Arc::clone(room);
+        let round_robin = round_robin.load(Ordering::Relaxed).into();
         self.inner = Arc::new(Inner { topic, senders, context, room, round_robin });
     }
 
@@ -563,7 +565,8 @@ impl Producer {
 
     fn sender(&self, partition: u32) -> Option<&PartitionSender> {
         let at = partition as usize;
-        let (sender, meta) = (self.inner.senders.get(at)?, self.inner.topic.partitions.get(at)?);
+        let sender = self.inner.senders.get(at)?;
+        let meta = self.inner.topic.partitions.get(at)?;
         Some(sender.get_or_init(|| {
             PartitionSender::start(
                 Arc::clone(&self.inner.context),

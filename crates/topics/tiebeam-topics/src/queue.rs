@@ -185,7 +185,9 @@ impl Queue {
     /// Commits a change in one partition. Refusals become errors, except for [`QueueReply::NoQueue`].
     async fn propose(&self, source: &Source, change: Change) -> Result<QueueReply, QueueError> {
         let command = QueueCommand { queue: source.state_name.to_string(), now_ms: 0, change }.encode();
-        let (client, route, began) = (&self.topics.inner.client, source.meta.route(), tiebeam_world::now());
+        let client = &self.topics.inner.client;
+        let route = source.meta.route();
+        let began = tiebeam_world::now();
         while let Some(left) = ANSWER_TIMEOUT.checked_sub(tiebeam_world::now().since(began)) {
             let answer = self.topics.unless_offline(&source.meta, client.propose(&route, command.clone(), left)).await;
             let answer = answer.ok_or_else(|| source.offline())?.map_err(|error| source.unavailable(error))?;

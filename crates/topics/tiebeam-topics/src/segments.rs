@@ -117,7 +117,8 @@ impl Segments {
         group: GroupId,
         settings: SharedSettings,
     ) -> io::Result<Self> {
-        let (files, mut list) = (Files { disk, dir, group }, SegmentList::default());
+        let files = Files { disk, dir, group };
+        let mut list = SegmentList::default();
         let found = files.list()?;
         for &(id, extension) in &found {
             if extension == DRAFT || (extension == INDEX && found.binary_search(&(id, LOG)).is_err()) {
@@ -135,7 +136,9 @@ impl Segments {
         let next_generation = found.last().map_or(0, |(id, _)| id.generation + 1);
         let changes = Changes { next_generation, is_closed: false, linked: None };
         let volume_bytes_max = files.space().map_or(u64::MAX, |space| space.reserve_bytes() / 2);
-        let (list, deleted_before, changes) = (list.into(), AtomicU64::new(0), changes.into());
+        let list = list.into();
+        let deleted_before = AtomicU64::new(0);
+        let changes = changes.into();
         Ok(Self { files, settings, volume_bytes_max, list, deleted_before, changes })
     }
 
@@ -269,7 +272,8 @@ impl Segments {
     /// Returns an offset at or after `from`, so that no record in between has `timestamp_ms` or a later time. It is at
     /// most a block before the first such record, if the segments have one. Reads an index.
     pub(crate) fn skip_before(&self, from: Offset, timestamp_ms: i64) -> Offset {
-        let (mut next, list) = (from, read_lock(&self.list));
+        let mut next = from;
+        let list = read_lock(&self.list);
         let is_earlier = |entry: index::Entry| entry.max_timestamp_ms < timestamp_ms;
         let passed = |segment: &&Segment| is_earlier(segment.whole).then(|| next = segment.end()).is_some();
         let found = list.consecutive_from(from).skip_while(passed).copied().next();
@@ -359,7 +363,8 @@ impl Segments {
         let mut list = write_lock(&self.list);
         match list.get_mut(id) {
             Some(segment) if rebuilt.blocks > 0 => {
-                (rebuilt.whole.end, rebuilt.state) = (rebuilt.end().min(segment.end()), State::Sealed);
+                rebuilt.whole.end = rebuilt.end().min(segment.end());
+                rebuilt.state = State::Sealed;
                 *segment = rebuilt;
             }
             _ => list.remove(id),

@@ -16,7 +16,8 @@ impl TimestampLimits {
     /// Returns the limits of a topic with `settings`; `None` if it has none. A topic whose records get the cluster's
     /// time has none, as in Kafka. Calls `now_ms` only if there are limits.
     pub fn of(settings: &TopicSettings, now_ms: impl FnOnce() -> i64) -> Option<Self> {
-        let (before, after) = (settings.timestamp_before_max, settings.timestamp_after_max);
+        let before = settings.timestamp_before_max;
+        let after = settings.timestamp_after_max;
         if settings.timestamp_type == TimestampType::Broker || before.or(after).is_none() {
             return None;
         }

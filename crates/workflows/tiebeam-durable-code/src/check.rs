@@ -16,21 +16,27 @@ impl Outcome {
     /// The first rule that it breaks.
     pub fn check(&self, job: &Job) -> Result<usize, String> {
         require(self.steps.len() <= job.inputs.len(), "it has more results than calls")?;
-        let (mut bytes, mut events, mut has_ended, mut has_changed) = (0, job.event_count, false, false);
+        let mut bytes = 0;
+        let mut events = job.event_count;
+        let mut has_ended = false;
+        let mut has_changed = false;
         for step in &self.steps {
             require(!has_ended && bytes <= JOB_BYTES, "it continues after its end")?;
             match step {
                 Step::Done { reply, effects } => {
                     bytes += json(reply)? + effects.check(&job.actor)?;
                     require(effects.destinations().all(|to| !job.full.contains(&to)), "it adds to a full outbox")?;
-                    (events, has_ended, has_changed) = (events + effects.events.len() as u64, effects.deletes, true);
+                    events = events + effects.events.len() as u64;
+                    has_ended = effects.deletes;
+                    has_changed = true;
                 }
                 Step::Read(Reply::Value(value)) => bytes += json(value)?,
                 Step::Rejected(Reply::Value(_)) => return Err("it rejects a call with a value".to_owned()),
                 Step::Read(reply) | Step::Rejected(reply) => {
                     let (Reply::Value(text) | Reply::Refused(text) | Reply::Failed(text)) = reply;
                     check_size("an error", text)?;
-                    (bytes, has_ended) = (bytes + text.len(), true);
+                    bytes = bytes + text.len();
+                    has_ended = true;
                 }
             }
         }
@@ -125,7 +131,8 @@ mod tests {
 
     fn job() -> Job {
         let input = Input { method: "a".to_owned(), arguments: "{}".to_owned(), origin: Origin::Typed };
-        let (actor, inputs) = (ActorId::new("kind", "key"), vec![input; 2]);
+        let actor = ActorId::new("kind", "key");
+        let inputs = vec![input; 2];
         Job { actor, now_ms: 0, snapshot: None, event_count: 0, events: vec![], inputs, pages: vec![], full: vec![] }
     }
 

@@ -58,7 +58,8 @@ pub fn check_size(what: &str, json: &str) -> Result<(), String> {
 
 /// Reads a value, unless it has a field that `T` lacks. Newer code has written that field, and this code would lose it.
 pub fn decode<T: DeserializeOwned>(json: &str) -> Result<T, String> {
-    let (mut reader, mut unknown) = (serde_json::Deserializer::from_str(json), None);
+    let mut reader = serde_json::Deserializer::from_str(json);
+    let mut unknown = None;
     let value = serde_ignored::deserialize(&mut reader, |path| _ = unknown.get_or_insert_with(|| path.to_string()));
     match (value, unknown) {
         (Ok(value), None) => Ok(value),
@@ -126,7 +127,8 @@ impl ArgumentWriter {
     #[must_use]
     pub fn with<T: Serialize>(self, name: &str, value: &T) -> Self {
         Self(self.0.and_then(|mut object| {
-            let (comma, value) = (if object.len() > 1 { "," } else { "" }, encode(name, &SortedSets(value))?);
+            let comma = if object.len() > 1 { "," } else { "" };
+            let value = encode(name, &SortedSets(value))?;
             object.extend([comma, "\"", name, "\":", &value]);
             Ok(object)
         }))

@@ -172,7 +172,8 @@ impl<A: Durable> Runner<A> {
             event_count += 1;
             fold(&mut actor, json::decode(&event).map_err(Rejection::Failed)?);
             if let Some(topic) = A::EVENTS_TOPIC {
-                let (topic, key) = (topic.to_owned(), self.tx.key().to_owned());
+                let topic = topic.to_owned();
+                let key = self.tx.key().to_owned();
                 self.tx.inner.publish(Publication { topic, key, value: event, event: Some(event_count) });
             }
         }
@@ -184,8 +185,8 @@ impl<A: Durable> Runner<A> {
         // The next method gets the state as it would be loaded, so that nothing depends on where a job ends.
         let (json, actor) = json::encode_checked("the state", &actor).map_err(Rejection::Failed)?;
         let is_folded = is_folded && A::FOLD.is_some();
-        (self.snapshot, self.loaded) =
-            (Some(Snapshot { version: A::VERSION, json, event_count, is_folded }), Some(actor));
+        self.snapshot = Some(Snapshot { version: A::VERSION, json, event_count, is_folded });
+        self.loaded = Some(actor);
         self.bytes += self.tx.inner.bytes;
         let effects = Box::new(self.tx.inner.take_effects());
         self.tx.inner.rows.write(&effects.rows);

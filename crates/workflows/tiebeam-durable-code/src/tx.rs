@@ -180,7 +180,9 @@ impl<A: Durable> Tx<A> {
         I: Serialize,
         W: WorkflowName<I> + ?Sized,
     {
-        let (name, id, input) = (workflow.name().to_owned(), id.into(), valid(json::encode("the input", input)));
+        let name = workflow.name().to_owned();
+        let id = id.into();
+        let input = valid(json::encode("the input", input));
         valid(check_length("the name of a workflow", &name, NAME_BYTES_MAX));
         valid(check_length("the id of a workflow", &id, WORKFLOW_ID_BYTES_MAX));
         self.inner.count(&[&name, &id], input.len());

@@ -42,7 +42,9 @@ impl DurableHost {
         codes: Codes,
         clients: (DurableActors, Workflows, OpenProducer),
     ) -> Self {
-        let (client, resources, node) = (clients.0.clone(), context.resources.clone(), context.cluster.node().0);
+        let client = clients.0.clone();
+        let resources = context.resources.clone();
+        let node = context.cluster.node().0;
         let overload =
             move || resources.admit().err().map(|error| format!("node {node} is overloaded: {}", error.alarm));
         let core = replicas.map(|of| (of, Engines::new(context.cluster.clone(), codes.clone(), clients, overload)));

@@ -33,7 +33,8 @@ async fn kinds(actors: DurableActors) -> Result<View, PageError> {
 }
 
 async fn kind(actors: DurableActors, address: &Address) -> Result<View, PageError> {
-    let (kind, after) = (address.require("kind")?, address.get("after"));
+    let kind = address.require("kind")?;
+    let after = address.get("after");
     let page = actors.list(kind, after.unwrap_or_default(), PAGE).await.map_err(problem)?;
     let letters = actors.dead_letters(kind, 0, PAGE).await.map_err(problem)?;
     let next = page.last().filter(|_| page.len() == PAGE as usize);
@@ -44,7 +45,8 @@ async fn kind(actors: DurableActors, address: &Address) -> Result<View, PageErro
 }
 
 async fn actor(actors: DurableActors, address: &Address) -> Result<View, PageError> {
-    let (kind, key) = (address.require("kind")?, address.require("key")?);
+    let kind = address.require("kind")?;
+    let key = address.require("key")?;
     let before = address.get("before").map(|text| number("before", text)).transpose()?;
     let found = actors.show(kind, key, before, address.get("after")).await.map_err(problem)?;
     let actor = found.ok_or_else(|| operations::empty(kind, key))?;
@@ -56,7 +58,8 @@ async fn actor(actors: DurableActors, address: &Address) -> Result<View, PageErr
 }
 
 async fn resolve(actors: DurableActors, address: &Address) -> Result<Done, PageError> {
-    let (kind, id) = (address.require("kind")?, number("id", address.require("id")?)?);
+    let kind = address.require("kind")?;
+    let id = number("id", address.require("id")?)?;
     let (done, notice) = match address.require("do")? {
         "retry" => (actors.retry_dead_letter(kind, id).await, "durable-retried"),
         "discard" => (actors.discard_dead_letter(kind, id).await, "durable-discarded"),

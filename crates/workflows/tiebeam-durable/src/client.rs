@@ -79,7 +79,8 @@ impl DurableActors {
     async fn request(&self, partition: u32, request: &Request, timeout: Duration) -> (Response, bool) {
         let began = tiebeam_world::now();
         let command = protocol::encode(request);
-        let (mut was_repeated, mut attempt) = (false, 0);
+        let mut was_repeated = false;
+        let mut attempt = 0;
         let no_answer = |reason| DurableError::NoAnswer(format!("partition {partition} of durable actors {reason}"));
         loop {
             let left = timeout.saturating_sub(tiebeam_world::now().since(began));

@@ -97,7 +97,8 @@ impl CommitLimit {
     }
 
     fn is_saturated(&self) -> bool {
-        let (mut sample, now) = (lock(&self.sample), tiebeam_world::now());
+        let mut sample = lock(&self.sample);
+        let now = tiebeam_world::now();
         let elapsed = now.since(sample.at);
         if elapsed >= SAMPLE_TIME {
             let busy_time = (self.busy_time)();

@@ -138,7 +138,8 @@ impl Database {
 
     /// Deletes an actor with its waiting messages. Returns whether there was anything.
     pub(crate) fn delete_with_mailbox(&mut self, actor: &ActorId) -> bool {
-        let (row, mailbox) = (self.actor(actor), self.mailbox(actor));
+        let row = self.actor(actor);
+        let mailbox = self.mailbox(actor);
         if let Some(row) = &row {
             self.delete(actor, row.number);
         }
@@ -204,7 +205,8 @@ impl Database {
     pub(crate) fn sent(&mut self, to: Destination, first: u64, written: Vec<u64>, rejected: Vec<(Outgoing, String)>) {
         let outbox = self.outboxes.entry(to.clone()).or_default();
         (outbox.first..first).for_each(|number| self.rows.delete(Key::destination(OUTGOING, &to).number(number)));
-        (outbox.first, outbox.written) = (first, written);
+        outbox.first = first;
+        outbox.written = written;
         self.changed.outboxes.insert(to);
         rejected.into_iter().for_each(|(content, error)| self.add_dead_letter(content, None, error));
     }
@@ -223,7 +225,8 @@ impl Database {
 
     fn receive(&mut self, Message { to, method, arguments, .. }: Message) {
         self.counts(&to.kind).messages += 1;
-        let (key, before) = (Key::actor(MAILBOXES, &to), self.mailbox(&to));
+        let key = Key::actor(MAILBOXES, &to);
+        let before = self.mailbox(&to);
         let is_new = before.is_none();
         let attempts = Attempts::first_at(self.now_ms);
         let mut mailbox = before.unwrap_or_else(|| Mailbox { number: self.next_number(), first: 0, end: 0, attempts });
@@ -359,7 +362,8 @@ impl Database {
     }
 
     fn add_dead_letter(&mut self, content: Outgoing, timer: Option<String>, error: String) {
-        let (kind, number) = (content.kind().to_owned(), self.next_number());
+        let kind = content.kind().to_owned();
+        let number = self.next_number();
         tracing::warn!(kind, error, "message of a durable actor is a dead letter; hint: tiebeam durable dead-letters");
         self.counts(&kind).dead_letters += 1;
         let row = DeadLetterRow { at_ms: self.now_ms, error, timer, content };

@@ -295,7 +295,8 @@ fn intercept(group: &Replica) -> (Option<tiebeam_log::BatchingGuard>, mpsc::Rece
         if command.first() != Some(&protocol::VERSION) {
             return Err(command);
         }
-        let (sender, (reply, response)) = (sender.clone(), oneshot::channel::<Response>());
+        let sender = sender.clone();
+        let (reply, response) = oneshot::channel::<Response>();
         let stopped = || "engine of durable actors has stopped".to_owned();
         let answer = async move {
             let request = codec::decode(protocol::VERSION, &command).map_err(|error| error.to_string())?;

@@ -99,11 +99,14 @@ fn messages_match_golden_bytes() {
     let input = Input { method: "m".into(), arguments: "a".into(), origin: Origin::Timer { missed_ticks: 4 } };
     let pages =
         vec![Page { prefix: "p".into(), from: "f".into(), rows: vec![("k".into(), "v".into())], is_last: true }];
-    let (events, inputs, full) = (vec!["e".into()], vec![input.clone()], vec![Destination::Partition(5)]);
+    let events = vec!["e".into()];
+    let inputs = vec![input.clone()];
+    let full = vec![Destination::Partition(5)];
     let job =
         Job { actor: actor(), now_ms: 2, snapshot: Some(snapshot()), event_count: 4, events, inputs, pages, full };
     let mut effects = Effects::default();
-    (effects.messages, effects.timers) = (vec![message()], [("t".into(), Some(timer()))].into());
+    effects.messages = vec![message()];
+    effects.timers = [("t".into(), Some(timer()))].into();
     let steps =
         vec![Step::Done { reply: "r".into(), effects: effects.into() }, Step::Rejected(Reply::Failed("f".into()))];
     let obstacles = [

@@ -51,10 +51,12 @@ impl Codes {
 /// no code.
 #[must_use]
 pub fn code_host(id: &str, cluster: &Cluster, codes: &Codes) -> Option<ChildSpec> {
-    let (kinds, codes) = (Vec::from_iter(codes.0.keys().map(|kind| (*kind).to_owned())), codes.clone());
+    let kinds = Vec::from_iter(codes.0.keys().map(|kind| (*kind).to_owned()));
+    let codes = codes.clone();
     let http_methods = codes.0.values().flat_map(DurableCode::http_methods).collect();
     let run = move |jobs: Vec<Job>| -> BoxFuture<'static, _> {
-        let (codes, mut bytes) = (codes.clone(), 0);
+        let codes = codes.clone();
+        let mut bytes = 0;
         let run = move |job: Job| {
             let (outcome, more) = codes.get(&job.actor.kind).filter(|_| bytes <= JOB_BYTES)?.run(job, None);
             bytes += more;

@@ -82,7 +82,8 @@ impl Sender {
         new: Range<u64>,
         awaited_from: watch::Sender<u64>,
     ) -> Self {
-        let (shared, (end, ends)) = (Arc::clone(shared), watch::channel(new.end));
+        let shared = Arc::clone(shared);
+        let (end, ends) = watch::channel(new.end);
         let task = Task {
             shared,
             partition,
@@ -158,8 +159,10 @@ impl Task {
 
     /// Returns the first rows of `numbers`, at least one.
     fn read(&self, numbers: Range<u64>) -> Result<Vec<Outgoing>, String> {
-        let (committed, prefix) = (Overlay::new(self.group.clone()), Key::destination(OUTGOING, &self.to));
-        let (mut bytes, first) = (0, numbers.start);
+        let committed = Overlay::new(self.group.clone());
+        let prefix = Key::destination(OUTGOING, &self.to);
+        let mut bytes = 0;
+        let first = numbers.start;
         let row = |number| {
             let (row, size) = committed.get_sized(&prefix.clone().number(number)).filter(|_| bytes < JOB_BYTES)?;
             bytes += size;
@@ -171,7 +174,8 @@ impl Task {
 
     /// Makes the engine commit the progress, and waits for that.
     async fn report(&mut self, first: u64, written: Vec<u64>, rejected: Vec<(Outgoing, String)>) {
-        (self.outbox.first, self.outbox.written) = (first, written.clone());
+        self.outbox.first = first;
+        self.outbox.written = written.clone();
         let (committed, outcome) = oneshot::channel();
         drop(self.engine.send(Progress { to: self.to.clone(), first, written, rejected, committed }));
         if outcome.await.is_err() {

@@ -65,7 +65,8 @@ impl Overlay {
     where
         T: DeserializeOwned,
     {
-        let (mut rows, mut total) = (Vec::new(), 0);
+        let mut rows = Vec::new();
+        let mut total = 0;
         let flow = self.visit(prefix, from, &mut |store, key, value| {
             if rows.len() >= count || total > bytes {
                 return ControlFlow::Break(());
@@ -93,7 +94,8 @@ impl Overlay {
     }
 
     fn visit(&self, prefix: &Key, from: &Key, visit: &mut Visitor<'_>) -> ControlFlow<()> {
-        let (changes, from) = (lock(&self.changes), &*from.max(prefix).0);
+        let changes = lock(&self.changes);
+        let from = &*from.max(prefix).0;
         self.group.read(|partition| {
             let Some(store) = partition.actor_rows() else { return ControlFlow::Continue(()) };
             let mut changed = [&changes.pending, &changes.committing].map(|changes| {
@@ -160,7 +162,8 @@ impl Overlay {
     /// Returns the next batch. The store must have the one before.
     pub(crate) fn take_batch(&self) -> Vec<(Bytes, Option<Bytes>)> {
         let changes = &mut *lock(&self.changes);
-        (changes.committing, changes.pending_bytes) = (std::mem::take(&mut changes.pending), 0);
+        changes.committing = std::mem::take(&mut changes.pending);
+        changes.pending_bytes = 0;
         changes.committing.iter().map(|(key, change)| (Bytes::copy_from_slice(key), change.value.clone())).collect()
     }
 

@@ -39,7 +39,8 @@ pub(crate) async fn run(schedules: Schedules, replicas: Replicas) {
             meta.applied_past(applied).await;
         }
         tiebeam_world::tick(STANDBY_PAUSE).await;
-        let (mut agenda, mut rounds) = (Agenda::default(), FuturesUnordered::new());
+        let mut agenda = Agenda::default();
+        let mut rounds = FuturesUnordered::new();
         while meta.is_leader() && has_schedules() {
             let clock = schedules.context.cluster.clock();
             let now_ms = clock.now_ms();
@@ -65,7 +66,8 @@ async fn run_round(schedules: &Schedules, name: String) -> (String, Option<i64>)
     let clock = schedules.context.cluster.clock();
     let round = async {
         let (mut schedule, entry) = store::read(&schedules.store(), &name).await?;
-        let (former, now_ms) = (schedule.clone(), clock.verified_now_ms().ok_or(ScheduleError::NoTime)?);
+        let former = schedule.clone();
+        let now_ms = clock.verified_now_ms().ok_or(ScheduleError::NoTime)?;
         round::run(&schedules.workflows, &schedules.context.kv, &mut schedule, now_ms).await?;
         let is_current = schedule == former || schedules.commit(&mut schedule, &entry, None).await?;
         Ok(if is_current { round::next_round_ms(&schedule, clock.now_ms()) } else { Some(now_ms) })

@@ -28,7 +28,9 @@ const EXAMPLE: &str =
     "{\n  \"name\": \"nightly\",\n  \"workflow\": \"\",\n  \"cron\": \"0 2 * * *\",\n  \"time_zone\": \"UTC\"\n}";
 
 pub(crate) fn pages(schedules: &Schedules) -> Pages {
-    let (for_list, for_detail, for_form) = (schedules.clone(), schedules.clone(), schedules.clone());
+    let for_list = schedules.clone();
+    let for_detail = schedules.clone();
+    let for_form = schedules.clone();
     let list = Page::new("schedules", VIEWER, move |_, at| list(for_list.clone(), at).boxed());
     let for_application = schedules.clone();
     let list = list.in_application(move |_| components(for_application.clone()).boxed());

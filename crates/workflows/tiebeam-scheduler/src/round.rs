@@ -35,7 +35,8 @@ enum StartFailure {
 /// Returns the time at which a schedule needs its next round, if ever.
 pub(crate) fn next_round_ms(schedule: &StoredSchedule, now_ms: i64) -> Option<i64> {
     let timetable = Timetable::new(&schedule.spec).ok().filter(|_| !schedule.is_restoring)?;
-    let (runs, poll_ms) = (&schedule.runs, now_ms + POLL_INTERVAL.as_millis() as i64);
+    let runs = &schedule.runs;
+    let poll_ms = now_ms + POLL_INTERVAL.as_millis() as i64;
     let must_wait = runs.running.is_some() && schedule.spec.overlap != Overlap::Allow;
     let for_runs = match &runs.starting {
         Some(_) => Some(if runs.start_error.is_some() { poll_ms } else { now_ms }),
@@ -171,7 +172,8 @@ async fn start(
     Selection { version, mut attributes }: Selection,
 ) -> Result<(), StartFailure> {
     let input = spec.input.as_ref().map_or_else(|| "{}".to_owned(), ToString::to_string);
-    let (id, input) = (run.id(spec), input.replace(TIME_PLACEHOLDER, &timetable.format(run.due_ms)));
+    let id = run.id(spec);
+    let input = input.replace(TIME_PLACEHOLDER, &timetable.format(run.due_ms));
     attributes.insert(ATTRIBUTE.to_owned(), spec.name.clone());
     let failure = match &spec.workflow {
         Some(definition) => {

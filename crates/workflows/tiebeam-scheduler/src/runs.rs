@@ -110,7 +110,11 @@ impl DueRun {
         at_ms: i64,
     ) -> ScheduleRun {
         let mut run = ScheduleRun::default();
-        (run.due_ms, run.at_ms, run.outcome, run.count, run.id) = (self.due_ms, at_ms, outcome, 1, self.id(spec));
+        run.due_ms = self.due_ms;
+        run.at_ms = at_ms;
+        run.outcome = outcome;
+        run.count = 1;
+        run.id = self.id(spec);
         run.triggered_by = self.trigger.as_ref().map(|trigger| trigger.by.clone());
         run.reason = reason.map(shortened);
         run
@@ -122,11 +126,14 @@ impl Runs {
     pub(crate) fn decide(&mut self, spec: &ScheduleSpec, timetable: &Timetable, now_ms: i64) -> bool {
         let mut due = timetable.times_after(self.decided_ms).take_while(|due_ms| *due_ms <= now_ms).peekable();
         let lateness = |due_ms: i64| Duration::from_millis(now_ms.abs_diff(due_ms));
-        let (mut count, mut is_outage) = (0, false);
+        let mut count = 0;
+        let mut is_outage = false;
         // The next call must begin with a missed run, to know of the outage.
         while let Some(due_ms) = due.next_if(|due_ms| count < DECIDED_MAX || lateness(*due_ms) <= MISSED_AFTER) {
-            (self.decided_ms, count) = (due_ms, count + 1);
-            let (run, late) = (DueRun::at(due_ms), lateness(due_ms));
+            self.decided_ms = due_ms;
+            count = count + 1;
+            let run = DueRun::at(due_ms);
+            let late = lateness(due_ms);
             let is_last = due.peek().is_none();
             is_outage |= late > MISSED_AFTER;
             // With a short interval, the last minute of an outage has many runs. Only the newest one is on time.

@@ -67,7 +67,8 @@ impl Schedules {
         Box::pin(async move {
             self.require_version(ClusterVersion::V3, "a schedule").await?;
             spec.check()?;
-            let (timetable, paused) = (Timetable::new(&spec)?, spec.paused.take());
+            let timetable = Timetable::new(&spec)?;
+            let paused = spec.paused.take();
             timetable.check_not_empty()?;
             if spec.cron.as_deref().is_some_and(cron::needs_version_4) {
                 self.require_version(ClusterVersion::V4, "this form of a cron expression").await?;
@@ -272,7 +273,9 @@ impl Schedules {
                 schedule.runs.continue_from(now_ms);
                 schedule.runs.end_backfill(spec, "the times were changed", now_ms);
             }
-            (schedule.version, schedule.by, schedule.at_ms) = (schedule.version + 1, self.by.to_string(), now_ms);
+            schedule.version = schedule.version + 1;
+            schedule.by = self.by.to_string();
+            schedule.at_ms = now_ms;
             schedule.spec = spec.clone();
             schedule.runs.fit_waiting(spec, now_ms);
         }
@@ -321,7 +324,9 @@ impl Schedules {
         }
         schedule.pause = note.map(|note| {
             let mut pause = SchedulePause::default();
-            (pause.by, pause.at_ms, pause.note) = (self.by.to_string(), now_ms, note.to_owned());
+            pause.by = self.by.to_string();
+            pause.at_ms = now_ms;
+            pause.note = note.to_owned();
             pause
         });
     }

@@ -147,7 +147,8 @@ mod tests {
     /// Santiago and Havana change their clocks at midnight, and Lord Howe by half an hour.
     #[test]
     fn daily_schedule_has_one_run_a_day_from_wherever_the_search_begins() {
-        let (first_ms, last_ms) = (ms("2026-01-01T00:00Z") - 1, ms("2027-01-01T00:00Z"));
+        let first_ms = ms("2026-01-01T00:00Z") - 1;
+        let last_ms = ms("2027-01-01T00:00Z");
         for zone in ["America/New_York", "America/Santiago", "America/Havana", "Australia/Lord_Howe"] {
             for cron in ["0 0 * * *", "30 0 * * *", "45 1 * * *", "15 2 * * *", "30 23 * * *"] {
                 let timetable = Timetable::new(&ScheduleSpec::cron("a", cron, zone)).unwrap();
@@ -197,11 +198,13 @@ mod tests {
     fn interval_counts_from_its_start_and_includes_both_ends() {
         let mut spec = ScheduleSpec::every("a", Duration::from_mins(90));
         assert_eq!(times(&spec, "2026-01-10T00:00Z", 2), ["2026-01-10T01:30:00Z", "2026-01-10T03:00:00Z"]);
-        (spec.starts_at, spec.ends_at) = (Some("2026-02-01T08:10+01:00".into()), Some("2026-02-01 08:40".into()));
+        spec.starts_at = Some("2026-02-01T08:10+01:00".into());
+        spec.ends_at = Some("2026-02-01 08:40".into());
         assert_eq!(times(&spec, "2026-01-10T00:00Z", 9), ["2026-02-01T07:10:00Z", "2026-02-01T08:40:00Z"]);
 
         let mut spec = ScheduleSpec::cron("a", "@daily", "Asia/Kathmandu");
-        (spec.starts_at, spec.ends_at) = (Some("2026-02-01".into()), Some("2026-02-02".into()));
+        spec.starts_at = Some("2026-02-01".into());
+        spec.ends_at = Some("2026-02-02".into());
         assert_eq!(times(&spec, "2026-01-10T00:00Z", 9), ["2026-02-01T00:00:00+05:45", "2026-02-02T00:00:00+05:45"]);
     }
 

@@ -45,7 +45,11 @@ pub(crate) fn details(schedule: StoredSchedule, now_ms: i64) -> ScheduleView {
         None if view.next_runs.is_empty() && view.waiting == 0 && view.backfill_runs == 0 => ScheduleState::Ended,
         None => ScheduleState::Active,
     };
-    (view.version, view.by, view.at_ms, view.spec, view.pause) = (version, by, at_ms, spec, pause);
+    view.version = version;
+    view.by = by;
+    view.at_ms = at_ms;
+    view.spec = spec;
+    view.pause = pause;
     view.recent_runs = runs.recent.into();
     view
 }
@@ -53,7 +57,9 @@ pub(crate) fn details(schedule: StoredSchedule, now_ms: i64) -> ScheduleView {
 /// Returns the view of a schedule whose key can't be decoded.
 pub(crate) fn damaged(name: &str, error: &ScheduleError) -> ScheduleView {
     let mut view = ScheduleView::default();
-    (view.spec.name, view.state, view.problem) = (name.to_owned(), ScheduleState::Failing, Some(error.to_string()));
+    view.spec.name = name.to_owned();
+    view.state = ScheduleState::Failing;
+    view.problem = Some(error.to_string());
     view
 }
 
@@ -74,12 +80,14 @@ pub(crate) async fn add_statuses(workflows: &Workflows, view: &mut ScheduleView)
 
 fn time(timetable: &Timetable, at_ms: i64) -> ScheduleTime {
     let mut time = ScheduleTime::default();
-    (time.at_ms, time.local) = (at_ms, timetable.format(at_ms));
+    time.at_ms = at_ms;
+    time.local = timetable.format(at_ms);
     time
 }
 
 fn problem(schedule: &StoredSchedule, timetable: &Timetable, now_ms: i64) -> Option<String> {
-    let (runs, missed_ms) = (&schedule.runs, MISSED_AFTER.as_millis() as i64);
+    let runs = &schedule.runs;
+    let missed_ms = MISSED_AFTER.as_millis() as i64;
     if let (Some(run), Some(error)) = (&runs.starting, &runs.start_error) {
         return Some(format!("the start of {} is being repeated: {error}", run.id(&schedule.spec)));
     }

@@ -69,7 +69,8 @@ impl ChildWorkflow {
                     Err(error) => error.to_string(),
                 },
                 Origin::Deployed { version } => {
-                    let (input, attributes) = (self.input.clone(), self.attributes.clone());
+                    let input = self.input.clone();
+                    let attributes = self.attributes.clone();
                     match workflows.start_with(id, &self.name, version, input, earliest_ms, attributes).await {
                         Ok((started, _)) => return Ok(started),
                         Err(StartDeployedError::Workflows(error)) => error.to_string(),

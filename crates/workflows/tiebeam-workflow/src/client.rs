@@ -390,7 +390,8 @@ impl Workflows {
         if command.len() > COMMAND_BYTES_MAX {
             // The partition would refuse it too, if it could be sent.
             tiebeam_world::consume_budget().await;
-            let (size, max) = (command.len() as u64, COMMAND_BYTES_MAX as u64);
+            let size = command.len() as u64;
+            let max = COMMAND_BYTES_MAX as u64;
             return Ok(Reply::Refused(Refusal::Size { what: "request".to_owned(), size, min: 0, max }));
         }
         let reply = self.client.propose(&self.routes[partition as usize], command, self.timeout).await;
@@ -414,7 +415,8 @@ impl Workflows {
 
     /// Returns the version of the cluster. `partition` is for the error.
     async fn cluster_version(&self, partition: u32) -> Result<ClusterVersion, WorkflowsError> {
-        let (group, began) = (self.routes[partition as usize].group, tiebeam_world::now());
+        let group = self.routes[partition as usize].group;
+        let began = tiebeam_world::now();
         self.client.cluster_version(self.timeout).await.map_err(|error| {
             let source = ClientError { group, waited: tiebeam_world::now().since(began), last: error.to_string() };
             WorkflowsError::Client { partition, source }
@@ -468,7 +470,9 @@ fn unexpected(partition: u32, answer: &Answer) -> WorkflowsError {
 
 /// Splits `items` into batches that each fit into one log entry.
 fn chunks(items: Vec<(usize, NewInstance)>) -> Vec<Vec<(usize, NewInstance)>> {
-    let (mut chunks, mut chunk, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let mut chunks = Vec::new();
+    let mut chunk = Vec::new();
+    let mut bytes = 0;
     for (at, new) in items {
         let size = new.id.len() + new.definition.len() + new.input.len();
         if !chunk.is_empty() && (bytes + size > BATCH_BYTES_MAX || chunk.len() == BATCH_COMMANDS_MAX) {

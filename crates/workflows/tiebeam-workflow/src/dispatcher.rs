@@ -169,7 +169,8 @@ impl Dispatcher {
 
     /// Returns the place for the backlogs of one partition, which count until it is dropped.
     pub(crate) fn add_partition(&self) -> Arc<Mutex<Backlogs>> {
-        let (added, mut all) = (Arc::default(), lock(&self.0.backlogs));
+        let added = Arc::default();
+        let mut all = lock(&self.0.backlogs);
         all.retain(|partition| partition.strong_count() > 0);
         all.push(Arc::downgrade(&added));
         added

@@ -290,8 +290,10 @@ States:
             result: Bytes::new(),
             error: String::new(),
         };
-        let (input, has_history) = (Bytes::new(), true);
-        let (sleeps_until_ms, resolution) = (None, None);
+        let input = Bytes::new();
+        let has_history = true;
+        let sleeps_until_ms = None;
+        let resolution = None;
         InstanceDetails {
             view,
             version: 1,

@@ -135,7 +135,8 @@ impl<R: Replica> Actor for LeadershipWatcher<R> {
 
     async fn init(shared: Shared<R>, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         ctx.trap_exit();
-        let (replica, addr) = (shared.replica.clone(), ctx.addr());
+        let replica = shared.replica.clone();
+        let addr = ctx.addr();
         ctx.spawn_task(async move {
             loop {
                 let term = replica.wait_until_leader().await;

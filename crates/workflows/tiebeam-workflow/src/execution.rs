@@ -113,7 +113,8 @@ impl Work {
     /// Works until all is done or the budget is spent, and returns the rest of the budget. A state that was entered is
     /// not interrupted.
     pub(crate) fn run(&mut self, budget: Budget) -> Budget {
-        let (began, mut left) = (tiebeam_world::now(), budget);
+        let began = tiebeam_world::now();
+        let mut left = budget;
         while !self.is_done && !left.is_spent() {
             match self.input.take() {
                 Some((at_ms, input)) => self.execution.receive(at_ms, input),
@@ -153,7 +154,8 @@ impl ExecutionState {
             region: "".into(),
             seed: [0; 2],
         };
-        let (tasks, timers) = (BTreeMap::new(), BTreeMap::new());
+        let tasks = BTreeMap::new();
+        let timers = BTreeMap::new();
         Ok(Self {
             machine,
             identity,
@@ -238,7 +240,8 @@ impl ExecutionState {
                 Input::TaskSucceeded { task, output }
             }
             Event::TaskFailed { task, error, cause } => {
-                let (error, cause) = (Some((&**error).into()), Some((&**cause).into()));
+                let error = Some((&**error).into());
+                let cause = Some((&**cause).into());
                 Input::TaskFailed { task: self.end_task(*task)?, error, cause }
             }
             Event::TimerFired { timer } => {
@@ -334,7 +337,9 @@ impl ExecutionState {
         }
         let mut execution = self.execution.take()?;
         if execution.redrive(at_ms) {
-            (self.outcome, self.cancelled, self.last_ms) = (None, None, self.last_ms.max(at_ms));
+            self.outcome = None;
+            self.cancelled = None;
+            self.last_ms = self.last_ms.max(at_ms);
         }
         Some(Work { execution, input: None, is_done: false })
     }

@@ -46,7 +46,8 @@ impl Failure {
     pub(crate) fn from_reason(reason: &str) -> Self {
         let from_json = Value::parse(reason).ok().and_then(|json| {
             let part = |name: &str| json.get(name).and_then(Value::as_str);
-            let (error, cause) = (part("Error"), part("Cause"));
+            let error = part("Error");
+            let cause = part("Cause");
             let count = error.iter().chain(&cause).count();
             (count > 0 && count == json.as_object()?.len()).then(|| Self::new(error, cause))
         });

@@ -166,10 +166,12 @@ pub(crate) fn entries_with_positions(
     mut before: impl FnMut(usize, &ExecutionState),
 ) -> Result<Vec<(usize, HistoryEntry)>, String> {
     let mut replay = execution(source, details)?;
-    let (mut history, mut states) = (Vec::new(), HashMap::new());
+    let mut history = Vec::new();
+    let mut states = HashMap::new();
     for (position, recorded) in journal.iter().enumerate() {
         if matches!(recorded.event, Event::Retried { from } if (from as usize) < position) {
-            (replay, states) = (execution(source, details)?, HashMap::new());
+            replay = execution(source, details)?;
+            states = HashMap::new();
             for earlier in effective(&journal[..=position]) {
                 // This event is in the history already. It is replayed only to restore the states.
                 entries(&mut replay, earlier, &mut states)?;
@@ -201,7 +203,8 @@ pub(crate) fn failure(
     details: &InstanceDetails,
     journal: &[RecordedEvent],
 ) -> Result<Option<Failure>, String> {
-    let (mut replay, mut left) = (execution(source, details)?, FAILURE_REPLAY);
+    let mut replay = execution(source, details)?;
+    let mut left = FAILURE_REPLAY;
     for recorded in effective(journal) {
         let work = replay.begin(recorded.at_ms, &recorded.event).map_err(|mismatch| mismatch.to_string())?;
         let Some(mut work) = work else { continue };
@@ -366,6 +369,8 @@ fn of_event(recorded: &RecordedEvent) -> HistoryEntry {
         Event::Retried { from } => ("Retried", String::new(), vec![("undone_from", number(from.saturating_add(1)))]),
     };
     let details = Value::object(details);
-    let (at_ms, node, term) = (recorded.at_ms, recorded.node, recorded.term);
+    let at_ms = recorded.at_ms;
+    let node = recorded.node;
+    let term = recorded.term;
     HistoryEntry { at_ms, node, term, event: event.to_owned(), name, details }
 }

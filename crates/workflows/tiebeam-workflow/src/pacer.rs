@@ -116,7 +116,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn backlog_of_one_definition_doesnt_come_before_another() {
-        let (threads, order) = (SlowThreads::new(1), Mutex::new(Vec::new()));
+        let threads = SlowThreads::new(1);
+        let order = Mutex::new(Vec::new());
         let work = async |definition: &'static str| {
             let _permits = threads.acquire(&definition.into()).await.unwrap();
             lock(&order).push(definition);

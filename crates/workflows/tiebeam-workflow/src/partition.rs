@@ -452,7 +452,8 @@ impl Partition {
     pub(crate) fn queued_instance(&self, id: &str) -> Option<QueuedInstance> {
         let instance = self.instances.get(id)?;
         let has_messages = !instance.inbox.messages().is_empty();
-        let (definition, is_code) = (instance.start.definition.clone(), instance.start.version == 0);
+        let definition = instance.start.definition.clone();
+        let is_code = instance.start.version == 0;
         Some(QueuedInstance { definition, is_code, has_begun: instance.position() > 0, has_messages })
     }
 

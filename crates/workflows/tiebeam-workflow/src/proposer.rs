@@ -174,7 +174,9 @@ async fn propose<R: Replica>(replica: &R, term: u64, command: Bytes) -> Result<B
 
 /// Takes the commands that fit into one entry from the front, at least one.
 fn batch(pending: &mut VecDeque<Queued>) -> (Vec<Operation>, Vec<oneshot::Sender<Result<Reply, OutcomeUnknown>>>) {
-    let (mut commands, mut waiting, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let mut commands = Vec::new();
+    let mut waiting = Vec::new();
+    let mut bytes = 0;
     while let Some((command, _)) = pending.front() {
         bytes += command.approximate_bytes();
         if !commands.is_empty() && bytes > BATCH_BYTES_MAX {
@@ -250,7 +252,9 @@ mod tests {
         let (queue, mut queued) = mpsc::channel(1);
         let proposer = Proposer { queue, committing_since: Arc::default() };
         let propose = |until_ms| proposer.propose(Command::Wake { until_ms });
-        let (first, mut second, third) = (propose(1), propose(2), propose(3));
+        let first = propose(1);
+        let mut second = propose(2);
+        let third = propose(3);
         assert_eq!((&mut second).now_or_never(), None);
         for count in [1, 2] {
             let (operation, reply) = queued.try_recv().unwrap();

@@ -187,7 +187,8 @@ impl Durations {
     /// Returns the smallest duration that at least `percent` of all don't exceed; none without any.
     #[must_use]
     pub fn percentile(&self, percent: u64) -> Option<i64> {
-        let (rank, mut below) = ((self.count() * percent).div_ceil(100), 0);
+        let rank = (self.count() * percent).div_ceil(100);
+        let mut below = 0;
         self.0.iter().find_map(|(duration, count)| {
             below += count;
             (below >= rank).then_some(*duration)

@@ -133,7 +133,8 @@ fn unsupported(resource: &Resource) -> Option<String> {
         return (!is_valid)
             .then(|| format!("the name of an activity has 1 to {ACTIVITY_NAME_BYTES_MAX} bytes, not {}", name.len()));
     }
-    let (parsed, resource) = (resource, resource.name());
+    let parsed = resource;
+    let resource = resource.name();
     if let Some(name) = signal_name(resource) {
         let is_valid = (1..=NAME_BYTES_MAX).contains(&name.len());
         return (!is_valid)

@@ -83,7 +83,8 @@ impl TestKit {
     /// # Panics
     /// If an instance lacks its code for an hour of that time.
     pub async fn skip(&self, duration: Duration) {
-        let (end, mut missing) = (tiebeam_world::now() + duration, None);
+        let end = tiebeam_world::now() + duration;
+        let mut missing = None;
         while end.since(tiebeam_world::now()) > STUCK_IDLE_MAX {
             tiebeam_world::sleep(STUCK_IDLE_MAX).await;
             let before = std::mem::replace(&mut missing, self.logs.missing_code());

@@ -38,7 +38,8 @@ impl Receiver {
     pub(super) fn call<A: Actor, M: 'static, R: 'static>(self, message: &M, timeout: Duration) -> Sending<R> {
         let entry = table_of::<A>().entry_of::<M>().ok_or(CallError::Incompatible)?;
         let reply = (self.inbox.call)(self.process, encode(entry.encoder(), message)?, timeout);
-        let (system, decoder) = (self.system, (entry.schemas.reply, entry.decode_reply));
+        let system = self.system;
+        let decoder = (entry.schemas.reply, entry.decode_reply);
         Ok(reply.map(move |reply| remote::decode(&system, decoder, &reply?)).boxed())
     }
 
@@ -87,7 +88,8 @@ impl System {
         if let Some((inbox, process)) = self.inbox_for(to, &message)? {
             return (inbox.call)(process, message, timeout).await;
         }
-        let (tag, body) = (message.tag, message.body.into());
+        let tag = message.tag;
+        let body = message.body.into();
         let reply = match self.is_local(to) {
             true => self.forward_call(to, tag, body, timeout)?.await,
             false => remote::call_encoded(self, to, (tag, body), tiebeam_world::now() + timeout).await,
@@ -128,7 +130,8 @@ impl System {
         if let Some((inbox, process)) = self.inbox_for(to, &message)? {
             return (inbox.try_cast)(process, message);
         }
-        let (size, dest) = (message.body.len(), Dest::Pid(to));
+        let size = message.body.len();
+        let dest = Dest::Pid(to);
         if self.is_local(to) {
             return self.forward_cast(to, message.tag, message.body.into());
         }

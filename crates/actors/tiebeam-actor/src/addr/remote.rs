@@ -33,7 +33,8 @@ fn cast_any(
     message: &dyn Any,
 ) -> Result<Option<RoomFuture>, CallError> {
     let mut encoded = Encoded::new(system, node, encoder, message)?;
-    let (from, body) = (system.sender(), std::mem::take(&mut encoded.body));
+    let from = system.sender();
+    let body = std::mem::take(&mut encoded.body);
     let size = body.len();
     let room =
         system.route(node, RemoteSignal::message(from, to, encoder.tag, body, None)).map_err(|_| not_sent(size))?;

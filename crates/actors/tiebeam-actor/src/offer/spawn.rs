@@ -69,9 +69,11 @@ async fn request_start<A: Actor, Q: Serialize>(
     })?;
     let (process, attachment) = attach_to.unzip();
     let pid = process.as_ref().map_or_else(|| system.sender(), |process| process.pid());
-    let (is_linked, is_monitored) = (attachment == Some(Attachment::Link), attachment == Some(Attachment::Monitor));
+    let is_linked = attachment == Some(Attachment::Link);
+    let is_monitored = attachment == Some(Attachment::Monitor);
     let body = Bytes::from(codec::encode(CODEC_VERSION, &SpawnRequest { args, is_linked, is_monitored }));
-    let (size, limit) = (body.len(), VALUE_BYTES_MAX - HEAD_BYTES - offer.len());
+    let size = body.len();
+    let limit = VALUE_BYTES_MAX - HEAD_BYTES - offer.len();
     if size > limit {
         return Err(SpawnError::TooLarge { offer, size, limit });
     }

@@ -33,7 +33,9 @@ pub(super) struct IdleWorker<W: Actor> {
 
 impl<W: Actor> PoolState<W> {
     pub(super) fn new(config: PoolConfig) -> Self {
-        let (workers, idle, waiting) = (BTreeMap::new(), Vec::new(), CodelQueue::new(config.waiting));
+        let workers = BTreeMap::new();
+        let idle = Vec::new();
+        let waiting = CodelQueue::new(config.waiting);
         Self { config, workers, idle, waiting, manager: None, is_notified: false, gauges: None }
     }
 

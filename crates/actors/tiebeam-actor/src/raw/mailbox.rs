@@ -138,12 +138,14 @@ impl<T: ListNode> Mailbox<T> {
 
 /// Reverses the list that begins with `newest`.
 fn into_queue<T: ListNode>(newest: *mut NodeLink) -> Queue<T> {
-    let (mut from, mut first) = (newest, ptr::null_mut());
+    let mut from = newest;
+    let mut first = ptr::null_mut();
     let last = if is_node(newest) { newest } else { ptr::null_mut() };
     while is_node(from) {
         // SAFETY: the nodes were taken off the stack and belong to this function alone.
         let next = unsafe { std::mem::replace(&mut (*from).next, first) };
-        (first, from) = (from, next);
+        first = from;
+        from = next;
     }
     Queue { first, last, values: PhantomData }
 }
@@ -186,7 +188,8 @@ impl<T: ListNode> Queue<T> {
 
     /// Moves the values at the front of `other` to this queue, up to the first one that doesn't satisfy `predicate`.
     pub(crate) fn take_prefix(&mut self, other: &mut Self, predicate: impl Fn(&T) -> bool) {
-        let (mut last, mut rest) = (ptr::null_mut(), other.first);
+        let mut last = ptr::null_mut();
+        let mut rest = other.first;
         while let Some(node) = NonNull::new(rest) {
             // SAFETY: a node of `other`. It is only inspected and stays there.
             let value = ManuallyDrop::new(unsafe { T::from_node(node) });

@@ -120,7 +120,8 @@ mod tests {
     }
 
     fn step() -> impl Strategy<Value = Step> {
-        let (pid, key) = (1..5_u64, 0..4_u8);
+        let pid = 1..5_u64;
+        let key = 0..4_u8;
         prop_oneof![
             4 => (pid.clone(), key.clone()).prop_map(|(pid, key)| Step::Insert(pid, key)),
             2 => (pid.clone(), key.clone()).prop_map(|(pid, key)| Step::Remove(pid, key)),

@@ -103,7 +103,8 @@ fn put(head: &mut Head, pid: Pid) {
 }
 
 fn pid(reader: &mut Reader<'_>) -> Option<Pid> {
-    let (node, incarnation) = (NodeId(reader.number()?), Incarnation(reader.number()?));
+    let node = NodeId(reader.number()?);
+    let incarnation = Incarnation(reader.number()?);
     Some(Pid { node, incarnation, serial: reader.number()? })
 }
 

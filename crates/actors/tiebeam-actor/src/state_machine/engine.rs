@@ -39,7 +39,8 @@ pub(super) enum Change<T> {
 
 impl<S: PartialEq, E: From<Timeout<T>>, T: Ord + Clone> Engine<S, E, T> {
     pub(super) fn new(state: S, events_max: usize) -> Self {
-        let (running, zero) = (BTreeSet::new(), VecDeque::new());
+        let running = BTreeSet::new();
+        let zero = VecDeque::new();
         Self { state, queue: VecDeque::new(), postponed: Vec::new(), running, zero, events_max }
     }
 
@@ -75,7 +76,8 @@ impl<S: PartialEq, E: From<Timeout<T>>, T: Ord + Clone> Engine<S, E, T> {
                 }
             }
         }
-        let (waiting, limit) = (self.queue.len() + self.postponed.len() + self.zero.len(), self.events_max);
+        let waiting = self.queue.len() + self.postponed.len() + self.zero.len();
+        let limit = self.events_max;
         assert!(waiting <= limit, "{waiting} events are postponed or inserted, but the limit is {limit}");
         changes
     }

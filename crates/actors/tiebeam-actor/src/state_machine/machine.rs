@@ -192,14 +192,16 @@ impl<M: StateMachine> Handler<Status> for Machine<M> {
     type Reply = MachineStatus<M::State, M::Timer>;
 
     async fn handle(&mut self, _: Status, _: &mut Ctx<Self>) -> Self::Reply {
-        let (state, postponed) = (self.engine.state().clone(), self.engine.postponed() as u64);
+        let state = self.engine.state().clone();
+        let postponed = self.engine.postponed() as u64;
         MachineStatus { state, postponed, timeouts: self.engine.running().iter().cloned().collect() }
     }
 }
 
 impl<M: StateMachine> fmt::Debug for Machine<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (state, postponed) = (self.engine.state(), self.engine.postponed());
+        let state = self.engine.state();
+        let postponed = self.engine.postponed();
         f.debug_struct("Machine").field("state", state).field("postponed", &postponed).finish_non_exhaustive()
     }
 }

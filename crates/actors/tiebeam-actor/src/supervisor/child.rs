@@ -65,14 +65,16 @@ impl Child {
         }
         let started = (self.spec.start)(starter).await;
         self.state = started.as_ref().map_or(ChildState::Stopped, |pid| ChildState::Running(*pid));
-        (self.failures.started, self.pause) = (started.is_ok().then(now), None);
+        self.failures.started = started.is_ok().then(now);
+        self.pause = None;
         started
     }
 
     /// Stops the child if it is running, and waits until it has ended.
     pub(super) async fn stop(&mut self, system: &System) {
         let state = std::mem::replace(&mut self.state, ChildState::Stopped);
-        (self.failures.started, self.pause) = (None, None);
+        self.failures.started = None;
+        self.pause = None;
         if let ChildState::Running(pid) = state {
             stop(system, pid, self.spec.current_shutdown()).await;
         }

@@ -41,7 +41,8 @@ mod tests {
     /// Returns the pauses in milliseconds after runs of the given lengths.
     fn pauses(runs_ms: &[u64]) -> Vec<u128> {
         let backoff = Backoff { first: Duration::from_millis(100), max: Duration::from_millis(300) };
-        let (mut failures, mut nanos) = (Failures::default(), 0);
+        let mut failures = Failures::default();
+        let mut nanos = 0;
         let run = |run_ms: &u64| {
             failures.started = Some(Instant { nanos });
             nanos += run_ms * 1_000_000;

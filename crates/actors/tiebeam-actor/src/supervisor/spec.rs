@@ -48,7 +48,8 @@ impl ChildSpec {
             Box::pin(async move { started.await.map(Into::into) })
         });
         let shutdown = Shutdown::Timeout(STOP_TIMEOUT);
-        let (is_supervisor, is_significant) = (false, false);
+        let is_supervisor = false;
+        let is_significant = false;
         Self {
             id: id.into(),
             start,
@@ -178,7 +179,8 @@ impl SupervisorSpec {
     /// Describes a supervisor without children.
     #[must_use]
     pub fn new(strategy: Strategy) -> Self {
-        let (auto_shutdown, limit) = (AutoShutdown::Never, RestartLimit::Intensity(Intensity::default()));
+        let auto_shutdown = AutoShutdown::Never;
+        let limit = RestartLimit::Intensity(Intensity::default());
         Self { strategy, auto_shutdown, limit, children: Vec::new() }
     }
 

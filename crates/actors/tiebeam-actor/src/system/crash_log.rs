@@ -113,8 +113,13 @@ mod tests {
         let system = System::new(NodeId(1), Incarnation(1));
         for serial in 0..150 {
             let pid = Pid { node: NodeId(1), incarnation: Incarnation(1), serial };
-            let (kind, reason, state) = ("Counter", ExitReason::Kill, Some("ü".repeat(TEXT_BYTES_MAX)));
-            let (at_ms, names, handling, queue_len) = (0, Vec::new(), None, 0);
+            let kind = "Counter";
+            let reason = ExitReason::Kill;
+            let state = Some("ü".repeat(TEXT_BYTES_MAX));
+            let at_ms = 0;
+            let names = Vec::new();
+            let handling = None;
+            let queue_len = 0;
             system.record_crash(Crash { at_ms, pid, names, kind, reason, handling, queue_len, state });
         }
         let crashes = system.crashes();

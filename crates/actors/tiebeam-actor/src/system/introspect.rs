@@ -135,7 +135,8 @@ impl System {
 
     fn describe(&self, process: &dyn Process) -> ProcessInfo {
         let pid = process.pid();
-        let (names, parent) = (self.names().of(pid), process.parent());
+        let names = self.names().of(pid);
+        let parent = process.parent();
         let relations = process.lock_relations();
         let relations = relations.as_deref();
         let MessageCounts { handled, refused, dropped } = process.counts();

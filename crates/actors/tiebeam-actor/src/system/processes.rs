@@ -109,7 +109,8 @@ impl Processes {
     /// Returns the message counts of all processes, including those that have ended, and the number of waiting
     /// messages.
     pub(super) fn totals(&self) -> (MessageCounts, u64) {
-        let (mut counts, mut waiting) = (MessageCounts::default(), 0);
+        let mut counts = MessageCounts::default();
+        let mut waiting = 0;
         for shard in &self.shards {
             let shard = read_lock(shard);
             counts += shard.ended;

@@ -42,7 +42,8 @@ impl System {
         reason: &ExitReason,
     ) -> Result<ExitReason, CallError> {
         let mut pending = self.begin_call(node, &to)?;
-        let (from, reply) = (self.sender(), Some(pending.call));
+        let from = self.sender();
+        let reply = Some(pending.call);
         let body = codec::encode(CODEC_VERSION, reason).into();
         let stop = RemoteSignal::Message { from, to, tag: STOP_TAG, body, reply, deadline_ms: u32::MAX };
         self.route(node, stop).map_err(|_| CallError::NoConnection)?;
@@ -74,7 +75,8 @@ impl System {
             STOP_TAG => return self.handle_stop(process, &body, caller),
             FIND_NAME_TAG => {}
             _ => {
-                let (pid, kind) = (process.pid(), process.kind());
+                let pid = process.pid();
+                let kind = process.kind();
                 tracing::warn!(
                     %pid, kind, tag,
                     "refused a message from another node: its tag is not in the actor's message table"

@@ -65,7 +65,8 @@ impl System {
         let mut supervised = Vec::new();
         // Children start after their parents. Going backwards, the sums of a process are complete when it is reached.
         for (process, busy_percent) in all.iter().zip(busy).rev() {
-            let (supervisor, children) = (process.pid(), children(&**process));
+            let supervisor = process.pid();
+            let children = children(&**process);
             let restarts = children.iter().map(|child| child.restarts).sum();
             let total = loads.entry(supervisor).or_default();
             total.add(Load { actors: 1, queue_len: process.queue_len() as u64, busy_percent, restarts });

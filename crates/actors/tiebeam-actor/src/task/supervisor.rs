@@ -50,7 +50,8 @@ impl Addr<TaskSupervisor> {
     {
         let supervisor = self.clone();
         TaskStream::new(items, config, move |item| {
-            let (supervisor, work) = (supervisor.clone(), work(item));
+            let supervisor = supervisor.clone();
+            let work = work(item);
             async move { supervisor.async_nolink(work).await }
         })
     }

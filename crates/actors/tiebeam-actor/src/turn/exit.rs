@@ -61,7 +61,8 @@ impl<A: Actor> Turn<'_, A> {
         self.report_room();
         self.state().stage = Stage::Ending;
         let Some(tasks) = self.ctx().stop_tasks() else { return self.finish_exit() };
-        let (pid, kind) = (cell.pid(), cell.kind());
+        let pid = cell.pid();
+        let kind = cell.kind();
         self.start_detached_work(async move {
             if tiebeam_world::timeout(TASKS_STOP_WAIT_MAX, tasks).await.is_err() {
                 tracing::warn!(%pid, kind, "tasks of an ended actor did not stop in time: left them running");
@@ -92,7 +93,8 @@ impl<A: Actor> Turn<'_, A> {
     fn reject_queued(&mut self, reason: &ExitReason) {
         let outer = self.cell.mailbox.close();
         let state = self.state();
-        let (pending, received) = (std::mem::take(&mut state.pending), std::mem::take(&mut state.received));
+        let pending = std::mem::take(&mut state.pending);
+        let received = std::mem::take(&mut state.received);
         let late_call_error = match state.ended_by_signal {
             true => CallError::NoProc,
             false => CallError::Exit(reason.clone()),
@@ -121,12 +123,15 @@ impl<A: Actor> Turn<'_, A> {
 
 /// Logs the end of a process, and records it if the reason is abnormal. `describe` returns the state of its actor.
 fn log_exit(process: &dyn Process, system: &System, reason: &ExitReason, describe: &mut dyn FnMut() -> Option<String>) {
-    let (pid, kind) = (process.pid(), process.kind());
+    let pid = process.pid();
+    let kind = process.kind();
     if !reason.is_abnormal() {
         tracing::debug!(%pid, kind, %reason, "actor ended");
         return;
     }
-    let (queue_len, handling, state) = (process.queue_len(), process.handling(), describe());
+    let queue_len = process.queue_len();
+    let handling = process.handling();
+    let state = describe();
     system.record_crash(Crash {
         at_ms: tiebeam_world::wall_clock_ms(),
         pid,
@@ -137,7 +142,8 @@ fn log_exit(process: &dyn Process, system: &System, reason: &ExitReason, describ
         queue_len: queue_len as u64,
         state: state.clone(),
     });
-    let (handling, state) = (handling.unwrap_or("nothing"), state.as_deref().unwrap_or("not described"));
+    let handling = handling.unwrap_or("nothing");
+    let state = state.as_deref().unwrap_or("not described");
     match reason {
         ExitReason::Panic(panic) => tracing::error!(%pid, kind, handling, queue_len, state, panic, "actor crashed"),
         reason => tracing::warn!(%pid, kind, handling, queue_len, state, %reason, "actor ended"),

@@ -67,7 +67,8 @@ fn deadline_exceeded() -> ExitReason {
 
 #[tokio::test(start_paused = true)]
 async fn actor_handles_nothing_after_its_deadline() {
-    let (system, counted) = (system(1), Arc::default());
+    let system = system(1);
+    let counted = Arc::default();
     let (starter, deadline) = with_one_second_deadline(system.starter());
     let counter = starter.spawn::<Counter>(Arc::clone(&counted)).await.unwrap();
     assert_eq!(counter.call(Count).await, Ok(2));
@@ -86,7 +87,8 @@ async fn actor_handles_nothing_after_its_deadline() {
 /// A process that was paused in the middle of a handler must not continue after its deadline.
 #[tokio::test(start_paused = true)]
 async fn waiting_handler_does_not_continue_after_the_deadline() {
-    let (system, counted) = (system(1), Arc::default());
+    let system = system(1);
+    let counted = Arc::default();
     let (starter, _) = with_one_second_deadline(system.starter());
     let counter = starter.spawn::<Counter>(Arc::clone(&counted)).await.unwrap();
     assert_eq!(counter.call(Slow(900)).await, Ok(3));
@@ -96,7 +98,8 @@ async fn waiting_handler_does_not_continue_after_the_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn timer_is_not_delivered_after_the_deadline() {
-    let (system, counted) = (system(1), Arc::default());
+    let system = system(1);
+    let counted = Arc::default();
     let (starter, _) = with_one_second_deadline(system.starter());
     let counter = starter.spawn::<Counter>(Arc::clone(&counted)).await.unwrap();
     assert_eq!(system.wait(counter.pid()).await, deadline_exceeded(), "woken by its timer");
@@ -105,7 +108,8 @@ async fn timer_is_not_delivered_after_the_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn actor_does_not_start_after_its_deadline() {
-    let (system, counted) = (system(1), Arc::<AtomicU32>::default());
+    let system = system(1);
+    let counted = Arc::<AtomicU32>::default();
     let deadline = Deadline::new(tiebeam_world::now());
     let started = system.starter().until(deadline).spawn::<Counter>(Arc::clone(&counted)).await;
     assert_eq!(started.unwrap_err(), deadline_exceeded());
@@ -114,7 +118,8 @@ async fn actor_does_not_start_after_its_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn call_can_be_forwarded_as_bytes() {
-    let (system, second) = (system(1), Duration::from_secs(1));
+    let system = system(1);
+    let second = Duration::from_secs(1);
     let counter = system.spawn::<Counter>(Arc::default()).await.unwrap();
     let (tag, body) = MessageTable::<Counter>::encode(&Count).unwrap();
     let answer = system.forward_call(counter.pid(), tag, body.clone().into(), second).unwrap().await.unwrap();

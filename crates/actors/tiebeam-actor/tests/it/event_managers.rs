@@ -84,7 +84,8 @@ impl Setup {
     async fn new() -> Self {
         let system = system(1);
         let manager = system.spawn::<EventManager<&'static str>>(()).await.unwrap();
-        let ((event_tx, events), (exit_tx, exits)) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
+        let (event_tx, events) = mpsc::unbounded_channel();
+        let (exit_tx, exits) = mpsc::unbounded_channel();
         let owner = system.spawn::<Owner>(exit_tx).await.unwrap();
         Self { system, manager, event_tx, events, owner, exits }
     }
@@ -172,7 +173,8 @@ async fn handlers_are_called_deleted_and_swapped_with_their_state() {
 #[tokio::test(start_paused = true)]
 async fn handler_and_owner_are_notified_of_each_others_end() {
     let mut setup = Setup::new().await;
-    let (manager, owner) = (setup.manager.clone(), setup.owner.clone());
+    let manager = setup.manager.clone();
+    let owner = setup.owner.clone();
     for name in ["a", "b", "c"] {
         manager.add_sup_handler(&owner, name, setup.handler(name)).await.unwrap();
     }

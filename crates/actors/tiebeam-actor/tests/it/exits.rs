@@ -6,7 +6,8 @@ use crate::probe::{Note, Recorded, child, probe, settle, system};
 async fn link_ends_the_other_process_in_both_directions() {
     let system = system(1);
     for first_dies in [true, false] {
-        let (a, b) = (probe(&system).await, probe(&system).await);
+        let a = probe(&system).await;
+        let b = probe(&system).await;
         let to = b.addr.pid();
         a.run(move |ctx| ctx.link(to)).await;
         let (victim, other) = if first_dies { (&a, &b) } else { (&b, &a) };
@@ -19,7 +20,8 @@ async fn link_ends_the_other_process_in_both_directions() {
 #[tokio::test(start_paused = true)]
 async fn normal_end_does_not_affect_links() {
     let system = system(1);
-    let (a, b) = (probe(&system).await, probe(&system).await);
+    let a = probe(&system).await;
+    let b = probe(&system).await;
     let to = b.addr.pid();
     a.run(move |ctx| ctx.link(to)).await;
     a.addr.stop(ExitReason::Normal).await.unwrap();
@@ -32,7 +34,8 @@ async fn normal_end_does_not_affect_links() {
 #[tokio::test(start_paused = true)]
 async fn link_to_a_dead_process_is_an_exit_with_noproc() {
     let system = system(1);
-    let (mut a, b) = (probe(&system).await, probe(&system).await);
+    let mut a = probe(&system).await;
+    let b = probe(&system).await;
     let dead = b.addr.pid();
     b.addr.stop(ExitReason::Normal).await.unwrap();
     a.run(move |ctx| {
@@ -47,7 +50,8 @@ async fn link_to_a_dead_process_is_an_exit_with_noproc() {
 #[tokio::test(start_paused = true)]
 async fn one_unlink_undoes_two_links() {
     let system = system(1);
-    let (mut a, b) = (probe(&system).await, probe(&system).await);
+    let mut a = probe(&system).await;
+    let b = probe(&system).await;
     let to = b.addr.pid();
     a.run(move |ctx| {
         ctx.trap_exit();
@@ -64,8 +68,10 @@ async fn one_unlink_undoes_two_links() {
 #[tokio::test(start_paused = true)]
 async fn exit_of_a_link_has_no_effect_after_unlink() {
     let system = system(1);
-    let (a, b) = (probe(&system).await, probe(&system).await);
-    let (to, inner) = (b.addr.pid(), system.clone());
+    let a = probe(&system).await;
+    let b = probe(&system).await;
+    let to = b.addr.pid();
+    let inner = system.clone();
     a.run(move |ctx| ctx.link(to)).await;
     let ended = system.wait(to);
     a.run(move |ctx| {
@@ -126,7 +132,8 @@ async fn handler_that_is_always_ready_can_be_killed() {
 #[tokio::test(start_paused = true)]
 async fn kill_can_not_be_trapped_and_becomes_killed() {
     let system = system(1);
-    let (mut a, b) = (probe(&system).await, probe(&system).await);
+    let mut a = probe(&system).await;
+    let b = probe(&system).await;
     let to = b.addr.pid();
     b.run(|ctx| ctx.trap_exit()).await;
     a.run(move |ctx| {

@@ -102,7 +102,8 @@ async fn trees_contain_each_process_below_its_parent() {
     assert_eq!(text(&system.trees()), "1(2(3())4())5()");
     c.run(|ctx| ctx.trap_exit()).await;
     b.run(|ctx| ctx.unlink(Pid { serial: 1, ..ctx.pid() })).await;
-    let (b, c) = (b.addr.pid(), c.addr.pid());
+    let b = b.addr.pid();
+    let c = c.addr.pid();
     // It outlives its parent. Without the unlink it would end, because an actor that traps exits still ends with its
     // parent.
     ProbeHandle::new(system.addr(c)).run(move |ctx| ctx.unlink(b)).await;

@@ -28,7 +28,8 @@ async fn child_of(supervisor: &tiebeam_actor::Addr<Supervisor>) -> Pid {
 #[tokio::test(start_paused = true)]
 async fn last_messages_of_a_linked_actor_come_before_its_exit() {
     let system = system(1);
-    let (mut watcher, worker) = (probe(&system).await, probe(&system).await);
+    let mut watcher = probe(&system).await;
+    let worker = probe(&system).await;
     let pid = worker.addr.pid();
     watcher
         .run(move |ctx| {
@@ -57,7 +58,8 @@ async fn down_reaches_an_actor_with_a_full_mailbox() {
     let system = system(1);
     let (recorder, mut records) = mpsc::unbounded_channel();
     let addr = system.starter().mailbox_messages_max(1).spawn::<Probe>(recorder).await.unwrap();
-    let (watcher, worker) = (ProbeHandle::new(addr.clone()), probe(&system).await);
+    let watcher = ProbeHandle::new(addr.clone());
+    let worker = probe(&system).await;
     let pid = worker.addr.pid();
     let monitor = watcher
         .run(move |ctx| {
@@ -89,7 +91,8 @@ async fn down_reaches_an_actor_with_a_full_mailbox() {
 #[tokio::test(start_paused = true)]
 async fn actor_may_be_linked_to_many() {
     let system = system(1);
-    let (hub, mut others) = (probe(&system).await, Vec::new());
+    let hub = probe(&system).await;
+    let mut others = Vec::new();
     for _ in 0..10 {
         let other = probe(&system).await;
         let pid = other.addr.pid();

@@ -83,7 +83,8 @@ async fn panic_in_terminate_or_drop_ends_only_the_actor() {
 #[tokio::test(start_paused = true)]
 async fn panic_in_a_handler_is_the_exit_reason() {
     let system = system(1);
-    let (mut watcher, mut a) = (probe(&system).await, probe(&system).await);
+    let mut watcher = probe(&system).await;
+    let mut a = probe(&system).await;
     let pid = a.addr.pid();
     let monitor = watcher.run(move |ctx| ctx.monitor(pid)).await;
     a.go(|_| panic!("handler panicked")).await;
@@ -175,7 +176,8 @@ async fn timers_of_a_busy_node_fire_in_the_order_of_their_deadlines() {
         ctx.send_after(Duration::ZERO, 2);
     })
     .await;
-    let (mut fired, deadline) = (Vec::new(), tiebeam_world::now() + Duration::from_secs(30));
+    let mut fired = Vec::new();
+    let deadline = tiebeam_world::now() + Duration::from_secs(30);
     while fired.len() < 2 && tiebeam_world::now() < deadline {
         fired.extend(a.recorded().await);
     }
@@ -213,7 +215,8 @@ struct RemoteWatcher {
 
 impl Router for RemoteWatcher {
     fn route(&self, _: NodeId, signal: RemoteSignal) -> Result<Option<RoomFuture>, NoConnection> {
-        let (holder, is_held) = (self.system.whereis("listener"), self.is_held.load(Ordering::SeqCst));
+        let holder = self.system.whereis("listener");
+        let is_held = self.is_held.load(Ordering::SeqCst);
         self.seen.lock().unwrap().push((signal, holder, is_held, self.system.process_count()));
         Ok(None)
     }
@@ -272,7 +275,8 @@ async fn too_many_processes_are_refused() {
 #[tokio::test(start_paused = true)]
 async fn processes_can_be_inspected() {
     let system = system(1);
-    let (a, b) = (probe(&system).await, probe(&system).await);
+    let a = probe(&system).await;
+    let b = probe(&system).await;
     system.register("store", b.addr.pid()).unwrap();
     let pid = b.addr.pid();
     a.run(move |ctx| {

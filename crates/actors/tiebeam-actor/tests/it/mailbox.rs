@@ -41,7 +41,8 @@ async fn default_mailbox_holds_1024_messages() {
 #[tokio::test(start_paused = true)]
 async fn signals_need_no_room_in_the_mailbox() {
     let system = system(1);
-    let (a, mut b) = (probe(&system).await, probe(&system).await);
+    let a = probe(&system).await;
+    let mut b = probe(&system).await;
     let _gate = a.block().await;
     while a.addr.try_cast(Note(0)).is_ok() {}
     let pid = a.addr.pid();
@@ -57,7 +58,8 @@ async fn actor_never_waits_for_room_in_its_own_mailbox() {
     let addr = system.starter().mailbox_messages_max(1).spawn::<Probe>(recorder).await.unwrap();
     let own = addr.clone();
     let casts = move |ctx: &mut tiebeam_actor::Ctx<Probe>| {
-        let (own, _pid) = (own.clone(), ctx.pid());
+        let own = own.clone();
+        let _pid = ctx.pid();
         ctx.spawn_task(async move {
             for number in 0..10 {
                 own.cast(Note(number)).await;
@@ -78,7 +80,8 @@ async fn cast_that_waits_ends_with_the_actor() {
     let a = probe(&system).await;
     let _gate = a.block().await;
     while a.addr.try_cast(Note(0)).is_ok() {}
-    let (pid, inner) = (a.addr.pid(), system.clone());
+    let pid = a.addr.pid();
+    let inner = system.clone();
     futures::join!(a.addr.cast(Note(1)), async move { inner.exit(pid, ExitReason::Kill) });
     assert_eq!(a.addr.try_cast(Note(2)), Err(CallError::NoProc));
 }

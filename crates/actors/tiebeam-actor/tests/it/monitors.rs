@@ -14,7 +14,8 @@ fn down(monitor: Ref, pid: Pid, reason: ExitReason) -> Recorded {
 #[tokio::test(start_paused = true)]
 async fn result_comes_before_down() {
     let system = system(1);
-    let (mut watcher, worker) = (probe(&system).await, probe(&system).await);
+    let mut watcher = probe(&system).await;
+    let worker = probe(&system).await;
     let pid = worker.addr.pid();
     let watch = monitor(&watcher, pid).await;
     let gate = watcher.block().await;
@@ -34,7 +35,8 @@ async fn result_comes_before_down() {
 #[tokio::test(start_paused = true)]
 async fn monitor_of_a_dead_pid_fires_at_once_with_noproc() {
     let system = system(1);
-    let (mut watcher, worker) = (probe(&system).await, probe(&system).await);
+    let mut watcher = probe(&system).await;
+    let worker = probe(&system).await;
     let pid = worker.addr.pid();
     worker.addr.stop(ExitReason::Normal).await.unwrap();
     let watch = monitor(&watcher, pid).await;
@@ -44,9 +46,11 @@ async fn monitor_of_a_dead_pid_fires_at_once_with_noproc() {
 #[tokio::test(start_paused = true)]
 async fn several_monitors_of_a_pair_fire_each_once() {
     let system = system(1);
-    let (mut watcher, worker) = (probe(&system).await, probe(&system).await);
+    let mut watcher = probe(&system).await;
+    let worker = probe(&system).await;
     let pid = worker.addr.pid();
-    let (first, second) = (monitor(&watcher, pid).await, monitor(&watcher, pid).await);
+    let first = monitor(&watcher, pid).await;
+    let second = monitor(&watcher, pid).await;
     let ended = watcher.run(move |ctx| ctx.monitor(pid)).await;
     watcher.run(move |ctx| ctx.demonitor(ended)).await;
     system.exit(pid, ExitReason::Shutdown);
@@ -60,7 +64,8 @@ async fn several_monitors_of_a_pair_fire_each_once() {
 #[tokio::test(start_paused = true)]
 async fn demonitor_removes_a_waiting_down() {
     let system = system(1);
-    let (mut watcher, worker) = (probe(&system).await, probe(&system).await);
+    let mut watcher = probe(&system).await;
+    let worker = probe(&system).await;
     let pid = worker.addr.pid();
     let watch = monitor(&watcher, pid).await;
     let gate = watcher.block().await;
@@ -76,8 +81,10 @@ async fn demonitor_removes_a_waiting_down() {
 #[tokio::test(start_paused = true)]
 async fn monitor_created_during_the_end_fires() {
     let system = system(1);
-    let (mut watcher, worker) = (probe(&system).await, probe(&system).await);
-    let (pid, inner) = (worker.addr.pid(), system.clone());
+    let mut watcher = probe(&system).await;
+    let worker = probe(&system).await;
+    let pid = worker.addr.pid();
+    let inner = system.clone();
     let watch = watcher
         .run(move |ctx| {
             inner.exit(pid, ExitReason::Shutdown);

@@ -9,16 +9,20 @@ use crate::probe::{Note, probe, system};
 #[tokio::test(start_paused = true)]
 async fn replies_and_failures_are_separate() {
     let system = system(1);
-    let (quick, slow, slower, dead) =
-        (probe(&system).await, probe(&system).await, probe(&system).await, probe(&system).await);
-    let (_slow_gate, _slower_gate) = (slow.block().await, slower.block().await);
+    let quick = probe(&system).await;
+    let slow = probe(&system).await;
+    let slower = probe(&system).await;
+    let dead = probe(&system).await;
+    let _slow_gate = slow.block().await;
+    let _slower_gate = slower.block().await;
     dead.addr.stop(ExitReason::Normal).await.unwrap();
     let began = now();
     let calls = [&slow, &quick, &dead, &slower].map(|actor| (actor.addr.pid(), actor.addr.call(Note(1))));
     let MultiCall { replies, failures } = multi_call(calls, Duration::from_secs(2)).await;
     assert_eq!(replies, [(quick.addr.pid(), ())]);
     let late = CallError::Timeout;
-    let (slow, slower) = ((slow.addr.pid(), late.clone()), (slower.addr.pid(), late));
+    let slow = (slow.addr.pid(), late.clone());
+    let slower = (slower.addr.pid(), late);
     assert_eq!(failures, [slow, (dead.addr.pid(), CallError::NoProc), slower]);
     assert_eq!(now().since(began).as_secs(), 2);
 }

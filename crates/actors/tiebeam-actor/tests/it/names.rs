@@ -43,7 +43,8 @@ async fn name_is_free_before_down() {
 #[tokio::test(start_paused = true)]
 async fn name_has_one_holder_until_it_ends() {
     let system = system(1);
-    let (a, b) = (probe(&system).await, probe(&system).await);
+    let a = probe(&system).await;
+    let b = probe(&system).await;
     system.register("store", a.addr.pid()).unwrap();
     system.register("store", a.addr.pid()).unwrap();
     let refused = system.register("store", b.addr.pid());

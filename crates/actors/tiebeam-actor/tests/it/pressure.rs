@@ -60,7 +60,9 @@ struct SlowActor {
 
 /// Starts an actor that handles nothing yet.
 async fn slow_actor() -> SlowActor {
-    let (pair, permits, (tx, handled)) = (pair(), Arc::new(Semaphore::new(0)), mpsc::unbounded_channel());
+    let pair = pair();
+    let permits = Arc::new(Semaphore::new(0));
+    let (tx, handled) = mpsc::unbounded_channel();
     let starter = pair.remote.starter().mailbox_messages_max(LIMIT);
     let local_addr = starter.spawn::<Consumer>((Arc::clone(&permits), tx)).await.unwrap();
     let remote_addr = pair.local.addr(local_addr.pid());
@@ -141,7 +143,8 @@ async fn node_is_notified_of_the_first_message_above_the_limit() {
 async fn casts_by_name_wait_for_a_full_mailbox_of_another_node_and_for_no_other() {
     let mut actor = slow_actor().await;
     let named = |name| actor.pair.local.named::<Consumer>(actor.local_addr.pid().node, name);
-    let (consumer, other) = (named("consumer"), named("other"));
+    let consumer = named("consumer");
+    let other = named("other");
     actor.pair.remote.register("consumer", actor.local_addr.pid()).unwrap();
     actor.pair.remote.register("other", probe(&actor.pair.remote).await.addr.pid()).unwrap();
     let sent = actor.fill().await;

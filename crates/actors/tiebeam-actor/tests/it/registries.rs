@@ -14,8 +14,10 @@ async fn registry(system: &System, keys: Keys) -> Registry<String, u32> {
 async fn unique_key_has_one_holder() {
     let system = system(1);
     let names = registry(&system, Keys::Unique).await;
-    let (a, b) = (probe(&system).await, probe(&system).await);
-    let (a, b) = (a.addr.pid(), b.addr.pid());
+    let a = probe(&system).await;
+    let b = probe(&system).await;
+    let a = a.addr.pid();
+    let b = b.addr.pid();
     names.register(a, "x".into(), 1).await.unwrap();
     for pid in [a, b] {
         assert_eq!(names.register(pid, "x".into(), 2).await, Err(RegistryError::Taken { holder: a }));
@@ -49,10 +51,11 @@ impl Drop for BlocksInDrop {
 async fn ended_process_is_not_found_and_has_no_key() {
     let system = system(1);
     let names = registry(&system, Keys::Unique).await;
-    let ((drop_started_tx, mut drop_started), (release_tx, release)) =
-        (mpsc::unbounded_channel(), std::sync::mpsc::channel());
+    let (drop_started_tx, mut drop_started) = mpsc::unbounded_channel();
+    let (release_tx, release) = std::sync::mpsc::channel();
     let blocked = system.spawn::<Agent<BlocksInDrop>>(BlocksInDrop { drop_started_tx, release }).await.unwrap();
-    let (pid, successor) = (blocked.pid(), probe(&system).await.addr.pid());
+    let pid = blocked.pid();
+    let successor = probe(&system).await.addr.pid();
     names.register(pid, "x".into(), 1).await.unwrap();
     assert_eq!((names.whereis("x"), names.keys(pid)), (Some(pid), vec!["x".to_owned()]));
     system.exit(pid, ExitReason::Kill);
@@ -70,7 +73,8 @@ async fn ended_process_is_not_found_and_has_no_key() {
 async fn key_of_an_ended_process_is_free() {
     let system = system(1);
     let names = registry(&system, Keys::Unique).await;
-    let (a, b) = (probe(&system).await, probe(&system).await);
+    let a = probe(&system).await;
+    let b = probe(&system).await;
     for (holder, value) in [(&a, 1), (&b, 2)] {
         names.register(holder.addr.pid(), "x".into(), value).await.unwrap();
         assert_eq!(names.lookup("x"), [(holder.addr.pid(), value)]);
@@ -84,7 +88,8 @@ async fn key_of_an_ended_process_is_free() {
 async fn duplicate_key_reaches_all_its_processes() {
     let system = system(1);
     let topics = registry(&system, Keys::Duplicate).await;
-    let (mut a, mut b) = (probe(&system).await, probe(&system).await);
+    let mut a = probe(&system).await;
+    let mut b = probe(&system).await;
     for (holder, value) in [(&b, 1), (&a, 2), (&b, 3)] {
         topics.register(holder.addr.pid(), "news".into(), value).await.unwrap();
     }
@@ -113,7 +118,8 @@ async fn via_reaches_the_current_process() {
     let via: Via<Probe, String, u32> = names.via("x".into());
     assert_eq!(via.call(Note(1)).await, Err(CallError::NoProc));
     assert_eq!(via.try_cast(Note(1)), Err(CallError::NoProc));
-    let (mut a, mut b) = (probe(&system).await, probe(&system).await);
+    let mut a = probe(&system).await;
+    let mut b = probe(&system).await;
     names.register(a.addr.pid(), "x".into(), 0).await.unwrap();
     via.cast(Note(2)).await;
     assert_eq!(a.recorded().await, [Recorded::Note(2)]);
@@ -151,7 +157,8 @@ async fn many_short_registrations_leave_no_entry() {
     let names = Registry::<u64, u64>::new(&system, RegistryConfig::default());
     names.start(system.starter()).await.unwrap();
     let contender = |contender: u64| {
-        let (system, names) = (system.clone(), names.clone());
+        let system = system.clone();
+        let names = names.clone();
         async move {
             let mut held = 0;
             for round in 0..50 {

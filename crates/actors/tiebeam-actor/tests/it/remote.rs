@@ -84,8 +84,10 @@ pub(crate) struct Pair {
 }
 
 pub(crate) fn pair() -> Pair {
-    let (local, remote) = (system(1), system(2));
-    let (to_remote, to_local) = (Channel::new(&local, &remote), Channel::new(&remote, &local));
+    let local = system(1);
+    let remote = system(2);
+    let to_remote = Channel::new(&local, &remote);
+    let to_local = Channel::new(&remote, &local);
     Pair { local, remote, to_remote, to_local }
 }
 
@@ -337,7 +339,8 @@ async fn abandoned_calls_make_room() {
     let local =
         System::with_config(NodeId(1), Incarnation(1), SystemConfig { remote_calls_max: 1, ..SystemConfig::default() });
     let remote = system(2);
-    let (_to_remote, _to_local) = (Channel::new(&local, &remote), Channel::new(&remote, &local));
+    let _to_remote = Channel::new(&local, &remote);
+    let _to_local = Channel::new(&remote, &local);
     let addr = local.addr::<Counter>(remote.spawn::<Counter>(()).await.unwrap().pid());
     let (given_up, refused) = futures::join!(addr.call(AwaitSum).into_future(), async {
         settle().await;
@@ -369,8 +372,10 @@ async fn without_a_router_there_is_no_connection() {
 #[tokio::test(start_paused = true)]
 async fn links_and_monitors_work_across_nodes() {
     let pair = pair();
-    let (mut local, mut remote) = (probe(&pair.local).await, probe(&pair.remote).await);
-    let (local_pid, remote_pid) = (local.addr.pid(), remote.addr.pid());
+    let mut local = probe(&pair.local).await;
+    let mut remote = probe(&pair.remote).await;
+    let local_pid = local.addr.pid();
+    let remote_pid = remote.addr.pid();
     let monitor = local
         .run(move |ctx| {
             ctx.trap_exit();
@@ -392,7 +397,8 @@ async fn links_and_monitors_work_across_nodes() {
 #[tokio::test(start_paused = true)]
 async fn unlink_and_demonitor_work_across_nodes() {
     let pair = pair();
-    let (mut local, remote) = (probe(&pair.local).await, probe(&pair.remote).await);
+    let mut local = probe(&pair.local).await;
+    let remote = probe(&pair.remote).await;
     let remote_pid = remote.addr.pid();
     local
         .run(move |ctx| {
@@ -431,7 +437,8 @@ async fn expired_call_is_not_handled_and_times_out() {
     pair.remote.suspend(pid).await.unwrap();
     let from = Pid { node: NodeId(1), incarnation: Incarnation(1), serial: 7 };
     let call = Ref { node: NodeId(1), incarnation: Incarnation(1), serial: 9 };
-    let (to, body) = (Dest::Pid(pid), codec::encode(1, &Add(1)).into());
+    let to = Dest::Pid(pid);
+    let body = codec::encode(1, &Add(1)).into();
     pair.remote.deliver(NodeId(1), RemoteSignal::Message { from, to, tag: 1, body, reply: Some(call), deadline_ms: 5 });
     tiebeam_world::sleep(Duration::from_millis(10)).await;
     pair.remote.resume(pid).await.unwrap();
@@ -446,7 +453,8 @@ async fn result_comes_before_down_across_nodes() {
     let sink = probe(&pair.local).await;
     let seen = Arc::new(Mutex::new(Vec::new()));
     let worker = probe(&pair.remote).await;
-    let (remote_pid, sink_pid) = (worker.addr.pid(), sink.addr.pid());
+    let remote_pid = worker.addr.pid();
+    let sink_pid = sink.addr.pid();
     sink.run(move |ctx| ctx.monitor(remote_pid)).await;
     pair.remote.install_router(Arc::new(Recorder(Arc::clone(&seen))));
     let result = pair.remote.addr::<Counter>(sink_pid);
@@ -468,8 +476,10 @@ async fn result_comes_before_down_across_nodes() {
 #[tokio::test(start_paused = true)]
 async fn node_down_fires_once_for_every_link_monitor_and_call() {
     let pair = pair();
-    let (mut local, mut remote) = (probe(&pair.local).await, probe(&pair.remote).await);
-    let (local_pid, remote_pid) = (local.addr.pid(), remote.addr.pid());
+    let mut local = probe(&pair.local).await;
+    let mut remote = probe(&pair.remote).await;
+    let local_pid = local.addr.pid();
+    let remote_pid = remote.addr.pid();
     remote.run(|ctx| ctx.trap_exit()).await;
     let monitors = local
         .run(move |ctx| {
@@ -502,7 +512,8 @@ async fn node_down_fires_once_for_every_link_monitor_and_call() {
 #[tokio::test(start_paused = true)]
 async fn node_down_of_another_incarnation_fires_nothing() {
     let pair = pair();
-    let (mut local, remote) = (probe(&pair.local).await, probe(&pair.remote).await);
+    let mut local = probe(&pair.local).await;
+    let remote = probe(&pair.remote).await;
     let remote_pid = remote.addr.pid();
     local.run(move |ctx| ctx.monitor(remote_pid)).await;
     pair.local.node_down(NodeId(2), Incarnation(0));
@@ -515,7 +526,8 @@ async fn node_down_of_another_incarnation_fires_nothing() {
 async fn signals_for_another_incarnation_are_answered_noproc() {
     let local = system(1);
     let remote = System::new(NodeId(2), Incarnation(2));
-    let (_to_remote, _to_local) = (Channel::new(&local, &remote), Channel::new(&remote, &local));
+    let _to_remote = Channel::new(&local, &remote);
+    let _to_local = Channel::new(&remote, &local);
     let current = remote.spawn::<Counter>(()).await.unwrap();
     let stale = Pid { incarnation: Incarnation(1), ..current.pid() };
     let mut a = probe(&local).await;

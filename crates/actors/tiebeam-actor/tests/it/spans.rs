@@ -81,7 +81,9 @@ async fn each_handler_runs_within_the_span_of_its_own_sender() {
     spans::within(TRACE, actor.cast(Repeat(0))).await;
     spans::within(TRACE, actor.call(Sleep).into_future().instrument(info_span!("call"))).await.unwrap();
     actor.call(Repeat(0)).await.unwrap();
-    let (cast, call, none) = ((Some("cast"), None), (Some("call"), Some(7)), (None, None));
+    let cast = (Some("cast"), None);
+    let call = (Some("call"), Some(7));
+    let none = (None, None);
     assert_eq!(drain(&mut observed), [cast, cast, none, (Some("try_cast"), None), (None, Some(7)), call, call, none]);
 }
 

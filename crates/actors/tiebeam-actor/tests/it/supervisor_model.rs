@@ -117,7 +117,8 @@ async fn end(system: &tiebeam_actor::System, supervisor: &Addr<Supervisor>, numb
 }
 
 async fn check(strategy: Restarts, kinds: Vec<Restart>, steps: Vec<Step>) {
-    let (system, log) = (system(1), EventLog::default());
+    let system = system(1);
+    let log = EventLog::default();
     let mut spec = SupervisorSpec::new(strategy).intensity(LIMIT as u32, Duration::from_secs(PERIOD));
     for (number, kind) in kinds.iter().enumerate() {
         let child = ChildSpec::actor::<Worker>(number.to_string(), (number, Arc::clone(&log)));

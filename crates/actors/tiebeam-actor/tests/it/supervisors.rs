@@ -89,7 +89,8 @@ async fn kill(system: &System, supervisor: &Addr<Supervisor>, id: &str) {
 
 #[tokio::test(start_paused = true)]
 async fn children_start_in_order_and_stop_in_reverse() {
-    let (system, log) = (system(1), EventLog::default());
+    let system = system(1);
+    let log = EventLog::default();
     let supervisor = start(&system, with_three_children(SupervisorSpec::one_for_one(), &log)).await;
     assert_eq!(log.read().await, ["+a", "+b", "+c"]);
     supervisor.stop(ExitReason::Shutdown).await.unwrap();
@@ -99,7 +100,8 @@ async fn children_start_in_order_and_stop_in_reverse() {
 
 #[tokio::test(start_paused = true)]
 async fn failed_start_stops_the_children_that_started() {
-    let (system, log) = (system(1), EventLog::default());
+    let system = system(1);
+    let log = EventLog::default();
     log.fail("c", 1);
     let started = system.spawn::<Supervisor>(with_three_children(SupervisorSpec::one_for_one(), &log)).await;
     assert!(matches!(started, Err(ExitReason::Other(text)) if text.contains("\"c\"") && text.contains("not yet")));
@@ -115,7 +117,8 @@ async fn strategies_restart_the_right_children() {
         (SupervisorSpec::one_for_all(), vec!["-b", "-c", "-a", "+a", "+b", "+c"]),
     ];
     for (spec, expected) in cases {
-        let (system, log) = (system(1), EventLog::default());
+        let system = system(1);
+        let log = EventLog::default();
         let supervisor = start(&system, with_three_children(spec, &log)).await;
         log.read().await;
         let before = pid_of(&supervisor, "b").await;
@@ -138,7 +141,8 @@ async fn restart_types_depend_on_the_reason() {
         (Restart::Temporary, ExitReason::Normal, false, false),
     ];
     for (restart, reason, runs, stays) in cases {
-        let (system, log) = (system(1), EventLog::default());
+        let system = system(1);
+        let log = EventLog::default();
         let child = log.child("a");
         let child = match restart {
             Restart::Permanent => child.permanent(),
@@ -156,7 +160,8 @@ async fn restart_types_depend_on_the_reason() {
 
 #[tokio::test(start_paused = true)]
 async fn temporary_child_is_not_restarted_with_the_others() {
-    let (system, log) = (system(1), EventLog::default());
+    let system = system(1);
+    let log = EventLog::default();
     let spec = SupervisorSpec::one_for_all().child(log.child("a")).child(log.child("t").temporary());
     let supervisor = start(&system, spec.child(log.child("c"))).await;
     log.read().await;
@@ -168,7 +173,8 @@ async fn temporary_child_is_not_restarted_with_the_others() {
 /// Fails if restarts are counted per child: no child restarts more than twice here.
 #[tokio::test(start_paused = true)]
 async fn intensity_is_per_supervisor() {
-    let (system, log) = (system(1), EventLog::default());
+    let system = system(1);
+    let log = EventLog::default();
     let supervisor = start(&system, with_three_children(SupervisorSpec::one_for_one(), &log)).await;
     let ended = system.wait(supervisor.pid());
     for id in ["a", "b", "c"] {
@@ -182,7 +188,8 @@ async fn intensity_is_per_supervisor() {
 
 #[tokio::test(start_paused = true)]
 async fn restarts_are_forgotten_after_the_period() {
-    let (system, log) = (system(1), EventLog::default());
+    let system = system(1);
+    let log = EventLog::default();
     let spec = SupervisorSpec::one_for_one().intensity(1, Duration::from_secs(5)).child(log.child("a"));
     let supervisor = start(&system, spec).await;
     for _ in 0..10 {
@@ -194,7 +201,8 @@ async fn restarts_are_forgotten_after_the_period() {
 
 #[tokio::test(start_paused = true)]
 async fn exceeded_intensity_escalates_to_the_next_supervisor() {
-    let (system, log) = (system(1), EventLog::default());
+    let system = system(1);
+    let log = EventLog::default();
     let inner = SupervisorSpec::one_for_one().intensity(0, Duration::from_secs(5)).child(log.child("a"));
     let outer = SupervisorSpec::one_for_one().child(ChildSpec::supervisor("inner", inner));
     let supervisor = start(&system, outer).await;
@@ -211,7 +219,8 @@ async fn exceeded_intensity_escalates_to_the_next_supervisor() {
 
 #[tokio::test(start_paused = true)]
 async fn failed_restart_counts_and_is_retried() {
-    let (system, log) = (system(1), EventLog::default());
+    let system = system(1);
+    let log = EventLog::default();
     let supervisor = start(&system, with_three_children(SupervisorSpec::rest_for_one(), &log)).await;
     log.read().await;
     log.fail("b", 2);
@@ -224,7 +233,8 @@ async fn failed_restart_counts_and_is_retried() {
 
 #[tokio::test(start_paused = true)]
 async fn child_that_fails_to_restart_ends_the_supervisor() {
-    let (system, log) = (system(1), EventLog::default());
+    let system = system(1);
+    let log = EventLog::default();
     let supervisor = start(&system, with_three_children(SupervisorSpec::one_for_one(), &log)).await;
     let ended = system.wait(supervisor.pid());
     log.fail("b", u32::MAX);
@@ -265,7 +275,8 @@ async fn shutdown_kills_after_the_timeout() {
 
 #[tokio::test(start_paused = true)]
 async fn children_end_with_a_killed_supervisor() {
-    let (system, log) = (system(1), EventLog::default());
+    let system = system(1);
+    let log = EventLog::default();
     let inner = with_three_children(SupervisorSpec::one_for_one(), &log);
     let outer = SupervisorSpec::one_for_one().child(ChildSpec::supervisor("inner", inner));
     let supervisor = start(&system, outer).await;
@@ -276,7 +287,8 @@ async fn children_end_with_a_killed_supervisor() {
 
 #[tokio::test(start_paused = true)]
 async fn children_can_be_added_and_removed() {
-    let (system, log) = (system(1), EventLog::default());
+    let system = system(1);
+    let log = EventLog::default();
     let supervisor = start(&system, SupervisorSpec::one_for_one()).await;
     let pid = supervisor.start_child(log.child("a")).await.unwrap();
     assert_eq!(supervisor.start_child(log.child("a")).await, Err(ChildError::Exists { id: "a".into() }));
@@ -298,7 +310,8 @@ async fn children_can_be_added_and_removed() {
 
 #[tokio::test(start_paused = true)]
 async fn two_children_may_not_share_an_id() {
-    let (system, log) = (system(1), EventLog::default());
+    let system = system(1);
+    let log = EventLog::default();
     let spec = SupervisorSpec::one_for_one().child(log.child("a")).child(log.child("a"));
     assert!(system.spawn::<Supervisor>(spec).await.is_err());
     assert_eq!(log.read().await, [] as [&str; 0]);
@@ -318,7 +331,8 @@ impl Actor for Idle {
 /// Fails if an ignored start counts as a failure, if its spec is lost, or if the spec of a temporary child stays.
 #[tokio::test(start_paused = true)]
 async fn ignored_child_keeps_its_spec() {
-    let (system, is_idle) = (system(1), Arc::new(AtomicBool::new(true)));
+    let system = system(1);
+    let is_idle = Arc::new(AtomicBool::new(true));
     let child = |id: &str| ChildSpec::actor::<Idle>(id, Arc::clone(&is_idle));
     let spec = SupervisorSpec::one_for_one().intensity(1, Duration::from_secs(5));
     let supervisor = start(&system, spec.child(child("a")).child(child("t").temporary())).await;
@@ -350,7 +364,8 @@ async fn outlives(system: &System, supervisor: &Addr<Supervisor>, id: &str) -> b
 async fn significant_children_end_their_supervisor() {
     let cases = [(AutoShutdown::AnySignificant, vec!["a"]), (AutoShutdown::AllSignificant, vec!["a", "b"])];
     for (auto_shutdown, ends) in cases {
-        let (system, log) = (system(1), EventLog::default());
+        let system = system(1);
+        let log = EventLog::default();
         let significant = |name| log.child(name).transient().significant();
         let spec = SupervisorSpec::one_for_one().auto_shutdown(auto_shutdown).child(significant("a"));
         let spec = spec.child(significant("b")).child(log.child("c")).child(log.child("d").transient());
@@ -369,7 +384,8 @@ async fn significant_children_end_their_supervisor() {
 
 #[tokio::test(start_paused = true)]
 async fn explicitly_stopped_significant_child_does_not_count() {
-    let (system, log) = (system(1), EventLog::default());
+    let system = system(1);
+    let log = EventLog::default();
     let child = log.child("a").temporary().significant();
     let spec = SupervisorSpec::one_for_one().auto_shutdown(AutoShutdown::AnySignificant).child(child);
     let supervisor = start(&system, spec).await;
@@ -380,7 +396,8 @@ async fn explicitly_stopped_significant_child_does_not_count() {
 
 #[tokio::test(start_paused = true)]
 async fn child_that_cannot_be_significant_is_refused() {
-    let (system, log) = (system(1), EventLog::default());
+    let system = system(1);
+    let log = EventLog::default();
     let permanent = log.child("a").significant();
     let any = SupervisorSpec::one_for_one().auto_shutdown(AutoShutdown::AnySignificant);
     let refused = system.spawn::<Supervisor>(any.clone().child(permanent.clone())).await;
@@ -394,7 +411,8 @@ async fn child_that_cannot_be_significant_is_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn dynamic_supervisor_keeps_its_limit() {
-    let (system, log) = (system(1), EventLog::default());
+    let system = system(1);
+    let log = EventLog::default();
     let spec = DynamicSpec { children_max: 2, ..DynamicSpec::default() };
     let supervisor = system.spawn::<DynamicSupervisor<Worker>>(spec).await.unwrap();
     let a = supervisor.start_child(("a", log.clone(), false)).await.unwrap();
@@ -412,7 +430,8 @@ async fn dynamic_supervisor_keeps_its_limit() {
 
 #[tokio::test(start_paused = true)]
 async fn dynamic_supervisor_restarts_and_escalates() {
-    let (system, log) = (system(1), EventLog::default());
+    let system = system(1);
+    let log = EventLog::default();
     let intensity = Intensity { restarts: 2, period: Duration::from_secs(5) };
     let spec = DynamicSpec { restart: Restart::Permanent, intensity, ..DynamicSpec::default() };
     let supervisor = system.spawn::<DynamicSupervisor<Worker>>(spec).await.unwrap();
@@ -450,7 +469,8 @@ fn status(system: &System, supervisor: &Addr<Supervisor>, id: &str) -> tiebeam_a
 
 #[tokio::test(start_paused = true)]
 async fn supervisor_with_backoff_starts_without_a_failing_child_and_never_gives_up() {
-    let (system, log) = (system(1), EventLog::default());
+    let system = system(1);
+    let log = EventLog::default();
     log.fail("a", 30);
     let spec = SupervisorSpec::one_for_one().backoff(PAUSES.0, PAUSES.1).child(log.child("a")).child(log.child("b"));
     let supervisor = start(&system, spec).await;
@@ -471,7 +491,8 @@ async fn supervisor_with_backoff_starts_without_a_failing_child_and_never_gives_
 
 #[tokio::test(start_paused = true)]
 async fn dependents_stay_down_during_the_pause_of_a_child_and_start_after_it() {
-    let (system, log) = (system(1), EventLog::default());
+    let system = system(1);
+    let log = EventLog::default();
     let spec = SupervisorSpec::rest_for_one().backoff(PAUSES.0, PAUSES.1);
     let supervisor = start(&system, spec.child(log.child("a")).child(log.child("b")).child(log.child("c"))).await;
     log.read().await;
@@ -488,7 +509,8 @@ async fn dependents_stay_down_during_the_pause_of_a_child_and_start_after_it() {
 
 #[tokio::test(start_paused = true)]
 async fn child_that_is_stopped_during_its_pause_stays_stopped() {
-    let (system, log) = (system(1), EventLog::default());
+    let system = system(1);
+    let log = EventLog::default();
     log.fail("a", 4);
     let spec = SupervisorSpec::one_for_one().backoff(PAUSES.0, PAUSES.1).child(log.child("a"));
     let supervisor = start(&system, spec).await;
@@ -503,11 +525,13 @@ async fn child_that_is_stopped_during_its_pause_stays_stopped() {
 async fn queues_busyness_and_restarts_are_summed_for_each_supervisor() {
     use crate::probe::{Block, Note, Probe};
 
-    let (system, log) = (system(1), EventLog::default());
+    let system = system(1);
+    let log = EventLog::default();
     let (started, mut probes) = tokio::sync::mpsc::unbounded_channel();
     let (recorded, _recorded) = tokio::sync::mpsc::unbounded_channel();
     let busy = ChildSpec::new("busy", move |starter| {
-        let (started, probe) = (started.clone(), starter.spawn::<Probe>(recorded.clone()));
+        let started = started.clone();
+        let probe = starter.spawn::<Probe>(recorded.clone());
         async move { probe.await.inspect(|probe| started.send(probe.clone()).unwrap()) }
     });
     let inner = SupervisorSpec::one_for_one().child(busy).child(log.child("a"));
@@ -515,7 +539,8 @@ async fn queues_busyness_and_restarts_are_summed_for_each_supervisor() {
     let ChildState::Running(inner) = status(&system, &root, "inner").info.state else { panic!("it runs") };
     let ChildState::Running(a) = system.children(inner)[1].info.state else { panic!("it runs") };
     system.exit(a, ExitReason::Kill);
-    let (probe, (_release, blocked)) = (probes.recv().await.unwrap(), tokio::sync::oneshot::channel());
+    let probe = probes.recv().await.unwrap();
+    let (_release, blocked) = tokio::sync::oneshot::channel();
     probe.cast(Block(blocked)).await;
     probe.cast(Note(1)).await;
     probe.cast(Note(2)).await;
@@ -532,7 +557,8 @@ async fn queues_busyness_and_restarts_are_summed_for_each_supervisor() {
 
 #[tokio::test(start_paused = true)]
 async fn child_that_fails_every_few_seconds_is_reported_but_restarted_at_once() {
-    let (system, log) = (system(1), EventLog::default());
+    let system = system(1);
+    let log = EventLog::default();
     let spec = SupervisorSpec::one_for_one().backoff(PAUSES.0, PAUSES.1).child(log.child("a"));
     let supervisor = start(&system, spec).await;
     for kills in 1..=12 {

@@ -112,8 +112,8 @@ async fn shutdown_returns_a_finished_result() {
 async fn crash_of_a_supervised_task_affects_no_other_process() {
     let system = system(1);
     let tasks = supervisor(&system, 8).await;
-    let (crashed, fine) =
-        (tasks.async_nolink(async { crash::<u32>("boom") }).await, tasks.async_nolink(async { 1 }).await);
+    let crashed = tasks.async_nolink(async { crash::<u32>("boom") }).await;
+    let fine = tasks.async_nolink(async { 1 }).await;
     assert_eq!(crashed.unwrap().await, Err(TaskError::Exit(ExitReason::Panic("boom".into()))));
     assert_eq!(fine.unwrap().await, Ok(1));
     let killed = tasks.async_nolink(pending::<()>()).await.unwrap();
@@ -173,11 +173,13 @@ async fn stream_returns_results_in_the_configured_order() {
 #[tokio::test(start_paused = true)]
 async fn stream_limits_concurrency() {
     let system = system(1);
-    let (running, peak) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicU32::new(0)));
+    let running = Arc::new(AtomicU32::new(0));
+    let peak = Arc::new(AtomicU32::new(0));
     let seen = Arc::clone(&peak);
     let config = StreamConfig { concurrency_max: 3, is_ordered: false, ..StreamConfig::default() };
     let mut stream = Task::stream(system.starter(), 0..20_u64, config, move |item| {
-        let (running, peak) = (Arc::clone(&running), Arc::clone(&peak));
+        let running = Arc::clone(&running);
+        let peak = Arc::clone(&peak);
         async move {
             peak.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
             sleep(Duration::from_millis(1 + item % 7)).await;

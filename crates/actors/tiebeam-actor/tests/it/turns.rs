@@ -181,16 +181,19 @@ async fn task_that_only_makes_calls_leaves_time_to_others() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_handlers_of_a_tasks_calls_run_on_all_cores() {
     let system = system(1);
-    let (running, peak) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+    let running = Arc::new(AtomicUsize::new(0));
+    let peak = Arc::new(AtomicUsize::new(0));
     // On a worker thread, unlike the test's own.
-    let (system, peak_seen) = (system.clone(), Arc::clone(&peak));
+    let system = system.clone();
+    let peak_seen = Arc::clone(&peak);
     let calls = async move {
         let mut probes = Vec::new();
         for _ in 0..8 {
             probes.push(probe(&system).await);
         }
         let compute = |probe: ProbeHandle| {
-            let (running, peak) = (Arc::clone(&running), Arc::clone(&peak));
+            let running = Arc::clone(&running);
+            let peak = Arc::clone(&peak);
             async move {
                 let compute = move |_: &mut Ctx<Probe>| {
                     let began = tiebeam_world::now();

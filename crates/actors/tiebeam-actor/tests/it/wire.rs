@@ -9,12 +9,14 @@ fn pid(node: u64, serial: u64) -> Pid {
 }
 
 fn samples() -> Vec<(RemoteSignal, Vec<u8>)> {
-    let (from, to) = (pid(1, 7), pid(2, 9));
+    let from = pid(1, 7);
+    let to = pid(2, 9);
     let call = Ref { node: NodeId(1), incarnation: Incarnation(3), serial: 5 };
     let body = Bytes::from_static(b"hi");
     let named = Dest::Name("db".into());
     let trace = TraceContext { trace: 5, span: 6 };
-    let (traced, to_pid) = (body.clone(), Dest::Pid(to));
+    let traced = body.clone();
+    let to_pid = Dest::Pid(to);
     vec![
         (
             RemoteSignal::Message { from, to: Dest::Pid(to), tag: 4, body: body.clone(), reply: None, deadline_ms: 0 },

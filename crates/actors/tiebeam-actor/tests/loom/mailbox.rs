@@ -15,7 +15,8 @@ fn two_threads_push_to_a_parked_consumer() {
             let mailbox = Arc::clone(&mailbox);
             thread::spawn(move || mailbox.push(node(n)).ok() == Some(Pushed::ConsumerParked))
         };
-        let (one, two) = (push(1), push(2));
+        let one = push(1);
+        let two = push(2);
         let woken = u32::from(one.join().unwrap()) + u32::from(two.join().unwrap());
         assert_eq!(woken, 1);
         let mut all = values(mailbox.take());

@@ -124,7 +124,8 @@ impl Driver {
             [verb @ ("add" | "sup"), id] => self.add(&manager, verb, id).await,
             ["delete", id] => reply(manager.delete_handler::<Scripted>(*id).await.map(drop)),
             ["swap", old, new] => {
-                let (id, log) = ((*new).to_owned(), Arc::clone(&self.log));
+                let id = (*new).to_owned();
+                let log = Arc::clone(&self.log);
                 let make = move |old: Option<Scripted>| {
                     drop(old);
                     Scripted::new(&id, &log)

@@ -191,8 +191,10 @@ impl Driver {
                 }
             }
             (["ask", event], Some((_, machine))) => {
-                let (number, answers) = (self.calls, Arc::clone(&self.answers));
-                let (machine, event) = (machine.clone(), (*event).to_owned());
+                let number = self.calls;
+                let answers = Arc::clone(&self.answers);
+                let machine = machine.clone();
+                let event = (*event).to_owned();
                 tiebeam_world::spawn("test.ask", async move {
                     let answer = match machine.call(event).timeout(FOREVER).await {
                         Ok(state) => state,

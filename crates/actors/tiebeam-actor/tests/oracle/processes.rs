@@ -273,7 +273,8 @@ impl Driver {
             names.sort();
             if names.is_empty() { "-".to_owned() } else { names.join(",") }
         };
-        let (links, watches) = (names(&info.links), names(&info.monitors));
+        let links = names(&info.links);
+        let watches = names(&info.monitors);
         let tolerates = self.tolerates_known && known::MONITORS_OUTLIVE_THEIR_OWNER;
         let counts = |watcher: &&Pid| !tolerates || self.alive.contains_key(watcher);
         let watched = names(&info.monitored_by.iter().filter(counts).copied().collect::<Vec<_>>());

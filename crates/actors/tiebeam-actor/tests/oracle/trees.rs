@@ -45,7 +45,8 @@ struct Driver {
 pub(crate) fn run(steps: &[String]) -> Vec<String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async {
-        let (system, recorded) = (System::new(NodeId(1), Incarnation(1)), Arc::<Mutex<RecorderState>>::default());
+        let system = System::new(NodeId(1), Incarnation(1));
+        let recorded = Arc::<Mutex<RecorderState>>::default();
         let recorder = system.spawn::<Recorder>(Arc::clone(&recorded)).await.unwrap();
         let root_parent = system.spawn::<RootParent>((Arc::clone(&recorded), recorder.clone())).await.unwrap();
         let mut driver = Driver { system, recorded, recorder, root_parent, trees: BTreeMap::new(), dynamic: None };
@@ -220,7 +221,8 @@ impl Driver {
         let recorder = self.recorder.clone();
         let (spec, restart) = match child {
             Child::Supervisor { id, restart } => {
-                let (name, spec) = (id.clone(), self.spec(id));
+                let name = id.clone();
+                let spec = self.spec(id);
                 let start = move |starter| {
                     start_supervisor::<Supervisor>(starter, name.clone(), spec.clone(), recorder.clone())
                 };

@@ -34,7 +34,8 @@ pub(super) async fn follow_output(ContainerHandle(shared): ContainerHandle, runn
                     if matches!(entry, LogOutput::StdErr { .. }) { LogStream::Stderr } else { LogStream::Stdout };
                 let entry = entry.to_string();
                 let Some((time, text)) = entry.split_once(' ') else { continue };
-                let (read, copied) = (&mut read[stream as usize], &mut copied[stream as usize]);
+                let read = &mut read[stream as usize];
+                let copied = &mut copied[stream as usize];
                 if time > read.time.as_str() {
                     *read = Position { time: time.to_owned(), count: 0 };
                 }

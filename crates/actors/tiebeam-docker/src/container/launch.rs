@@ -16,7 +16,8 @@ use crate::resource::Resource;
 use crate::spec::ContainerSpec;
 
 pub(super) async fn adopt_or_create(spec: &ContainerSpec, removal: &mut Removal) -> Result<Running, DockerError> {
-    let (engine, name) = (&spec.handle.0.engine, spec.name());
+    let engine = &spec.handle.0.engine;
+    let name = spec.name();
     // Whatever is missing must fail the start before the old container is removed.
     let image_id = image_id(spec).await?;
     for network in &spec.networks {
@@ -43,7 +44,8 @@ pub(super) async fn adopt_or_create(spec: &ContainerSpec, removal: &mut Removal)
 }
 
 async fn create(spec: &ContainerSpec, image_id: &str) -> Result<Running, DockerError> {
-    let (engine, name) = (&spec.handle.0.engine, spec.name());
+    let engine = &spec.handle.0.engine;
+    let name = spec.name();
     let client = engine.client().await?;
     let options = CreateContainerOptions { name: Some(name.to_owned()), ..Default::default() };
     let create = client.create_container(Some(options), spec.create_request(image_id));

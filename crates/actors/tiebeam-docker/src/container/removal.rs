@@ -59,7 +59,8 @@ impl Drop for Removal {
         if !self.is_due || tokio::runtime::Handle::try_current().is_err() {
             return;
         }
-        let (ContainerHandle(shared), claim) = (self.handle.clone(), self.claim.take());
+        let ContainerHandle(shared) = self.handle.clone();
+        let claim = self.claim.take();
         tiebeam_world::spawn("docker.remove", async move {
             let remove = async {
                 while shared.engine.remove_container(&shared.name, Duration::ZERO).await.is_err() {

@@ -57,7 +57,8 @@ impl Watch {
 
     /// Waits until the engine answers. Returns `None` if the container is removed.
     async fn state(&mut self) -> Option<ContainerState> {
-        let (container, mut has_failed) = (&self.handle.0.name, false);
+        let container = &self.handle.0.name;
+        let mut has_failed = false;
         loop {
             match self.handle.0.engine.inspect(&self.id).await {
                 Ok(found) => {

@@ -55,7 +55,8 @@ impl ContainerSpec {
 
     /// Names a limit that `container` lacks. The engine drops limits that the kernel doesn't support, and only warns.
     pub(crate) fn dropped_limit(&self, container: &ContainerInspectResponse) -> Option<&'static str> {
-        let (wanted, actual) = (self.host_config(), container.host_config.as_ref()?);
+        let wanted = self.host_config();
+        let actual = container.host_config.as_ref()?;
         let limits = [
             ("CPUs", wanted.nano_cpus, actual.nano_cpus),
             ("memory", wanted.memory, actual.memory),

@@ -13,7 +13,8 @@ use crate::fixture::{Fixture, cli, eventually, get, inspect, soon, stop, success
 const OWNER_VARIABLE: &str = "TIEBEAM_TEST_OWNER";
 
 fn application(test: &Fixture, owner: &str) -> (SupervisorSpec, ContainerHandle) {
-    let (docker, network) = (Docker::local(owner), format!("{owner}-net"));
+    let docker = Docker::local(owner);
+    let network = format!("{owner}-net");
     let web = docker.container(format!("{owner}-web"), test.image("checked")).port(8080).init().network(&network);
     let handle = web.handle();
     (SupervisorSpec::rest_for_one().child(docker.network(network).child()).child(web.env("KEY", "k").child()), handle)
@@ -72,7 +73,8 @@ async fn changed_or_ended_container_is_replaced() {
 #[tokio::test]
 async fn objects_of_others_with_the_same_name_are_left_alone() {
     let Some(test) = Fixture::new() else { return };
-    let (name, neighbours) = (test.name("web"), test.server_of(&Docker::local(test.name("neighbour")), "api"));
+    let name = test.name("web");
+    let neighbours = test.server_of(&Docker::local(test.name("neighbour")), "api");
     let by_hand = cli(&["run", "--detach", "--pull=never", "--name", &name, &test.image("plain")]);
     let of_neighbour = test.leave(neighbours).await.id;
     cli(&["network", "create", &name]);

@@ -29,7 +29,8 @@ async fn killed_container_is_restarted_by_its_supervisor_and_not_by_the_engine()
 async fn container_beyond_its_memory_ends_as_out_of_memory() {
     let Some(test) = Fixture::new() else { return };
     let (actor, web) = test.start(test.server("web").memory(32 << 20)).await;
-    let (end, running) = (test.system.wait(actor.pid()), web.running().await);
+    let end = test.system.wait(actor.pid());
+    let running = web.running().await;
     assert_eq!(get(&running, "/health").await, "ok");
     assert_eq!(try_get(running.address.unwrap(), "/allocate").await, None);
     assert_eq!(soon(end).await, ExitReason::Other(format!("container {}: out of memory", test.name("web"))));
@@ -39,7 +40,8 @@ async fn container_beyond_its_memory_ends_as_out_of_memory() {
 #[tokio::test]
 async fn crash_loop_exhausts_the_intensity_and_leaves_only_the_volume() {
     let Some(test) = Fixture::new() else { return };
-    let (network, volume) = (test.name("net"), test.name("data"));
+    let network = test.name("net");
+    let volume = test.name("data");
     let spec = test.server("job").command(["exit", "3"]).network(&network).volume(&volume, "/data");
     let job = spec.handle();
     let tree = SupervisorSpec::rest_for_one().intensity(2, HOUR).child(test.docker.network(network).child());
@@ -64,7 +66,8 @@ async fn failing_check_of_the_image_or_of_the_spec_ends_the_container() {
     let of_image = test.docker.container(test.name("web"), test.image("checked")).port(8080).init();
     for spec in [of_image, test.server("web").health(check)] {
         let (actor, web) = test.start(spec).await;
-        let (end, running) = (test.system.wait(actor.pid()), web.current().unwrap());
+        let end = test.system.wait(actor.pid());
+        let running = web.current().unwrap();
         assert_eq!(inspect(&running.id, "{{.State.Health.Status}}"), "healthy");
         get(&running, "/sicken").await;
         assert_eq!(soon(end).await, ExitReason::Other(format!("container {}: unhealthy: sick", test.name("web"))));
@@ -90,7 +93,8 @@ async fn container_that_never_becomes_healthy_fails_its_start() {
 #[tokio::test]
 async fn rest_for_one_restarts_later_containers_with_the_same_network_and_volume() {
     let Some(test) = Fixture::new() else { return };
-    let (network, volume) = (test.name("net"), test.name("data"));
+    let network = test.name("net");
+    let volume = test.name("data");
     let specs = ["cache", "db", "web"].map(|name| test.server(name).network(&network).alias(name));
     let [cache, db, web] = specs.each_ref().map(|spec| spec.handle());
     let tree = SupervisorSpec::rest_for_one().child(test.docker.network(&network).child());
@@ -100,7 +104,8 @@ async fn rest_for_one_restarts_later_containers_with_the_same_network_and_volume
     let before = [&cache, &db, &web].map(|handle| handle.current().unwrap());
     assert_eq!(get(&before[1], "/write/data/row").await, "ok");
     cli(&["kill", &before[1].id]);
-    let (new_db, new_web) = (successor(&db, &before[1]).await, successor(&web, &before[2]).await);
+    let new_db = successor(&db, &before[1]).await;
+    let new_web = successor(&web, &before[2]).await;
     assert_eq!(cache.current().as_ref(), Some(&before[0]));
     assert_eq!(get(&new_db, "/read/data/row").await, "written");
     assert_eq!(get(&new_web, "/get/db").await, "ok");

@@ -46,7 +46,8 @@ impl Proxy {
 
     pub(crate) fn start(&mut self) {
         let listener = UnixListener::bind(self.socket()).unwrap();
-        let (treat, requests) = (Arc::clone(&self.treat), Arc::clone(&self.requests));
+        let treat = Arc::clone(&self.treat);
+        let requests = Arc::clone(&self.requests);
         let accept = async move {
             let mut connections = Vec::new();
             while let Ok((client, _)) = listener.accept().await {
@@ -65,7 +66,8 @@ impl Proxy {
 }
 
 async fn relay(client: UnixStream, treat: Treat, requests: Arc<Mutex<Vec<String>>>) -> std::io::Result<()> {
-    let (mut client, mut line) = (BufReader::new(client), String::new());
+    let mut client = BufReader::new(client);
+    let mut line = String::new();
     client.read_line(&mut line).await?;
     let mut headers = String::new();
     while client.read_line(&mut headers).await? > "\r\n".len() {}

@@ -108,7 +108,8 @@ async fn missing_image_is_pulled_once_and_only_with_its_latest_tag() {
 #[tokio::test]
 async fn owners_that_create_a_network_at_the_same_time_get_one() {
     let Some(test) = Fixture::new() else { return };
-    let (name, other) = (test.name("shared"), Docker::local(test.name("other")));
+    let name = test.name("shared");
+    let other = Docker::local(test.name("other"));
     let results = futures::join!(test.docker.ensure_network(&name), other.ensure_network(&name));
     assert!(matches!(results, (Ok(()), Ok(()))), "{results:?}");
     assert_eq!(test.list("network"), ["shared"]);

@@ -71,7 +71,8 @@ async fn bulkhead_admits_calls_in_order() {
     let bulkhead = Bulkhead::new(BulkheadConfig { running_max: 2, waiting_max: 9, wait_max: 10 * SECOND });
     let order = std::cell::RefCell::new(Vec::new());
     let enter = |number| {
-        let (bulkhead, order) = (bulkhead.clone(), &order);
+        let bulkhead = bulkhead.clone();
+        let order = &order;
         async move {
             let _permit = bulkhead.enter().await.unwrap();
             order.borrow_mut().push((number, now()));

@@ -49,13 +49,15 @@ impl<T: Send> Dispatch<T> for Partition<T> {
             }
         }
         if let Some(lane) = self.lanes.get_mut(subscriber.worker) {
-            (lane.subscriber, lane.demand) = (Some(subscriber.id), 0);
+            lane.subscriber = Some(subscriber.id);
+            lane.demand = 0;
         }
     }
 
     fn cancel(&mut self, id: SubscriptionId) {
         if let Some(lane) = self.lane(id) {
-            (lane.subscriber, lane.demand) = (None, 0);
+            lane.subscriber = None;
+            lane.demand = 0;
         }
     }
 

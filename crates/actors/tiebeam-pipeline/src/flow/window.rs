@@ -172,7 +172,9 @@ enum Contents<T, S> {
 
 impl<T, K, S> Default for OpenWindows<T, K, S> {
     fn default() -> Self {
-        let (open, sessions, counted) = (BTreeMap::new(), HashMap::new(), HashMap::new());
+        let open = BTreeMap::new();
+        let sessions = HashMap::new();
+        let counted = HashMap::new();
         Self { latest_ms: 0, late: 0, open, sessions, counted }
     }
 }
@@ -274,7 +276,8 @@ where
     }
 
     fn add_to_session(&mut self, gap: u64, time: u64, key: K, event: T) -> Result<(), T> {
-        let (mut start, mut end) = (time, time.saturating_add(gap));
+        let mut start = time;
+        let mut end = time.saturating_add(gap);
         let overlaps = |other: &(u64, u64)| other.0 < time.saturating_add(gap) && time < other.1;
         if end <= self.watermark() && !self.state.sessions.get(&key).is_some_and(|open| open.iter().any(overlaps)) {
             return Err(event);
@@ -283,7 +286,8 @@ where
         let merged: Vec<(u64, u64)> = of_key.extract_if(.., |other| overlaps(other)).collect();
         let mut events = vec![(time, event)];
         for (other_start, other_end) in merged {
-            (start, end) = (start.min(other_start), end.max(other_end));
+            start = start.min(other_start);
+            end = end.max(other_end);
             if let Some((_, Contents::Events(others))) = self.state.open.remove(&(other_end, key.clone())) {
                 events = [others, events].concat();
             }
@@ -297,7 +301,8 @@ where
         let (_, end, events, value) =
             self.state.counted.entry(key.clone()).or_insert_with(|| (time, time, 0, (self.init)()));
         (self.f)(value, event);
-        (*end, *events) = (time, *events + 1);
+        *end = time;
+        *events = *events + 1;
         if *events < limit {
             return None;
         }

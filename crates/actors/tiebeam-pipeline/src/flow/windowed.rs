@@ -55,9 +55,15 @@ where
         f: impl Fn(&mut S, C::Event) + Send + Sync + 'static,
     ) -> Flow<Identity<WindowResult<K, S>>> {
         let Self { flow, window, time, key, workers, on_late } = self;
-        let (time, key, init, f) = (Arc::new(time), Arc::new(key), Arc::new(init), Arc::new(f));
+        let time = Arc::new(time);
+        let key = Arc::new(key);
+        let init = Arc::new(init);
+        let f = Arc::new(f);
         flow.partition_by(workers, shared_key_fn(&key)).fold("window", move |counters| {
-            let (time, key, init, f) = (Arc::clone(&time), Arc::clone(&key), Arc::clone(&init), Arc::clone(&f));
+            let time = Arc::clone(&time);
+            let key = Arc::clone(&key);
+            let init = Arc::clone(&init);
+            let f = Arc::clone(&f);
             let windows = Windows::new(
                 window,
                 move |event: &C::Event| (time(event), key(event)),

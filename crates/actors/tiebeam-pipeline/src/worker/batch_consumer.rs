@@ -56,7 +56,8 @@ impl<T> Collected<T> {
     }
 
     fn add(&self, delivery: Delivery<T>, now: Instant) {
-        let (id, size) = (delivery.id, self.batching.size);
+        let id = delivery.id;
+        let size = self.batching.size;
         let mut state = lock(&self.state);
         let State { open, full } = &mut *state;
         for event in delivery.events.into_iter().skip(delivery.done) {

@@ -87,7 +87,8 @@ impl<'a, I: Send + Sync + 'static, O: Send + Sync + 'static> DeliveryInProgress<
             && let Some(event) = delivery.events.get(delivery.done)
         {
             give_up(self.ports, event, delivery.ack.as_ref(), error);
-            (delivery.done, delivery.attempts) = (delivery.done + 1, 0);
+            delivery.done = delivery.done + 1;
+            delivery.attempts = 0;
         }
     }
 
@@ -110,7 +111,9 @@ impl<'a, I: Send + Sync + 'static, O: Send + Sync + 'static> DeliveryInProgress<
             self.output.reuse(spare);
             self.emitted = 0;
         }
-        let (id, handled, step) = (delivery.id, delivery.done - self.reported, delivery.events_per_request);
+        let id = delivery.id;
+        let handled = delivery.done - self.reported;
+        let step = delivery.events_per_request;
         self.reported = delivery.done;
         let mut spent = Vec::new();
         if delivery.done == delivery.events.len()

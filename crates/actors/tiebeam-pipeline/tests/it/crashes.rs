@@ -28,7 +28,8 @@ impl Processor for Twice {
 /// Fails if the event in progress is lost with the worker, or if the half that it emitted is passed on.
 #[tokio::test]
 async fn crashed_worker_loses_and_repeats_nothing() {
-    let (seen, crashes) = (Seen::new(), Arc::<AtomicU32>::default());
+    let seen = Seen::new();
+    let crashes = Arc::<AtomicU32>::default();
     let mut pipeline = Pipeline::new("crash");
     let numbers = pipeline.add(source::iter("numbers", 0..2_000_u64));
     let counted = Arc::clone(&crashes);
@@ -108,7 +109,8 @@ impl Producer for Tens {
 #[tokio::test]
 async fn source_is_notified_when_all_derived_events_are_handled() {
     let acks = Arc::<Mutex<Vec<(u64, bool)>>>::default();
-    let (next, recorded) = (Arc::<AtomicU64>::default(), Arc::clone(&acks));
+    let next = Arc::<AtomicU64>::default();
+    let recorded = Arc::clone(&acks);
     let mut pipeline = Pipeline::new("acks");
     let tens =
         pipeline.add(Stage::producer("tens", move || Tens { next: Arc::clone(&next), acks: Arc::clone(&recorded) }));
@@ -137,7 +139,8 @@ async fn source_is_notified_when_all_derived_events_are_handled() {
 #[tokio::test]
 async fn source_is_notified_when_a_stopped_pipeline_dropped_its_events() {
     let acks = Arc::<Mutex<Vec<(u64, bool)>>>::default();
-    let (next, recorded) = (Arc::<AtomicU64>::default(), Arc::clone(&acks));
+    let next = Arc::<AtomicU64>::default();
+    let recorded = Arc::clone(&acks);
     let mut pipeline = Pipeline::new("lost");
     let tens =
         pipeline.add(Stage::producer("tens", move || Tens { next: Arc::clone(&next), acks: Arc::clone(&recorded) }));

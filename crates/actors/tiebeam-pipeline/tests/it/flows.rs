@@ -110,8 +110,10 @@ const SECOND: Duration = Duration::from_secs(1);
 #[tokio::test(start_paused = true)]
 async fn windows_close_after_the_idle_time_and_later_events_are_late() {
     let (events, stage) = input::<(u64, char)>("events", 10, Overflow::Block);
-    let (closed, late) = (Seen::new(), Seen::new());
-    let (on_closed, on_late) = (Arc::clone(&closed.0), Arc::clone(&late.0));
+    let closed = Seen::new();
+    let late = Seen::new();
+    let on_closed = Arc::clone(&closed.0);
+    let on_late = Arc::clone(&late.0);
     let pipeline = Flow::from_stage("idle", stage)
         .window(Window::fixed(SECOND).close_after_idle(SECOND * 10), |event| event.0, |event| event.1)
         .on_late(move |event| on_late.lock().unwrap().push(event))

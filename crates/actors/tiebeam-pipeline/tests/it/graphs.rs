@@ -178,7 +178,8 @@ impl Graph<'_> {
             })
         });
         for (number, source) in sources.iter().enumerate() {
-            let (name, emissions) = (format!("source-{number}"), Arc::clone(emissions));
+            let name = format!("source-{number}");
+            let emissions = Arc::clone(emissions);
             let events = events_of(number, source).inspect(move |_| emissions[number].add(begun));
             let mut stage = source::iter(name.clone(), events);
             if let Some(rate) = source.rate {
@@ -194,10 +195,13 @@ impl Graph<'_> {
     }
 
     fn add_layer(&mut self, number: usize, from: &StageRef<u64>) -> StageRef<u64> {
-        let (layer, partitions) = (self.layers[number].clone(), self.partitions(number + 1));
-        let (name, handled) = (format!("layer-{number}"), Arc::new(AtomicU64::new(0)));
+        let layer = self.layers[number].clone();
+        let partitions = self.partitions(number + 1);
+        let name = format!("layer-{number}");
+        let handled = Arc::new(AtomicU64::new(0));
         let upstream = number.checked_sub(1).map_or(1, |before| self.layers[before].workers);
-        let (workers, (min, max)) = (layer.workers, layer.demand);
+        let workers = layer.workers;
+        let (min, max) = layer.demand;
         let copies_max = layer.copies.iter().copied().max().unwrap_or(0);
         self.limits.insert(name.clone(), Limits::new(workers, upstream, max, copies_max, partitions));
         let stage = Stage::processor(name, move || Unreliable { layer: layer.clone(), handled: Arc::clone(&handled) });

@@ -19,7 +19,8 @@ async fn events_arrive_once_and_in_order_through_single_workers() {
 
 #[tokio::test]
 async fn broadcast_gives_each_consumer_what_it_selects() {
-    let (all, even) = (Seen::new(), Seen::new());
+    let all = Seen::new();
+    let even = Seen::new();
     let mut pipeline = Pipeline::new("broadcast");
     let numbers = pipeline.add(source::iter("numbers", 0..1_000_u64).dispatcher(Dispatcher::broadcast()));
     pipeline.add(Stage::consumer("all", all.consumer()).subscribe(&numbers, Subscription::demand(3)));
@@ -134,7 +135,8 @@ async fn sender_to_an_input_that_drops_events_yields() {
 /// Fails if the events that a cancelled stage had waiting are lost, or handled twice.
 #[tokio::test]
 async fn stages_are_added_and_cancelled_while_the_pipeline_runs() {
-    let (first, second) = (Seen::new(), Seen::new());
+    let first = Seen::new();
+    let second = Seen::new();
     let mut pipeline = Pipeline::new("change");
     let numbers = pipeline.add(source::iter("numbers", 0..20_000_u64));
     pipeline.add(Stage::consumer("first", first.consumer()).subscribe(&numbers, Subscription::demand(10)));

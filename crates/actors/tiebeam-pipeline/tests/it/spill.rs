@@ -48,7 +48,8 @@ impl Spill<u64> for Shared {
 #[tokio::test]
 async fn overflowing_events_are_spilled_and_keep_their_order() {
     for fails_sometimes in [false, true] {
-        let (seen, store) = (Seen::new(), Shared(std::sync::Arc::default()));
+        let seen = Seen::new();
+        let store = Shared(std::sync::Arc::default());
         store.0.fails_sometimes.store(fails_sometimes, Ordering::SeqCst);
         let (sender, stage) = input_with_spill("numbers", 10, store.clone());
         let mut pipeline = Pipeline::new("spill");
@@ -76,7 +77,8 @@ async fn overflowing_events_are_spilled_and_keep_their_order() {
 /// Fails if the stage ends when its senders are gone, but not its events.
 #[tokio::test]
 async fn stage_ends_only_after_its_spilled_events() {
-    let (seen, store) = (Seen::new(), Shared(std::sync::Arc::default()));
+    let seen = Seen::new();
+    let store = Shared(std::sync::Arc::default());
     let (sender, stage) = input_with_spill("numbers", 1, store);
     for number in 0..100 {
         sender.send(number).await.unwrap();

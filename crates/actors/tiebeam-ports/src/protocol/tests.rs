@@ -10,7 +10,8 @@ fn encoded(protocol: Protocol, call: Option<u64>, body: &[u8]) -> Vec<u8> {
 
 /// Decodes `bytes`, which arrive in pieces of `piece` bytes, with a limit of 8 bytes for a body.
 fn decoded(protocol: Protocol, bytes: &[u8], piece: usize) -> Result<Vec<Item>, String> {
-    let (mut decoder, mut items) = (Decoder::new(protocol, 8), Vec::new());
+    let mut decoder = Decoder::new(protocol, 8);
+    let mut items = Vec::new();
     for piece in bytes.chunks(piece) {
         decoder.buffer().extend(piece);
         while let Some(item) = decoder.next()? {

@@ -106,7 +106,8 @@ async fn calls_beyond_the_limit_wait_in_the_mailbox() {
 
 #[tokio::test]
 async fn a_pool_avoids_a_busy_port_and_replaces_a_dead_one() {
-    let (system, observer) = (System::local(), PortObserver::new());
+    let system = System::local();
+    let observer = PortObserver::new();
     let config = shell_worker().calls_max(1).hang_timeout(LONG).observer(observer.clone());
     let sizes = PoolConfig { min: 2, max: 2, ..PoolConfig::default() };
     let pool = Pool::<Port>::new(&system, "shells", sizes, move || config.clone());

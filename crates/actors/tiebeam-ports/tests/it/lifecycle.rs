@@ -126,7 +126,8 @@ async fn a_program_that_ignores_sigterm_is_killed() {
 
 #[tokio::test]
 async fn a_supervisor_restarts_the_program_and_stops_it_gracefully() {
-    let (system, observer) = (System::local(), PortObserver::new());
+    let system = System::local();
+    let observer = PortObserver::new();
     let config = shell("echo started; cat; echo stopped").protocol(Protocol::Lines).stop_timeout(LONG);
     let spec = SupervisorSpec::one_for_one().child(Port::child_spec("worker", config.observer(observer.clone())));
     let supervisor = system.spawn::<Supervisor>(spec).await.unwrap();

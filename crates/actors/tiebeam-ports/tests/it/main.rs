@@ -38,7 +38,8 @@ fn python(script: &str) -> PortConfig {
 }
 
 async fn start(config: PortConfig) -> (System, Addr<Port>, PortObserver) {
-    let (system, observer) = (System::local(), PortObserver::new());
+    let system = System::local();
+    let observer = PortObserver::new();
     let port = system.spawn::<Port>(config.observer(observer.clone())).await.unwrap();
     (system, port, observer)
 }

@@ -43,7 +43,8 @@ fn has_ended(pid: &Pid) -> bool {
 #[tokio::test]
 async fn a_deadline_spares_a_program_while_it_is_extended_and_kills_it_while_the_runtime_is_blocked() {
     const LEASE: Duration = Duration::from_secs(4);
-    let (began, deadline) = (now(), Deadline::new(now() + LEASE));
+    let began = now();
+    let deadline = Deadline::new(now() + LEASE);
     let (_, port, pids) = start_family_of(shell_worker().kill_at(deadline.clone())).await;
     while now().since(began) < LEASE * 3 / 2 {
         deadline.extend(now() + LEASE);

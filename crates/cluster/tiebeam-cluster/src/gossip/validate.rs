@@ -57,7 +57,8 @@ fn check_entry(id: &ChitchatId, sender: PeerIncarnation, me: PeerIncarnation) ->
     if id.node_id.as_ref() != node.0.to_string() {
         return Err(InvalidGossip::NodeId { id: id.node_id.to_string() });
     }
-    let (incarnation, address) = (id.generation_id, id.gossip_advertise_addr);
+    let incarnation = id.generation_id;
+    let address = id.gossip_advertise_addr;
     for (known, latest, at) in [sender, me] {
         let is_newer = incarnation > latest.0;
         let is_elsewhere = incarnation == latest.0 && address != at;

@@ -123,7 +123,8 @@ impl PendingConnections {
         if matches!(peer.state, State::BackingOff { .. }) {
             self.last_dial_id += 1;
             outcome = QueueOutcome::Dial(self.last_dial_id);
-            let (waiting, incarnations) = (Vec::new(), BTreeSet::from([incarnation]));
+            let waiting = Vec::new();
+            let incarnations = BTreeSet::from([incarnation]);
             peer.state = State::Dialling { dial_id: self.last_dial_id, waiting, bytes: 0, incarnations };
         }
         let State::Dialling { waiting, bytes, incarnations, .. } = &mut peer.state else {

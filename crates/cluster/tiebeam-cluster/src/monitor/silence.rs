@@ -97,7 +97,8 @@ mod tests {
     }
 
     fn report(reported: &mut ReportedNodes, now: &[(NodeId, LiveMember)], suspects: &[u64]) -> Vec<String> {
-        let (now, suspects) = (now.iter().cloned().collect(), suspects.iter().copied().collect());
+        let now = now.iter().cloned().collect();
+        let suspects = suspects.iter().copied().collect();
         let events = std::iter::from_fn(|| reported.next_event(&now, &suspects));
         let show = |event| match event {
             NodeEvent::Up(member) => format!("up {}", member.node),

@@ -99,7 +99,9 @@ const NOT_READY: &str = "no ";
 
 /// Publishes this node's information whenever it changes. Runs for ever.
 pub(crate) async fn publish(node: Arc<Node>) {
-    let (mut info, mut quorum, mut voters) = (node.info.0.subscribe(), node.quorum.watch(), node.voters.watch());
+    let mut info = node.info.0.subscribe();
+    let mut quorum = node.quorum.watch();
+    let mut voters = node.voters.watch();
     let me = ReplicaId::new(node.me.node, node.me.incarnation);
     let mut last = None;
     loop {
@@ -136,7 +138,8 @@ mod tests {
     fn node_info_round_trips() {
         let not_ready = Readiness::NotReady("disk is full".to_owned());
         for readiness in [Readiness::Unknown, Readiness::Ready, not_ready] {
-            let (version, zone) = ("1.2.3".to_owned(), "eu-1".to_owned());
+            let version = "1.2.3".to_owned();
+            let zone = "eu-1".to_owned();
             let info = NodeInfo { version, zone, readiness, load_percent: 70 };
             assert_eq!(decode(&encode(&info)), info);
         }
@@ -153,7 +156,8 @@ mod tests {
     /// A member must not make others store more than they would publish themselves.
     #[test]
     fn oversized_fields_are_truncated_when_decoded() {
-        let (version, ready) = ("ä".repeat(1_000), format!("no {}", "ä".repeat(1_000)));
+        let version = "ä".repeat(1_000);
+        let ready = format!("no {}", "ä".repeat(1_000));
         let info = decode(&NodeInfoEntry { zone: version.clone(), version, ready, load_percent: 99_999 });
         let Readiness::NotReady(why) = &info.readiness else { panic!("{info:?}") };
         assert_eq!((info.version.len(), info.zone.len(), why.len(), info.load_percent), (32, 64, 100, 1_000));

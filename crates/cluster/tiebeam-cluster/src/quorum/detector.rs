@@ -37,13 +37,15 @@ impl QuorumDetector {
             QuorumStatus::Majority if !is_majority => {
                 let since = *self.changed_since.get_or_insert(now);
                 if since + self.cut_off_after <= now {
-                    (self.status, self.changed_since) = (QuorumStatus::CutOff { since }, None);
+                    self.status = QuorumStatus::CutOff { since };
+                    self.changed_since = None;
                 }
             }
             QuorumStatus::CutOff { .. } if is_majority => {
                 let since = *self.changed_since.get_or_insert(now);
                 if since + self.back_after <= now {
-                    (self.status, self.changed_since) = (QuorumStatus::Majority, None);
+                    self.status = QuorumStatus::Majority;
+                    self.changed_since = None;
                 }
             }
             QuorumStatus::Unknown | QuorumStatus::Majority | QuorumStatus::CutOff { .. } => self.changed_since = None,
@@ -70,7 +72,8 @@ mod tests {
     }
 
     fn config() -> QuorumConfig {
-        let (cut_off_after, back_after) = (Duration::from_millis(1_000), Duration::from_millis(500));
+        let cut_off_after = Duration::from_millis(1_000);
+        let back_after = Duration::from_millis(500);
         QuorumConfig { strategy: SplitStrategy::Majority, cut_off_after, back_after }
     }
 

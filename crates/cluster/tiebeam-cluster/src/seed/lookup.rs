@@ -229,7 +229,8 @@ mod tests {
     #[test]
     fn seed_with_only_ipv6_addresses_is_an_error_on_an_ipv4_node() {
         let at = |text: &str| text.parse::<SocketAddr>().unwrap();
-        let (v4, v6) = (at("10.0.0.1:4400"), at("[fd00::1]:4400"));
+        let v4 = at("10.0.0.1:4400");
+        let v6 = at("[fd00::1]:4400");
         let error = reachable_from(at("0.0.0.0:4400"), [v6].into()).unwrap_err();
         assert!(error.contains("set listen.quic to \"[::]\""), "{error}");
         assert_eq!(reachable_from(at("0.0.0.0:4400"), [v4, v6].into()), Ok([v4, v6].into()));

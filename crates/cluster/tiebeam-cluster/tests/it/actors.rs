@@ -99,7 +99,8 @@ async fn ledger(host: &Host) -> Pid {
 }
 
 async fn watch(host: &Host, pid: Pid) -> Recording {
-    let (recording, system) = (Recording::default(), host.system.clone());
+    let recording = Recording::default();
+    let system = host.system.clone();
     let args = (pid, Arc::clone(&recording));
     host.run(async move { system.spawn::<Watcher>(args).await.unwrap() }).await;
     recording
@@ -198,7 +199,8 @@ const LEDGER: Offer<Ledger, ()> = Offer::new("ledger");
 async fn actor_is_started_found_and_stopped_on_another_node() {
     let (one, two) = pair().await;
     two.system.offer(&LEDGER, |()| ());
-    let (system, there) = (one.system.clone(), two.node());
+    let system = one.system.clone();
+    let there = two.node();
     let ledger = one.run(async move { system.spawn_on(there, &LEDGER, ()).await }).await.unwrap();
     ledger.cast(Note(7)).await;
     assert_eq!(read(&ledger).await.unwrap(), [7]);

@@ -12,7 +12,8 @@ async fn replaced_certificate_takes_no_member_down() {
     let one = Host::core(1, &[]).await;
     let two = Host::core(2, &[one.address()]).await;
     all_joined(&[&one, &two]).await;
-    let (mut at_one, mut at_two) = (one.cluster.subscribe(), two.cluster.subscribe());
+    let mut at_one = one.cluster.subscribe();
+    let mut at_two = two.cluster.subscribe();
     assert_eq!((next(&mut at_one).await, next(&mut at_two).await), ("up n2 i1".to_owned(), "up n1 i1".to_owned()));
     one.cluster.rotate(net(1, 1, Role::Core).credentials).unwrap();
     two.cluster.rotate(net(2, 1, Role::Core).credentials).unwrap();

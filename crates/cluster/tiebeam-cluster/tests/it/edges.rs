@@ -77,7 +77,8 @@ async fn call_remote(host: &Host, remote: &Addr<Recorder>, number: u64) -> Resul
 async fn edges_find_and_call_each_other_through_cores_and_survive_the_loss_of_one() {
     let mut star = star(3, 2).await;
     star.wait_until_edges_connect_to_cores_only().await;
-    let (four, five) = (&star.edges[0], &star.edges[1]);
+    let four = &star.edges[0];
+    let five = &star.edges[1];
     assert_eq!((reach(four, 5), reach(four, 1)), (Some(Reach::ThroughCores), Some(Reach::Connected)));
     let recording = join_recorder(five).await;
     wait_for_members(four, 1).await;
@@ -86,7 +87,8 @@ async fn edges_find_and_call_each_other_through_cores_and_survive_the_loss_of_on
     let remote = room(four).members().remove(0);
     assert_eq!(call_remote(four, &remote, 1).await, Ok(1));
     assert_eq!(reach(four, 5), Some(Reach::Connected));
-    let (mut events, mut others) = (four.cluster.subscribe(), five.cluster.subscribe());
+    let mut events = four.cluster.subscribe();
+    let mut others = five.cluster.subscribe();
     for core in [1, 2, 3] {
         assert_eq!(
             (next(&mut events).await, next(&mut others).await),
@@ -96,7 +98,8 @@ async fn edges_find_and_call_each_other_through_cores_and_survive_the_loss_of_on
     assert_eq!((next(&mut events).await, next(&mut others).await), ("up n5 i1".into(), "up n4 i1".into()));
     drop(star.cores.remove(0));
     assert_eq!((next(&mut events).await, next(&mut others).await), ("down n1 i1".into(), "down n1 i1".into()));
-    let (four, five) = (&star.edges[0], &star.edges[1]);
+    let four = &star.edges[0];
+    let five = &star.edges[1];
     assert_eq!(call_remote(four, &remote, 2).await, Ok(2));
     let late = join_recorder(four).await;
     wait_for_members(five, 2).await;
@@ -110,7 +113,8 @@ async fn edges_find_and_call_each_other_through_cores_and_survive_the_loss_of_on
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_sent_while_connecting_arrive_in_order() {
     let star = star(1, 2).await;
-    let (two, three) = (&star.edges[0], &star.edges[1]);
+    let two = &star.edges[0];
+    let three = &star.edges[1];
     let recording = join_recorder(three).await;
     wait_for_members(two, 1).await;
     let remote = room(two).members().remove(0);
@@ -173,7 +177,8 @@ async fn failed_dial_to_an_edge_is_reported_once_as_no_connection() {
     wait_for_members(&two, 1).await;
     let remote = room(&two).members().remove(0);
     let signals = Arc::new(Mutex::new(Vec::new()));
-    let (args, system) = ((remote.pid(), Arc::clone(&signals)), two.system.clone());
+    let args = (remote.pid(), Arc::clone(&signals));
+    let system = two.system.clone();
     two.run(async move { system.spawn::<Watcher>(args).await.unwrap() }).await;
     let request = two.cluster.clone();
     let requested = two.run(async move {
@@ -222,7 +227,9 @@ async fn restarted_edge_is_down_then_up_for_other_edges() {
 #[tokio::test(flavor = "multi_thread")]
 async fn edges_replicate_and_publish_through_cores_without_connecting() {
     let star = star(2, 3).await;
-    let (three, four, five) = (&star.edges[0], &star.edges[1], &star.edges[2]);
+    let three = &star.edges[0];
+    let four = &star.edges[1];
+    let five = &star.edges[2];
     let (actor, _) = spawn_recorder(three).await;
     three.cluster.names().register("clerk", &actor, OnConflict::Exit).unwrap();
     three.cluster.presence().topic("lobby").track("ann", &actor, &"here").unwrap();
@@ -231,7 +238,8 @@ async fn edges_replicate_and_publish_through_cores_without_connecting() {
         five.cluster.names().whereis("clerk") == Some(actor.pid()) && lobby.len() == 1
     })
     .await;
-    let (topic, published) = (four.cluster.pubsub().topic::<u64>("prices"), 50);
+    let topic = four.cluster.pubsub().topic::<u64>("prices");
+    let published = 50;
     let mut readers = [topic.stream(100).unwrap(), five.cluster.pubsub().topic::<u64>("prices").stream(100).unwrap()];
     let prices = three.cluster.pubsub().topic::<u64>("prices");
     let all = Published { here: 0, missed_here: 0, nodes: 2, missed_nodes: 0 };
@@ -253,7 +261,8 @@ async fn edges_replicate_and_publish_through_cores_without_connecting() {
 async fn edges_of_a_full_mesh_connect_eagerly() {
     let one = Host::core(1, &[]).await;
     let mesh = |node| Config { edges: EdgeTopology::FullMesh, ..config(node, Role::Edge, &[one.address()]) };
-    let (two, three) = (Host::start(mesh(2)).await.unwrap(), Host::start(mesh(3)).await.unwrap());
+    let two = Host::start(mesh(2)).await.unwrap();
+    let three = Host::start(mesh(3)).await.unwrap();
     until("the edges to be connected", || {
         reach(&two, 3) == Some(Reach::Connected) && reach(&three, 2) == Some(Reach::Connected)
     })
@@ -264,7 +273,8 @@ async fn edges_of_a_full_mesh_connect_eagerly() {
 #[tokio::test(flavor = "multi_thread")]
 async fn request_to_another_edge_makes_a_connection() {
     let star = star(1, 2).await;
-    let (two, three) = (&star.edges[0], &star.edges[1]);
+    let two = &star.edges[0];
+    let three = &star.edges[1];
     let echo = |caller: tiebeam_cluster::PeerIdentity, body: Bytes| async move {
         Ok(Bytes::from(format!("{} says {}", caller.node, String::from_utf8_lossy(&body))))
     };
@@ -289,7 +299,8 @@ async fn edges_without_a_direct_route_are_relayed_by_a_core() {
         let config = Config { relay: true, ..undialable_edge(node, &cores.seeds(), unused_socket) };
         edges.push(Host::start(config).await.unwrap());
     }
-    let (three, four) = (&edges[0], &edges[1]);
+    let three = &edges[0];
+    let four = &edges[1];
     let all: Vec<&Host> = cores.cores.iter().chain(&edges).collect();
     all_joined(&all).await;
     let recording = join_recorder(four).await;
@@ -299,13 +310,15 @@ async fn edges_without_a_direct_route_are_relayed_by_a_core() {
     assert_eq!((reach(three, 4), reach(four, 3)), (Some(Reach::Connected), Some(Reach::Connected)));
     let echo = |_: tiebeam_cluster::PeerIdentity, body: Bytes| async move { Ok(body) }.boxed();
     four.cluster.serve(Service::APPLICATION, Arc::new(echo));
-    let (cluster, body) = (three.cluster.clone(), Bytes::from(vec![7; 300_000]));
+    let cluster = three.cluster.clone();
+    let body = Bytes::from(vec![7; 300_000]);
     let sent = body.clone();
     let answer =
         three.run(async move { cluster.request(NodeId(4), Service::APPLICATION, sent, Duration::from_secs(20)).await });
     assert_eq!(answer.await, Ok(body));
     let signals = Arc::new(Mutex::new(Vec::new()));
-    let (args, system) = ((remote.pid(), Arc::clone(&signals)), three.system.clone());
+    let args = (remote.pid(), Arc::clone(&signals));
+    let system = three.system.clone();
     three.run(async move { system.spawn::<Watcher>(args).await.unwrap() }).await;
     assert_eq!(call_remote(three, &remote, 2).await, Ok(2));
     recording.wait_for(&["1", "2"].map(String::from)).await;

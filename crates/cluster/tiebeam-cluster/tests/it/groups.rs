@@ -38,7 +38,8 @@ async fn pair() -> (Host, Host) {
 #[tokio::test(flavor = "multi_thread")]
 async fn members_of_all_nodes_are_seen_as_often_as_they_joined() {
     let (one, two) = pair().await;
-    let ((a, _), (b, _)) = (spawn_recorder(&one).await, spawn_recorder(&two).await);
+    let (a, _) = spawn_recorder(&one).await;
+    let (b, _) = spawn_recorder(&two).await;
     room(&one).join(&a).unwrap();
     room(&one).join(&a).unwrap();
     assert_eq!(pids(&room(&one).members()), [a.pid(), a.pid()], "seen here at once");
@@ -51,7 +52,8 @@ async fn members_of_all_nodes_are_seen_as_often_as_they_joined() {
     assert_eq!(one.cluster.groups().scope("other").group::<Recorder>("room").members(), []);
     room(&one).leave(&a).unwrap();
     wait_for_members(&two, &[a.pid(), b.pid()]).await;
-    let (remote_pid, group) = (b.pid(), "room".to_owned());
+    let remote_pid = b.pid();
+    let group = "room".to_owned();
     assert_eq!(room(&one).leave(&b), Err(LeaveError::NotMember { pid: remote_pid, group }));
     assert_eq!(
         room(&one).join(&b),
@@ -67,7 +69,8 @@ async fn members_of_all_nodes_are_seen_as_often_as_they_joined() {
 #[tokio::test(flavor = "multi_thread")]
 async fn actor_that_ends_leaves_all_its_groups() {
     let (one, two) = pair().await;
-    let ((a, _), (b, _)) = (spawn_recorder(&one).await, spawn_recorder(&one).await);
+    let (a, _) = spawn_recorder(&one).await;
+    let (b, _) = spawn_recorder(&one).await;
     let other = one.cluster.groups().group::<Recorder>("other");
     for group in [&room(&one), &other] {
         group.join(&a).unwrap();
@@ -88,7 +91,8 @@ async fn members_of_a_killed_node_are_removed_before_it_is_reported_down() {
     let (one, two) = pair().await;
     let mut members = one.cluster.subscribe();
     assert_eq!(next(&mut members).await, "up n2 i1");
-    let ((a, _), (b, _)) = (spawn_recorder(&one).await, spawn_recorder(&two).await);
+    let (a, _) = spawn_recorder(&one).await;
+    let (b, _) = spawn_recorder(&two).await;
     room(&one).join(&a).unwrap();
     room(&two).join(&b).unwrap();
     wait_for_members(&one, &[a.pid(), b.pid()]).await;
@@ -101,8 +105,10 @@ async fn members_of_a_killed_node_are_removed_before_it_is_reported_down() {
 #[tokio::test(flavor = "multi_thread")]
 async fn members_disappear_during_a_split_and_return_after_it() {
     let pair = Pair::start().await;
-    let ((a, _), (b, _)) = (spawn_recorder(&pair.one).await, spawn_recorder(&pair.two).await);
-    let (mut ones, mut twos) = (room(&pair.one).events().unwrap(), room(&pair.two).events().unwrap());
+    let (a, _) = spawn_recorder(&pair.one).await;
+    let (b, _) = spawn_recorder(&pair.two).await;
+    let mut ones = room(&pair.one).events().unwrap();
+    let mut twos = room(&pair.two).events().unwrap();
     room(&pair.one).join(&a).unwrap();
     assert_eq!(next_event(&mut ones).await, format!("room +1 {}", a.pid()));
     room(&pair.two).join(&b).unwrap();
@@ -150,8 +156,9 @@ async fn restarted_node_inherits_no_members() {
 #[tokio::test(flavor = "multi_thread")]
 async fn monitors_receive_current_members_and_each_change_once() {
     let (one, two) = pair().await;
-    let ((a, _), (b, _), (watcher, recording)) =
-        (spawn_recorder(&one).await, spawn_recorder(&two).await, spawn_recorder(&two).await);
+    let (a, _) = spawn_recorder(&one).await;
+    let (b, _) = spawn_recorder(&two).await;
+    let (watcher, recording) = spawn_recorder(&two).await;
     room(&one).join(&a).unwrap();
     wait_for_members(&two, &[a.pid()]).await;
     let monitoring = two.cluster.groups().scope("chat").monitor(&watcher).unwrap();
@@ -175,8 +182,9 @@ async fn monitors_receive_current_members_and_each_change_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn broadcast_reaches_every_member_once_in_order_with_one_frame_per_node() {
     let (one, two) = pair().await;
-    let ((a, at_a), (b, at_b), (c, at_c)) =
-        (spawn_recorder(&one).await, spawn_recorder(&two).await, spawn_recorder(&two).await);
+    let (a, at_a) = spawn_recorder(&one).await;
+    let (b, at_b) = spawn_recorder(&two).await;
+    let (c, at_c) = spawn_recorder(&two).await;
     room(&one).join(&a).unwrap();
     room(&two).join(&b).unwrap();
     room(&two).join(&b).unwrap();
@@ -198,7 +206,8 @@ async fn broadcast_reaches_every_member_once_in_order_with_one_frame_per_node() 
 #[tokio::test(flavor = "multi_thread")]
 async fn member_with_a_full_mailbox_misses_a_broadcast_without_blocking_others() {
     let one = Host::core(1, &[]).await;
-    let ((slow, _), (a, recording)) = (spawn_recorder(&one).await, spawn_recorder(&one).await);
+    let (slow, _) = spawn_recorder(&one).await;
+    let (a, recording) = spawn_recorder(&one).await;
     room(&one).join(&slow).unwrap();
     room(&one).join(&a).unwrap();
     one.system.suspend(slow.pid()).await.unwrap();
@@ -243,7 +252,8 @@ async fn removed_node_is_forgotten_for_good() {
 #[tokio::test(flavor = "multi_thread")]
 async fn actors_of_a_node_that_drains_are_not_found_and_still_answer() {
     let (one, two) = pair().await;
-    let ((a, recording), (b, _)) = (spawn_recorder(&one).await, spawn_recorder(&two).await);
+    let (a, recording) = spawn_recorder(&one).await;
+    let (b, _) = spawn_recorder(&two).await;
     room(&one).join(&a).unwrap();
     room(&two).join(&b).unwrap();
     one.cluster.names().register("clerk", &a, OnConflict::Exit).unwrap();

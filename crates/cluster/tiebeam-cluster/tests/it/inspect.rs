@@ -50,7 +50,8 @@ async fn pair() -> (Host, Host, Addr<Account>, Addr<Account>) {
     let core = Host::core(1, &[]).await;
     let edge = Host::start(config(2, Role::Edge, &[core.address()])).await.unwrap();
     all_joined(&[&core, &edge]).await;
-    let (of_core, of_edge) = (account(&core).await, account(&edge).await);
+    let of_core = account(&core).await;
+    let of_edge = account(&edge).await;
     (core, edge, of_core, of_edge)
 }
 
@@ -58,7 +59,8 @@ async fn pair() -> (Host, Host, Addr<Account>, Addr<Account>) {
 #[tokio::test(flavor = "multi_thread")]
 async fn actor_of_any_node_can_be_listed_suspended_traced_and_killed() {
     let (core, edge, _, account) = pair().await;
-    let (inspect, pid) = (core.cluster.inspect(), account.pid());
+    let inspect = core.cluster.inspect();
+    let pid = account.pid();
     let limits = TraceLimits { events_max: 2, ..TraceLimits::default() };
     let mut trace = inspect.trace(pid, limits).await.unwrap();
     core.system.addr::<Account>(pid).call(Pay(50)).await.unwrap();

@@ -28,7 +28,8 @@ async fn resource_has_one_holder_at_a_time_and_its_fences_grow() {
     assert_eq!(denied, LeaseError::Timeout { resource: "r".into(), holder: Some(NodeId(1)) });
     let other = leases(&two).acquire("other", LONG).await.unwrap();
     // A waiting node acquires the lease when it is released.
-    let (waiting, fence) = (leases(&three), first.fence());
+    let waiting = leases(&three);
+    let fence = first.fence();
     let waiting = tiebeam_world::spawn("test.lease", async move { waiting.acquire("r", LONG).await });
     first.release();
     let second = soon("the next holder", waiting).await.unwrap().unwrap();
@@ -53,7 +54,8 @@ async fn resource_of_a_killed_node_is_available_after_its_lease_expires() {
 async fn lease_is_lost_without_a_majority() {
     let pair = Pair::start_with(|config| {
         let voters = voting(1, &[1], &[]);
-        (config.voters, config.lease_time) = (voters.voters, voters.lease_time);
+        config.voters = voters.voters;
+        config.lease_time = voters.lease_time;
     })
     .await;
     let mut lease = leases(&pair.two).acquire("r", LONG).await.unwrap();

@@ -37,7 +37,8 @@ async fn node_joins_by_a_seed_and_both_sides_know_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_find_each_other_from_one_seed() {
     let one = Host::core(1, &[]).await;
-    let (two, three) = (Host::core(2, &[one.address()]).await, Host::core(3, &[one.address()]).await);
+    let two = Host::core(2, &[one.address()]).await;
+    let three = Host::core(3, &[one.address()]).await;
     all_joined(&[&one, &two, &three]).await;
     let answer = two.cluster.address_of(NodeId(3));
     assert_eq!(answer, Some(three.address()));
@@ -46,14 +47,19 @@ async fn three_nodes_find_each_other_from_one_seed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_that_dial_each_other_at_once_keep_one_connection() {
     for round in 0..10 {
-        let (a, b) = (claim_address(), claim_address());
-        let (mut one, mut two) = (config(1, Role::Core, &[b]), config(2, Role::Core, &[a]));
-        (one.net.listen, two.net.listen) = (a, b);
+        let a = claim_address();
+        let b = claim_address();
+        let mut one = config(1, Role::Core, &[b]);
+        let mut two = config(2, Role::Core, &[a]);
+        one.net.listen = a;
+        two.net.listen = b;
         one.peers = vec![(NodeId(1), a.into()), (NodeId(2), b.into())];
         two.peers.clone_from(&one.peers);
         let (one, two) = tokio::join!(Host::start(one), Host::start(two));
-        let (one, two) = (one.unwrap(), two.unwrap());
-        let (mut ones, mut twos) = (one.cluster.subscribe(), two.cluster.subscribe());
+        let one = one.unwrap();
+        let two = two.unwrap();
+        let mut ones = one.cluster.subscribe();
+        let mut twos = two.cluster.subscribe();
         assert_eq!((next(&mut ones).await, next(&mut twos).await), ("up n2 i1".into(), "up n1 i1".into()));
         one.wait_for_connections(1).await;
         two.wait_for_connections(1).await;
@@ -117,7 +123,8 @@ async fn restart_is_noticed_long_before_the_idle_timeout() {
 #[tokio::test(flavor = "multi_thread")]
 async fn seed_that_restarts_is_found_again() {
     let one = Host::core(1, &[]).await;
-    let (two, three) = (Host::core(2, &[one.address()]).await, Host::core(3, &[one.address()]).await);
+    let two = Host::core(2, &[one.address()]).await;
+    let three = Host::core(3, &[one.address()]).await;
     all_joined(&[&one, &two, &three]).await;
     let mut again = config(1, Role::Core, &[]);
     again.net.incarnation = Incarnation(2);
@@ -153,7 +160,8 @@ async fn node_that_leaves_is_down_at_once() {
     // Longer than the test waits, so that only the notification at shutdown can end the connection.
     config.net.idle_timeout = Duration::from_secs(600);
     let two = Host::start(config).await.unwrap();
-    let (mut ones, mut twos) = (one.cluster.subscribe(), two.cluster.subscribe());
+    let mut ones = one.cluster.subscribe();
+    let mut twos = two.cluster.subscribe();
     assert_eq!((next(&mut ones).await, next(&mut twos).await), ("up n2 i1".into(), "up n1 i1".into()));
     let leaving = two.cluster.clone();
     two.run(async move { leaving.shutdown().await }).await;
@@ -212,7 +220,8 @@ async fn admin_cannot_start_as_a_member() {
 async fn members_receive_the_info_that_a_node_publishes() {
     let one = Host::core(1, &[]).await;
     let mut with_info = config(2, Role::Edge, &[one.address()]);
-    (with_info.program_version, with_info.zone) = ("1.4.0".to_owned(), "eu-1".to_owned());
+    with_info.program_version = "1.4.0".to_owned();
+    with_info.zone = "eu-1".to_owned();
     let two = Host::start(with_info).await.unwrap();
     all_joined(&[&one, &two]).await;
     let info_of_two = |host: &Host| host.cluster.members()[1].info.clone();
@@ -233,7 +242,8 @@ async fn members_receive_the_info_that_a_node_publishes() {
 async fn node_that_reaches_no_majority_is_not_ready() {
     let mut first = config(1, Role::Core, &[]);
     first.voters = Voters { version: 0, nodes: [1, 2].map(NodeId).into() };
-    let (voters, one) = (first.voters.clone(), Host::start(first).await.unwrap());
+    let voters = first.voters.clone();
+    let one = Host::start(first).await.unwrap();
     one.cluster.set_ready(Readiness::Ready);
     assert_eq!(one.cluster.quorum_status(), QuorumStatus::Unknown);
     assert_eq!(one.cluster.readiness(), Readiness::NotReady("no majority of voters reached yet".into()));
@@ -281,7 +291,8 @@ async fn monitors_of_nodes_are_bounded_and_end_with_their_actor() {
 /// A node can be configured with a host name and a file. The file is created later and then changes.
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_are_found_by_name_and_by_a_file_that_changes() {
-    let (one, two) = (Host::core(1, &[]).await, Host::core(2, &[]).await);
+    let one = Host::core(1, &[]).await;
+    let two = Host::core(2, &[]).await;
     let path = std::env::temp_dir().join(format!("tiebeam-seeds-{}", std::process::id()));
     let mut searching = config(3, Role::Core, &[]);
     let name = format!("localhost:{}", one.address().port());
@@ -314,7 +325,8 @@ async fn node_that_listens_on_all_interfaces_advertises_a_reachable_address() {
 #[tokio::test(flavor = "multi_thread")]
 async fn peer_that_moves_is_found_by_its_name() {
     let path = std::env::temp_dir().join(format!("tiebeam-peer-{}", std::process::id()));
-    let (one, three) = (Host::core(1, &[]).await, Host::core(3, &[]).await);
+    let one = Host::core(1, &[]).await;
+    let three = Host::core(3, &[]).await;
     std::fs::write(&path, one.address().to_string()).unwrap();
     let mut searching = config(2, Role::Core, &[three.address()]);
     // Use a file, because tests can't change DNS records.

@@ -166,7 +166,8 @@ async fn send<M: Data, R: Answer<M>, N: Data + Clone, S: Answer<N>>(
     let pid = two.system.spawn::<Echo<M, R>>(()).await.unwrap().pid();
     let direct = one.system.addr::<Echo<N, S>>(pid).call(message.clone()).timeout(LONG).await;
     two.cluster.virtual_actors().host(&Kind::<Echo<M, R>>::new(kind), HostingConfig::default(), |_| ()).await.unwrap();
-    let (actors, kind) = (one.cluster.virtual_actors(), Kind::<Echo<N, S>>::new(kind));
+    let actors = one.cluster.virtual_actors();
+    let kind = Kind::<Echo<N, S>>::new(kind);
     until("the host to be known", || !actors.hosts(&kind).is_empty()).await;
     (direct, actors.actor_ref(&kind, "a").call(message).timeout(LONG).await)
 }
@@ -322,10 +323,12 @@ impl Router for PlainNode {
 
 #[tokio::test]
 async fn node_without_the_feature_gets_the_bytes_of_the_codec() {
-    let (system, router) = (System::new(NodeId(1), Incarnation(1)), Arc::new(PlainNode::default()));
+    let system = System::new(NodeId(1), Incarnation(1));
+    let router = Arc::new(PlainNode::default());
     system.install_router(Arc::clone(&router) as Arc<dyn Router>);
     let pid = tiebeam_actor::Pid { node: NodeId(2), incarnation: Incarnation(1), serial: 1 };
-    let (positional, mixed) = (Transfer { from: 1, to: 2 }, Ok::<u8, Payment>(7));
+    let positional = Transfer { from: 1, to: 2 };
+    let mixed = Ok::<u8, Payment>(7);
     system.addr::<Echo<Transfer>>(pid).call(positional.clone()).await.unwrap_err();
     system.addr::<Echo<Result<u8, Payment>>>(pid).call(mixed.clone()).await.unwrap_err();
     assert_eq!(*router.0.lock().unwrap(), [codec::encode(1, &positional), codec::encode(1, &mixed)]);

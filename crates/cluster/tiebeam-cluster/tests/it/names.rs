@@ -17,7 +17,8 @@ async fn name_is_found_everywhere_until_it_is_unregistered_or_its_actor_ends() {
     let one = Host::core(1, &[]).await;
     let two = Host::core(2, &[one.address()]).await;
     all_joined(&[&one, &two]).await;
-    let ((a, _), (b, _)) = (spawn_recorder(&one).await, spawn_recorder(&two).await);
+    let (a, _) = spawn_recorder(&one).await;
+    let (b, _) = spawn_recorder(&two).await;
     let mut events = two.cluster.names().events("clerk").unwrap();
     let mut expect_event = async |before: Option<&Pid>, after: Option<&Pid>| {
         let event = soon("a change of the name", events.next()).await.unwrap();
@@ -44,7 +45,8 @@ async fn name_is_found_everywhere_until_it_is_unregistered_or_its_actor_ends() {
 #[tokio::test(flavor = "multi_thread")]
 async fn conflict_after_a_split_ends_the_earlier_holder() {
     let pair = Pair::start().await;
-    let ((a, _), (b, _)) = (spawn_recorder(&pair.one).await, spawn_recorder(&pair.two).await);
+    let (a, _) = spawn_recorder(&pair.one).await;
+    let (b, _) = spawn_recorder(&pair.two).await;
     pair.cut().await;
     pair.one.cluster.names().register("clerk", &a, OnConflict::Exit).unwrap();
     pair.two.cluster.names().register("clerk", &b, OnConflict::Exit).unwrap();
@@ -62,7 +64,8 @@ async fn conflict_after_a_split_ends_the_earlier_holder() {
 #[tokio::test(flavor = "multi_thread")]
 async fn notified_loser_keeps_running_without_the_name() {
     let pair = Pair::start().await;
-    let ((a, recording), (b, _)) = (spawn_recorder(&pair.one).await, spawn_recorder(&pair.two).await);
+    let (a, recording) = spawn_recorder(&pair.one).await;
+    let (b, _) = spawn_recorder(&pair.two).await;
     pair.one.cluster.names().register("clerk", &a, OnConflict::notify(&a)).unwrap();
     wait_for_holder(&pair.two, Some(a.pid())).await;
     pair.cut().await;

@@ -28,8 +28,9 @@ async fn presence_is_listed_and_its_changes_are_reported_on_every_node() {
     let one = Host::core(1, &[]).await;
     let two = Host::core(2, &[one.address()]).await;
     all_joined(&[&one, &two]).await;
-    let ((a, _), (b, _), (watcher, recording)) =
-        (spawn_recorder(&one).await, spawn_recorder(&one).await, spawn_recorder(&two).await);
+    let (a, _) = spawn_recorder(&one).await;
+    let (b, _) = spawn_recorder(&one).await;
+    let (watcher, recording) = spawn_recorder(&two).await;
     let mut events = room(&two).events().unwrap();
     let _monitoring = room(&two).monitor(&watcher).unwrap();
     room(&one).track("ann", &a, &meta("here")).unwrap();
@@ -52,7 +53,8 @@ async fn presence_is_listed_and_its_changes_are_reported_on_every_node() {
 async fn invalid_tracking_is_refused_and_changes_nothing() {
     let one = Host::core(1, &[]).await;
     let (a, _) = spawn_recorder(&one).await;
-    let (pid, key) = (a.pid(), meta("ann"));
+    let pid = a.pid();
+    let key = meta("ann");
     let too_large = room(&one).track("ann", &a, &"x".repeat(5000));
     assert!(matches!(
         too_large,

@@ -77,10 +77,12 @@ async fn slow_stream_drops_its_oldest_messages_and_counts_them() {
 async fn nodes_without_subscribers_receive_nothing() {
     let (one, two) = pair().await;
     assert_eq!(news(&one).publish(&Record(0)), Published::default());
-    let ((a, _), (b, _)) = (spawn_recorder(&two).await, spawn_recorder(&two).await);
+    let (a, _) = spawn_recorder(&two).await;
+    let (b, _) = spawn_recorder(&two).await;
     let stream = news(&two).stream(1).unwrap();
     wait_for_subscribed_nodes(&one, 1).await;
-    let (of_a, _of_b) = (news(&two).subscribe(&a).unwrap(), news(&two).subscribe(&b).unwrap());
+    let of_a = news(&two).subscribe(&a).unwrap();
+    let _of_b = news(&two).subscribe(&b).unwrap();
     drop(stream);
     of_a.unsubscribe();
     assert_eq!(news(&two).publish(&Record(0)).here, 1);

@@ -38,7 +38,8 @@ impl Recording {
 }
 
 pub(crate) async fn spawn_recorder(host: &Host) -> (Addr<Recorder>, Recording) {
-    let (recording, system) = (Recording::default(), host.system.clone());
+    let recording = Recording::default();
+    let system = host.system.clone();
     let args = Arc::clone(&recording.0);
     let addr = host.run(async move { system.spawn::<Recorder>(args).await.unwrap() }).await;
     (addr, recording)

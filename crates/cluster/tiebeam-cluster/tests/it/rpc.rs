@@ -21,7 +21,8 @@ async fn pair() -> (Host, Host) {
     let one = Host::core(1, &[]).await;
     let two = Host::start(config(2, Role::Edge, &[one.address()])).await.unwrap();
     for host in [&one, &two] {
-        let (rpc, node) = (host.cluster.rpc(), host.node());
+        let rpc = host.cluster.rpc();
+        let node = host.node();
         rpc.offer(&ADD, |_, (a, b)| async move { a + b });
         rpc.offer(&WHO, move |caller, ()| async move { format!("{node} for {} {}", caller.node, caller.role) });
         rpc.offer(&PANIC, |_, number| async move { panic!("no {number}") });
@@ -76,10 +77,13 @@ async fn multicall_has_a_result_for_each_node() {
 async fn cast_does_not_wait_for_the_result_and_its_panic_is_contained() {
     const NOTE: Function<u8, ()> = Function::new("note");
     let (one, two) = pair().await;
-    let (has_run, go) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
-    let (finished, gate) = (Arc::clone(&has_run), Arc::clone(&go));
+    let has_run = Arc::new(Notify::new());
+    let go = Arc::new(Notify::new());
+    let finished = Arc::clone(&has_run);
+    let gate = Arc::clone(&go);
     two.cluster.rpc().offer(&NOTE, move |_, _| {
-        let (finished, gate) = (Arc::clone(&finished), Arc::clone(&gate));
+        let finished = Arc::clone(&finished);
+        let gate = Arc::clone(&gate);
         async move {
             gate.notified().await;
             finished.notify_one();

@@ -88,7 +88,8 @@ impl Handler<SetHealth> for Worker {
 }
 
 async fn worker(host: &Host) -> (Addr<Worker>, Arc<AtomicU64>) {
-    let (handled, system) = (Arc::new(AtomicU64::new(0)), host.system.clone());
+    let handled = Arc::new(AtomicU64::new(0));
+    let system = host.system.clone();
     let args = (host.node(), Arc::clone(&handled));
     (host.run(async move { system.spawn::<Worker>(args).await.unwrap() }).await, handled)
 }
@@ -125,12 +126,14 @@ async fn three() -> (Host, Host, Host) {
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_go_on_when_the_node_of_an_instance_is_killed() {
     let (one, two, three) = three().await;
-    let ((a, _), (b, _)) = (worker(&one).await, worker(&two).await);
+    let (a, _) = worker(&one).await;
+    let (b, _) = worker(&two).await;
     one.cluster.services().register(spec("a"), &a).unwrap();
     two.cluster.services().register(spec("b"), &b).unwrap();
     wait_for_instances(&three, &["a n1 Passing", "b n2 Passing"]).await;
     let caller = caller(&three, Policy { balance: Balance::RoundRobin, ..Policy::default() });
-    let (mut answers, mut members) = (Vec::new(), three.cluster.subscribe());
+    let mut answers = Vec::new();
+    let mut members = three.cluster.subscribe();
     for _ in 0..4 {
         answers.push(caller.call(Where, LONG).await.unwrap().0);
     }
@@ -161,7 +164,8 @@ async fn calls_go_on_when_the_node_of_an_instance_is_killed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_unhandled_calls_are_retried_on_another_instance() {
     let (one, two, three) = three().await;
-    let ((a, handled_a), (b, handled_b)) = (worker(&one).await, worker(&two).await);
+    let (a, handled_a) = worker(&one).await;
+    let (b, handled_b) = worker(&two).await;
     one.cluster.services().register(spec("a"), &a).unwrap();
     two.cluster.services().register(spec("b"), &b).unwrap();
     wait_for_instances(&three, &["a n1 Passing", "b n2 Passing"]).await;
@@ -204,7 +208,8 @@ async fn only_unhandled_calls_are_retried_on_another_instance() {
 #[tokio::test(flavor = "multi_thread")]
 async fn monitor_receives_changes_of_instances() {
     let (one, two, _three) = three().await;
-    let ((a, _), (watcher, recording)) = (worker(&one).await, spawn_recorder(&two).await);
+    let (a, _) = worker(&one).await;
+    let (watcher, recording) = spawn_recorder(&two).await;
     let _monitoring = two.cluster.services().monitor("works", &watcher).unwrap();
     one.cluster.services().register(InstanceSpec::new("others", "x"), &a).unwrap();
     one.cluster.services().register(spec("a"), &a).unwrap();
@@ -220,7 +225,8 @@ async fn monitor_receives_changes_of_instances() {
 #[tokio::test(flavor = "multi_thread")]
 async fn idempotent_call_is_retried_after_an_attempt_times_out() {
     let (one, two, three) = three().await;
-    let ((a, handled), (b, _)) = (worker(&one).await, worker(&two).await);
+    let (a, handled) = worker(&one).await;
+    let (b, _) = worker(&two).await;
     one.cluster.services().register(spec("a"), &a).unwrap();
     two.cluster.services().register(spec("b").weight(0), &b).unwrap();
     wait_for_instances(&three, &["a n1 Passing", "b n2 Passing"]).await;
@@ -244,7 +250,8 @@ async fn idempotent_call_is_retried_after_an_attempt_times_out() {
 #[tokio::test(flavor = "multi_thread")]
 async fn same_key_goes_to_the_same_instance_from_everywhere() {
     let (one, two, three) = three().await;
-    let ((a, _), (b, _)) = (worker(&one).await, worker(&two).await);
+    let (a, _) = worker(&one).await;
+    let (b, _) = worker(&two).await;
     one.cluster.services().register(spec("a"), &a).unwrap();
     two.cluster.services().register(spec("b"), &b).unwrap();
     let policy = Policy { balance: Balance::ByKey, near_percent_min: None, ..Policy::default() };

@@ -27,7 +27,8 @@ impl Pair {
 
     pub(crate) async fn start_with(change: impl Fn(&mut Config)) -> Self {
         let cut = Arc::new(AtomicBool::new(false));
-        let (mut hosts, mut seeds) = (Vec::new(), Vec::new());
+        let mut hosts = Vec::new();
+        let mut seeds = Vec::new();
         for node in [1, 2] {
             let front = UdpSocket::bind("127.0.0.1:0").await.unwrap();
             let mut config = config(node, Role::Core, &seeds);
@@ -40,7 +41,8 @@ impl Pair {
             drop(tiebeam_world::spawn("test.relay", relay(front, listen, Arc::clone(&cut))));
             hosts.push(Host::start(config).await.unwrap());
         }
-        let (two, one) = (hosts.pop().unwrap(), hosts.pop().unwrap());
+        let two = hosts.pop().unwrap();
+        let one = hosts.pop().unwrap();
         all_joined(&[&one, &two]).await;
         Self { one, two, cut }
     }

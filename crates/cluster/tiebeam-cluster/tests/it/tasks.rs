@@ -20,7 +20,8 @@ const GATED: Function<u64, u64> = Function::new("gated");
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 async fn offer(host: &Host) {
-    let (tasks, node) = (host.cluster.tasks(), host.node().0);
+    let tasks = host.cluster.tasks();
+    let node = host.node().0;
     host.run(async move {
         tasks.offer(&WHERE, move |item| async move { (node, item) }).await.unwrap();
         tasks.offer(&PANIC, |()| async move { panic!("deliberate panic") }).await.unwrap();
@@ -100,12 +101,17 @@ async fn stream_runs_on_all_nodes_in_the_order_of_its_items() {
 #[tokio::test(flavor = "multi_thread")]
 async fn stream_respects_its_concurrency_limit() {
     let (one, two) = pair().await;
-    let (gate, running, most) =
-        (Arc::new(Semaphore::new(0)), Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
-    let (tasks, at_gate, now, highest) =
-        (two.cluster.tasks(), Arc::clone(&gate), Arc::clone(&running), Arc::clone(&most));
+    let gate = Arc::new(Semaphore::new(0));
+    let running = Arc::new(AtomicUsize::new(0));
+    let most = Arc::new(AtomicUsize::new(0));
+    let tasks = two.cluster.tasks();
+    let at_gate = Arc::clone(&gate);
+    let now = Arc::clone(&running);
+    let highest = Arc::clone(&most);
     let gated = move |item: u64| {
-        let (gate, running, most) = (Arc::clone(&at_gate), Arc::clone(&now), Arc::clone(&highest));
+        let gate = Arc::clone(&at_gate);
+        let running = Arc::clone(&now);
+        let most = Arc::clone(&highest);
         async move {
             most.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
             gate.acquire().await.unwrap().forget();

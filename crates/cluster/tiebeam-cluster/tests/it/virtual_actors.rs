@@ -224,7 +224,8 @@ async fn failed_calls_return_their_cause() {
 async fn host_that_is_cut_off_runs_nothing() {
     let pair = Pair::start_with(|config| {
         let voting = voting(1, &[1], &[]);
-        (config.voters, config.lease_time) = (voting.voters, voting.lease_time);
+        config.voters = voting.voters;
+        config.lease_time = voting.lease_time;
     })
     .await;
     hosted_by_all(&[&pair.one, &pair.two], HostingConfig::default()).await;

@@ -64,9 +64,11 @@ impl Config {
     /// If they aren't.
     pub fn check(&self) {
         assert!(self.shards >= 1, "at least one shard");
-        let (delta, message) = (self.delta_bytes_max, self.message_bytes_max);
+        let delta = self.delta_bytes_max;
+        let message = self.message_bytes_max;
         assert!(delta <= message / 2, "delta_bytes_max {delta} > half of message_bytes_max {message}");
-        let (min, max) = (self.digest_interval_min, self.digest_interval_max);
+        let min = self.digest_interval_min;
+        let max = self.digest_interval_max;
         assert!(min <= max, "digest_interval_min {min:?} > digest_interval_max {max:?}");
         assert!(min > Duration::ZERO, "digests have an interval");
         let counts = [self.batch_deltas_max, self.digest_peers_max, self.requests_max, self.chunk_dots_max];

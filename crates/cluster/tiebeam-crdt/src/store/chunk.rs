@@ -29,7 +29,8 @@ impl<K: Ord + Clone, V: Value> DotStore<K, V> {
         let begin = after.map_or(std::ops::Bound::Unbounded, std::ops::Bound::Excluded);
         let mut rest = self.dots.range((begin, std::ops::Bound::Unbounded));
         let mut delta = Self::default();
-        let (mut kept, mut last) = (DotSet::default(), None);
+        let mut kept = DotSet::default();
+        let mut last = None;
         for (dot, (key, value)) in rest.by_ref().take(dots_max.max(1)) {
             last = Some(*dot);
             if seen.contains(dot) {

@@ -78,7 +78,8 @@ fn chunk_for_a_replica_that_has_seen_more_is_refused() {
 #[test]
 fn horde_207_removal_of_a_node_is_reported_once_on_every_node() {
     let mut network = Network::new(4, 1, config());
-    let (gone, keys) = (NodeId(3), ["foo1", "foo2", "foo3"]);
+    let gone = NodeId(3);
+    let keys = ["foo1", "foo2", "foo3"];
     keys.iter().for_each(|key| network.add(gone, key));
     network.add(NodeId(0), "other");
     network.run(SETTLE);
@@ -211,7 +212,8 @@ fn timestamp_from_the_future_loses_to_a_put_that_saw_it() {
 
 #[test]
 fn equal_timestamps_are_ordered_by_replica_on_every_node() {
-    let (mut one, mut two) = (LwwMap::new(), LwwMap::new());
+    let mut one = LwwMap::new();
+    let mut two = LwwMap::new();
     let (first, _) = one.update(|map| map.put(replica(1), timestamp(5), "key", "first")).unwrap();
     let (second, _) = two.update(|map| map.put(replica(2), timestamp(5), "key", "second")).unwrap();
     one.merge(&second);

@@ -133,7 +133,8 @@ fn changes_are_the_difference<S: Subject>(steps: &[Step], seen: &[u64]) -> Resul
         let changes = state.merge_reporting_visible(b, &visible);
         prop_assert_eq!(apply_changes(read(a, &visible), &changes), read(&state, &visible));
         for node in 0..REPLICAS {
-            let (up, down) = (visible.with(replica(node)), visible.without(replica(node)));
+            let up = visible.with(replica(node));
+            let down = visible.without(replica(node));
             let changes = a.changes_when_up(replica(node), &visible);
             prop_assert_eq!(apply_changes(read(a, &visible), &changes), read(a, &up));
             let changes = a.changes_when_down(replica(node), &visible);
@@ -165,7 +166,8 @@ fn apply_changes<K: Ord + Clone + std::fmt::Debug, V: Clone + PartialEq + std::f
 fn chunks_equal_the_merge<S: Subject>(steps: &[Step], dots_max: usize, order: &[usize]) -> Result<(), TestCaseError> {
     let (states, _) = play::<S>(steps);
     for (a, b) in states.iter().zip(&states[1..]) {
-        let (mut chunks, mut after) = (Vec::new(), None);
+        let mut chunks = Vec::new();
+        let mut after = None;
         loop {
             let chunk = a.chunk(b.context(), after, dots_max);
             after = chunk.next;

@@ -106,7 +106,9 @@ impl Network {
         let seed = self.random();
         let replicator = Replicator::new(self.now, replica, self.config, seed);
         self.running.insert(replica.node, replica.incarnation);
-        let (watched, changes, synced) = (BTreeSet::new(), Vec::new(), Vec::new());
+        let watched = BTreeSet::new();
+        let changes = Vec::new();
+        let synced = Vec::new();
         self.nodes.insert(replica.node, Node { replicator, watched, changes, synced, expelled: None });
         self.split.remove(&replica.node);
         self.connect(replica.node);
@@ -148,7 +150,8 @@ impl Network {
     }
 
     pub(crate) fn add(&mut self, node: NodeId, key: &str) {
-        let (now, shard) = (self.now, ShardId::of(key.as_bytes(), SHARDS));
+        let now = self.now;
+        let shard = ShardId::of(key.as_bytes(), SHARDS);
         if let Some(running) = self.nodes.get_mut(&node) {
             let _ = running.replicator.update(now, shard, |set, me| set.add(me, key.to_owned()));
             self.perform(node);
@@ -156,7 +159,8 @@ impl Network {
     }
 
     pub(crate) fn remove(&mut self, node: NodeId, key: &str) {
-        let (now, shard) = (self.now, ShardId::of(key.as_bytes(), SHARDS));
+        let now = self.now;
+        let shard = ShardId::of(key.as_bytes(), SHARDS);
         if let Some(running) = self.nodes.get_mut(&node) {
             let _ = running.replicator.update(now, shard, |set, _| Ok(set.remove(&key.to_owned())));
             self.perform(node);

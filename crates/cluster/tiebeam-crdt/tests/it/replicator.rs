@@ -81,7 +81,8 @@ fn visible_replica_that_is_not_a_peer_is_hidden_only_when_it_is_down() {
     let mut network = Network::star(1, 2, 1, config());
     network.add(NodeId(2), "there");
     network.run(SETTLE);
-    let (leaf, other) = (NodeId(1), network.replica(NodeId(2)));
+    let leaf = NodeId(1);
+    let other = network.replica(NodeId(2));
     let changes = |network: &Network| network.nodes[&leaf].changes.clone();
     let seen = vec![("there".to_owned(), true)];
     assert_eq!(changes(&network), seen);

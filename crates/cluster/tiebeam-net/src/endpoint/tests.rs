@@ -150,14 +150,17 @@ async fn close_reason_arrives_when_the_congestion_window_is_full() {
 #[tokio::test]
 async fn connection_to_an_older_node_ends_with_the_certificate_that_it_saw() {
     let authority = Authority::ephemeral("skies").unwrap();
-    let (ours, old) = (endpoint(&authority, 1, |_| {}), endpoint_supporting(&authority, 2, 1, 1, 0));
+    let ours = endpoint(&authority, 1, |_| {});
+    let old = endpoint_supporting(&authority, 2, 1, 1, 0);
     let later = ours.local.handshake_config().credentials.clone();
     let brief = crate::ca::valid_for(Duration::from_secs(5));
     let issued = authority.issue_valid(ours.identity().clone(), brief).unwrap();
-    let (certificate, key) = (issued.certificate.as_bytes(), issued.key.as_bytes());
+    let certificate = issued.certificate.as_bytes();
+    let key = issued.key.as_bytes();
     ours.rotate(Credentials::from_pem(authority.pem().as_bytes(), certificate, key).unwrap()).unwrap();
     let (dialled, accepted) = connect(&ours, &old).await;
-    let (dialled, accepted) = (dialled.unwrap(), accepted.unwrap());
+    let dialled = dialled.unwrap();
+    let accepted = accepted.unwrap();
     dialled.serve(Arc::new(NoopHandler));
     accepted.serve(Arc::new(NoopHandler));
     ours.rotate(later).unwrap();
@@ -187,7 +190,8 @@ async fn node_of_a_later_version_agrees_on_the_highest_common_version() {
 #[tokio::test]
 async fn nodes_without_a_common_version_both_know_both_ranges() {
     let authority = Authority::ephemeral("skies").unwrap();
-    let (ours, later) = (endpoint(&authority, 1, |_| {}), endpoint_supporting(&authority, 2, 3, 4, 0));
+    let ours = endpoint(&authority, 1, |_| {});
+    let later = endpoint_supporting(&authority, 2, 3, 4, 0);
     for (dialler, acceptor) in [(&ours, &later), (&later, &ours)] {
         let (dialled, accepted) = connect(dialler, acceptor).await;
         for refusal in [dialled.unwrap_err(), accepted.unwrap_err()] {
@@ -202,7 +206,8 @@ async fn nodes_without_a_common_version_both_know_both_ranges() {
 #[tokio::test]
 async fn nodes_without_a_common_layout_are_refused_by_tls() {
     let authority = Authority::ephemeral("skies").unwrap();
-    let (old, later) = (endpoint_supporting(&authority, 1, 1, 1, 0), endpoint_supporting(&authority, 2, 3, 4, 0));
+    let old = endpoint_supporting(&authority, 1, 1, 1, 0);
+    let later = endpoint_supporting(&authority, 2, 3, 4, 0);
     let (dialled, accepted) = connect(&old, &later).await;
     let reasons = (dialled.unwrap_err().reason, accepted.unwrap_err().reason);
     assert_eq!(reasons, (Reason::VersionMismatch, Reason::VersionMismatch));
@@ -211,10 +216,12 @@ async fn nodes_without_a_common_layout_are_refused_by_tls() {
 /// A node whose hello contradicts its certificate is refused and gets the reason, whichever side dials.
 async fn assert_false_hello_is_refused(modify_hello: impl Fn(&mut Hello), reason: Reason) {
     let authority = Authority::ephemeral("skies").unwrap();
-    let (honest, liar) = (endpoint(&authority, 1, |_| {}), endpoint(&authority, 2, modify_hello));
+    let honest = endpoint(&authority, 1, |_| {});
+    let liar = endpoint(&authority, 2, modify_hello);
     for (dialler, acceptor) in [(&liar, &honest), (&honest, &liar)] {
         let (dialled, accepted) = connect(dialler, acceptor).await;
-        let (dialled, accepted) = (dialled.unwrap_err(), accepted.unwrap_err());
+        let dialled = dialled.unwrap_err();
+        let accepted = accepted.unwrap_err();
         assert_eq!((dialled.reason, accepted.reason), (reason, reason), "{dialled} / {accepted}");
     }
 }
@@ -254,7 +261,8 @@ async fn concurrent_revocations_are_all_kept() {
 #[tokio::test]
 async fn refused_ping_ends_the_connection_without_waiting() {
     let authority = Authority::ephemeral("skies").unwrap();
-    let (ours, theirs) = (endpoint(&authority, 1, |_| {}), endpoint(&authority, 2, |_| {}));
+    let ours = endpoint(&authority, 1, |_| {});
+    let theirs = endpoint(&authority, 2, |_| {});
     let (dialled, _accepted) = connect(&ours, &theirs).await;
     let dialled = dialled.unwrap();
     // Acknowledgements and the search for the largest datagram end meanwhile. One stall can't use up many sleeps.

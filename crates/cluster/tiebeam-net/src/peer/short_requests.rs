@@ -140,7 +140,8 @@ impl ShortRequests {
                 return Err(ProtocolViolation("too many short requests, or a duplicate id"));
             }
         }
-        let (short_requests, inbound) = (Arc::clone(self), Arc::clone(inbound));
+        let short_requests = Arc::clone(self);
+        let inbound = Arc::clone(inbound);
         drop(tiebeam_world::spawn("net.short_request", async move {
             let response = async {
                 match inbound.admits(service) {

@@ -33,7 +33,8 @@ pub(crate) struct Congestion {
 
 impl ControllerFactory for Congestion {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
-        let (loss, delay) = (Arc::clone(&self.cubic).build(now, mtu), DelayWindow::new(now));
+        let loss = Arc::clone(&self.cubic).build(now, mtu);
+        let delay = DelayWindow::new(now);
         Box::new(Window { loss, delay, signals: Arc::default() })
     }
 }
@@ -119,7 +120,8 @@ impl Controller for Window {
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {
-        let (loss, delay) = (self.loss.clone_box(), self.delay.clone());
+        let loss = self.loss.clone_box();
+        let delay = self.delay.clone();
         Box::new(Self { loss, delay, signals: Arc::clone(&self.signals) })
     }
 
@@ -193,7 +195,8 @@ impl DelayWindow {
         let rtt = now.saturating_duration_since(sent);
         self.rtt = self.rtt.min(rtt);
         if rtt <= self.base {
-            (self.base, self.base_at) = (rtt, now);
+            self.base = rtt;
+            self.base_at = now;
         }
         if self.ends_round(sent) {
             self.end_round(now, is_unused);
@@ -207,7 +210,8 @@ impl DelayWindow {
 
     fn end_round(&mut self, now: Instant, is_unused: bool) {
         if self.is_probe {
-            (self.base, self.base_at) = (self.rtt, now);
+            self.base = self.rtt;
+            self.base_at = now;
             self.is_probe = false;
         } else if now.saturating_duration_since(self.base_at) > BASE_AGE_MAX {
             self.is_probe = true;
@@ -223,7 +227,8 @@ impl DelayWindow {
             }
             .min(BYTES_MAX);
         }
-        (self.round_at, self.rtt) = (now, Duration::MAX);
+        self.round_at = now;
+        self.rtt = Duration::MAX;
     }
 }
 

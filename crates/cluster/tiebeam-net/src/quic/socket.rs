@@ -99,8 +99,9 @@ impl UdpSocket {
         refusals::enable(&socket)?;
         let socket = Arc::new(socket);
         let notifier = |readiness| ReadinessNotifier::new(&socket, readiness);
-        let (readable, writable, failed) =
-            (notifier(Readiness::Readable)?, notifier(Readiness::Writable)?, notifier(Readiness::Failed)?);
+        let readable = notifier(Readiness::Readable)?;
+        let writable = notifier(Readiness::Writable)?;
+        let failed = notifier(Readiness::Failed)?;
         let address = socket.local_addr()?;
         Ok(Self { address, state, open: RwLock::new(Some(OpenSocket { socket, readable, writable, failed })) })
     }

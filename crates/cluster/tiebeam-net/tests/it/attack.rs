@@ -40,7 +40,8 @@ impl Fixture {
         let victim = Victim::start(&authority).await;
         let honest = HonestNode::start(&authority, &victim).await;
         wait_until("the first answers", || honest.answered() > 10).await;
-        let (memory_mib, answered) = (victim.memory_max_mib(), honest.answered());
+        let memory_mib = victim.memory_max_mib();
+        let answered = honest.answered();
         Self { authority, victim, honest, memory_mib, answered }
     }
 
@@ -140,7 +141,8 @@ impl OneWayProxy {
     async fn start(to: SocketAddr) -> Self {
         let inner = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let outer = UdpSocket::bind((Ipv4Addr::new(127, 0, 0, 2), 0)).await.unwrap();
-        let (address, seen) = (inner.local_addr().unwrap(), Arc::<Mutex<BTreeSet<Vec<u8>>>>::default());
+        let address = inner.local_addr().unwrap();
+        let seen = Arc::<Mutex<BTreeSet<Vec<u8>>>>::default();
         let passed = Arc::clone(&seen);
         drop(tiebeam_world::spawn("test.proxy", async move {
             let mut packet = [0; 2000];
@@ -285,7 +287,8 @@ async fn replayed_cookie_proof_is_refused() {
     let thief = credentials(&fixture.authority, 20, Role::Core);
     let trap = quinn::Endpoint::server(testkit::server(&thief), "127.0.0.1:0".parse().unwrap()).unwrap();
     let trapped = fixture.honest.endpoint.clone();
-    let (address, dial) = (trap.local_addr().unwrap(), Duration::from_secs(20));
+    let address = trap.local_addr().unwrap();
+    let dial = Duration::from_secs(20);
     let dial = tiebeam_world::spawn("test.trapped", async move {
         drop(tiebeam_world::timeout(dial, trapped.dial(address, None)).await);
     });
@@ -392,7 +395,8 @@ async fn revoked_node_is_disconnected_and_refused_afterwards() {
 #[tokio::test(flavor = "multi_thread")]
 async fn dialling_a_revoked_node_fails() {
     let authority = authority();
-    let (ours, theirs) = (endpoint(&authority, 1, Role::Core), endpoint(&authority, 2, Role::Core));
+    let ours = endpoint(&authority, 1, Role::Core);
+    let theirs = endpoint(&authority, 2, Role::Core);
     let list = testkit::deny([NodeId(2)]);
     ours.deny(list);
     let accepted = AtomicUsize::new(0);

@@ -72,9 +72,12 @@ async fn assert_connect_both_ways(one: &Endpoint, two: &Endpoint) {
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_with_intermediate_authorities_connect() {
     let root = Signer::root("root");
-    let (first, other) = (root.issuing("first"), root.issuing("other"));
+    let first = root.issuing("first");
+    let other = root.issuing("other");
     let second = first.issuing("second");
-    let (one, two, three) = (first.node(1, Role::Core), second.node(2, Role::Edge), other.node(3, Role::Core));
+    let one = first.node(1, Role::Core);
+    let two = second.node(2, Role::Edge);
+    let three = other.node(3, Role::Core);
     let one = endpoint(credentials(&[&root], &one, &[&first]));
     let two = endpoint(credentials(&[&root], &two, &[&second, &first]));
     // This node has the issuer in `tls.ca`, besides the root. The other nodes don't.
@@ -102,13 +105,17 @@ async fn node_certificate_cannot_act_as_an_authority() {
 /// The root and the intermediate authority are replaced while a connection is in use. Revocations remain effective.
 #[tokio::test(flavor = "multi_thread")]
 async fn connection_survives_replacing_the_authorities() {
-    let (old_root, new_root) = (Signer::root("old"), Signer::root("new"));
-    let (old, new) = (old_root.issuing("issuing"), new_root.issuing("issuing"));
-    let (one, two) = (old.node(1, Role::Core), old.node(2, Role::Core));
-    let (one, two) =
-        (endpoint(credentials(&[&old_root], &one, &[&old])), endpoint(credentials(&[&old_root], &two, &[&old])));
+    let old_root = Signer::root("old");
+    let new_root = Signer::root("new");
+    let old = old_root.issuing("issuing");
+    let new = new_root.issuing("issuing");
+    let one = old.node(1, Role::Core);
+    let two = old.node(2, Role::Core);
+    let one = endpoint(credentials(&[&old_root], &one, &[&old]));
+    let two = endpoint(credentials(&[&old_root], &two, &[&old]));
     let (dialled, accepted) = connect(&one, &two, None).await;
-    let (dialled, accepted) = (dialled.unwrap(), accepted.unwrap());
+    let dialled = dialled.unwrap();
+    let accepted = accepted.unwrap();
     accepted.serve(Arc::new(Echo::default()));
     dialled.serve(Arc::new(Echo::default()));
     let both = [&old_root, &new_root];

@@ -7,7 +7,8 @@ use crate::pair::{authority, config, connect, endpoint, pair};
 
 /// Asserts that both sides report the same reason, and that exactly one of them is its origin.
 fn assert_both_refused(results: (Result<Peer, Refusal>, Result<Peer, Refusal>), reason: Reason) {
-    let (dialler, acceptor) = (results.0.unwrap_err(), results.1.unwrap_err());
+    let dialler = results.0.unwrap_err();
+    let acceptor = results.1.unwrap_err();
     assert_eq!((dialler.reason, acceptor.reason), (reason, reason), "{dialler} / {acceptor}");
     assert!(dialler.by == Side::Local || acceptor.by == Side::Local, "{dialler} / {acceptor}");
 }
@@ -15,9 +16,11 @@ fn assert_both_refused(results: (Result<Peer, Refusal>, Result<Peer, Refusal>), 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_of_the_cluster_is_accepted() {
     let authority = authority();
-    let (one, two) = (endpoint(&authority, 1, Role::Core), endpoint(&authority, 2, Role::Edge));
+    let one = endpoint(&authority, 1, Role::Core);
+    let two = endpoint(&authority, 2, Role::Edge);
     let (dialler, acceptor) = connect(&one, &two, Some(NodeId(2))).await;
-    let (dialler, acceptor) = (dialler.unwrap(), acceptor.unwrap());
+    let dialler = dialler.unwrap();
+    let acceptor = acceptor.unwrap();
     assert_eq!((dialler.node(), acceptor.node()), (NodeId(2), NodeId(1)));
     assert_eq!(dialler.identity().role, Role::Edge);
     assert_eq!(dialler.address(), two.address());
@@ -26,7 +29,8 @@ async fn node_of_the_cluster_is_accepted() {
 /// Two authorities have the same name. The signature decides, not the name.
 #[tokio::test(flavor = "multi_thread")]
 async fn node_of_another_authority_is_refused() {
-    let (ours, theirs) = (endpoint(&authority(), 1, Role::Core), endpoint(&authority(), 2, Role::Core));
+    let ours = endpoint(&authority(), 1, Role::Core);
+    let theirs = endpoint(&authority(), 2, Role::Core);
     assert_both_refused(connect(&theirs, &ours, None).await, Reason::WrongAuthority);
     assert_both_refused(connect(&ours, &theirs, None).await, Reason::WrongAuthority);
 }
@@ -57,21 +61,24 @@ async fn previous_cookie_is_accepted_while_it_is_configured() {
 #[tokio::test(flavor = "multi_thread")]
 async fn certificate_of_an_unexpected_node_is_refused() {
     let authority = authority();
-    let (one, three) = (endpoint(&authority, 1, Role::Core), endpoint(&authority, 3, Role::Core));
+    let one = endpoint(&authority, 1, Role::Core);
+    let three = endpoint(&authority, 3, Role::Core);
     assert_both_refused(connect(&one, &three, Some(NodeId(2))).await, Reason::NodeIdMismatch);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn second_node_with_the_same_id_is_refused() {
     let authority = authority();
-    let (one, twin) = (endpoint(&authority, 1, Role::Core), endpoint(&authority, 1, Role::Core));
+    let one = endpoint(&authority, 1, Role::Core);
+    let twin = endpoint(&authority, 1, Role::Core);
     assert_both_refused(connect(&one, &twin, None).await, Reason::DialledItself);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn admins_are_not_peers_of_each_other() {
     let authority = authority();
-    let (one, two) = (endpoint(&authority, 1, Role::Admin), endpoint(&authority, 2, Role::Admin));
+    let one = endpoint(&authority, 1, Role::Admin);
+    let two = endpoint(&authority, 2, Role::Admin);
     assert_both_refused(connect(&one, &two, None).await, Reason::RoleForbids);
 }
 

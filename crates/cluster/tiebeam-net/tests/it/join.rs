@@ -28,7 +28,8 @@ fn fixture() -> Fixture {
 }
 
 fn open(core: &Endpoint, dir: &tempfile::TempDir) -> SocketAddr {
-    let (authority, tokens) = (Authority::load(dir.path()).unwrap(), Tokens::of(dir.path()));
+    let authority = Authority::load(dir.path()).unwrap();
+    let tokens = Tokens::of(dir.path());
     let lifetime = Duration::from_secs(24 * 3600);
     let config = JoinServerConfig { authority, tokens, lifetime, settings: Box::new(|| "cookie and so on".to_owned()) };
     let server = core.open_join_server("127.0.0.1:0".parse().unwrap(), config).unwrap();
@@ -51,7 +52,8 @@ async fn token_becomes_a_certificate_once() {
     let joined = join(fixture.server, &token).await.unwrap();
     assert_eq!(joined.identity, identity(&fixture.authority, 7, Role::Edge));
     assert_eq!((&joined.authority[..], &joined.settings[..]), (fixture.authority.pem(), "cookie and so on"));
-    let (certificate, key) = (joined.certificate.as_bytes(), joined.key.as_bytes());
+    let certificate = joined.certificate.as_bytes();
+    let key = joined.key.as_bytes();
     let credentials = Credentials::from_pem(joined.authority.as_bytes(), certificate, key).unwrap();
     assert_eq!(credentials.validity().span().as_secs(), 25 * 3600, "a day, from an hour ago");
     let listen = "127.0.0.1:0".parse().unwrap();
@@ -66,7 +68,8 @@ async fn token_becomes_a_certificate_once() {
 /// node of another authority, nor to an edge.
 #[tokio::test(flavor = "multi_thread")]
 async fn secret_is_not_sent_to_an_impostor() {
-    let (ours, theirs) = (fixture(), fixture());
+    let ours = fixture();
+    let theirs = fixture();
     let token = ours.token(7);
     let error = join(theirs.server, &token).await.unwrap_err();
     assert!(matches!(error, JoinError::Impostor { .. }), "{error:?}");

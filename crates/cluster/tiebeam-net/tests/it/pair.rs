@@ -111,7 +111,9 @@ pub(crate) async fn pair_with(change: impl FnOnce(&mut Config), role: Role) -> P
     change(&mut client_config);
     let ends = (Endpoint::bind(client_config).unwrap(), endpoint(&authority, 1, Role::Core));
     let (client, server) = connect(&ends.0, &ends.1, Some(NodeId(1))).await;
-    let (client, server, echo) = (client.unwrap(), server.unwrap(), Arc::new(Echo::default()));
+    let client = client.unwrap();
+    let server = server.unwrap();
+    let echo = Arc::new(Echo::default());
     server.serve(Arc::<Echo>::clone(&echo));
     Pair { client, server, echo, ends }
 }

@@ -118,7 +118,8 @@ async fn handler_of_a_cancelled_request_is_dropped() {
     let authority = authority();
     let ends = (endpoint(&authority, 2, Role::Core), endpoint(&authority, 1, Role::Core));
     let (client, worker) = connect(&ends.0, &ends.1, None).await;
-    let (client, worker) = (client.unwrap(), worker.unwrap());
+    let client = client.unwrap();
+    let worker = worker.unwrap();
     let (started, mut starts) = mpsc::unbounded_channel();
     worker.serve(Arc::new(PendingHandler(started)));
     for served in [false, true] {

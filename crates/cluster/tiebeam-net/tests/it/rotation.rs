@@ -13,7 +13,8 @@ use crate::victim::{expect_soon, wait_until};
 /// Connects two nodes that both have a handler, each with its own certificate.
 async fn connect_with_handlers(one: &Endpoint, two: &Endpoint) -> (Peer, Peer) {
     let (dialler, acceptor) = connect(one, two, None).await;
-    let (dialler, acceptor) = (dialler.unwrap(), acceptor.unwrap());
+    let dialler = dialler.unwrap();
+    let acceptor = acceptor.unwrap();
     for peer in [&dialler, &acceptor] {
         peer.serve(Arc::new(Echo::default()));
     }
@@ -51,8 +52,10 @@ async fn connection_outlives_a_certificate_only_by_renewal() {
 /// authority.
 #[tokio::test(flavor = "multi_thread")]
 async fn authority_is_replaced_in_three_rounds() {
-    let (old, new) = (authority(), authority());
-    let (one, two) = (endpoint(&old, 1, Role::Core), endpoint(&old, 2, Role::Core));
+    let old = authority();
+    let new = authority();
+    let one = endpoint(&old, 1, Role::Core);
+    let two = endpoint(&old, 2, Role::Core);
     let (peer, _peer) = connect_with_handlers(&one, &two).await;
     let both = old.pem().to_owned() + new.pem();
     let issue = |trusted: &str, issuer: &Authority, node| {
@@ -86,7 +89,8 @@ async fn new_cookie_is_used_by_the_next_handshake_and_breaks_no_connection() {
     let [one, two, three] = [1, 2, 3].map(|node| endpoint(&authority, node, Role::Core));
     let (peer, _peer) = connect_with_handlers(&one, &two).await;
     let cookie = |text: &str| Cookie::new(text).unwrap();
-    let (old, new) = (cookie(crate::pair::COOKIE), cookie("a later secret of the tests"));
+    let old = cookie(crate::pair::COOKIE);
+    let new = cookie("a later secret of the tests");
     one.set_cookies(new.clone(), Some(old)).unwrap();
     assert!(
         connect(&one, &three, None).await.0.is_ok(),
@@ -102,7 +106,8 @@ async fn new_cookie_is_used_by_the_next_handshake_and_breaks_no_connection() {
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_credentials_are_refused_and_change_nothing() {
     let authority = authority();
-    let (one, two) = (endpoint(&authority, 1, Role::Core), endpoint(&authority, 2, Role::Core));
+    let one = endpoint(&authority, 1, Role::Core);
+    let two = endpoint(&authority, 2, Role::Core);
     let other = one.rotate(credentials(&authority, 3, Role::Core));
     assert!(matches!(other, Err(RotateError::Identity { .. })), "{other:?}");
     let past = config_valid(&authority, 1, Role::Core, valid_for(Duration::ZERO));
@@ -118,7 +123,8 @@ async fn certificate_that_was_replaced_can_be_revoked_without_harm() {
     let authority = authority();
     let one = endpoint(&authority, 1, Role::Core);
     let copied = config(&authority, 2, Role::Core);
-    let (serial, two) = (copied.credentials.serial().clone(), Endpoint::bind(copied.clone()).unwrap());
+    let serial = copied.credentials.serial().clone();
+    let two = Endpoint::bind(copied.clone()).unwrap();
     let (at_one, peer) = connect_with_handlers(&one, &two).await;
     two.rotate(credentials(&authority, 2, Role::Core)).unwrap();
     wait_until("the renewal", || at_one.certificate() != serial).await;

@@ -15,11 +15,15 @@ use crate::pair::{Echo, authority, endpoint};
 /// Forwards datagrams between a client and `to`, one each millisecond. Returns its address, and the number of bytes
 /// that the client has sent.
 async fn slow_link(to: SocketAddr) -> (SocketAddr, Arc<AtomicUsize>) {
-    let (front, back) = (UdpSocket::bind("127.0.0.1:0").await.unwrap(), UdpSocket::bind("127.0.0.1:0").await.unwrap());
-    let (address, sent) = (front.local_addr().unwrap(), Arc::<AtomicUsize>::default());
+    let front = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let back = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let address = front.local_addr().unwrap();
+    let sent = Arc::<AtomicUsize>::default();
     let counted = Arc::clone(&sent);
     tiebeam_world::spawn("test.link", async move {
-        let (mut client, mut outbound, mut inbound) = (None, vec![0; 65_536], vec![0; 65_536]);
+        let mut client = None;
+        let mut outbound = vec![0; 65_536];
+        let mut inbound = vec![0; 65_536];
         loop {
             tokio::select! {
                 Ok((bytes, from)) = front.recv_from(&mut outbound) => {

@@ -62,7 +62,8 @@ impl Victim {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        let (stdin, stdout) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
+        let stdin = child.stdin.take().unwrap();
+        let stdout = child.stdout.take().unwrap();
         let lines = Arc::<Mutex<Vec<String>>>::default();
         let collected = Arc::clone(&lines);
         std::thread::spawn(move || {
@@ -126,8 +127,11 @@ impl HonestNode {
     pub(crate) async fn start(authority: &Authority, victim: &Victim) -> Self {
         let endpoint = Endpoint::bind(with_long_timeouts(config(authority, 2, Role::Core))).unwrap();
         let peer = endpoint.dial(victim.address, Some(NodeId(1))).await.unwrap().settle().await.unwrap();
-        let (answered, failed) = (Arc::<AtomicU64>::default(), Arc::<Mutex<Option<RequestError>>>::default());
-        let (client, count, error) = (peer.clone(), Arc::clone(&answered), Arc::clone(&failed));
+        let answered = Arc::<AtomicU64>::default();
+        let failed = Arc::<Mutex<Option<RequestError>>>::default();
+        let client = peer.clone();
+        let count = Arc::clone(&answered);
+        let error = Arc::clone(&failed);
         drop(tiebeam_world::spawn("test.honest", async move {
             loop {
                 match client.request(Service::GROUP, "still there?".into()).await {

@@ -131,7 +131,8 @@ impl Acceptor {
     }
 
     fn decide(&mut self, holder: HolderId, lease_id: &LeaseId) -> Decision {
-        let (now, until) = (self.clock.now, self.clock.now + self.lease);
+        let now = self.clock.now;
+        let until = self.clock.now + self.lease;
         let mut fence_min = self.fence_floor;
         if let Some(grant) = self.grants.get_mut(&lease_id.resource) {
             if (grant.holder, grant.fence) == (holder, lease_id.fence) && !grant.is_released {
@@ -266,9 +267,11 @@ impl Acceptor {
     /// best available answer.
     fn finish_recovery(&mut self) {
         let FenceMemory::Recovering { since, answers } = &self.memory else { return };
-        let (count, majority) = (self.voters.nodes.len(), self.voters.majority());
+        let count = self.voters.nodes.len();
+        let majority = self.voters.majority();
         let count_answers = |remembers: bool| answers.iter().filter(|(_, answer)| **answer == remembers).count();
-        let (remembering, forgetful) = (count_answers(true), count_answers(false) + 1);
+        let remembering = count_answers(true);
+        let forgetful = count_answers(false) + 1;
         let is_silent = self.clock.now < self.silent_until;
         let majority_cannot_remember =
             count.saturating_sub(forgetful) < majority && answers.len() + 1 >= majority && !is_silent;

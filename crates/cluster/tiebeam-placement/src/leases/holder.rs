@@ -191,7 +191,8 @@ impl Holder {
         if sent.voters.version != self.voters.version {
             return;
         }
-        let (until, lease_ids) = (sent.began + self.times.valid_for(), Arc::clone(&sent.lease_ids));
+        let until = sent.began + self.times.valid_for();
+        let lease_ids = Arc::clone(&sent.lease_ids);
         for (index, lease_id) in lease_ids.iter().enumerate() {
             let decision = match answer {
                 Some(Response::Decided(decisions)) => decisions.get(index).copied(),
@@ -216,7 +217,8 @@ impl Holder {
         if let Some(Decision::FenceTooLow { fence }) = decision {
             self.fence = self.fence.max(fence);
         }
-        let (soon, voters) = (now + self.times.retry_delay_min() * 16, Arc::clone(&self.voters));
+        let soon = now + self.times.retry_delay_min() * 16;
+        let voters = Arc::clone(&self.voters);
         let want = self.wants.get_mut(&lease_id.resource).filter(|want| want.is_for(lease_id.fence));
         let Some(want) = want else {
             // The lease was given up in the meantime, and the release may have overtaken the request.
@@ -304,7 +306,8 @@ impl Holder {
 
     /// Requests all leases that are due or soon will be, so that they share one message.
     fn send_due_requests(&mut self, now: Instant, wall_ms: u64) {
-        let (soon, sooner) = (now + self.times.lease / 16, now + self.times.retry_delay_min());
+        let soon = now + self.times.lease / 16;
+        let sooner = now + self.times.retry_delay_min();
         let due = |want: &WantedLease| match want.state {
             State::Waiting => want.next_request_at <= sooner,
             State::Held { .. } => want.next_request_at <= soon,
@@ -324,7 +327,8 @@ impl Holder {
 
     /// Records that a resource is being requested.
     fn prepare_request(&mut self, now: Instant, wall_ms: u64, resource: &str) -> Option<LeaseId> {
-        let (times, next) = (self.times, self.fence.next(wall_ms));
+        let times = self.times;
+        let next = self.fence.next(wall_ms);
         let want = self.wants.get_mut(resource)?;
         let fence = match &want.state {
             State::Held { fence, .. } => *fence,

@@ -427,11 +427,13 @@ impl Model {
     }
 
     fn inject(&mut self, fault: Fault) {
-        let (now, count) = (self.now, self.hosts.len());
+        let now = self.now;
+        let count = self.hosts.len();
         match fault {
             Fault::RestartVoter(index) => {
                 let host = &mut self.hosts[index % count];
-                let (local, voters) = (host.now(now), (*host.voters).clone());
+                let local = host.now(now);
+                let voters = (*host.voters).clone();
                 host.acceptor = Acceptor::new(local, NodeId((index % count) as u64 + 1), LEASE, voters);
                 host.restarted_at = now;
                 let forgetful =

@@ -192,7 +192,8 @@ impl<P: PendingMessage> ActivationManager<P> {
     }
 
     fn deliver_held(&mut self, now: Instant, shard: u16, key: &str, message: P) {
-        let (limit, count) = (self.rules.waiting_max, self.activations);
+        let limit = self.rules.waiting_max;
+        let count = self.activations;
         let Some(Shard::Held(held)) = self.shards.get_mut(&shard) else { return };
         let activation = ActivationId { shard, fence: held.fence, key: key.to_owned() };
         match held.slots.get_mut(key) {

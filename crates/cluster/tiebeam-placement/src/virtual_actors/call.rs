@@ -78,7 +78,9 @@ where
     type IntoFuture = BoxFuture<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let (to, encode, timeout) = (self.to, encoder::<A, M>(self.message), self.timeout);
+        let to = self.to;
+        let encode = encoder::<A, M>(self.message);
+        let timeout = self.timeout;
         async move {
             let answer = to.send(Mode::Call, encode, timeout).await?;
             MessageTable::<A>::decode_answer::<M, Of>(&answer).ok_or_else(|| {
@@ -105,7 +107,9 @@ where
     type IntoFuture = BoxFuture<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let (to, encode, timeout) = (self.to, encoder::<A, M>(self.message), self.timeout);
+        let to = self.to;
+        let encode = encoder::<A, M>(self.message);
+        let timeout = self.timeout;
         async move { to.send(Mode::Cast, encode, timeout).await.map(drop) }.boxed()
     }
 }
@@ -128,7 +132,8 @@ impl<A: Actor> VirtualRef<A> {
         if self.node.voters().now().nodes.is_empty() {
             return Err(VirtualError::NoVoters);
         }
-        let (until, checked) = (tiebeam_world::now() + timeout, Bytes::from(checked));
+        let until = tiebeam_world::now() + timeout;
+        let checked = Bytes::from(checked);
         let at = (self.kind, shard_of(&self.key));
         let hosts = self.node.virtual_actors();
         let mut owner_hint = lock(&hosts.last_owners).get(&at).copied();

@@ -149,7 +149,9 @@ pub(super) async fn open(
     };
     let manager = ActivationManager::new(tiebeam_world::now(), node.me().node, rules);
     let state = HostState { manager, claims: BTreeMap::new(), serial: 0 };
-    let (wake, became_empty, tasks) = (Notify::new(), Notify::new(), Mutex::default());
+    let wake = Notify::new();
+    let became_empty = Notify::new();
+    let tasks = Mutex::default();
     let host = Arc::new(KindHost { kind, start, handover, state: Mutex::new(state), wake, became_empty, tasks });
     {
         let mut hosts = write_lock(&virtual_actors.hosts);
@@ -324,7 +326,8 @@ impl KindHost {
         let Some((_, Some(claim))) = state.claims.get(&id.shard) else { return };
         let starter = node.system().starter().until(claim.deadline().clone());
         let activation = Activation { key: id.key.clone(), fence: id.fence };
-        let (host, node) = (Arc::clone(self), Arc::clone(node));
+        let host = Arc::clone(self);
+        let node = Arc::clone(node);
         drop(spawn(node.clone().runtime(), "cluster.virtual", async move {
             // Creating the arguments runs the user's code, which may panic.
             let start = AssertUnwindSafe(host.import_or_start(&node, activation, starter));
@@ -360,7 +363,8 @@ fn forward_to_actor(
         (message.answer)(Ok(Bytes::new()));
         return Ok(());
     }
-    let (system, body) = (&node.system(), message.body.clone());
+    let system = &node.system();
+    let body = message.body.clone();
     let forwarded = match message.mode {
         Mode::Cast => system.forward_cast(pid, message.tag, body).map(|()| None),
         Mode::Call => system.forward_call(pid, message.tag, body, message.deadline.since(now)).map(Some),

@@ -103,7 +103,8 @@ mod tests {
     /// Moving a shard without need stops its actors.
     #[test]
     fn removing_a_host_moves_only_its_own_shards() {
-        let (before, after) = (owners(&ring(1..=5)), owners(&ring([1, 2, 4, 5])));
+        let before = owners(&ring(1..=5));
+        let after = owners(&ring([1, 2, 4, 5]));
         for (before, after) in before.iter().zip(after) {
             assert!(*before == NodeId(3) || *before == after, "{before} lost a shard to {after}");
         }

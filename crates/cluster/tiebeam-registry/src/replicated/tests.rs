@@ -41,7 +41,9 @@ enum Step {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let (node, name, serial) = (0..3_usize, 0..NAMES.len(), 1..4_u64);
+    let node = 0..3_usize;
+    let name = 0..NAMES.len();
+    let serial = 1..4_u64;
     prop_oneof![
         3 => (node.clone(), name.clone(), serial.clone())
             .prop_map(|(node, name, serial)| Step::Register { node, name, serial }),
@@ -79,10 +81,12 @@ impl World {
 
     fn apply(&mut self, step: &Step) {
         self.ms += 1;
-        let (now, ms) = (self.now(), self.ms);
+        let now = self.now();
+        let ms = self.ms;
         match *step {
             Step::Register { node, name, serial } => {
-                let (name, pid) = (NAMES[name].to_owned(), pid(node, serial));
+                let name = NAMES[name].to_owned();
+                let pid = pid(node, serial);
                 // The same condition as in `Names::register`.
                 if self.nodes[node].entries.get(&name, &()).is_none_or(|holder| *holder == pid) {
                     self.nodes[node].put(now, ms, pid, &name, pid).unwrap();
@@ -209,7 +213,8 @@ fn earlier_registration_loses_a_conflict_and_is_notified_once() {
 #[test]
 fn new_incarnation_removes_the_entries_of_earlier_ones() {
     let start = |incarnation| ReplicaId::new(NodeId(9), Incarnation(incarnation));
-    let (now, name) = (Instant { nanos: 0 }, "clerk".to_owned());
+    let now = Instant { nanos: 0 };
+    let name = "clerk".to_owned();
     let mut state = RegistryState::<NamesSchema>::new(now, replica(0), Config::default(), 0);
     let mut peer = RegistryState::<NamesSchema>::new(now, start(1), Config::default(), 0);
     peer.handle(now, 0, Event::Up(replica(0))).unwrap();

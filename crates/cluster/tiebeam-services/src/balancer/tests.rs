@@ -119,8 +119,10 @@ fn only_near_instances_are_used_while_enough_of_them_can_be_called() {
         used.dedup();
         used.into_iter().collect::<String>()
     };
-    let (here, zone, zone_too, far) =
-        (at("h", 1, Proximity::Node), at("y", 2, Proximity::Zone), at("z", 3, Proximity::Zone), far("f"));
+    let here = at("h", 1, Proximity::Node);
+    let zone = at("y", 2, Proximity::Zone);
+    let zone_too = at("z", 3, Proximity::Zone);
+    let far = far("f");
     assert_eq!(used(&[here.clone(), zone.clone(), far.clone()]), "h");
     assert_eq!(used(&[failing(here.clone()), zone.clone(), zone_too.clone(), far.clone()]), "yz");
     assert_eq!(used(&[zone.clone(), failing(zone_too.clone()), far.clone()]), "y", "half of them is enough");
@@ -140,7 +142,8 @@ fn only_near_instances_are_used_while_enough_of_them_can_be_called() {
 #[test]
 fn failing_instance_is_skipped_until_a_probe_succeeds() {
     let mut balancer = balancer(Balance::RoundRobin);
-    let (a, b) = ([far("a")], [far("b")]);
+    let a = [far("a")];
+    let b = [far("b")];
     let both = [far("a"), far("b")];
     fail(&mut balancer, &a, 5);
     assert_eq!(ids(&mut balancer, &both, 3, |_| vec![]), "bbb");

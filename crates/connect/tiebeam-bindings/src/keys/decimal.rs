@@ -42,7 +42,8 @@ impl Decimal {
         let scale = self.scale as usize;
         let digits = format!("{:0width$}", self.digits.unsigned_abs(), width = scale + 1);
         let (whole, fraction) = digits.split_at(digits.len() - scale);
-        let (sign, fraction) = (if self.digits < 0 { "-" } else { "" }, fraction.trim_end_matches('0'));
+        let sign = if self.digits < 0 { "-" } else { "" };
+        let fraction = fraction.trim_end_matches('0');
         if fraction.is_empty() { format!("{sign}{whole}") } else { format!("{sign}{whole}.{fraction}") }
     }
 

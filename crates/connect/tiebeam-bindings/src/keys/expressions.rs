@@ -34,7 +34,8 @@ impl Expressions<'_> {
     pub(super) fn update(&self, text: &str, item: &mut Fields) -> Result<Vec<Arc<str>>, String> {
         let actions = parse_update(text, &|parameter, token| self.placeholder(parameter, token));
         let actions = actions.map_err(|problem| format!("UpdateExpression isn't valid: {problem}"))?;
-        let (before, mut changes) = (Item::new(item), Vec::new());
+        let before = Item::new(item);
+        let mut changes = Vec::new();
         for (path, action) in &actions {
             let value = before.after(path, action)?;
             // An index behind the end of a list must not remove what this update appends.
@@ -105,7 +106,9 @@ impl Item {
                 let is_at_most = |left: &Option<Value>, right: &Option<Value>| {
                     left.as_ref().zip(right.as_ref()).and_then(|(left, right)| order(left, right)).map(Ordering::is_le)
                 };
-                let (value, lowest, highest) = (self.value(value)?, self.value(lowest)?, self.value(highest)?);
+                let value = self.value(value)?;
+                let lowest = self.value(lowest)?;
+                let highest = self.value(highest)?;
                 if is_at_most(&lowest, &highest) == Some(false) {
                     return Err("BETWEEN needs the lower bound first".to_owned());
                 }

@@ -16,7 +16,8 @@ pub(super) struct Parsed<'a> {
 
 /// Returns the records that can be sent, and the rejections of the others.
 pub(super) fn parse(records: &[Outbound]) -> (Vec<Parsed<'_>>, Vec<Rejection>) {
-    let (mut parsed, mut rejections) = (Vec::new(), Vec::new());
+    let mut parsed = Vec::new();
+    let mut rejections = Vec::new();
     for (index, outbound) in records.iter().enumerate() {
         match element(outbound) {
             Ok(element) => parsed.push(Parsed { index, outbound, element }),

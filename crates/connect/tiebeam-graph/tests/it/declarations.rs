@@ -35,7 +35,9 @@ fn setting_that_cannot_work_or_has_no_effect_is_refused_without_quoting_a_passwo
 #[test]
 fn bridge_that_cannot_work_is_refused() {
     let prepare = |direction, settings| {
-        let (name, kind, local) = ("b".to_owned(), "graph".to_owned(), Local::Topic("t".to_owned()));
+        let name = "b".to_owned();
+        let kind = "graph".to_owned();
+        let local = Local::Topic("t".to_owned());
         GraphConnector.prepare(&Declaration { name, kind, direction, local, settings }).map(|bridge| bridge.remote())
     };
     let good = json!({ "database": "db", "statement": "UNWIND $records AS r CREATE ()", "batch": 2000 });

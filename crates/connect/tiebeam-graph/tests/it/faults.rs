@@ -58,7 +58,8 @@ async fn timeout_closes_its_connection_and_tells_whether_the_commit_was_sent() {
 #[tokio::test]
 async fn dropped_call_closes_its_connection_so_that_its_locks_are_free() {
     let mock = Mock::start([], None).await;
-    let (graph, has_run) = (mock.graph("30s"), &tokio::sync::Notify::new());
+    let graph = mock.graph("30s");
+    let has_run = &tokio::sync::Notify::new();
     let call = graph.transaction(|transaction| async move {
         transaction.run("Q").await?;
         has_run.notify_one();

@@ -48,10 +48,12 @@ impl Mock {
     pub(crate) async fn start(faults: impl IntoIterator<Item = (u8, Fault)>, tls: Option<TlsAcceptor>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let state = Arc::new(State { faults: Mutex::new(faults.into_iter().collect()), ..State::default() });
-        let (port, shared) = (listener.local_addr().unwrap().port(), Arc::clone(&state));
+        let port = listener.local_addr().unwrap().port();
+        let shared = Arc::clone(&state);
         let accept = async move {
             while let Ok((socket, _)) = listener.accept().await {
-                let (state, tls) = (Arc::clone(&shared), tls.clone());
+                let state = Arc::clone(&shared);
+                let tls = tls.clone();
                 state.open.send_modify(|open| *open += 1);
                 socket.set_nodelay(true).unwrap();
                 tiebeam_world::spawn("mock.connection", async move {

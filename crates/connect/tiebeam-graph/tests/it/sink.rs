@@ -95,7 +95,8 @@ async fn replay_repeats_no_effect_and_loses_no_dead_letter() {
     let first = [records(0, 0, &["1", "0", "2", "{"]), records(1, 5, &["4"])].concat();
     assert_eq!(write(&with_positions(&graph, "replay", &statement).await, &first).await, Ok(vec![1, 3]));
     // The node dies before it has stored dead letters or offsets, and its successor reads a longer page.
-    let (sink, second) = (with_positions(&graph, "replay", &statement).await, records(0, 4, &["8"]));
+    let sink = with_positions(&graph, "replay", &statement).await;
+    let second = records(0, 4, &["8"]);
     assert_eq!(write(&sink, &[first, second].concat()).await, Ok(vec![1, 3]));
     let sink = with_positions(&graph, "replay", &statement).await;
     assert_eq!(write(&sink, &records(0, 5, &["0"])).await, Ok(vec![0]), "the statement is known to work");

@@ -11,7 +11,8 @@ use crate::settings::{Memory, arcadedb};
 
 /// Returns the result of a task, or the name of its error.
 async fn run(graphs: &Graphs, resource: &str, input: Value) -> Result<Value, String> {
-    let (resource, input) = (Resource::new(resource), serde_json::from_value(input).unwrap());
+    let resource = Resource::new(resource);
+    let input = serde_json::from_value(input).unwrap();
     let task =
         TaskCall { key: "i/1".to_owned(), state: "S".into(), attempt: 1, resource, input, timeout_seconds: None };
     graphs.run(task).await.map(|result| json!(result)).map_err(|error| error.error)

@@ -20,7 +20,9 @@ fn identity() -> CertifiedKey<KeyPair> {
 
 #[tokio::test]
 async fn both_sides_check_the_certificate_of_the_other() {
-    let (server, client, other) = (identity(), identity(), identity());
+    let server = identity();
+    let client = identity();
+    let other = identity();
     let mut clients = RootCertStore::empty();
     clients.add(client.cert.der().clone()).unwrap();
     let key = PrivateKeyDer::Pkcs8(server.signing_key.serialize_der().into());
@@ -36,8 +38,8 @@ async fn both_sides_check_the_certificate_of_the_other() {
         settings.set(KEY, key);
         Graphs::new(settings).get("db").ping().await
     };
-    let (mutual, key) =
-        (|ca| json!({ "ca": ca, "certificate": "client", "key": KEY }), client.signing_key.serialize_pem());
+    let mutual = |ca| json!({ "ca": ca, "certificate": "client", "key": KEY });
+    let key = client.signing_key.serialize_pem();
 
     for (tls, key, problem) in [
         (mutual("other"), key.clone(), "invalid peer certificate"),

@@ -50,7 +50,8 @@ impl Appender {
     ) -> Result<Self, BridgeError> {
         // A changed declaration may copy another topic here, whose records must not count for this one.
         let name = format!("bridge/{:x}/{:x}", context.id, checksum::crc32c(source.topic.as_bytes()));
-        let (topics, number) = (context.topics.clone(), source.number);
+        let topics = context.topics.clone();
+        let number = source.number;
         match topics.open_producer(&partition, name, tiebeam_world::random(), TIMEOUT).await {
             Ok(OpenReply::Opened(producer)) => Ok(Self { topics, topic, number, partition, producer }),
             Ok(OpenReply::Refused { reason }) | Err(reason) => {
@@ -72,7 +73,8 @@ impl Appender {
     /// Moves `checkpoint` past the records that were appended after it was stored.
     pub(super) async fn recover(&self, mut checkpoint: Checkpoint) -> Result<Checkpoint, BridgeError> {
         let marks = self.topics.watermarks(&self.partition).await;
-        let (marks, appended) = (marks.map_err(|why| self.failure("doesn't answer", why))?, self.producer.appended);
+        let marks = marks.map_err(|why| self.failure("doesn't answer", why))?;
+        let appended = self.producer.appended;
         if appended < checkpoint.appended || marks.end < checkpoint.end {
             tracing::warn!(
                 topic = self.topic,
@@ -98,7 +100,8 @@ impl Appender {
 
     /// Returns the largest offset at the source among the copies between two local offsets.
     async fn last_copy(&self, mut from: Offset, end: Offset, generation: u64) -> Result<Option<Offset>, BridgeError> {
-        let (mut reader, mut last) = (self.topics.reader(&self.partition, BATCH_BYTES_MAX as u32), None);
+        let mut reader = self.topics.reader(&self.partition, BATCH_BYTES_MAX as u32);
+        let mut last = None;
         // The open transaction of a local application must not hide the copies behind it.
         reader.read_log(Isolation::ReadUncommitted);
         while from < end {
@@ -120,9 +123,11 @@ impl Appender {
     pub(super) async fn pack(&self, records: Vec<Record>) -> Result<Packed, BridgeError> {
         let entry = self.topics.entry(&self.topic).await;
         let entry = entry.map_err(|error| BridgeError::new("topic can't be looked up", &error))?;
-        let (settings, producer) = (Arc::clone(&entry.settings), self.producer);
-        let (schemas, mut matching, mut refused) =
-            (self.topics.schemas(), Vec::with_capacity(records.len()), Vec::new());
+        let settings = Arc::clone(&entry.settings);
+        let producer = self.producer;
+        let schemas = self.topics.schemas();
+        let mut matching = Vec::with_capacity(records.len());
+        let mut refused = Vec::new();
         for record in records {
             match schemas.check(&self.topic, &settings, &record).await {
                 Ok(()) => matching.push(record),
@@ -164,7 +169,9 @@ fn pack(records: Vec<Record>, settings: &TopicSettings, mut producer: Opened) ->
         };
         Some((batch, next))
     };
-    let (mut packed, mut builder, mut next) = (Packed::default(), new_builder(), Offset::ZERO);
+    let mut packed = Packed::default();
+    let mut builder = new_builder();
+    let mut next = Offset::ZERO;
     for record in records {
         if settings.retention.compact && record.key.is_none() {
             packed.refused.push((record, "records of a compacted topic need a key".to_owned()));

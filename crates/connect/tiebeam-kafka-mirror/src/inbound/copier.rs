@@ -153,14 +153,16 @@ impl Copier {
         let skipped = count - records.len();
         self.store(records).await?;
         self.run.context.progress.skipped(skipped as u64);
-        (self.checkpoint.next, reading.latest) = (Some(latest.offset.advance(1)), Some(latest));
+        self.checkpoint.next = Some(latest.offset.advance(1));
+        reading.latest = Some(latest);
         self.report_lag(None);
         Ok(ControlFlow::Continue(()))
     }
 
     /// Gives a record its header. Returns false if it was copied from the local topic.
     fn prepare(&self, record: &mut Record, echo: &mut Option<Echo>) -> bool {
-        let (source, timestamp_ms) = (record.offset, record.timestamp_ms);
+        let source = record.offset;
+        let timestamp_ms = record.timestamp_ms;
         if let Some(local) = Provenance::within(record, &self.run.context.cluster, &self.appender.topic) {
             if local.partition == self.source.number {
                 *echo = Some(Echo { source, local: local.offset, timestamp_ms });
@@ -172,12 +174,14 @@ impl Copier {
     }
 
     fn provenance(&self, offset: Offset) -> Provenance<'_> {
-        let (cluster, SourcePartition { topic, number }) = (&self.run.cluster, &self.source);
+        let cluster = &self.run.cluster;
+        let SourcePartition { topic, number } = &self.source;
         Provenance { cluster, topic, partition: *number, offset, generation: self.checkpoint.generation }
     }
 
     async fn store(&mut self, records: Vec<Record>) -> Result<(), BridgeError> {
-        let (context, Packed { batches, refused }) = (&self.run.context, self.appender.pack(records).await?);
+        let context = &self.run.context;
+        let Packed { batches, refused } = self.appender.pack(records).await?;
         // These come first, since each append moves the position past them.
         for (record, reason) in refused {
             context.dead_letter(&self.appender.topic, self.source.number, record, &reason).await;
@@ -213,8 +217,11 @@ impl Copier {
         echoes.extend(reading.echo.take());
         echoes.drain(..echoes.len().saturating_sub(ECHOES_MAX));
         survey.groups.retain(|group| group.asked_at > reading.since);
-        let (run, offset) = (&self.run, Offset::ZERO);
-        let (cluster, topic, partition) = (&run.cluster, &self.source.topic, self.source.number);
+        let run = &self.run;
+        let offset = Offset::ZERO;
+        let cluster = &run.cluster;
+        let topic = &self.source.topic;
+        let partition = self.source.number;
         let copies = Provenance { cluster, topic, partition, offset, generation: self.checkpoint.generation };
         let translation = Translation { topics: &run.context.topics, target: &self.appender, copies };
         self.translator.translate(&translation, &survey.groups, &mut self.checkpoint, &mut self.key).await?;
@@ -230,8 +237,8 @@ impl Copier {
     async fn begin_again(&mut self, evidence: &str) -> Result<(), BridgeError> {
         self.report_loss(&format!("it was created again or truncated, and is copied from its start: {evidence}")).await;
         let groups = std::mem::take(&mut self.checkpoint.groups);
-        (self.checkpoint, self.translator) =
-            (Checkpoint { groups, ..self.appender.begin().await? }, Translator::default());
+        self.checkpoint = Checkpoint { groups, ..self.appender.begin().await? };
+        self.translator = Translator::default();
         Ok(())
     }
 

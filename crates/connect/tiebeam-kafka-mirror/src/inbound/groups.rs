@@ -50,7 +50,8 @@ impl GroupOffsets {
     /// Reads the offsets again and again.
     pub(super) async fn follow(&self, run: &Run) -> BridgeError {
         let Some(pattern) = &run.settings.groups else { return std::future::pending().await };
-        let (mut consumers, mut failed_rounds) = (BTreeMap::new(), 0);
+        let mut consumers = BTreeMap::new();
+        let mut failed_rounds = 0;
         loop {
             match self.read(run, pattern, &mut consumers).await {
                 Ok(()) => failed_rounds = 0,
@@ -74,9 +75,11 @@ impl GroupOffsets {
         let groups = list(run, pattern).await?;
         let partitions = Arc::clone(&lock(&self.partitions));
         consumers.retain(|group, _| groups.contains(group));
-        let (mut offsets, mut result) = (BTreeMap::<_, Vec<_>>::new(), Ok(()));
+        let mut offsets = BTreeMap::<_, Vec<_>>::new();
+        let mut result = Ok(());
         for group in groups.into_iter().filter(|_| !partitions.is_empty()) {
-            let (brokers, asked_at) = (&run.reader.client.brokers, tiebeam_world::now());
+            let brokers = &run.reader.client.brokers;
+            let asked_at = tiebeam_world::now();
             let consumer = match consumers.remove(&group) {
                 Some(consumer) => consumer,
                 None => Client::open(brokers, brokers.consumer_config(&group)).await?,

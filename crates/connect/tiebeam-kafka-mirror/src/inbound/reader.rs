@@ -64,7 +64,8 @@ impl Reader {
     pub(super) async fn open(brokers: &Brokers, group: &str) -> Result<(Self, Polling), BridgeError> {
         let mut config = brokers.consumer_config(group);
         config.set("auto.offset.reset", "error").set("topic.metadata.propagation.max.ms", "0").set("debug", "topic");
-        let (client, requests) = (Client::open(brokers, config).await?, Arc::default());
+        let client = Client::open(brokers, config).await?;
+        let requests = Arc::default();
         let polling = Polling {
             client: Arc::clone(&client),
             requests: Arc::clone(&requests),
@@ -84,7 +85,8 @@ impl Reader {
     /// Returns the first offset of a partition and its end.
     pub(super) async fn range(&self, source: &SourcePartition) -> Result<(Offset, Offset), BridgeError> {
         let _slot = self.range_slots.acquire().await;
-        let (what, SourcePartition { topic, number }) = (format!("offsets of {source} can't be read"), source.clone());
+        let what = format!("offsets of {source} can't be read");
+        let SourcePartition { topic, number } = source.clone();
         let range = self.client.call(&what, move |native, left| native.fetch_watermarks(&topic, number as i32, left));
         let (start, end) = range.await?;
         Ok((Offset::ZERO.advance(start.max(0).unsigned_abs()), Offset::ZERO.advance(end.max(0).unsigned_abs())))

@@ -53,7 +53,8 @@ impl Translator {
         checkpoint: &mut Checkpoint,
         key: &mut CheckpointKey,
     ) -> Result<(), BridgeError> {
-        let (Translation { topics, target, .. }, next) = (translation, checkpoint.next.unwrap_or_default());
+        let Translation { topics, target, .. } = translation;
+        let next = checkpoint.next.unwrap_or_default();
         let state = |of: &GroupOffset| (of.offset, of.offset.min(next));
         // The routes and bridges of the source aren't those of this cluster.
         let is_translated = |group: &str| group.len() <= NAME_BYTES_MAX && InternalGroup::of(group).is_none();
@@ -151,8 +152,8 @@ impl Translation<'_> {
 
     /// Returns committed records from an offset on, and the offset after them.
     async fn read(&self, from: Offset, records_max: usize) -> Result<(Vec<Record>, Offset), BridgeError> {
-        let (Appender { topic, number, .. }, options) =
-            (self.target, ReadOptions { records_max, ..Default::default() });
+        let Appender { topic, number, .. } = self.target;
+        let options = ReadOptions { records_max, ..Default::default() };
         let page = self.topics.read(topic, &Cursor([(*number, from)].into()), &options).await;
         let page = page.map_err(|error| BridgeError::new("offsets of groups can't be translated", &error))?;
         let next = page.next.0.get(number).copied().unwrap_or(from);

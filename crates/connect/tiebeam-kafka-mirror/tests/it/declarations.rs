@@ -16,7 +16,8 @@ fn prepare(direction: Direction, local: &Local, more: &Value) -> String {
 
 #[test]
 fn bridge_names_its_other_side_and_its_secrets() {
-    let (one, many) = (Local::Topic("orders".into()), |text: &str| Local::Topics(text.into()));
+    let one = Local::Topic("orders".into());
+    let many = |text: &str| Local::Topics(text.into());
     let secure =
         json!({"topics": "s.*", "user": "u", "password": "p", "tls": {"ca": "a", "certificate": "c", "key": "k"}});
     assert_eq!(prepare(Inbound, &many("old.{topic}"), &secure), r#"topics s.* at a:1,[::1]:2 ["a", "c", "k", "p"]"#);
@@ -30,7 +31,8 @@ fn bridge_names_its_other_side_and_its_secrets() {
 
 #[test]
 fn settings_that_are_wrong_or_would_have_no_effect_are_refused() {
-    let (one, many) = (Local::Topic("orders".into()), Local::Topics("orders".into()));
+    let one = Local::Topic("orders".into());
+    let many = Local::Topics("orders".into());
     for (direction, local, settings, expected) in [
         (Outbound, &one, json!({"brokers": []}), "to.kafka.brokers: it needs at least one HOST:PORT"),
         (Outbound, &one, json!({"brokers": ["u:secret@a:1"]}), "to.kafka.brokers: entry 1 isn't HOST:PORT, such as"),

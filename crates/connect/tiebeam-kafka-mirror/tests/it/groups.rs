@@ -19,7 +19,8 @@ async fn translate(node: &Node, remote: &Remote, group: &str, (source, local): (
 /// The record that is too large shifts the offsets behind it.
 #[tokio::test(flavor = "multi_thread")]
 async fn group_follows_its_offset_at_the_source_exactly_also_after_a_kill() {
-    let (node, remote) = (Node::start().await, Remote::start(1));
+    let node = Node::start().await;
+    let remote = Remote::start(1);
     remote.send_values(&["a", &"x".repeat(1_100_000)]);
     remote.send_values(&numbered("", 2..9_000));
     let bridge = node.bridge(Inbound, &remote, "orders", &json!({"groups": "billing"}));
@@ -34,7 +35,8 @@ async fn group_follows_its_offset_at_the_source_exactly_also_after_a_kill() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn group_that_runs_here_is_moved_neither_back_nor_forward() {
-    let (node, remote) = (Node::start().await, Remote::start(1));
+    let node = Node::start().await;
+    let remote = Remote::start(1);
     remote.send_values(&numbered("", 0..10));
     let member = AnnouncedMember { topic: "orders".into(), group: "joined".into(), member: "one".into() };
     node.topics.announce_members([member].into()).await.unwrap();
@@ -42,7 +44,8 @@ async fn group_that_runs_here_is_moved_neither_back_nor_forward() {
     node.values_up_to("orders", "9").await;
     for (group, own) in [("ahead", 8), ("behind", 3)] {
         translate(&node, &remote, group, (2, 2)).await;
-        let (partition, own) = (node.partition("orders").await, Offset::ZERO.advance(own));
+        let partition = node.partition("orders").await;
+        let own = Offset::ZERO.advance(own);
         node.topics.commit_offset(&partition, group, None, own, PATIENCE).await.unwrap();
         remote.commit(group, 5);
     }
@@ -56,7 +59,8 @@ async fn group_that_runs_here_is_moved_neither_back_nor_forward() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn group_passes_a_local_record_only_after_reading_it_at_the_source() {
-    let (node, remote) = (Node::start().await, Remote::start(1));
+    let node = Node::start().await;
+    let remote = Remote::start(1);
     remote.send_values(&["a"]);
     let _inbound = node.bridge(Inbound, &remote, "orders", &json!({"groups": "billing"}));
     node.values_up_to("orders", "a").await;

@@ -17,7 +17,8 @@ fn mirror_without_checkpoints(node: &Node, remote: &Remote) -> Running {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn records_keep_all_their_fields_and_new_topics_are_noticed() {
-    let (node, remote) = (Node::start().await, Remote::start(3));
+    let node = Node::start().await;
+    let remote = Remote::start(3);
     remote.send("orders", 2, &unusual_records());
     let bridge = node.bridge(Inbound, &remote, "orders|pay.*", &json!({}));
     until("records arrive", async || bridge.progress.counts().copied == 4).await;
@@ -39,7 +40,8 @@ async fn records_keep_all_their_fields_and_new_topics_are_noticed() {
 /// The record that is too large leaves a gap, so counting the copies doesn't give the position.
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_run_continues_after_its_last_copy_among_the_records_of_others() {
-    let (node, remote) = (Node::start().await, Remote::start(1));
+    let node = Node::start().await;
+    let remote = Remote::start(1);
     remote.send_values(&["a", &"x".repeat(1_100_000), "b"]);
     let bridge = mirror_without_checkpoints(&node, &remote);
     node.values_up_to("orders", "b").await;
@@ -55,7 +57,8 @@ async fn killed_run_continues_after_its_last_copy_among_the_records_of_others() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_run_repeats_no_copy_that_was_deleted_meanwhile() {
-    let (node, remote) = (Node::start().await, Remote::start(1));
+    let node = Node::start().await;
+    let remote = Remote::start(1);
     remote.send_values(&["a", "b"]);
     let bridge = mirror_without_checkpoints(&node, &remote);
     node.values_up_to("orders", "b").await;
@@ -69,7 +72,8 @@ async fn killed_run_repeats_no_copy_that_was_deleted_meanwhile() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn former_run_that_still_writes_is_fenced() {
-    let (node, remote) = (Node::start().await, Remote::start(1));
+    let node = Node::start().await;
+    let remote = Remote::start(1);
     remote.send_values(&["a"]);
     let former = mirror_without_checkpoints(&node, &remote);
     node.values_up_to("orders", "a").await;
@@ -107,7 +111,8 @@ async fn source_that_was_created_again_is_copied_from_its_start_and_reported() {
 /// The mock broker keeps 5 MiB of each partition.
 #[tokio::test(flavor = "multi_thread")]
 async fn records_that_the_source_has_deleted_unread_are_reported() {
-    let (node, remote) = (Node::start().await, Remote::start(1));
+    let node = Node::start().await;
+    let remote = Remote::start(1);
     remote.send_values(&["a"]);
     let bridge = mirror(&node, &remote);
     node.values_up_to("orders", "a").await;
@@ -126,7 +131,8 @@ async fn records_that_the_source_has_deleted_unread_are_reported() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deleted_copy_is_made_again() {
-    let (node, remote) = (Node::start().await, Remote::start(1));
+    let node = Node::start().await;
+    let remote = Remote::start(1);
     remote.send_values(&["a", "b"]);
     let _bridge = mirror(&node, &remote);
     node.values_up_to("orders", "b").await;
@@ -136,7 +142,8 @@ async fn deleted_copy_is_made_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn broker_that_is_down_ends_the_run_with_the_reason() {
-    let (node, remote) = (Node::start().await, Remote::start(1));
+    let node = Node::start().await;
+    let remote = Remote::start(1);
     let bridge = node.bridge(Inbound, &remote, "orders", &json!({"timeout": "3s"}));
     until("it is connected", async || bridge.progress.counts().is_connected).await;
     remote.mock.broker_down(1).unwrap();

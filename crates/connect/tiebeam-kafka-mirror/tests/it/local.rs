@@ -81,7 +81,8 @@ impl Node {
         };
         more.as_object().unwrap().iter().for_each(|(key, value)| settings[key] = value.clone());
         let declaration = Declaration { name: name.to_owned(), kind: "kafka".to_owned(), direction, local, settings };
-        let ((stop, stopped), progress) = (watch::channel(false), Progress::default());
+        let (stop, stopped) = watch::channel(false);
+        let progress = Progress::default();
         let context = BridgeContext {
             name: name.to_owned(),
             id: 1,
@@ -102,7 +103,8 @@ impl Node {
 
     /// Returns all records of a partition; none if there is no such partition.
     pub(crate) async fn records(&self, topic: &str, partition: u32) -> Vec<Record> {
-        let (mut cursor, mut records) = (Cursor([(partition, Offset::ZERO)].into()), Vec::new());
+        let mut cursor = Cursor([(partition, Offset::ZERO)].into());
+        let mut records = Vec::new();
         while let Ok(page) = self.topics.read(topic, &cursor, &ReadOptions::default()).await
             && !page.records.is_empty()
         {
@@ -168,7 +170,8 @@ impl Host {
         let new = || TopicMeta { name: name.to_owned(), partitions: Vec::new(), retention: Retention::default() };
         let mut topic = self.topics.lock().unwrap().get(name).cloned().unwrap_or_else(new);
         while topic.partitions.len() < partitions as usize {
-            let (group, replicas) = (GroupId(self.last_group.fetch_add(1, Ordering::Relaxed)), vec![NODES[0]]);
+            let group = GroupId(self.last_group.fetch_add(1, Ordering::Relaxed));
+            let replicas = vec![NODES[0]];
             let config = GroupConfig { election_timeout: quick().election_timeout, ..Partition::group_config() };
             let config = GroupConfig { heartbeat_interval: quick().heartbeat_interval, rest_after: None, ..config };
             self.server.insert(self.groups.open(group, &replicas, config, Partition::default).await.unwrap());

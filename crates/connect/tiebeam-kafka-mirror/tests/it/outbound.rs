@@ -15,7 +15,8 @@ async fn node_with(values: &[&'static str]) -> Node {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn records_keep_all_their_fields_and_their_partition() {
-    let (node, remote) = (Node::start().await, Remote::start(3));
+    let node = Node::start().await;
+    let remote = Remote::start(3);
     let bridge = node.bridge(Outbound, &remote, "orders", &json!({}));
     until("it is connected", async || bridge.progress.counts().is_connected).await;
     node.topics.create("orders", 3).await.unwrap();
@@ -30,9 +31,10 @@ async fn records_keep_all_their_fields_and_their_partition() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_record_at_fault_in_a_refused_batch_becomes_a_dead_letter() {
-    let (node, remote) = (node_with(&["a", "b", "c"]).await, Remote::start(1));
-    let (refusal, success) =
-        (RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_RECORD, RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR);
+    let node = node_with(&["a", "b", "c"]).await;
+    let remote = Remote::start(1);
+    let refusal = RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_RECORD;
+    let success = RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR;
     remote.mock.request_errors(RDKafkaApiKey::Produce, &[refusal, success, refusal]);
     let bridge = node.bridge(Outbound, &remote, "orders", &json!({}));
     until("the record is a dead letter", async || bridge.progress.counts().dead_letters == 1).await;
@@ -44,7 +46,8 @@ async fn only_the_record_at_fault_in_a_refused_batch_becomes_a_dead_letter() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lack_of_rights_ends_the_run_and_loses_nothing() {
-    let (node, remote) = (node_with(&["a", "b"]).await, Remote::start(1));
+    let node = node_with(&["a", "b"]).await;
+    let remote = Remote::start(1);
     let refusal = RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED;
     remote.mock.request_errors(RDKafkaApiKey::Produce, &[refusal; 10]);
     let error = node.bridge(Outbound, &remote, "orders", &json!({})).end().await.unwrap_err().0;
@@ -58,7 +61,8 @@ async fn lack_of_rights_ends_the_run_and_loses_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn opposite_bridges_return_no_record() {
-    let (node, remote) = (node_with(&["here"]).await, Remote::start(1));
+    let node = node_with(&["here"]).await;
+    let remote = Remote::start(1);
     remote.send_values(&["there"]);
     let bridges = [Inbound, Outbound].map(|direction| node.bridge(direction, &remote, "orders", &json!({})));
     until("both have met a copy", async || bridges.iter().all(|bridge| bridge.progress.counts().skipped == 1)).await;

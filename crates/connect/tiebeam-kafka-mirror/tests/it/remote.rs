@@ -41,7 +41,8 @@ impl Remote {
                 all.insert(rdkafka::message::Header { key, value: value.as_deref() })
             });
             let mut message = BaseRecord::<[u8], [u8]>::to(topic).partition(partition).headers(headers);
-            (message.key, message.payload) = (record.key.as_deref(), record.value.as_deref());
+            message.key = record.key.as_deref();
+            message.payload = record.value.as_deref();
             self.producer.send(message.timestamp(record.timestamp_ms.max(0))).unwrap();
         }
         self.producer.flush(PATIENCE).unwrap();
@@ -53,7 +54,8 @@ impl Remote {
     }
 
     pub(crate) fn records(&self, topic: &str, partition: i32) -> Vec<Record> {
-        let (consumer, mut records) = (self.consumer("reader"), Vec::new());
+        let consumer = self.consumer("reader");
+        let mut records = Vec::new();
         consumer.assign(&at(topic, partition, rdkafka::Offset::Beginning)).unwrap();
         loop {
             let message = match consumer.poll(PATIENCE).unwrap() {

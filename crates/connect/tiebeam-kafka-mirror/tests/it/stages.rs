@@ -25,9 +25,11 @@ impl Consumer for Handler {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn source_commits_only_the_records_that_are_handled() {
-    let (remote, system) = (Remote::start(1), System::new(NodeId(1), Incarnation(1)));
+    let remote = Remote::start(1);
+    let system = System::new(NodeId(1), Incarnation(1));
     remote.send_values(&["a", "b", "stuck", "c"]);
-    let (mut pipeline, (sender, mut handled)) = (Pipeline::new("orders"), mpsc::unbounded_channel());
+    let mut pipeline = Pipeline::new("orders");
+    let (sender, mut handled) = mpsc::unbounded_channel();
     let orders = pipeline.add(source("kafka", Brokers::new(remote.address()), "shop", ["orders"]));
     pipeline
         .add(Stage::consumer("handle", move || Handler(sender.clone())).subscribe(&orders, Subscription::demand(1)));

@@ -17,7 +17,8 @@ async fn publish_numbers(rabbit: &Rabbit, exchange: &str, numbers: Range<u64>) {
 #[tokio::test]
 async fn duplicate_has_the_same_id_and_routing_key_and_body() {
     skip_without_broker!();
-    let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
+    let node = Node::start(1).await;
+    let rabbit = Rabbit::connect().await;
     rabbit.declare("twice", table([])).await;
     for _ in 0..2 {
         rabbit.publish("twice", "to.a", with_id(1), b"first").await;
@@ -34,7 +35,8 @@ async fn duplicate_has_the_same_id_and_routing_key_and_body() {
 #[tokio::test]
 async fn next_run_recovers_the_window_from_all_partitions_behind_the_records_of_others() {
     skip_without_broker!();
-    let (node, rabbit) = (Node::start(3).await, Rabbit::connect().await);
+    let node = Node::start(3).await;
+    let rabbit = Rabbit::connect().await;
     rabbit.declare("window", table([("x-queue-type", string("quorum"))])).await;
     let settings = settings(json!({"queue": "window", "prefetch": 10, "duplicate_window": 300}));
     for numbers in [0..100, 100..400] {
@@ -53,7 +55,8 @@ async fn next_run_recovers_the_window_from_all_partitions_behind_the_records_of_
 #[tokio::test]
 async fn small_prefetch_does_not_wait_for_larger_batches() {
     skip_without_broker!();
-    let (node, rabbit) = (Node::start(3).await, Rabbit::connect().await);
+    let node = Node::start(3).await;
+    let rabbit = Rabbit::connect().await;
     rabbit.declare("few", table([])).await;
     let message = |number: u64| ("to.same".to_owned(), with_id(number), Vec::new());
     rabbit.publish_all("few", (0..3_000).map(message)).await;
@@ -67,7 +70,8 @@ async fn small_prefetch_does_not_wait_for_larger_batches() {
 #[tokio::test]
 async fn former_run_that_still_consumes_stores_nothing() {
     skip_without_broker!();
-    let (node, rabbit) = (Node::start(2).await, Rabbit::connect().await);
+    let node = Node::start(2).await;
+    let rabbit = Rabbit::connect().await;
     rabbit.declare("former", table([])).await;
     let settings = settings(json!({"queue": "former", "timeout": "3s"}));
     let former = node.run(Inbound, settings.clone()).await;
@@ -83,7 +87,8 @@ async fn former_run_that_still_consumes_stores_nothing() {
 #[tokio::test]
 async fn topic_that_does_not_answer_holds_back_the_queue_and_gets_no_acknowledgement() {
     skip_without_broker!();
-    let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
+    let node = Node::start(1).await;
+    let rabbit = Rabbit::connect().await;
     rabbit.declare("slow", table([])).await;
     let mut run = node.run(Inbound, settings(json!({"queue": "slow", "prefetch": 10}))).await;
     node.cut_off();
@@ -98,7 +103,8 @@ async fn topic_that_does_not_answer_holds_back_the_queue_and_gets_no_acknowledge
 #[tokio::test]
 async fn message_that_is_too_large_becomes_dead_letters_with_its_whole_body() {
     skip_without_broker!();
-    let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
+    let node = Node::start(1).await;
+    let rabbit = Rabbit::connect().await;
     rabbit.declare("large", table([])).await;
     let largest: Vec<u8> = (0..=250).cycle().take(16 << 20).collect();
     for body in [&largest[..], b"small", b""] {
@@ -115,7 +121,8 @@ async fn message_that_is_too_large_becomes_dead_letters_with_its_whole_body() {
 #[tokio::test]
 async fn key_comes_from_the_named_header_and_new_partitions_are_used() {
     skip_without_broker!();
-    let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
+    let node = Node::start(1).await;
+    let rabbit = Rabbit::connect().await;
     rabbit.declare("keys", table([])).await;
     let mut run = node.run(Inbound, settings(json!({"queue": "keys", "key": "amqp-message-id"}))).await;
     let added = node.topics.add_partitions(TOPIC, 2).await.unwrap().partitions.remove(1);
@@ -132,7 +139,8 @@ async fn key_comes_from_the_named_header_and_new_partitions_are_used() {
 #[tokio::test]
 async fn queue_that_is_missing_or_deleted_or_a_stream_ends_the_run() {
     skip_without_broker!();
-    let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
+    let node = Node::start(1).await;
+    let rabbit = Rabbit::connect().await;
     rabbit.declare("gone", table([])).await;
     let run = node.run(Inbound, settings(json!({"queue": "gone"}))).await;
     rabbit.channel.queue_delete("gone".into(), Default::default()).await.unwrap();
@@ -149,7 +157,8 @@ async fn queue_that_is_missing_or_deleted_or_a_stream_ends_the_run() {
 #[tokio::test]
 async fn message_that_the_client_cannot_decode_arrives_with_its_bytes_and_in_its_turn() {
     skip_without_broker!();
-    let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
+    let node = Node::start(1).await;
+    let rabbit = Rabbit::connect().await;
     let limits = table([("x-queue-type", string("quorum")), ("x-delivery-limit", AMQPValue::LongInt(4))]);
     rabbit.declare("binary", limits).await;
     publish_numbers(&rabbit, "binary", 0..10).await;

@@ -60,7 +60,8 @@ impl Node {
 
     /// Starts a run without waiting for its connection.
     pub(crate) fn spawn(&self, name: &str, bridge: Arc<dyn Bridge>) -> Run {
-        let (progress, (stop, is_stopped)) = (Progress::default(), watch::channel(false));
+        let progress = Progress::default();
+        let (stop, is_stopped) = watch::channel(false);
         let context = BridgeContext {
             name: name.to_owned(),
             // All nodes of the tests have the same names, and tell their bridges apart by this.
@@ -93,14 +94,16 @@ impl Node {
 
     /// Moves an outbound bridge to the start of the first partition.
     pub(crate) async fn rewind(&self, bridge: &str) {
-        let (topic, group) = (self.topics.find(TOPIC).await.unwrap(), tiebeam_bridge::group(bridge));
+        let topic = self.topics.find(TOPIC).await.unwrap();
+        let group = tiebeam_bridge::group(bridge);
         let timeout = Duration::from_secs(60);
         self.topics.commit_offset(&topic.partitions[0], &group, None, Offset::ZERO, timeout).await.unwrap();
     }
 
     /// Returns all records, ordered by partition and offset.
     pub(crate) async fn read(&self, topic: &str) -> Vec<Record> {
-        let (mut cursor, mut records) = (self.topics.cursor(topic, Start::Beginning, None).await.unwrap(), Vec::new());
+        let mut cursor = self.topics.cursor(topic, Start::Beginning, None).await.unwrap();
+        let mut records = Vec::new();
         loop {
             let page = self.topics.read(topic, &cursor, &ReadOptions::default()).await.unwrap();
             if page.records.is_empty() {
@@ -164,7 +167,8 @@ impl Host {
     async fn grow(&self, name: &str, count: u32) -> Result<TopicMeta, TopicError> {
         let mut partitions = self.topic(name).await.unwrap().map_or_else(Vec::new, |topic| topic.partitions);
         while partitions.len() < count as usize {
-            let (group, replicas) = (GroupId(100 + (tiebeam_world::random() >> 32)), vec![NodeId(1)]);
+            let group = GroupId(100 + (tiebeam_world::random() >> 32));
+            let replicas = vec![NodeId(1)];
             self.server.insert(self.groups.open(group, &replicas, quick(), Partition::default).await.unwrap());
             partitions.push(PartitionMeta { group, replicas });
         }

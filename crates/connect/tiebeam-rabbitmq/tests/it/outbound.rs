@@ -24,7 +24,8 @@ fn numbers(count: usize) -> Vec<String> {
 #[tokio::test]
 async fn record_becomes_a_persistent_message_with_a_stable_id() {
     skip_without_broker!();
-    let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
+    let node = Node::start(1).await;
+    let rabbit = Rabbit::connect().await;
     rabbit.declare("native", table([])).await;
     let record = Record::new("a").with_key("k").with_header("tag", "x").with_header("tag", "y");
     node.publish([record.with_header("amqp-user-id", "ada"), Record::new("b")]).await;
@@ -68,7 +69,8 @@ async fn headers_add_routes_only_where_the_record_chooses_its_route() {
 #[tokio::test]
 async fn returned_messages_and_no_others_become_dead_letters() {
     skip_without_broker!();
-    let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
+    let node = Node::start(1).await;
+    let rabbit = Rabbit::connect().await;
     rabbit.declare("returns", table([("x-queue-type", string("quorum"))])).await;
     let (lost, routed): (Vec<_>, Vec<_>) = numbers(3_000).into_iter().partition(|number| number.ends_with("77"));
     let key = |number: &String| if lost.contains(number) { "nowhere" } else { "to.a" };

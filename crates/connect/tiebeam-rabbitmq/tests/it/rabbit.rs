@@ -104,7 +104,8 @@ impl Rabbit {
 
     /// Removes and returns all messages that are ready.
     pub(crate) async fn take_all(&self, queue: &str) -> Vec<Delivery> {
-        let (count, options) = (self.depth(queue).await, BasicConsumeOptions { no_ack: true, ..Default::default() });
+        let count = self.depth(queue).await;
+        let options = BasicConsumeOptions { no_ack: true, ..Default::default() };
         let mut consumer = self.channel.basic_consume(queue.into(), "".into(), options, table([])).await.unwrap();
         let taken = within_a_minute(consumer.by_ref().take(count).map(Result::unwrap).collect()).await;
         self.channel.basic_cancel(consumer.tag(), Default::default()).await.unwrap();

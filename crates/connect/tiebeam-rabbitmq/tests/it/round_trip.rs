@@ -85,7 +85,8 @@ amqp-bridge=in"#;
 #[tokio::test]
 async fn properties_and_typed_headers_are_readable_in_the_topic_and_return_unchanged() {
     skip_without_broker!();
-    let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
+    let node = Node::start(1).await;
+    let rabbit = Rabbit::connect().await;
     rabbit.declare("all-in", table([])).await;
     rabbit.declare("all-out", table([])).await;
     rabbit.publish("all-in", "to.eu", all_properties(), b"body").await;
@@ -116,10 +117,12 @@ async fn properties_and_typed_headers_are_readable_in_the_topic_and_return_uncha
 #[tokio::test]
 async fn messages_do_not_circle_between_a_topic_and_an_exchange() {
     skip_without_broker!();
-    let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
+    let node = Node::start(1).await;
+    let rabbit = Rabbit::connect().await;
     rabbit.declare("circle", table([])).await;
     rabbit.declare("circle-audit", table([])).await;
-    let (audit, exchange) = ("circle-audit".into(), "circle".into());
+    let audit = "circle-audit".into();
+    let exchange = "circle".into();
     rabbit.channel.queue_bind(audit, exchange, "#".into(), Default::default(), table([])).await.unwrap();
     let mut inbound = node.run(Inbound, settings(json!({"queue": "circle"}))).await;
     rabbit.publish("circle", "to.a", BasicProperties::default(), b"message").await;
@@ -145,7 +148,8 @@ async fn messages_do_not_circle_between_a_topic_and_an_exchange() {
 #[tokio::test]
 async fn message_that_returns_through_a_dead_letter_exchange_is_a_dead_letter() {
     skip_without_broker!();
-    let (node, rabbit) = (Node::start(1).await, Rabbit::connect().await);
+    let node = Node::start(1).await;
+    let rabbit = Rabbit::connect().await;
     rabbit.declare("expired", table([])).await;
     let expiry = [("x-message-ttl", AMQPValue::LongInt(0)), ("x-dead-letter-exchange", string("expired"))];
     rabbit.declare("work", table(expiry)).await;
@@ -158,7 +162,9 @@ async fn message_that_returns_through_a_dead_letter_exchange_is_a_dead_letter() 
 #[tokio::test]
 async fn another_cluster_with_the_same_names_is_not_taken_for_a_loop() {
     skip_without_broker!();
-    let (first, second, rabbit) = (Node::start(1).await, Node::start(1).await, Rabbit::connect().await);
+    let first = Node::start(1).await;
+    let second = Node::start(1).await;
+    let rabbit = Rabbit::connect().await;
     rabbit.declare("there", table([])).await;
     rabbit.declare("back", table([])).await;
     let _there = first.run(Outbound, settings(json!({"queue": "there"}))).await;

@@ -31,7 +31,8 @@ impl Consumer for Count {
 }
 
 async fn start(system: &System, broker: Broker, queue: &str) -> (RunningPipeline, impl Fn() -> usize + use<>) {
-    let (mut pipeline, count) = (Pipeline::new(queue), Arc::new(AtomicUsize::new(0)));
+    let mut pipeline = Pipeline::new(queue);
+    let count = Arc::new(AtomicUsize::new(0));
     let messages = pipeline.add(source("messages", broker, queue, NonZeroU16::new(10).unwrap()));
     let of_stage = Arc::clone(&count);
     let consumer = Stage::consumer("count", move || Count(Arc::clone(&of_stage)));
@@ -42,7 +43,8 @@ async fn start(system: &System, broker: Broker, queue: &str) -> (RunningPipeline
 #[tokio::test]
 async fn source_acknowledges_what_is_handled_and_returns_the_rest() {
     skip_without_broker!();
-    let (system, rabbit) = (System::new(NodeId(1), Incarnation(1)), Rabbit::connect().await);
+    let system = System::new(NodeId(1), Incarnation(1));
+    let rabbit = Rabbit::connect().await;
     rabbit.declare("stage", table([])).await;
     let (pipeline, count) = start(&system, broker(), "stage").await;
     rabbit.publish_all("stage", vec![("to.a".to_owned(), BasicProperties::default(), b"a".to_vec()); 100]).await;
@@ -63,7 +65,8 @@ async fn source_acknowledges_what_is_handled_and_returns_the_rest() {
 #[tokio::test]
 async fn source_consumes_again_after_the_broker_has_cancelled_it() {
     skip_without_broker!();
-    let (system, rabbit) = (System::new(NodeId(1), Incarnation(1)), Rabbit::connect().await);
+    let system = System::new(NodeId(1), Incarnation(1));
+    let rabbit = Rabbit::connect().await;
     let (pipeline, count) = start(&system, broker(), "again").await;
     for round in 1..=2 {
         rabbit.declare("again", table([])).await;

@@ -92,7 +92,8 @@ impl AuditLog {
             Some(AuditedAction(action)) => format!("{}?action={action}", request.uri().path()),
             None => without_values(request.uri()),
         };
-        let (by, method) = (caller.name().to_owned(), request.method().to_string());
+        let by = caller.name().to_owned();
+        let method = request.method().to_string();
         AuditEntry { at_ms: 0, by, method, path: path.chars().take(PATH_CHARS_MAX).collect(), status: 0 }
     }
 

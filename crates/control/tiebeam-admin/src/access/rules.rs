@@ -142,7 +142,8 @@ impl AccessRules {
         if tokens.len().max(networks.len()) > RULES_MAX {
             return Err(AccessRuleError::TooMany);
         }
-        let (mut accounts, mut signers) = (HashMap::new(), HashMap::new());
+        let mut accounts = HashMap::new();
+        let mut signers = HashMap::new();
         for (name, entry) in tokens {
             let error = || AccessRuleError::Token { name: name.clone() };
             let (role, hash) = entry.split_once(':').ok_or_else(error)?;
@@ -232,7 +233,8 @@ impl Network {
     /// Returns whether `address` is one of them.
     #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
-        let ((own, width), (other, other_width)) = (bits(self.address), bits(address));
+        let (own, width) = bits(self.address);
+        let (other, other_width) = bits(address);
         width == other_width && (own ^ other).checked_shr(width - self.length).unwrap_or(0) == 0
     }
 }

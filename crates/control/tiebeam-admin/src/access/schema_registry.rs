@@ -103,7 +103,8 @@ pub(crate) async fn adapt(mut request: Request, next: impl Chain) -> Response {
         request.headers_mut().insert(header::AUTHORIZATION, bearer);
     }
     let answer = next.run(request).await;
-    let (status, kind) = (answer.status(), header_text(answer.headers(), "content-type").unwrap_or_default());
+    let status = answer.status();
+    let kind = header_text(answer.headers(), "content-type").unwrap_or_default();
     if status.is_success() || (kind.contains("json") && kind != PROBLEM_JSON) {
         return answer;
     }

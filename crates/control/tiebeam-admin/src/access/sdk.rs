@@ -67,7 +67,8 @@ pub(crate) async fn adapt(gate: &Gate, mut request: Request, next: impl Chain) -
 
 /// Verifies the signature of a request whose key id is an account with a signing key. Other signatures prove nothing.
 async fn identify(gate: &Gate, request: Request) -> Result<Request, (StatusCode, String)> {
-    let (rules, from) = (gate.control.rules(), rate_limit::address(&request));
+    let rules = gate.control.rules();
+    let from = rate_limit::address(&request);
     let (mut head, body) = request.into_parts();
     // The access check decides about an administrator, and about an address outside of the networks, by itself.
     let is_admitted = from.is_none_or(|from| from.is_loopback() || rules.allows_address(from));

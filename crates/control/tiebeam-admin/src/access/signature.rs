@@ -78,8 +78,11 @@ impl<'a> Signature<'a> {
             let values: Vec<_> = values.map(|value| value.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
             format!("{name}:{}\n", values.join(","))
         };
-        let (headers, body) = (names().map(header).collect::<String>(), hex::encode(Sha256::digest(body)));
-        let (method, path, query) = (head.method.as_str(), head.uri.path(), head.uri.query().unwrap_or_default());
+        let headers = names().map(header).collect::<String>();
+        let body = hex::encode(Sha256::digest(body));
+        let method = head.method.as_str();
+        let path = head.uri.path();
+        let query = head.uri.query().unwrap_or_default();
         let request = Sha256::digest([method, path, query, &headers, self.signed_headers, &body].join("\n"));
         let key = self.scope.split('/').fold(key.0, |key, part| mac(&key, part).finalize().into_bytes().into());
         let expected = mac(&key, &[ALGORITHM, time, self.scope, &hex::encode(request)].join("\n"));

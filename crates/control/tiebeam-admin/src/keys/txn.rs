@@ -9,7 +9,8 @@ use crate::call::Call;
 use crate::problem::Problem;
 
 pub(super) async fn run(call: Call, request: RunTransaction) -> Result<TransactionResult, Problem> {
-    let (kv, reserved_prefixes) = (call.keys(), call.source().keys().reserved_prefixes);
+    let kv = call.keys();
+    let reserved_prefixes = call.source().keys().reserved_prefixes;
     match kv.txn(&to_txn(request.transaction, reserved_prefixes).map_err(Problem::invalid)?).await? {
         TxnReply::Done(revision) => Ok(TransactionResult { held: true, revision: Some(revision.0), pairs: None }),
         TxnReply::Conflict(found) => Ok(TransactionResult {

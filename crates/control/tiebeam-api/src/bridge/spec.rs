@@ -59,7 +59,8 @@ impl BridgeSpec {
             require!(has_text || !end.is_local(), format!("{key}.{}", end.kind()), "expected a text that isn't empty");
         }
         require!(self.start.is_none() || self.from.kind() == "topic", "start", "it only applies to `from.topic`");
-        let (from, to) = (self.from.is_local(), self.to.is_local());
+        let from = self.from.is_local();
+        let to = self.to.is_local();
         require!(!(from && to), "to", "both ends are topics of this cluster; hint: a route copies between those");
         require!(from || to, "to", "one end must be `topic` or `topics`; hint: use two bridges with a topic between");
         Ok(())
@@ -104,7 +105,8 @@ mod tests {
             let spec = BridgeSpec::from_json(&json!({ "name": "a", "from": from, "to": to }));
             spec.map(drop).map_err(|error| error.key)
         };
-        let (topic, queue) = (json!({ "topic": "t" }), json!({ "rabbitmq": {} }));
+        let topic = json!({ "topic": "t" });
+        let queue = json!({ "rabbitmq": {} });
         assert_eq!(check(topic.clone(), queue.clone()), Ok(()));
         assert_eq!(check(queue.clone(), json!({ "topics": "{topic}" })), Ok(()));
         assert_eq!(check(topic.clone(), topic.clone()), Err("to".to_owned()));

@@ -172,7 +172,8 @@ impl DeploymentSpec {
     }
 
     fn check_health(&self) -> Checked {
-        let (health, update) = (&self.health, &self.update);
+        let health = &self.health;
+        let update = &self.update;
         if let Some(path) = &health.http {
             require!(self.serves_http(), "health.http", "it needs program.protocol = \"http\" or a container.port");
             let is_path = path.starts_with('/') && path.parse::<http::uri::PathAndQuery>().is_ok();
@@ -189,7 +190,8 @@ impl DeploymentSpec {
             let min = TimeSpan { ms };
             require!((min..=SPAN_MAX).contains(&span), key, "{span} is not between {min} and {SPAN_MAX}");
         }
-        let (timeout, healthy_after) = (update.timeout, update.healthy_after);
+        let timeout = update.timeout;
+        let healthy_after = update.healthy_after;
         require!(timeout > healthy_after, "update.timeout", "{timeout} must exceed healthy_after, {healthy_after}");
         let has_time = self.module.is_none() || timeout.ms > 2 * healthy_after.ms;
         require!(has_time, "update.timeout", "{timeout} must exceed twice healthy_after: an upgrade has two steps");
@@ -285,7 +287,8 @@ fn explain(message: &str) -> String {
     match (message.split(" `").next(), names.next()) {
         (Some("missing field"), Some(key)) => format!("the key {key} is missing"),
         (Some("unknown field"), Some(typed)) => {
-            let (known, typed): (Vec<_>, String) = (names.collect(), typed.chars().take(NAME_BYTES_MAX).collect());
+            let known: Vec<_> = names.collect();
+            let typed: String = typed.chars().take(NAME_BYTES_MAX).collect();
             let similarity = |name: &&&str| strsim::jaro_winkler(&typed, name);
             let nearest = known.iter().max_by(|a, b| similarity(a).total_cmp(&similarity(b))).unwrap_or(&"");
             format!("unknown key; did you mean {nearest}? The keys here are {}", known.join(", "))

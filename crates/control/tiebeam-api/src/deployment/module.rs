@@ -46,7 +46,8 @@ pub struct ModuleSpec {
 impl Default for ModuleSpec {
     fn default() -> Self {
         let (sha256, args, allow) = Default::default();
-        let (memory, total_memory) = (Memory { bytes: 64 << 20 }, Memory { bytes: 1 << 30 });
+        let memory = Memory { bytes: 64 << 20 };
+        let total_memory = Memory { bytes: 1 << 30 };
         Self { sha256, args, memory, total_memory, timeout: TimeSpan::from_secs(1), canary: 10, allow }
     }
 }
@@ -122,7 +123,8 @@ impl ModuleSpec {
             for prefix in prefixes {
                 let mut internal = RESERVED_PREFIXES.iter().chain(&INTERNAL_PREFIXES);
                 let overlap = internal.find(|other| other.starts_with(prefix) || reserves(other, prefix));
-                let (key, other) = (format!("module.allow.{key}"), overlap.unwrap_or(&""));
+                let key = format!("module.allow.{key}");
+                let other = overlap.unwrap_or(&"");
                 require!(overlap.is_none(), key, "{prefix:?} includes the cluster's own keys below {other:?}");
             }
         }

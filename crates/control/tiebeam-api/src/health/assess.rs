@@ -167,7 +167,8 @@ fn unread(partitions: &[&PartitionStatus]) -> Vec<UnreadPartitions> {
         let kept = kept_records(partition);
         for consumer in &partition.consumers {
             let (count, records) = groups.entry(&consumer.name).or_insert(all);
-            (*count, *records) = (count.saturating_sub(u32::from(kept > 0)), records.saturating_sub(kept));
+            *count = count.saturating_sub(u32::from(kept > 0));
+            *records = records.saturating_sub(kept);
         }
     }
     let groups = groups.into_iter().filter(|(_, (partitions, _))| *partitions > 0);

@@ -202,7 +202,8 @@ fn hint(view: &ClusterView, removed: &BTreeSet<u64>, kind: ProblemKind, groups: 
         let nodes: BTreeSet<_> = replicas.filter(|of| states.contains(&of.state)).map(|of| of.node).collect();
         nodes.difference(removed).take(NODES_MAX).map(|node| node_name(view, *node)).collect::<Vec<_>>().join(", ")
     };
-    let (down, stopped) = (nodes(&[ReplicaState::Down]), nodes(&[ReplicaState::Stopped]));
+    let down = nodes(&[ReplicaState::Down]);
+    let stopped = nodes(&[ReplicaState::Stopped]);
     let behind = nodes(&[ReplicaState::CatchingUp, ReplicaState::Empty]);
     // A replica is down on a node that is up only if the log hangs.
     let hung = view.members.iter().find(|member| {
@@ -234,7 +235,9 @@ fn hint(view: &ClusterView, removed: &BTreeSet<u64>, kind: ProblemKind, groups: 
 fn of_consumers(health: &TopicHealth) -> impl Iterator<Item = HealthProblem> {
     let TopicHealth { topic, partitions, .. } = health;
     health.unread.iter().map(move |unread| {
-        let (group, count, records) = (&unread.group, unread.partitions, unread.records);
+        let group = &unread.group;
+        let count = unread.partitions;
+        let records = unread.records;
         let what = format!(
             "group {group} has never committed in {count} of {partitions} partitions of {topic}, \
              where {records} records wait"

@@ -214,7 +214,8 @@ fn two_voters_and_backups_that_fail_are_warnings_and_are_listed_once() {
     let mut view = cluster(&["", "", ""]);
     for node in 1..=2 {
         let status = status(&mut view, node);
-        (status.backup_failures, status.is_backup_overdue) = (vec!["backup b failed: full".to_owned()], true);
+        status.backup_failures = vec!["backup b failed: full".to_owned()];
+        status.is_backup_overdue = true;
         let meta = GroupStatus { group: 1, name: "meta".to_owned(), ..status.groups[0].clone() };
         status.groups.push(GroupStatus { members: vec![1, 2], holders: vec![1, 2], ..meta });
     }

@@ -222,7 +222,8 @@ impl LabelMatcher {
     /// # Errors
     /// Returns [`InvalidMetricQuery`] with the part that can't be read.
     pub fn parse_list(text: &str) -> Result<Vec<Self>, InvalidMetricQuery> {
-        let (mut matchers, mut rest) = (Vec::new(), text.trim());
+        let mut matchers = Vec::new();
+        let mut rest = text.trim();
         while !rest.is_empty() {
             let (matcher, after) = Self::parse_first(rest).ok_or_else(|| {
                 InvalidMetricQuery(format!(

@@ -154,7 +154,8 @@ impl ModelSpec {
 
 impl Default for OnnxSpec {
     fn default() -> Self {
-        let (file, batch) = ("onnx/model.onnx".to_owned(), BatchSpec::default());
+        let file = "onnx/model.onnx".to_owned();
+        let batch = BatchSpec::default();
         Self { file, pooling: None, tokens_max: 512, truncate: false, threads: 0, batch }
     }
 }

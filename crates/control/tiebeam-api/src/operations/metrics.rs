@@ -67,7 +67,8 @@ impl TryFrom<QueryMetric> for MetricQuery {
     type Error = InvalidMetricQuery;
 
     fn try_from(request: QueryMetric) -> Result<Self, Self::Error> {
-        let (default, by) = (Self::new(request.name), request.by.unwrap_or_default());
+        let default = Self::new(request.name);
+        let by = request.by.unwrap_or_default();
         Ok(Self {
             matchers: LabelMatcher::parse_list(&request.labels.unwrap_or_default())?,
             function: request.function.map_or(Ok(default.function), |function| function.parse())?,

@@ -109,7 +109,8 @@ impl RouteSpec {
         let mut names = BTreeSet::new();
         for (table, headers) in [("headers", &self.headers), ("secrets", &self.secrets)] {
             for (name, value) in headers {
-                let (key, lower) = (format!("{table}.{name}"), name.to_ascii_lowercase());
+                let key = format!("{table}.{name}");
+                let lower = name.to_ascii_lowercase();
                 require!(is_http, table, "only webhooks and services get headers");
                 require!(HeaderName::try_from(name).is_ok(), key, "this is not the name of a header");
                 require!(!OWN_HEADERS.contains(&&*lower), key, "the node sets this header");

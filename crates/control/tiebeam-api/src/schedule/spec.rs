@@ -164,7 +164,8 @@ impl ScheduleSpec {
     /// Describes its times, as in `0 2 * * * in Europe/Vienna` or `every 15m`.
     #[must_use]
     pub fn timing(&self) -> String {
-        let (cron, zone) = (self.cron.as_deref().unwrap_or_default(), self.time_zone.as_deref().unwrap_or("UTC"));
+        let cron = self.cron.as_deref().unwrap_or_default();
+        let zone = self.time_zone.as_deref().unwrap_or("UTC");
         let mut text = self.every.map_or_else(|| format!("{cron} in {zone}"), |every| format!("every {every}"));
         text.extend(self.starts_at.iter().map(|at| format!(", from {at}")));
         text.extend(self.ends_at.iter().map(|at| format!(", until {at}")));

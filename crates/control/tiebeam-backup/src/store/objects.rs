@@ -161,7 +161,8 @@ impl Store for Objects {
 
     async fn list(&self, folder: &str) -> Result<Vec<Object>, BackupError> {
         let path = self.path(folder, "");
-        let (mut found, mut objects) = (self.store.list(Some(&path)), Vec::new());
+        let mut found = self.store.list(Some(&path));
+        let mut objects = Vec::new();
         while let Some(meta) = found.try_next().await.map_err(|error| self.failed(folder, "", "listed", &error))? {
             // Deeper objects belong to somebody else, such as a repository whose prefix begins with this folder.
             if let Some(name) = meta.location.filename().filter(|name| meta.location == self.path(folder, name)) {
@@ -238,7 +239,9 @@ mod tests {
         const REFUSAL: &str =
             "<Error><Code>SignatureDoesNotMatch</Code><AWSAccessKeyId>hunter</AWSAccessKeyId></Error>";
         let (endpoint, requests) = server(&[(503, ""), (403, REFUSAL)]);
-        let (location, access_key_id, secret_access_key) = ("s3://b/p".into(), "hunter".into(), "hunter2".into());
+        let location = "s3://b/p".into();
+        let access_key_id = "hunter".into();
+        let secret_access_key = "hunter2".into();
         let section = BackupSection { location, endpoint, access_key_id, secret_access_key, ..Default::default() };
         let error =
             Objects::open(&section, Retries::Lasting).unwrap().get("packs", "a", None).await.unwrap_err().to_string();

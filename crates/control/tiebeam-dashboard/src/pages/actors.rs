@@ -155,7 +155,8 @@ enum Row<'a> {
 
 /// Returns the tree, with at most [`CHILDREN_MAX`] actors below each. A supervisor's named children are all shown.
 fn tree<'a>(actors: &'a [ActorView], children: &'a [SupervisedView]) -> Vec<Row<'a>> {
-    let (mut rows, mut counts) = (Vec::new(), BTreeMap::<&str, usize>::new());
+    let mut rows = Vec::new();
+    let mut counts = BTreeMap::<&str, usize>::new();
     // The depth of the actor that is left out with all below it.
     let mut skipped = None;
     for line in actor_tree(actors, children) {

@@ -53,7 +53,8 @@ mod tests {
     #[test]
     fn changes_are_found_by_person_and_path() {
         let change = |by: &str, path: &str, status| {
-            let (by, path) = (by.to_owned(), path.to_owned());
+            let by = by.to_owned();
+            let path = path.to_owned();
             AuditEntry { at_ms: 1, by, method: "POST".to_owned(), path, status }
         };
         let changes = [change("ada", "/key?name=a", 303), change("<b>", "/chaos?do=start", 403)];

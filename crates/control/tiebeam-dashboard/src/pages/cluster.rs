@@ -87,7 +87,8 @@ fn charts(samples: &[Arc<Sample>]) -> Markup {
 }
 
 fn nodes(Report { view, health }: &Report, problems: &[ClusterProblem]) -> Markup {
-    let (mut leads, mut replicas) = (BTreeMap::<u64, u64>::new(), BTreeMap::<u64, u64>::new());
+    let mut leads = BTreeMap::<u64, u64>::new();
+    let mut replicas = BTreeMap::<u64, u64>::new();
     for group in &health.groups {
         group.leader.iter().for_each(|leader| *leads.entry(*leader).or_default() += 1);
         group.replicas.iter().for_each(|replica| *replicas.entry(replica.node).or_default() += 1);
@@ -185,7 +186,8 @@ mod tests {
     fn problems_are_described_at_the_top_of_the_page() {
         let mut report = degraded(3);
         let status = report.view.members[0].status.as_mut().expect("core-1 is up");
-        (status.disk_bytes, status.disk_free_bytes) = (100 << 30, 9 << 30);
+        status.disk_bytes = 100 << 30;
+        status.disk_free_bytes = 9 << 30;
         let hung = ProblemType::critical("disk_hung", "node", Area::Machine).of("core-1", "a disk hangs", "");
         let page = render(&report, &[hung], None, &[]);
         assert_eq!(page.parts[0].id, "problems");

@@ -45,7 +45,8 @@ pub(super) async fn list(context: &Context, address: &Address) -> Result<View, P
     let prefix = address.get("prefix").unwrap_or_default();
     let keys = Keys::Prefix(prefix.to_owned());
     let read = |after: String| {
-        let (kv, keys) = (&kv, &keys);
+        let kv = &kv;
+        let keys = &keys;
         async move { Ok::<_, Problem>(kv.range(keys, &after, READ_MAX).await?.pairs) }
     };
     let listing = browse(prefix, address.get("after").unwrap_or_default(), read).await?;
@@ -162,7 +163,8 @@ fn preview(value: &[u8]) -> Markup {
 }
 
 pub(super) async fn detail(context: &Context, address: &Address) -> Result<View, PageError> {
-    let (kv, reserved_prefixes) = (context.keys(), context.source().keys().reserved_prefixes);
+    let kv = context.keys();
+    let reserved_prefixes = context.source().keys().reserved_prefixes;
     let name = address.require("name")?;
     let pair = kv.get(name).await?;
     let pair = pair.ok_or_else(|| PageError::NotFound(format!("there is no key {name:?}")))?;
@@ -202,7 +204,8 @@ fn render_detail(address: &Address, pair: &Pair, is_reserved: bool) -> View {
 
 /// Deletes a key that nobody has changed since the page was shown.
 pub(super) async fn change(context: &Context, address: &Address, _: &Fields) -> Result<Done, PageError> {
-    let (kv, reserved_prefixes) = (context.keys(), context.source().keys().reserved_prefixes);
+    let kv = context.keys();
+    let reserved_prefixes = context.source().keys().reserved_prefixes;
     let name = address.require("name")?;
     if address.require("do")? != "delete" {
         return Err(PageError::Invalid("the only action on a key is delete".to_owned()));

@@ -15,7 +15,9 @@ const ROWS_MAX: usize = 50;
 
 /// Lists the groups by their use. The lists are folded, and a summary says which need attention.
 pub(super) fn all(report: &Report) -> Markup {
-    let (mut keys, mut workflows, mut partitions) = (Vec::new(), Vec::new(), Vec::new());
+    let mut keys = Vec::new();
+    let mut workflows = Vec::new();
+    let mut partitions = Vec::new();
     for group in &report.health.groups {
         match group.name.rsplit_once('/') {
             None => keys.push(group),

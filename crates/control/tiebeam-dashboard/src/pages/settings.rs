@@ -89,7 +89,8 @@ fn json(value: Option<&Value>) -> String {
 }
 
 pub(super) async fn detail(context: &Context, address: &Address) -> Result<View, PageError> {
-    let (path, node) = (address.require("path")?, address.get("node"));
+    let path = address.require("path")?;
+    let node = address.get("node");
     let mut versions = context.keys().versions(node, path).await?;
     let toggle = mask(address, &mut versions);
     let mut actions = Actions::new(context, link("setting", &[("path", path), ("node", node.unwrap_or_default())]));
@@ -103,7 +104,8 @@ pub(super) async fn detail(context: &Context, address: &Address) -> Result<View,
 
 fn render_detail(path: &str, node: Option<&str>, versions: &[Setting]) -> View {
     let restore = |version: &Setting| {
-        let (node, number) = (node.unwrap_or_default(), version.version.to_string());
+        let node = node.unwrap_or_default();
+        let number = version.version.to_string();
         link("setting", &[("path", path), ("node", node), ("do", "restore"), ("version", &number)])
     };
     let now = html! {
@@ -138,7 +140,8 @@ fn restore_form(action: &str, version: u64) -> Markup {
 
 /// Restores a version, or deletes the setting.
 pub(super) async fn change(context: &Context, address: &Address, fields: &Fields) -> Result<Done, PageError> {
-    let (path, node) = (address.require("path")?, address.get("node"));
+    let path = address.require("path")?;
+    let node = address.get("node");
     let action = address.require("do")?;
     if action == "delete" {
         context.run(RemoveSetting::new(path).node(node).by(fields.by())).await?;

@@ -82,21 +82,25 @@ impl SeriesSet {
         if !self.series.contains_key(&key) {
             self.series.retain(|_, series| series.gathered.is_some() || series.refilled_at > now);
             if self.series.len() >= SERIES_MAX && !series.is_empty() {
-                (key.1, details) = (String::new(), Value::Null);
+                key.1 = String::new();
+                details = Value::Null;
             }
         }
         let series = self.series.entry(key).or_default();
         let gathered = series.gathered.get_or_insert_with(|| {
             self.begun += 1;
-            let (number, due) = (self.begun, (now + LINGER).max(series.refilled_at - PERIOD * (BURST - 1)));
-            let (subjects, details) = (Vec::new(), Value::Null);
+            let number = self.begun;
+            let due = (now + LINGER).max(series.refilled_at - PERIOD * (BURST - 1));
+            let subjects = Vec::new();
+            let details = Value::Null;
             Gathered { number, due, kind, field, subjects, details, count: 0, first_ms: at_ms, last_ms: at_ms }
         });
         let subject = &subject[..subject.floor_char_boundary(SUBJECT_BYTES_MAX)];
         if gathered.subjects.len() < SUBJECTS_MAX && !gathered.subjects.iter().any(|known| known == subject) {
             gathered.subjects.push(subject.to_owned());
         }
-        (gathered.details, gathered.last_ms) = (details, at_ms);
+        gathered.details = details;
+        gathered.last_ms = at_ms;
         gathered.count += 1;
         gathered.count == 1
     }

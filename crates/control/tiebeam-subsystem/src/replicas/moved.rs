@@ -57,7 +57,8 @@ impl Replicas {
         is_own: impl Fn(GroupId) -> bool,
         release: impl Fn(GroupId) -> F,
     ) -> Result<MovedReplicas, ReplicaError> {
-        let (me, layout) = (self.inner.node, manager.layout());
+        let me = self.inner.node;
+        let layout = manager.layout();
         if !layout.has_assignments() {
             return Ok(MovedReplicas::default());
         }

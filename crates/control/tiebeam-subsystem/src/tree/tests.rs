@@ -221,7 +221,8 @@ async fn repeated_attempt_may_add_the_children_of_the_earlier_one_once() {
 async fn crash_loops_below_own_supervisors_and_suspended_subtrees_are_reported() {
     let (tree, system, _) = tree();
     let broken = || try_task("prices", || async { Err(std::io::Error::other("no list")) });
-    let (second, spec) = (Duration::from_secs(1), tiebeam_actor::SupervisorSpec::one_for_one);
+    let second = Duration::from_secs(1);
+    let spec = tiebeam_actor::SupervisorSpec::one_for_one;
     let apps = tree.branch(Branch::Apps);
     apps.child(ChildSpec::supervisor("patient", spec().backoff(second, second).child(broken())));
     apps.child(ChildSpec::supervisor("strict", spec().child(broken())));

@@ -102,7 +102,8 @@ impl Alerts {
     /// Returns [`AlertRuleError::Invalid`] and [`AlertRuleError::TooMany`], or an error of storing.
     pub fn set_rule<'a>(&'a self, name: &'a str, rule: AlertRule, by: &'a str) -> Outcome<'a, AlertRuleView> {
         Box::pin(async move {
-            let (value, mut rule) = (json!(rule), Rule::new(name, Some(rule), &self.evaluator.ranges()));
+            let value = json!(rule);
+            let mut rule = Rule::new(name, Some(rule), &self.evaluator.ranges());
             if let Err(reason) = rule.condition {
                 return Err(AlertRuleError::Invalid { name: name.to_owned(), reason });
             }

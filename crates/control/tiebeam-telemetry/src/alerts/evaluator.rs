@@ -165,7 +165,9 @@ mod tests {
     fn built_in_rules_report_latency_errors_resources_and_crashes() {
         let evaluator =
             Evaluator::new("core-1".into(), Samples::new(&MetricsSection::default()), EventRecorder::default());
-        let (commits, mut crashes, mut errors) = (Histogram::seconds(), 0_u64, 0_u64);
+        let commits = Histogram::seconds();
+        let mut crashes = 0_u64;
+        let mut errors = 0_u64;
         let mut firing = BTreeMap::new();
         for step in 0..360_u64 {
             let is_faulty = (60..180).contains(&step);

@@ -60,7 +60,8 @@ impl Rule {
             (true, Some(_)) => AlertRuleOrigin::Changed,
             (false, _) => AlertRuleOrigin::User,
         };
-        let (mut rule, built_in) = (stored.unwrap_or_default(), BUILT_IN.get(name).cloned().unwrap_or_default());
+        let mut rule = stored.unwrap_or_default();
+        let built_in = BUILT_IN.get(name).cloned().unwrap_or_default();
         rule.expr = rule.expr.or(built_in.expr);
         rule.summary = rule.summary.or(built_in.summary);
         let condition = check_name(name)

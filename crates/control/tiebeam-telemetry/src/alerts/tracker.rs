@@ -90,8 +90,10 @@ impl Tracker {
             }
             let (phase, alert) = state.alerts.entry(labels).or_insert_with_key(|labels| {
                 let mut alert = AlertView::default();
-                (alert.rule, alert.node) = (rule.name.clone(), self.node.clone());
-                (alert.labels, alert.since_ms) = (labels.clone(), now.wall_ms);
+                alert.rule = rule.name.clone();
+                alert.node = self.node.clone();
+                alert.labels = labels.clone();
+                alert.since_ms = now.wall_ms;
                 (Phase::Pending { since: now.instant }, alert)
             });
             alert.value = value.is_finite().then_some(value);
@@ -130,7 +132,8 @@ impl Tracker {
     }
 
     pub(super) fn list(&self) -> AlertList {
-        let (mut list, node) = (AlertList::default(), &self.node);
+        let mut list = AlertList::default();
+        let node = &self.node;
         for state in self.rules.values() {
             list.alerts.extend(state.alerts.values().map(|(_, alert)| alert.clone()));
         }
@@ -160,8 +163,9 @@ mod tests {
 
     fn rule(name: &str, for_ms: u64) -> AlertRuleView {
         let mut rule = AlertRuleView::default();
-        (rule.name, rule.for_ms, rule.summary) =
-            (name.to_owned(), for_ms, "{{ $labels.id }} is {{ $value }}".to_owned());
+        rule.name = name.to_owned();
+        rule.for_ms = for_ms;
+        rule.summary = "{{ $labels.id }} is {{ $value }}".to_owned();
         rule
     }
 
@@ -180,7 +184,8 @@ mod tests {
 
     #[test]
     fn alert_fires_once_after_its_condition_has_held_without_a_gap() {
-        let (mut tracker, rule) = (Tracker::new("core-1"), rule("Slow", 100));
+        let mut tracker = Tracker::new("core-1");
+        let rule = rule("Slow", 100);
         for (ms, result) in [(0, series([1])), (99, series([])), (100, series([1])), (199, series([1, 2]))] {
             assert!(tracker.update(&rule, result, at(ms)).is_empty(), "at {ms}");
         }
@@ -194,7 +199,8 @@ mod tests {
 
     #[test]
     fn error_keeps_alerts_and_removing_the_rule_resolves_them() {
-        let (mut tracker, rule) = (Tracker::new("core-1"), rule("Slow", 0));
+        let mut tracker = Tracker::new("core-1");
+        let rule = rule("Slow", 0);
         assert_eq!(kinds(&tracker.update(&rule, series([1]), at(0))), ["alert.firing"]);
         assert!(tracker.update(&rule, Err("no le".to_owned()), at(1)).is_empty());
         assert_eq!(tracker.list().warnings, ["on core-1, rule Slow can't be evaluated: no le"]);
@@ -206,7 +212,8 @@ mod tests {
 
     #[test]
     fn many_series_cause_one_event_and_a_limited_list() {
-        let (mut tracker, many) = (Tracker::new("core-1"), rule("Many", 0));
+        let mut tracker = Tracker::new("core-1");
+        let many = rule("Many", 0);
         assert_eq!(kinds(&tracker.update(&many, series(5_000..9_000), at(0))), ["alert.firing"]);
         // Further series don't displace those that fire.
         assert!(tracker.update(&many, series(0..9_000), at(1)).is_empty());

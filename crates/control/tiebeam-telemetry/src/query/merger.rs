@@ -83,7 +83,8 @@ impl<'a> Merger<'a> {
         now_ms: i64,
         similar: impl FnOnce() -> Option<String>,
     ) -> Result<MetricResult, QueryError> {
-        let (cluster_wide, Self { plan, merged, mut unanswered, mut short }) = (self.is_cluster_wide(), self);
+        let cluster_wide = self.is_cluster_wide();
+        let Self { plan, merged, mut unanswered, mut short } = self;
         unanswered.sort_by(|a, b| a.node.cmp(&b.node));
         short.sort();
         let Some(Partial { metric, bounds, groups }) = merged else {
@@ -112,7 +113,9 @@ impl<'a> Merger<'a> {
         {
             warnings.push(format!("the buckets end at {bound}, so a percentile of {bound} may be much higher"));
         }
-        (result.cluster_wide, result.unanswered, result.warnings) = (cluster_wide, unanswered, warnings);
+        result.cluster_wide = cluster_wide;
+        result.unanswered = unanswered;
+        result.warnings = warnings;
         Ok(result)
     }
 

@@ -103,7 +103,8 @@ impl Column {
     pub(super) fn decode(&self, growth: Growth) -> Decoded {
         let mut bytes = self.encoded.iter().copied();
         let changes = std::iter::successors(Some(self.first), |change| change.next(&mut bytes));
-        let (mut before, mut total) = (if growth == Growth::CounterFromZero { 0.0 } else { ABSENT }, 0.0);
+        let mut before = if growth == Growth::CounterFromZero { 0.0 } else { ABSENT };
+        let mut total = 0.0;
         let with_total = |change: Change| {
             let has_reset = growth != Growth::Gauge && change.value < before;
             let increase = if has_reset { change.value } else { change.value - before };

@@ -100,7 +100,8 @@ impl StoredMetric {
         let labels = self.series.iter().flat_map(|series| series.labels.iter()).map(|(label, _)| label);
         let mut view = MetricView::new(name.to_owned(), kind, self.help.clone());
         view.labels = BTreeSet::from_iter(labels).into_iter().map(str::to_owned).collect();
-        (view.series, view.dropped_series) = (self.series.len() as u64, self.dropped as u64);
+        view.series = self.series.len() as u64;
+        view.dropped_series = self.dropped as u64;
         view
     }
 

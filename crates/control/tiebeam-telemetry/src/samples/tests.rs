@@ -82,7 +82,8 @@ fn points_of_nodes_are_added_whatever_their_clocks_show() {
 
 #[test]
 fn series_are_selected_and_grouped_by_labels() {
-    let (a, b) = (Node::new("a").orders("Graz", &[1]), Node::new("b").orders("Linz", &[2]));
+    let a = Node::new("a").orders("Graz", &[1]);
+    let b = Node::new("b").orders("Linz", &[2]);
     let all = || orders(MetricFunction::Value);
     let selected = |text| latest(&[&a, &b], all().matching(LabelMatcher::parse_list(text).unwrap().remove(0)));
     let conditions = ["shop=Graz", "shop!=Graz", "shop=~.*z", "shop=~Gr", "shop!~L...|x", "node=b"];
@@ -96,14 +97,17 @@ fn series_are_selected_and_grouped_by_labels() {
 #[test]
 fn buckets_are_merged_before_a_percentile_is_taken() {
     let node = |name, count, seconds| {
-        let (mut node, histogram) = (Node::new(name), Histogram::seconds());
+        let mut node = Node::new(name);
+        let histogram = Histogram::seconds();
         (0..5_000).for_each(|_| histogram.record(9.0));
         node.sample(|scrape| scrape.histogram("wait_seconds", "", &histogram));
         (0..count).for_each(|_| histogram.record(seconds));
         node.sample(|scrape| scrape.histogram("wait_seconds", "", &histogram));
         node
     };
-    let (fast, slow, idle) = (node("fast", 900, 0.007), node("slow", 100, 0.7), node("idle", 0, 0.0));
+    let fast = node("fast", 900, 0.007);
+    let slow = node("slow", 100, 0.7);
+    let idle = node("idle", 0, 0.0);
     let query = |function| MetricQuery::new("wait_seconds").function(function).window(INTERVAL);
     let percentile = |percent| query(MetricFunction::Percentile(percent));
     assert_eq!(latest(&[&idle, &fast, &slow], percentile(45.0)), Some(0.0075));
@@ -171,7 +175,8 @@ fn infinite_value_is_no_point() {
 
 #[test]
 fn incomplete_answers_say_so() {
-    let (old, young) = (Node::new("old").orders("Graz", &[1; 7]), Node::new("young").orders("Graz", &[2; 2]));
+    let old = Node::new("old").orders("Graz", &[1; 7]);
+    let young = Node::new("young").orders("Graz", &[2; 2]);
     let result = ask(&[&old, &young], orders(MetricFunction::Value).range(INTERVAL * 3)).unwrap();
     assert_eq!(result.series[0].values, [1.0, 1.0, 3.0, 3.0].map(Some));
     assert_eq!(result.warnings, ["samples reach back only 10 s on young"]);
@@ -216,7 +221,8 @@ fn queries_that_make_no_sense_are_refused() {
 /// Fails if memory grows after the retention, or if a busy counter takes more than three bytes a sample.
 #[test]
 fn an_hour_is_kept_in_flat_memory() {
-    let (mut node, mut bytes) = (Node::new("a"), Vec::new());
+    let mut node = Node::new("a");
+    let mut bytes = Vec::new();
     for round in 0..1_500_u64 {
         node.sample(|scrape| {
             scrape.counters("orders_total", "", ["shop"], (0..10).map(|shop| ([shop.to_string()], 1_000 * round)));

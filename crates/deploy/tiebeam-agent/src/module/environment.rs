@@ -54,7 +54,8 @@ impl Surroundings {
     }
 
     async fn serve(&self, request: ClusterRequest, body: Vec<u8>) -> Answer {
-        let (kv, clients) = (&self.instance.host.context.kv, &self.instance.host.clients);
+        let kv = &self.instance.host.context.kv;
+        let clients = &self.instance.host.clients;
         let millis = |ms: u32| Duration::from_millis(ms.into());
         let value = match request {
             ClusterRequest::GetKey(key) => return Ok(pairs(kv.get(&key).await.map_err(text)?.as_slice())),
@@ -81,7 +82,8 @@ impl Surroundings {
                 return client.call_bytes(body.into()).await.map(Vec::from).map_err(text);
             }
             ClusterRequest::CallDurable { kind, key, method, idempotency_key, timeout_ms } => {
-                let (actors, to) = (&clients.durable_actors, ActorId::new(kind, key));
+                let actors = &clients.durable_actors;
+                let to = ActorId::new(kind, key);
                 let reply = actors.call_encoded(to, (method, &body), idempotency_key, millis(timeout_ms)).await;
                 return reply.map(String::into_bytes).map_err(|error| json!(error));
             }

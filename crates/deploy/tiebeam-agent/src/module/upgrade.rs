@@ -97,8 +97,8 @@ impl Upgrader {
     }
 
     async fn try_version(&mut self, version: &Arc<Assigned>) -> Result<Arc<Release>, String> {
-        let (usual_rate, is_running) =
-            (self.usual_rate(), version.version_id() == self.instance.running().version_id());
+        let usual_rate = self.usual_rate();
+        let is_running = version.version_id() == self.instance.running().version_id();
         let release = if is_running { Arc::clone(&self.good) } else { load(&self.instance, version).await? };
         self.instance.versions.send_modify(|versions| versions.is_mixed = true);
         let Some(canary) = version.assignment.module.and_then(|module| module.canary_percent).filter(|_| !is_running)
@@ -124,7 +124,8 @@ impl Upgrader {
                 // Only now, since a durable state that was migrated can't return.
                 self.host_durable_actors(&release).await?;
                 self.instance.host.modules.upgraded_actors.fetch_add(done.actors as u64, Ordering::Relaxed);
-                let (actors, pause) = (done.actors, done.longest_pause);
+                let actors = done.actors;
+                let pause = done.longest_pause;
                 self.instance
                     .log_as(version, &format!("tiebeam: upgraded actors: {actors}; the longest pause was {pause:.1?}"));
                 // The first actor comes last, and its old code may not know the new check.
@@ -148,7 +149,8 @@ impl Upgrader {
 
     fn accept(&mut self, version: &Arc<Assigned>, release: Arc<Release>) {
         if !Arc::ptr_eq(&self.good, &release) {
-            (self.samples, self.good) = ([(now(), release.crashes().0)].into(), release);
+            self.samples = [(now(), release.crashes().0)].into();
+            self.good = release;
         }
         self.instance
             .versions
@@ -186,8 +188,9 @@ impl Upgrader {
 
     /// Starts the new host before it stops the old one, so that calls always find one.
     async fn host_durable_actors(&mut self, release: &Arc<Release>) -> Result<(), String> {
-        let (context, kinds, code) =
-            (&self.instance.host.context, release.durable_kinds().to_vec(), Arc::clone(release));
+        let context = &self.instance.host.context;
+        let kinds = release.durable_kinds().to_vec();
+        let code = Arc::clone(release);
         let is_hosted =
             |DurableHost(system, pid, own): &DurableHost| Arc::ptr_eq(own, release) && system.is_alive(*pid);
         if kinds.is_empty() {

@@ -47,7 +47,8 @@ pub(super) struct Allocation {
 
 impl Allocation {
     pub(super) fn new(assignment: Assignment, host: usize) -> Self {
-        let (health, reason) = (Health::Unknown, String::new());
+        let health = Health::Unknown;
+        let reason = String::new();
         Self { assignment, host, health, reason, forgiven_restarts: None, unhealthy_since: None, failed_since: None }
     }
 
@@ -76,7 +77,8 @@ impl Allocation {
                 return self.observe_unhealthy(host, version.spec.update.timeout, now);
             }
         };
-        (self.unhealthy_since, self.failed_since) = (None, None);
+        self.unhealthy_since = None;
+        self.failed_since = None;
     }
 
     fn observe_unhealthy(&mut self, host: &Host, timeout: TimeSpan, now: Instant) {

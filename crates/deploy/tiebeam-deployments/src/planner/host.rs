@@ -91,7 +91,8 @@ impl Host {
 
     pub(super) fn is_busy(&self) -> bool {
         let is_high = |used: u64, all: u64| all > 0 && used.saturating_mul(100) > all.saturating_mul(BUSY_PERCENT);
-        let (usage, capacity) = (self.report.usage, self.capacity());
+        let usage = self.report.usage;
+        let capacity = self.capacity();
         is_high(usage.cpu_millis, capacity.cpu_millis) || is_high(usage.memory_bytes, capacity.memory_bytes)
     }
 
@@ -150,7 +151,8 @@ impl Host {
 
     /// Derives `stopping` from the last report.
     pub(super) fn find_stopping(&mut self, now: Instant) {
-        let (instances, started) = (&self.report.instances, &self.booked.started);
+        let instances = &self.report.instances;
+        let started = &self.booked.started;
         self.stopping.retain(|Stopping { assignment, assumed_until }| {
             now < *assumed_until && find(instances, assignment.id).is_none() && !started.contains(&assignment.id)
         });

@@ -155,18 +155,22 @@ impl Hosts {
         let before = std::mem::replace(&mut host.report, report);
         host.heard_at = now;
         if !host.is_up() || before.incarnation != host.report.incarnation {
-            (host.presence, host.up_since, self.has_changed) = (Presence::New, now, true);
+            host.presence = Presence::New;
+            host.up_since = now;
+            self.has_changed = true;
         }
         if host.profile_revision == 0 || before.profile != host.report.profile {
             self.revision += 1;
             let zones = self.zones.len();
             host.zone = *self.zones.entry(host.report.profile.zone.clone()).or_insert(zones);
-            (host.profile_revision, self.has_changed) = (self.revision, true);
+            host.profile_revision = self.revision;
+            self.has_changed = true;
         }
         self.revision += u64::from(was_busy != host.is_busy());
         self.has_changed |= before.is_draining != host.report.is_draining
             || before.overload.is_some() != host.report.overload.is_some();
-        let (old, new) = (&before.instances, &host.report.instances);
+        let old = &before.instances;
+        let new = &host.report.instances;
         let is_unchanged = old.len() == new.len() && old.iter().zip(new).all(|(old, new)| is_same(old, new));
         if !is_unchanged {
             for (these, those) in [(old, new), (new, old)] {

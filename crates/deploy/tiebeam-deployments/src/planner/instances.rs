@@ -65,7 +65,8 @@ impl Instances {
     pub(super) fn start(&mut self, number: u32, hosts: &mut Hosts, changes: &mut Vec<Change>) {
         let Some(allocation) = self.by_number[number as usize].last_mut() else { return };
         allocation.assignment.is_waiting = false;
-        (allocation.health, allocation.forgiven_restarts) = (Health::Pending, Some(0));
+        allocation.health = Health::Pending;
+        allocation.forgiven_restarts = Some(0);
         hosts[allocation.host].note_start(&allocation.assignment);
         changes.push(Change::Assign(allocation.assignment.clone()));
     }

@@ -177,8 +177,10 @@ impl<'a> Pass<'a> {
         };
         let desired = count.unwrap_or_else(on_each_node);
         let tracked = &mut *self.tracked;
-        (tracked.moving, tracked.may_balance, tracked.desired, tracked.due) =
-            (moving, may_balance, Some(desired), self.now + pause);
+        tracked.moving = moving;
+        tracked.may_balance = may_balance;
+        tracked.desired = Some(desired);
+        tracked.due = self.now + pause;
     }
 
     const fn record(&self) -> &Deployment {
@@ -195,7 +197,8 @@ impl<'a> Pass<'a> {
 
     /// Returns how many instances may be replaced at a time.
     fn batch(&self) -> u32 {
-        let (count, module) = (self.tracked.instances.end(), self.record().target.spec.module.as_ref());
+        let count = self.tracked.instances.end();
+        let module = self.record().target.spec.module.as_ref();
         let batch = if self.is_proven { count / BATCH_DIVISOR } else { count * module.map_or(0, |it| it.canary) / 100 };
         batch.max(1)
     }

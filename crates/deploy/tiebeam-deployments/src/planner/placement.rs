@@ -55,7 +55,8 @@ impl Suitability {
 }
 
 fn mismatch(spec: &ServiceSpec, node: &NodeProfile) -> Option<Obstacle> {
-    let (zones, labels) = (&spec.placement.zones, &spec.placement.labels);
+    let zones = &spec.placement.zones;
+    let labels = &spec.placement.labels;
     if !zones.is_empty() && !zones.contains(&node.zone) {
         return Some(Obstacle::Zone);
     }
@@ -93,7 +94,8 @@ impl<'a> Placement<'a> {
 
     /// Returns what keeps a node that is up from taking an instance, if it had `room`.
     pub(super) fn obstacle(&self, index: usize, room: Resources) -> Option<&'a Obstacle> {
-        let (host, need) = (&self.hosts[index], Resources::of(self.spec));
+        let host = &self.hosts[index];
+        let need = Resources::of(self.spec);
         let is_draining = if self.data_node == Some(host.id) { host.report.is_draining } else { host.is_draining() };
         self.suitability.mismatch(index).or_else(|| match &host.report.overload {
             _ if is_draining => Some(&Obstacle::Draining),

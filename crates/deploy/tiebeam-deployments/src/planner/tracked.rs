@@ -147,7 +147,8 @@ impl Tracked {
         if record.failures != self.record.failures {
             self.failures_since = None;
         }
-        (self.record, self.revision) = (record, revision);
+        self.record = record;
+        self.revision = revision;
         (self.due, self.desired, self.proposed_at, self.balanced_at) = Default::default();
     }
 }

@@ -28,11 +28,13 @@ pub(super) fn deployment(tracked: &Tracked, hosts: &Hosts) -> DeploymentView {
     view.runs = record.target.spec.workload().map(|workload| workload.to_string()).unwrap_or_default();
     view.version = record.target.number;
     view.desired = tracked.desired.or_else(|| record.count()).unwrap_or(0);
-    (view.healthy, view.up_to_date) = (count_numbers(healthy), count_numbers(up_to_date));
+    view.healthy = count_numbers(healthy);
+    view.up_to_date = count_numbers(up_to_date);
     view.scaling = describe_scaling(&record.scaling);
     view.rolled_back = record.failed_update.as_ref().map(|failed| {
         let mut view = RollbackView::default();
-        (view.version, view.reason) = (failed.version, failed.reason.clone());
+        view.version = failed.version;
+        view.reason = failed.reason.clone();
         view
     });
     view.addresses = record.claims().describe();
@@ -55,7 +57,8 @@ pub(super) fn details(tracked: &Tracked, hosts: &Hosts) -> DeploymentDetails {
     details.instances.sort_by_key(|instance| (instance.instance, instance.version));
     for (reason, instances) in &tracked.unplaced {
         let mut view = UnplacedView::default();
-        (view.instances, view.reason) = (*instances, reason.clone());
+        view.instances = *instances;
+        view.reason = reason.clone();
         details.unplaced.push(view);
     }
     for (number, node) in tracked.data_nodes() {
@@ -70,8 +73,11 @@ pub(super) fn hosts<'a>(deployments: impl Iterator<Item = &'a Instances>, hosts:
     };
     let describe = |host: &Host| {
         let mut view = HostView::default();
-        (view.node, view.name, view.labels) = (host.id.0, host.name(), host.report.profile.labels.clone());
-        (view.up, view.draining) = (host.is_up(), host.is_draining());
+        view.node = host.id.0;
+        view.name = host.name();
+        view.labels = host.report.profile.labels.clone();
+        view.up = host.is_up();
+        view.draining = host.is_draining();
         host.stopping.iter().filter(|_| !host.is_lost()).for_each(|stopping| count(&mut view, &stopping.assignment));
         view
     };
@@ -122,7 +128,8 @@ fn state(tracked: &Tracked, hosts: &Hosts, view: &DeploymentView) -> (Deployment
     }
     let is_troubled = |allocation: &&Allocation| allocation.health == Health::Pending && !allocation.reason.is_empty();
     if let Some(troubled) = allocations.clone().find(is_troubled) {
-        let (number, node) = (troubled.assignment.instance, hosts[troubled.host].name());
+        let number = troubled.assignment.instance;
+        let node = hosts[troubled.host].name();
         return (DeploymentState::Degraded, format!("instance {number} on {node} to recover: {}", troubled.reason));
     }
     for allocation in allocations.clone() {
@@ -192,8 +199,10 @@ fn assigned(tracked: &Tracked, allocation: &Allocation, host: &Host) -> Deployed
 
 fn instance(assignment: &Assignment, host: &Host, state: &str) -> DeployedInstanceView {
     let mut view = DeployedInstanceView::default();
-    (view.instance, view.version) = (assignment.instance, assignment.version);
-    (view.node, view.state) = (host.name(), state.to_owned());
+    view.instance = assignment.instance;
+    view.version = assignment.version;
+    view.node = host.name();
+    view.state = state.to_owned();
     if let Some(reported) = host.reported(assignment.id) {
         view.restarts = reported.restarts;
         view.address.clone_from(&reported.details.address);

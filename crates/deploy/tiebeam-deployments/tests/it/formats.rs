@@ -55,9 +55,11 @@ fn a_deployment_has_its_golden_keys_and_bytes() {
     ));
     golden::<[Scaling; 2]>(r#"["each-node",{"by-load":{"scale":{"min":0,"max":8,"by":"cpu","target":50},"count":2}}]"#);
     let removal = Change::Remove { revision: 9, name: "web".to_owned() };
-    let (record, versions) = ("tiebeam/deployments/records/web", "tiebeam/deployments/versions/web/");
+    let record = "tiebeam/deployments/records/web";
+    let versions = "tiebeam/deployments/versions/web/";
     assert_eq!(removal.condition(), Some((record.to_owned(), 9)));
-    let (modules, states) = ("tiebeam/deployments/modules/web/", "tiebeam/deployments/states/web/");
+    let modules = "tiebeam/deployments/modules/web/";
+    let states = "tiebeam/deployments/states/web/";
     let [a, b, c] = [versions, modules, states].map(|prefix| Write::DeletePrefix(prefix.to_owned()));
     assert_eq!(removal.writes().unwrap(), [Write::Delete(record.to_owned()), a, b, c]);
     assert_eq!([keys::module("web", "ab"), keys::state("web", 3)], [format!("{modules}ab/"), format!("{states}3/")]);

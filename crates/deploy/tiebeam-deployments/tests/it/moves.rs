@@ -59,7 +59,8 @@ fn a_new_node_gets_its_share_of_deployments_with_one_instance_but_no_exclusive_o
 #[test]
 fn a_node_that_reconnects_keeps_its_instance_and_no_other_start_follows() {
     let mut cluster = running(2, json!({ "count": 2 }));
-    let (before, split_at): (Vec<_>, _) = (cluster.store.assignments().cloned().collect(), cluster.now);
+    let before: Vec<_> = cluster.store.assignments().cloned().collect();
+    let split_at = cluster.now;
     cluster.set_link(0, Link::SplitOff);
     cluster.run_until(10, |cluster| cluster.spread("web") == [1, 2]);
     cluster.set_link(0, Link::Connected);

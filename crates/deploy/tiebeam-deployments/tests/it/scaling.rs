@@ -126,7 +126,8 @@ fn an_update_of_a_deployment_at_zero_is_tried_with_one_instance() {
 
 #[test]
 fn a_first_version_that_fails_keeps_its_instance_although_there_is_no_lag() {
-    let (mut cluster, mut broken) = (Cluster::new(1), scaled("lag", 0, 10));
+    let mut cluster = Cluster::new(1);
+    let mut broken = scaled("lag", 0, 10);
     broken["env"] = json!({ "FAULT": "crashes" });
     cluster.apply(spec("web", broken));
     assert_eq!(counts(&mut cluster, 60, |_| 0), [0, 1]);

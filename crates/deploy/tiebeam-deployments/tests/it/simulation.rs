@@ -74,7 +74,8 @@ pub(crate) fn run_with_data(seed: u64, edges: usize) -> Outcome {
 
 fn run_specs(seed: u64, edges: usize, specs: Vec<ServiceSpec>, falsify: fn(&mut Report)) -> Outcome {
     let mut cluster = Cluster::of((0..edges).map(edge).collect(), seed);
-    (cluster.falsify, cluster.lag) = (falsify, Some(Lag { records: LAG_TARGET, end: 0 }));
+    cluster.falsify = falsify;
+    cluster.lag = Some(Lag { records: LAG_TARGET, end: 0 });
     cluster.delay_max = Duration::from_millis(1_400);
     specs.iter().for_each(|spec| cluster.apply(spec.clone()));
     let healthy =
@@ -189,7 +190,8 @@ impl Simulation {
 
     /// Sometimes sets a lag that needs no instance, some, or more than the maximum.
     fn change_lag(&mut self) {
-        let (edges, random) = (self.cluster.agents.len() as u64, &mut self.cluster.random);
+        let edges = self.cluster.agents.len() as u64;
+        let random = &mut self.cluster.random;
         if random.u8(..20) == 0 {
             let needed = random.u64(..edges * 2).saturating_sub(edges / 2);
             self.cluster.lag = Some(Lag { records: needed * LAG_TARGET, end: 0 });
@@ -201,7 +203,8 @@ impl Simulation {
         let random = &mut self.cluster.random;
         // The last one scales by load. It gets more commands, so that updates meet changes of its count.
         let index = random.usize(..self.specs.len() * 9 / 8).min(self.specs.len() - 1);
-        let (spec, mut fault) = (&mut self.specs[index], None);
+        let spec = &mut self.specs[index];
+        let mut fault = None;
         match (random.u8(..40), spec.count) {
             _ if spec.name == "picky" => return,
             (0..4, _) => drop(spec.env.insert("RELEASE".to_owned(), self.second.to_string())),
@@ -232,7 +235,8 @@ fn check_scaled(cluster: &Cluster) {
 
 /// Counts converge, a good update ends with its version, a broken one is rolled back, and instances are spread.
 fn check_end(cluster: &mut Cluster, applied: &ServiceSpec) {
-    let (name, view) = (&applied.name, cluster.view(&applied.name));
+    let name = &applied.name;
+    let view = cluster.view(&applied.name);
     let record = cluster.record(name);
     let count = record.count().map_or(cluster.agents.len(), |count| count as usize);
     assert!(view.state == DeploymentState::Running && record.rollout == Rollout::Done, "not converged: {view:?}");

@@ -14,10 +14,12 @@ fn release(count: impl Into<Value>, variable: &str, value: &str) -> Value {
 /// Applies a spec, and returns the lowest and the highest healthy count until the deployment runs again.
 fn update(cluster: &mut Cluster, extra: Value) -> (usize, usize) {
     cluster.apply(spec("web", extra));
-    let (mut lowest, mut highest) = (usize::MAX, 0);
+    let mut lowest = usize::MAX;
+    let mut highest = 0;
     cluster.run_until(200, |cluster| {
         let healthy = cluster.processes.healthy("web").len();
-        (lowest, highest) = (lowest.min(healthy), highest.max(healthy));
+        lowest = lowest.min(healthy);
+        highest = highest.max(healthy);
         cluster.view("web").state == DeploymentState::Running
     });
     (lowest, highest)

@@ -29,8 +29,10 @@ fn module(digit: &str, count: u32, more: Value) -> ServiceSpec {
 
 impl Cluster {
     fn running(spec: ServiceSpec) -> Self {
-        let (now, record) = (Instant::default(), Deployment::new(spec, "test", 0));
-        let (planner, states) = (Planner::new(1, Vec::new(), now), [(1, InstanceState::Healthy)].into());
+        let now = Instant::default();
+        let record = Deployment::new(spec, "test", 0);
+        let planner = Planner::new(1, Vec::new(), now);
+        let states = [(1, InstanceState::Healthy)].into();
         let mut cluster = Self { planner, nodes: 2, now, record, revision: 1, assignments: BTreeMap::new(), states };
         cluster.run();
         assert_eq!(cluster.state(), DeploymentState::Running);

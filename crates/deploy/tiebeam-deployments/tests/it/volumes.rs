@@ -16,7 +16,8 @@ fn database(env: Value) -> ServiceSpec {
 fn running() -> Cluster {
     let mut cluster = Cluster::new(2);
     for agent in &mut cluster.agents {
-        (agent.profile.allowed.images, agent.profile.has_docker) = (vec!["*".to_owned()], true);
+        agent.profile.allowed.images = vec!["*".to_owned()];
+        agent.profile.has_docker = true;
     }
     cluster.run(2);
     cluster.apply(database(json!({})));

@@ -15,7 +15,8 @@ use crate::host::{Host, SERVICE, echo, failing, silent};
 #[tokio::test(flavor = "multi_thread")]
 async fn bodies_up_to_the_limit_travel_between_edges_that_were_not_connected() {
     let core = Host::core().await;
-    let (caller, callee) = (core.edge(2).await, core.edge(3).await);
+    let caller = core.edge(2).await;
+    let callee = core.edge(3).await;
     let _instance = callee.serve("0", echo());
     let client = caller.gateway.client(SERVICE).timeout(Duration::from_secs(300));
     assert_eq!(client.call::<Vec<u8>>(&[1, 2]).await, Ok(vec![1, 2]));
@@ -48,7 +49,8 @@ async fn call_that_was_not_handled_goes_to_another_instance() {
 #[tokio::test]
 async fn call_to_a_dead_edge_that_was_never_connected_goes_to_another_instance() {
     let core = Host::core().await;
-    let (caller, edge) = (core.edge(2).await, core.edge(3));
+    let caller = core.edge(2).await;
+    let edge = core.edge(3);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let start = {
         let _entered = runtime.enter();
@@ -110,7 +112,8 @@ async fn draining_waits_for_running_calls_and_later_ones_go_elsewhere() {
             Ok(body)
         }
     });
-    let (mut old, client) = (edge.serve("old", slow), core.gateway.client(SERVICE));
+    let mut old = edge.serve("old", slow);
+    let client = core.gateway.client(SERVICE);
     let update = async {
         steps.wait().await;
         assert!(old.drain().now_or_never().is_none());
@@ -175,7 +178,8 @@ impl Handler<u64> for Counter {
 async fn deployed_actor_takes_its_own_messages_and_json() {
     const COUNTER: Offer<Counter, u64> = Offer::checked("counter");
     let host = Host::core().await;
-    let (counter, client) = (host.system.spawn::<Counter>(40).await.unwrap(), host.gateway.client(SERVICE));
+    let counter = host.system.spawn::<Counter>(40).await.unwrap();
+    let client = host.gateway.client(SERVICE);
     let plain = host.serve("0", host.gateway.actor_backend("counter", counter.pid()));
     assert!(client.call::<u64>(&1).await.unwrap_err().to_string().contains("accept_json"));
     drop(plain);

@@ -144,7 +144,8 @@ impl Onnx {
         if spec.task == ModelTask::Classification && labels.len() != width {
             return Err(format!("config.json has {} labels, and the model {width} classes", labels.len()));
         }
-        let (batch_size_max, batch_wait) = (onnx.batch.size_max as usize, onnx.batch.wait.duration());
+        let batch_size_max = onnx.batch.size_max as usize;
+        let batch_wait = onnx.batch.wait.duration();
         let limits =
             Limits { concurrency: 1, batch_size_max, batch_wait, batch_cost: BATCH_COST, is_preemptible: false };
         let texts = Arc::new(Texts { name: spec.name.clone(), tokenizer, labels, width, reading: Arc::default() });
@@ -166,11 +167,13 @@ impl Engine for Onnx {
     fn prepare(&self, request: Request) -> BoxFuture<'static, Result<Prepared<Work>, ModelError>> {
         let texts = Arc::clone(&self.texts);
         Box::pin(async move {
-            let (reader, is_small) = (Arc::clone(&texts), request.body.len() <= INLINE_BYTES_MAX);
+            let reader = Arc::clone(&texts);
+            let is_small = request.body.len() <= INLINE_BYTES_MAX;
             let turn = if is_small { None } else { Some(Arc::clone(&texts.reading).lock_owned().await) };
             let read = move || (reader.read(&request), turn).0;
             let (tokens, format) = if is_small { read()? } else { blocking(read).await.map_err(failed)?? };
-            let (count, total) = (tokens.len(), tokens.iter().map(Vec::len).sum());
+            let count = tokens.len();
+            let total = tokens.iter().map(Vec::len).sum();
             let (sender, mut receiver) = mpsc::unbounded_channel();
             let answer = async move {
                 let mut vectors = Vec::with_capacity(count);
@@ -181,7 +184,8 @@ impl Engine for Onnx {
                 let bytes = if count <= INLINE_VECTORS_MAX { Ok(write()) } else { blocking(write).await };
                 Some(bytes.map(|bytes| Part::Last(bytes.into())).map_err(failed))
             };
-            let (costs, answer) = (tokens.iter().map(|text| text.len() as u32).collect(), answer.map(stream::iter));
+            let costs = tokens.iter().map(|text| text.len() as u32).collect();
+            let answer = answer.map(stream::iter);
             Ok(Prepared { work: Work { tokens, vectors: sender }, costs, answer: answer.flatten_stream().boxed() })
         })
     }

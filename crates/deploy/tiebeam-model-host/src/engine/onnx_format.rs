@@ -109,8 +109,8 @@ pub(super) fn write(model: &str, labels: &[String], format: Format, vectors: Vec
             }
         }
     };
-    let (data, usage) =
-        (vectors.into_iter().enumerate().map(item).collect(), Usage { prompt_tokens: tokens, total_tokens: tokens });
+    let data = vectors.into_iter().enumerate().map(item).collect();
+    let usage = Usage { prompt_tokens: tokens, total_tokens: tokens };
     serde_json::to_vec(&List { object: "list", model, data, usage }).expect("it has no maps")
 }
 

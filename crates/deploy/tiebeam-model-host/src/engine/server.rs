@@ -114,7 +114,9 @@ impl Server {
             reason => reason.to_string(),
         });
         let client = HttpClient::for_local_instance(IDLE_TIMEOUT);
-        let (name, url, system) = (name.to_owned(), format!("http://{address}"), system.clone());
+        let name = name.to_owned();
+        let url = format!("http://{address}");
+        let system = system.clone();
         let server = Self { name, spec, url, client, system, port, exit: exit.boxed().shared() };
         let ready = async {
             while !server.is_healthy().await {
@@ -167,7 +169,8 @@ impl Engine for Server {
     }
 
     fn run(&self, batch: Vec<(Arc<Work>, Range<usize>)>) -> BoxFuture<'static, Result<(), ModelError>> {
-        let (client, url) = (self.client.clone(), self.url.clone());
+        let client = self.client.clone();
+        let url = self.url.clone();
         Box::pin(async move {
             for (work, _) in batch {
                 // The connection closes with this future, at which the server stops computing.

@@ -18,7 +18,8 @@ impl Speed {
         let sample = time.as_secs_f64() / cost.max(1) as f64;
         self.samples += 1;
         if self.samples == 1 {
-            (self.mean, self.best) = (sample, sample);
+            self.mean = sample;
+            self.best = sample;
         }
         self.deviation += ((sample - self.mean).abs() - self.deviation) / 4.0;
         self.mean += (sample - self.mean) / 8.0;

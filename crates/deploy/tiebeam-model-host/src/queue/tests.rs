@@ -102,7 +102,8 @@ fn fast_path_interrupts_a_slow_request_of_a_server_three_times() {
 fn at_twice_the_capacity_admitted_requests_meet_their_deadlines_and_the_engine_stays_busy() {
     let mut queue = Queue::new(Limits { batch_size_max: 32, batch_cost: 5, ..BATCHING });
     queue.record(10, Duration::from_millis(15));
-    let (mut running, mut answered) = (None::<(u64, u64, Vec<u64>)>, 0);
+    let mut running = None::<(u64, u64, Vec<u64>)>;
+    let mut answered = 0;
     for ms in 0..10_000 {
         if let Some((id, _, deadlines)) = running.take_if(|(_, end, _)| *end == ms) {
             assert!(deadlines.iter().all(|deadline| *deadline >= ms), "{deadlines:?} at {ms}");

@@ -88,7 +88,8 @@ impl Signer {
 
 impl Credentials {
     pub(super) fn read(secret: &Secret) -> Option<Self> {
-        let (signer, own) = (Signer::read(secret, "signer")?, Signer::read(secret, "own")?);
+        let signer = Signer::read(secret, "signer")?;
+        let own = Signer::read(secret, "own")?;
         let is_recovering = secret::text(secret, "recovering").is_some();
         Some(Self {
             cookie: secret::text(secret, "cookie")?,
@@ -101,8 +102,10 @@ impl Credentials {
 
     /// Makes new ones. If the cluster's Secret was lost, that of a node still has the cookie and the trusted authorities.
     pub(super) fn generate(cluster: &str, given: Option<Signer>, of_node: Option<&Secret>) -> Result<Self> {
-        let (own, kept) = (Signer::generate(cluster)?, |key| secret::text(of_node?, key));
-        let (signer, mut trusted) = (given.unwrap_or_else(|| own.clone()), kept("ca.crt").unwrap_or_default());
+        let own = Signer::generate(cluster)?;
+        let kept = |key| secret::text(of_node?, key);
+        let signer = given.unwrap_or_else(|| own.clone());
+        let mut trusted = kept("ca.crt").unwrap_or_default();
         let is_recovering = !trusted.is_empty() && !trusted.contains(&signer.certificate);
         if !trusted.contains(&signer.certificate) {
             trusted += &signer.certificate;
@@ -235,11 +238,14 @@ mod tests {
     #[test]
     fn nodes_accept_each_other_at_every_step_to_another_authority() {
         let first = Credentials::generate("shop", None, None).unwrap();
-        let (given, mut steps) = (Signer::generate("company").unwrap(), 0);
-        let (mut before, mut after) = (first.clone(), first.clone());
+        let given = Signer::generate("company").unwrap();
+        let mut steps = 0;
+        let mut before = first.clone();
+        let mut after = first.clone();
         while after.advance("shop", Some(&given)).unwrap().is_some() {
             assert!(accepts(&before, &after) && accepts(&after, &before) && before.revision() != after.revision());
-            (before, steps) = (Credentials::read(&secret_of(&after.data(), "")).unwrap(), steps + 1);
+            before = Credentials::read(&secret_of(&after.data(), "")).unwrap();
+            steps = steps + 1;
             assert!(before == after);
         }
         assert!(steps == 3 && after.signer == given && !accepts(&after, &first));
@@ -261,7 +267,8 @@ mod tests {
         assert!(!renews(&tls, &data));
         assert!(renews(&Tls { renewal: Some("now".into()), ..tls.clone() }, &data));
 
-        let (now_ms, hour_ms) = (tiebeam_world::wall_clock_ms(), 3_600_000);
+        let now_ms = tiebeam_world::wall_clock_ms();
+        let hour_ms = 3_600_000;
         let validity = Validity { from_ms: now_ms - 12 * hour_ms, until_ms: now_ms + 10 * hour_ms };
         let old = Authority::ephemeral("shop")
             .unwrap()
@@ -300,7 +307,8 @@ mod tests {
 
     #[test]
     fn given_authority_with_another_key_is_refused() {
-        let (one, other) = (Signer::generate("shop").unwrap(), Signer::generate("shop").unwrap());
+        let one = Signer::generate("shop").unwrap();
+        let other = Signer::generate("shop").unwrap();
         let given = |key: &str| {
             Signer::given("shop", &secret_of(&secret::data([("tls.crt", &*one.certificate), ("tls.key", key)]), ""))
         };

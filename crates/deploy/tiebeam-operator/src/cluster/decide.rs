@@ -90,7 +90,8 @@ impl Run<'_> {
         self.state.pool_rollouts.retain(|name, _| self.pools.contains_key(name));
         let mut pools = BTreeMap::new();
         for (name, pool) in &self.pools {
-            let (wanted, rollout) = (PoolTemplate::of(pool), self.state.pool_rollouts.entry(name.clone()).or_default());
+            let wanted = PoolTemplate::of(pool);
+            let rollout = self.state.pool_rollouts.entry(name.clone()).or_default();
             let problem = wanted.problem();
             pools.extend(rollout.choose(wanted, problem.as_ref()).map(|template| (name.clone(), template)));
         }

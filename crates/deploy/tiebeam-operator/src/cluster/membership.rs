@@ -74,7 +74,8 @@ impl Run<'_> {
             }
         };
         let stored = self.state.node_mut(node.id);
-        (stored.phase, stored.waits_since_ms) = (next, (next == Phase::Draining).then_some(self.now_ms));
+        stored.phase = next;
+        stored.waits_since_ms = (next == Phase::Draining).then_some(self.now_ms);
         scaling(format!("{name} is {}", if next == Phase::Member { "joining" } else { "leaving" }))
     }
 

@@ -36,7 +36,8 @@ impl Run<'_> {
     }
 
     async fn apply_services(&self, pods: &Pods) -> Result<()> {
-        let (name, mut cores) = (&self.name, group_labels(&self.name, None));
+        let name = &self.name;
+        let mut cores = group_labels(&self.name, None);
         cores[SERVING_LABEL] = json!("true");
         let nodes = json!({
             "clusterIP": "None",

@@ -46,7 +46,8 @@ pub(super) fn progress(
     let stable = state.pool_rollouts.iter().filter_map(|(pool, rollout)| Some((pool.clone(), rollout.stable.clone()?)));
     let stable_pools = Pods { pools: stable.collect(), ..pods.clone() };
     let of_node = |node: &Node| {
-        let (revision, pod) = (pods.revision(state, node)?, states.get(&node.id).cloned().unwrap_or_default());
+        let revision = pods.revision(state, node)?;
+        let pod = states.get(&node.id).cloned().unwrap_or_default();
         let differs = |stable: &Pods| stable.revision(state, node).is_some_and(|stable| stable != revision);
         Some(Progress {
             node: node.clone(),

@@ -34,8 +34,9 @@ pub(super) struct Run<'a> {
 
 impl<'a> Run<'a> {
     pub(super) async fn read(context: &'a Context, cluster: &'a TiebeamCluster) -> Result<Self> {
-        let (namespace, name, uid) =
-            (cluster.namespace().unwrap_or_default(), cluster.name_any(), cluster.uid().unwrap_or_default());
+        let namespace = cluster.namespace().unwrap_or_default();
+        let name = cluster.name_any();
+        let uid = cluster.uid().unwrap_or_default();
         let observed = Observed::read(context, (&namespace, &name)).await?;
         if let Some(left) = observed.left_by_predecessor(&uid) {
             return Err(Error::Waiting(format!("{left} of the deleted cluster with this name still exists")));
@@ -44,7 +45,8 @@ impl<'a> Run<'a> {
         let pod_states = state.nodes.iter().map(|node| (node.id, observed.pod_state(&name, node))).collect();
         let pools = context.api::<TiebeamPool>(&namespace).list(&ListParams::default()).await?.into_iter();
         let pools = pools.filter(|pool| pool.spec.cluster == name && pool.metadata.deletion_timestamp.is_none());
-        let (pools, now_ms) = (pools.map(|pool| (pool.name_any(), pool)).collect(), tiebeam_world::wall_clock_ms());
+        let pools = pools.map(|pool| (pool.name_any(), pool)).collect();
+        let now_ms = tiebeam_world::wall_clock_ms();
         Ok(Self { context, cluster, namespace, name, pools, observed, state, pod_states, now_ms, pending: Vec::new() })
     }
 

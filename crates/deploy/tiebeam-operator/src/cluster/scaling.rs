@@ -22,7 +22,8 @@ pub(super) fn relocate_founders(state: &mut State, wanted: &[Location], is_unsch
     if state.group(None).any(|core| core.phase == Phase::Member) {
         return;
     }
-    let (mut free, mut misplaced) = (wanted.to_vec(), Vec::new());
+    let mut free = wanted.to_vec();
+    let mut misplaced = Vec::new();
     for founder in state.nodes.iter_mut().filter(|node| node.id <= state.founders) {
         match free.iter().position(|location| *location == founder.location) {
             Some(index) => drop(free.remove(index)),
@@ -46,7 +47,8 @@ pub(super) fn resize(
 ) -> Option<Pending> {
     let mut present: Vec<Node> = state.group(pool).filter(|node| node.phase <= Phase::Member).cloned().collect();
     present.sort_by_key(|node| (node.phase != Phase::Member, node.id));
-    let (mut staying, mut surplus) = (Vec::new(), Vec::new());
+    let mut staying = Vec::new();
+    let mut surplus = Vec::new();
     for node in present {
         match wanted.iter().position(|location| *location == node.location && !replaced.contains(&node.id)) {
             Some(index) => {

@@ -24,7 +24,8 @@ impl Run<'_> {
             None => Some(&self.cluster.spec.cores.storage),
             Some(pool) => self.pools.get(pool).and_then(|pool| pool.spec.storage.as_ref()),
         };
-        let (name, location) = (node.object_name(&self.name), json::hash(&node.location));
+        let name = node.object_name(&self.name);
+        let location = json::hash(&node.location);
         let live = self.observed.claims.get(&name);
         let Some(storage) = storage.filter(|_| node.location.has_volume && node.phase <= Phase::Member) else {
             return Ok(None);

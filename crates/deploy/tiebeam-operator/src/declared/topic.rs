@@ -27,7 +27,8 @@ impl Declared for TiebeamTopic {
         let found = admin.send(ListTopics::new()).await?.into_iter().find(|topic| topic.topic == *name);
         let Some(topic) = found else {
             let mut options = TopicOptions::default();
-            (options.partitions, options.replicas) = (self.spec.partitions.unwrap_or(1), self.spec.replicas);
+            options.partitions = self.spec.partitions.unwrap_or(1);
+            options.replicas = self.spec.replicas;
             options.settings = self.spec.settings.iter().map(|(name, value)| (name.clone(), value.0.clone())).collect();
             admin.send(CreateTopic::new(name, options)).await?;
             context.report(self, "Created", format!("created topic {name}")).await;

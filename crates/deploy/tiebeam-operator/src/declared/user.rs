@@ -84,7 +84,8 @@ impl TiebeamUser {
 
     /// Returns the user's Secret, if it exists, and the password that the user is to have.
     async fn credentials(&self, context: &Context) -> Result<(Option<Secret>, String)> {
-        let (namespace, name) = (self.namespace().unwrap_or_default(), self.secret_name());
+        let namespace = self.namespace().unwrap_or_default();
+        let name = self.secret_name();
         let live = context.api::<Secret>(&namespace).get_opt(&name).await?;
         let is_own =
             |secret: &Secret| secret.owner_references().iter().any(|owner| Some(&owner.uid) == self.uid().as_ref());
@@ -111,7 +112,8 @@ impl TiebeamUser {
         Target { context, admin, name }: &Target<'_>,
         (mut live, password): (Option<Secret>, String),
     ) -> Result<()> {
-        let (namespace, secret_name) = (self.namespace(), self.secret_name());
+        let namespace = self.namespace();
+        let secret_name = self.secret_name();
         let old_token = live.as_ref().and_then(|secret| secret::text(secret, "token"));
         // Only the stored hashes show whether somebody has replaced a credential.
         let stored = admin.send(GetKey::new(user_key(name))).await?.bytes().unwrap_or_default();
@@ -121,7 +123,8 @@ impl TiebeamUser {
         let manifest = |token: Option<&str>| {
             let values =
                 [("username", &**name), ("password", &password)].into_iter().chain(token.map(|token| ("token", token)));
-            let (labels, owners) = (labels(&self.spec.cluster), owned_by(self));
+            let labels = labels(&self.spec.cluster);
+            let owners = owned_by(self);
             let metadata =
                 json!({ "name": secret_name, "namespace": namespace, "labels": labels, "ownerReferences": owners });
             json!({ "metadata": metadata, "data": secret::data(values) })

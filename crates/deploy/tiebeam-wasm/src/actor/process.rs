@@ -217,7 +217,8 @@ impl Requests<'_> {
         }
         let starter = if link { self.ctx.starter() } else { self.ctx.system().starter() };
         // The arguments have the types of the starter's code, so the new actor begins with that too.
-        let (members, release) = (Arc::clone(&self.process.membership.members), Arc::clone(&self.process.release));
+        let members = Arc::clone(&self.process.membership.members);
+        let release = Arc::clone(&self.process.release);
         let started = spawn(starter, Start { members, release, name: Some(name), args }).await;
         started.map_or_else(|reason| Err(json!(reason)), answer)
     }

@@ -13,7 +13,8 @@ async fn run(output: Vec<u8>, traps: bool) -> (Outcome, u64) {
     let site = Site::new(json!({ "allow": { "durable": ["account"] } }));
     let release = site.release(Counter { durable: Some((output, traps)), ..Counter::default() }).await;
     let input = Input { method: "pay".to_owned(), arguments: "{}".to_owned(), origin: Origin::Typed };
-    let (actor, inputs) = (ActorId::new("account", "ada"), vec![input; 2]);
+    let actor = ActorId::new("account", "ada");
+    let inputs = vec![input; 2];
     let job =
         Job { actor, now_ms: 0, snapshot: None, event_count: 0, events: vec![], inputs, pages: vec![], full: vec![] };
     (release.run_jobs(vec![job]).await.remove(0), release.crashes().0)

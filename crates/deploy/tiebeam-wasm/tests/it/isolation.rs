@@ -9,7 +9,8 @@ use crate::site::{Native, Site, add};
 async fn each_fault_ends_only_its_actor_and_frees_its_memory() {
     let site = Site::new(json!({ "timeout": "200ms", "memory": "8MiB" }));
     let release = site.release(Counter::version(1)).await;
-    let (other, before) = (site.start(&release).await, release.memory_bytes());
+    let other = site.start(&release).await;
+    let before = release.memory_bytes();
     for (count, (tag, body, expected)) in (1..).zip([
         (2, "", "a handler has computed for longer than 200ms; see module.timeout"),
         (3, "", "`unreachable` instruction executed"),
@@ -30,7 +31,8 @@ async fn each_fault_ends_only_its_actor_and_frees_its_memory() {
 async fn endless_handlers_let_others_run_and_can_be_killed() {
     let site = Site::new(json!({ "timeout": "1h" }));
     let release = site.release(Counter::version(1)).await;
-    let (other, mut looping) = (site.start(&release).await, Vec::new());
+    let other = site.start(&release).await;
+    let mut looping = Vec::new();
     for _ in 0..4 {
         looping.push(site.start(&release).await.pid());
         site.system.forward_cast(looping[looping.len() - 1], 2, Vec::new().into()).unwrap();
@@ -47,7 +49,8 @@ async fn endless_handlers_let_others_run_and_can_be_killed() {
 
 #[tokio::test]
 async fn crash_counts_instead_of_a_stop_that_the_handler_has_asked_for() {
-    let (site, stop) = (Site::new(json!({})), br#"{"stop": "Normal"}"#);
+    let site = Site::new(json!({}));
+    let stop = br#"{"stop": "Normal"}"#;
     let counter = site.start(&site.release(Counter { crashes: true, ..Counter::version(1) }).await).await;
     assert!(site.crash(counter.pid(), 8, stop).await.contains("unreachable"));
     let counter = site.start(&site.release(Counter::version(1)).await).await;
@@ -134,9 +137,11 @@ async fn only_granted_keys_topics_services_and_kinds_are_reached() {
 async fn only_actors_of_granted_services_exist_for_a_module() {
     let site = Site::new(json!({ "allow": { "services": ["prices"] } }));
     let release = site.release(Counter::version(1)).await;
-    let (counter, price, other) =
-        (site.start(&release).await, site.system.spawn::<Native>(()), site.system.spawn::<Native>(()));
-    let (price, other) = (price.await.unwrap(), other.await.unwrap());
+    let counter = site.start(&release).await;
+    let price = site.system.spawn::<Native>(());
+    let other = site.system.spawn::<Native>(());
+    let price = price.await.unwrap();
+    let other = other.await.unwrap();
     lock(&site.recorder.prices).push(price.pid());
     assert_eq!(site.ask(&counter, json!({ "instances": "prices" })).await, json!([price.pid()]));
     assert!(site.ask(&counter, json!({ "instances": "other" })).await.is_string());

@@ -76,7 +76,8 @@ pub(crate) struct Site {
 impl Site {
     /// `spec` has the keys of the table `[module]`.
     pub(crate) fn new(spec: Value) -> Self {
-        let (system, spec) = (System::local(), serde_json::from_value(spec).expect("a valid spec"));
+        let system = System::local();
+        let spec = serde_json::from_value(spec).expect("a valid spec");
         Self { group: ActorGroup::new(system.clone(), None), system, recorder: Arc::default(), spec }
     }
 

@@ -12,8 +12,8 @@ use crate::site::{Add, Native, PATIENCE, Site, add, until_notified};
 async fn mailbox_open_calls_monitors_timers_and_links_stay() {
     let site = Site::new(json!({ "allow": { "any_actor": true } }));
     let counter = site.start(&site.release(Counter::version(1)).await).await;
-    let (watched, linked) =
-        (site.system.spawn::<Native>(()).await.unwrap(), site.system.spawn::<Native>(()).await.unwrap());
+    let watched = site.system.spawn::<Native>(()).await.unwrap();
+    let linked = site.system.spawn::<Native>(()).await.unwrap();
     let deferred = site.system.forward_call(counter.pid(), 6, Vec::new().into(), PATIENCE).unwrap();
     for request in [json!({ "monitor": watched.pid() }), json!({ "link": linked.pid() })] {
         site.ask(&counter, request).await;
@@ -73,7 +73,8 @@ async fn state_whose_export_exceeds_the_limits_moves_to_a_release_with_higher_on
 async fn canary_is_a_share_of_the_actors_but_at_least_one_and_not_the_first() {
     for (actors, percent, expected) in [(100, 10, 10), (3, 10, 1), (7, 50, 4)] {
         let site = Site::new(json!({}));
-        let (old, new) = (site.release(Counter::version(1)).await, site.release(Counter::version(2)).await);
+        let old = site.release(Counter::version(1)).await;
+        let new = site.release(Counter::version(2)).await;
         let counters = join_all((0..actors).map(|_| site.start(&old))).await;
         assert_eq!(site.group.upgrade(&new, percent).await.unwrap().actors, expected);
         let versions: Vec<_> = join_all(counters.iter().map(add)).await.into_iter().map(|reply| reply.1).collect();
@@ -84,7 +85,8 @@ async fn canary_is_a_share_of_the_actors_but_at_least_one_and_not_the_first() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_message_is_lost_or_doubled_while_the_code_changes_back_and_forth() {
-    let (site, is_over) = (Site::new(json!({})), Arc::new(AtomicBool::new(false)));
+    let site = Site::new(json!({}));
+    let is_over = Arc::new(AtomicBool::new(false));
     let releases = [site.release(Counter::version(1)).await, site.release(Counter::version(2)).await];
     let counters = join_all((0..20).map(|_| site.start(&releases[0]))).await;
     let callers = counters.into_iter().map(|counter| {

@@ -48,7 +48,8 @@ impl Script {
         let mut rng = fastrand::Rng::with_seed(seed);
         let mut nodes: Vec<_> = (1..=NODES).map(NodeId).collect();
         rng.shuffle(&mut nodes);
-        let (a, b) = (nodes[0], nodes[1]);
+        let a = nodes[0];
+        let b = nodes[1];
         let link = if rng.bool() { Failure::Cut(a, b) } else { Failure::OneWay(a, b) };
         rng.shuffle(&mut nodes);
         // Cores come first, because their stops are the risky ones.

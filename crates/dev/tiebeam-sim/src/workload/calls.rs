@@ -66,8 +66,10 @@ impl Workload for Calls {
     }
 
     fn check(&self, final_state: &FinalState) {
-        let (records, now) = (lock(&self.records), final_state.env.now());
-        let (calls, received) = (records.next, records.received.len());
+        let records = lock(&self.records);
+        let now = final_state.env.now();
+        let calls = records.next;
+        let received = records.received.len();
         final_state
             .env
             .log(NodeId(0), format!("calls: {calls} made, {received} reached, {} answered", records.answered));
@@ -81,9 +83,10 @@ impl Workload for Calls {
 
 async fn call(node_ctx: NodeContext, records: Arc<Mutex<Records>>) {
     let timeout = Duration::from_millis(random_in(20..2500));
-    let (target, work_ms) =
-        (node_ctx.other(), if random_in(0..4) == 0 { random_in(0..3000) } else { random_in(0..20) });
-    let (began, paused) = (node_ctx.env.now(), node_ctx.env.paused_nanos(node_ctx.node()));
+    let target = node_ctx.other();
+    let work_ms = if random_in(0..4) == 0 { random_in(0..3000) } else { random_in(0..20) };
+    let began = node_ctx.env.now();
+    let paused = node_ctx.env.paused_nanos(node_ctx.node());
     let nanos = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
     let limit = nanos + nanos * SLACK_PERCENT / 100 + SLACK_NANOS;
     let call_id = {
@@ -126,7 +129,8 @@ fn word(body: &[u8], index: usize) -> u64 {
 /// Handles requests in the way in which the actor handles calls.
 fn handler(env: Arc<Environment>, records: Arc<Mutex<Records>>) -> RequestHandler {
     Arc::new(move |caller, body| {
-        let (call_id, work_ms) = (word(&body, 0), word(&body, 1));
+        let call_id = word(&body, 0);
+        let work_ms = word(&body, 1);
         if !lock(&records).received.insert(call_id) {
             env.fail(format!("request {call_id} of {} is served twice", caller.node));
         }

@@ -32,7 +32,8 @@ impl Cores {
         configure: impl FnOnce(&mut Config),
     ) -> anyhow::Result<Node> {
         let Storage { disk, wal, snapshots, starts, .. } = self.0.open_reliable(node_ctx)?;
-        let (system, cluster) = (node_ctx.system.clone(), node_ctx.cluster.clone());
+        let system = node_ctx.system.clone();
+        let cluster = node_ctx.cluster.clone();
         if !wal.groups().is_empty() {
             // A real core finds the version of its cluster in `node.toml`.
             cluster.raise_version(ClusterVersion::NEWEST);

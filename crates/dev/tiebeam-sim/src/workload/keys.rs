@@ -50,7 +50,9 @@ impl Keys {
     /// Uses the key store of a whole node. The callers stop after a reply in the time without faults, so that the
     /// replicas come to rest.
     pub(super) fn begin_on_node(&self, node_ctx: &NodeContext, handle: &Handle) {
-        let (node_ctx, kv, records) = (node_ctx.clone(), handle.kv().clone(), Arc::clone(&self.records));
+        let node_ctx = node_ctx.clone();
+        let kv = handle.kv().clone();
+        let records = Arc::clone(&self.records);
         drop(tiebeam_world::spawn("sim.cores", cores::change(node_ctx.clone(), handle.layout().clone())));
         drop(tiebeam_world::spawn("sim.watch", watch::watch(node_ctx.clone(), kv.clone(), Arc::clone(&records))));
         let caller =

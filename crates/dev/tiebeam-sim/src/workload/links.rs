@@ -72,7 +72,8 @@ impl Workload for Links {
                 .named(NAME)
                 .spawn::<ChildStarter>((Arc::clone(&node_ctx.env), Arc::clone(&records)));
             let starter = starter.await.err();
-            let (env, for_children) = (Arc::clone(&node_ctx.env), Arc::clone(&records));
+            let env = Arc::clone(&node_ctx.env);
+            let for_children = Arc::clone(&records);
             node_ctx.system.offer(&CHILD, move |start| (start, Arc::clone(&env), Arc::clone(&for_children)));
             let watcher = node_ctx.system.spawn::<Watcher>((node_ctx.clone(), records)).await.err();
             if let Some(error) = starter.or(watcher) {
@@ -83,8 +84,11 @@ impl Workload for Links {
     }
 
     fn check(&self, final_state: &FinalState) {
-        let (records, now) = (lock(&self.records), final_state.env.now());
-        let (ended, started, failed_starts) = (records.ended.len(), records.started, records.failed_starts.len());
+        let records = lock(&self.records);
+        let now = final_state.env.now();
+        let ended = records.ended.len();
+        let started = records.started;
+        let failed_starts = records.failed_starts.len();
         let starts = format!("{started} remote starts, {failed_starts} of them failed");
         final_state.env.log(
             NodeId(0),
@@ -176,7 +180,8 @@ impl Actor for Child {
     async fn init((start, env, records): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         ctx.trap_exit();
         ctx.send_after(Duration::from_millis(start.lifetime_ms), 0);
-        let (me, StartChild { ending, number, .. }) = (ctx.pid(), start);
+        let me = ctx.pid();
+        let StartChild { ending, number, .. } = start;
         let started_at = (env.now(), env.paused_nanos(me.node));
         Ok(Self { ending, number, started_at, me, env, records, exits: BTreeMap::new() })
     }
@@ -282,7 +287,8 @@ impl Watcher {
     fn request_child(&mut self, ctx: &mut Ctx<Self>) {
         self.disturb(ctx);
         let start = StartChild { lifetime_ms: random_in(1..LIFETIME_MS_MAX), ending: Ending::random(), number: 0 };
-        let (named, me) = (self.node_ctx.system.named::<ChildStarter>(self.node_ctx.other(), NAME), ctx.addr());
+        let named = self.node_ctx.system.named::<ChildStarter>(self.node_ctx.other(), NAME);
+        let me = ctx.addr();
         ctx.spawn_task(async move {
             let started = named.call(start).timeout(Duration::from_secs(1)).await;
             let _ = me.try_cast(Started(started.ok().flatten().ok_or(())));

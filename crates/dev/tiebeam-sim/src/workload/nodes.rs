@@ -102,7 +102,8 @@ impl Nodes {
     /// Runs a node until it is to be restarted.
     async fn run(&self, node_ctx: &NodeContext) -> anyhow::Result<()> {
         let Storage { disk, wal, snapshots, starts, will_fail } = self.disks.open(node_ctx)?;
-        let (system, cluster) = (node_ctx.system.clone(), node_ctx.cluster.clone());
+        let system = node_ctx.system.clone();
+        let cluster = node_ctx.cluster.clone();
         if let Some(version) = lock(&self.versions).get(&node_ctx.node()).filter(|_| !wal.groups().is_empty()) {
             cluster.raise_version(*version);
         }
@@ -122,7 +123,8 @@ impl Nodes {
             self.workflows.begin(node_ctx, handle);
         }
 
-        let (env, key) = (&node_ctx.env, (node_ctx.node(), node_ctx.incarnation()));
+        let env = &node_ctx.env;
+        let key = (node_ctx.node(), node_ctx.incarnation());
         let stop_at = env.now() + random_in(5..200) * SECOND;
         while env.is_healed() || env.now() < stop_at {
             tiebeam_world::sleep(PROBE_INTERVAL).await;
@@ -134,7 +136,8 @@ impl Nodes {
             lock(&self.unready).insert(key, health.reasons);
             if let Some(groups) = node.groups() {
                 lock(&self.versions).insert(node_ctx.node(), node_ctx.cluster.version());
-                let (status, checksums) = (groups.status(), groups.checksums().await);
+                let status = groups.status();
+                let checksums = groups.checksums().await;
                 lock(&self.replicas).record(node_ctx.node(), &status, &checksums).map_err(anyhow::Error::msg)?;
             }
         }

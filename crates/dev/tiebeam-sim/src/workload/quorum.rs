@@ -72,7 +72,8 @@ async fn watch(node_ctx: NodeContext, records: Arc<Mutex<Records>>) {
     // starts again.
     let grace_ms = if node_ctx.cluster.role() == Role::Edge { 4 * GRACE_MS } else { GRACE_MS };
     // Checks are counted instead of time, because a paused node neither sees nor does anything.
-    let (mut checks, checks_max) = (0, grace_ms / u64::try_from(CHECK_INTERVAL.as_millis()).unwrap_or(u64::MAX));
+    let mut checks = 0;
+    let checks_max = grace_ms / u64::try_from(CHECK_INTERVAL.as_millis()).unwrap_or(u64::MAX);
     let mut members = node_ctx.cluster.subscribe();
     loop {
         // A core may be lost and return between two checks, so the events of membership count too.
@@ -82,22 +83,25 @@ async fn watch(node_ctx: NodeContext, records: Arc<Mutex<Records>>) {
             Ok(None) => return,
             Err(_) => {}
         }
-        let (reaches, status) = (node_ctx.cluster.voters_reached().is_majority, node_ctx.cluster.quorum_status());
+        let reaches = node_ctx.cluster.voters_reached().is_majority;
+        let status = node_ctx.cluster.quorum_status();
         if reaches && is_without_cores(&node_ctx) {
             node_ctx
                 .env
                 .fail(format!("{} reports a majority because of a core that is no longer connected", node_ctx.node()));
         }
         if reaches != before.0 {
-            (before.0, before.1, checks) = (reaches, tiebeam_world::now(), 0);
+            before.0 = reaches;
+            before.1 = tiebeam_world::now();
+            checks = 0;
         }
         checks += 1;
         if matches!(status, QuorumStatus::CutOff { .. }) && !matches!(before.2, QuorumStatus::CutOff { .. }) {
             lock(&records).cut_offs += 1;
         }
         before.2 = status;
-        let (node, for_ms) =
-            (node_ctx.node(), u64::try_from(tiebeam_world::now().since(before.1).as_millis()).unwrap_or(0));
+        let node = node_ctx.node();
+        let for_ms = u64::try_from(tiebeam_world::now().since(before.1).as_millis()).unwrap_or(0);
         if checks > checks_max && for_ms > grace_ms && reaches != (status == QuorumStatus::Majority) {
             let sees = if reaches { "a majority" } else { "no majority" };
             node_ctx.env.fail(format!("{node} has seen {sees} for {for_ms} ms, and its status is {status:?}"));

@@ -60,8 +60,10 @@ impl Workload for Services {
 
     fn check(&self, final_state: &FinalState) {
         let records = lock(&self.records);
-        let (calls, handled) = (records.next, records.handled.len());
-        let (answered, unhandled) = (records.answered, records.unhandled);
+        let calls = records.next;
+        let handled = records.handled.len();
+        let answered = records.answered;
+        let unhandled = records.unhandled;
         final_state.env.log(
             NodeId(0),
             format!(
@@ -128,7 +130,8 @@ async fn call(node_ctx: NodeContext, caller: ServiceClient<Instance>, records: A
     let is_healed = node_ctx.env.is_healed();
     let timeout = Duration::from_millis(if is_healed { 2_500 } else { random_in(20..2_500) });
     let work_ms = if !is_healed && random_in(0..4) == 0 { random_in(0..3_000) } else { random_in(0..20) };
-    let (began, paused) = (node_ctx.env.now(), node_ctx.env.paused_nanos(node_ctx.node()));
+    let began = node_ctx.env.now();
+    let paused = node_ctx.env.paused_nanos(node_ctx.node());
     let call_id = {
         let mut records = lock(&records);
         records.next += 1;

@@ -66,7 +66,8 @@ impl Workload for Streams {
 
     fn check(&self, final_state: &FinalState) {
         let records = lock(&self.records);
-        let (now, cast) = (final_state.env.now(), records.cast.values().sum::<u64>());
+        let now = final_state.env.now();
+        let cast = records.cast.values().sum::<u64>();
         final_state.env.log(NodeId(0), format!("streams: {cast} notes cast, {} received", records.received));
         for from in final_state.latest.keys() {
             for (to, incarnation) in final_state.latest.iter().filter(|(to, _)| *to != from) {
@@ -149,7 +150,9 @@ impl Actor for Source {
 
 impl Source {
     fn cast(&mut self, sink: Pid, ctx: &Ctx<Self>) {
-        let (epoch, first, number) = (self.epoch, self.first, self.number + 1);
+        let epoch = self.epoch;
+        let first = self.first;
+        let number = self.number + 1;
         let body = vec![number.to_be_bytes()[7]; body_bytes(number)];
         let note = Note { from: ctx.pid(), epoch, first, number, body };
         if self.node_ctx.system.addr::<Sink>(sink).try_cast(note).is_ok() {
@@ -159,7 +162,8 @@ impl Source {
     }
 
     fn find_sink(&self, ctx: &mut Ctx<Self>) {
-        let (named, me) = (self.node_ctx.system.named::<Sink>(self.target, NAME), ctx.addr());
+        let named = self.node_ctx.system.named::<Sink>(self.target, NAME);
+        let me = ctx.addr();
         ctx.spawn_task(async move {
             let found = named.call(GetPid).timeout(Duration::from_secs(1)).await;
             let _ = me.try_cast(Found(found.map_err(drop)));
@@ -234,7 +238,8 @@ impl Handler<Note> for Sink {
             self.env.fail(format!("sink {} receives {note}: {broken}", ctx.pid()));
         }
         let state = self.sources.entry(note.from).or_insert(SourceState { epoch: 0, number: 0, monitor: None });
-        (state.epoch, state.number) = (note.epoch, note.number);
+        state.epoch = note.epoch;
+        state.number = note.number;
         state.monitor.get_or_insert_with(|| ctx.monitor(note.from));
         let now = self.env.now();
         let mut records = lock(&self.records);

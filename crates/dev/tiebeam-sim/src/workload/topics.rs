@@ -35,19 +35,21 @@ impl Topics {
     /// Starts the producers, readers and the member of a consumer group on a node.
     pub(super) fn begin(&self, node_ctx: &NodeContext, handle: &Handle) {
         for topic in [ORDERS, EVENTS] {
-            let (client, handle) = (self.records.client(node_ctx, topic), handle.clone());
+            let client = self.records.client(node_ctx, topic);
+            let handle = handle.clone();
             drop(tiebeam_world::spawn("sim.topics", async move {
                 let meta = create(&handle, topic).await;
                 drop(tiebeam_world::spawn("sim.segments", use_small_segments(handle.clone(), topic)));
                 let of_orders = async {
                     if topic == ORDERS {
                         let resuming = producers::resume(&client, &handle);
-                        let (group, committed) =
-                            (consumers::join_group(&client, &handle), consumers::read_states(&client, &handle, &meta));
+                        let group = consumers::join_group(&client, &handle);
+                        let committed = consumers::read_states(&client, &handle, &meta);
                         futures::future::join3(resuming, group, committed).await;
                     }
                 };
-                let (all, own) = (readers::read(&client, &handle), readers::read_replicas(&client, &handle, &meta));
+                let all = readers::read(&client, &handle);
+                let own = readers::read_replicas(&client, &handle, &meta);
                 let extents = readers::read_extents(&client, &handle, &meta);
                 Box::pin(join5(producers::publish(&client, &handle), all, own, extents, of_orders)).await;
             }));

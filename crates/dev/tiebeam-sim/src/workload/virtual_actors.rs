@@ -139,7 +139,8 @@ impl Records {
         };
         self.leases += u64::from(step.fence != last.fence);
         self.moves += u64::from(step.node != last.node);
-        let (node, incarnation) = (step.node, step.incarnation);
+        let node = step.node;
+        let incarnation = step.incarnation;
         let is_same_holder = (node, incarnation) == (last.node, last.incarnation);
         let is_same_lease = is_same_holder && step.fence == last.fence;
         if is_same_lease && step.serial < last.serial {
@@ -157,7 +158,8 @@ impl Records {
 }
 
 async fn host_virtual_actors(node_ctx: &NodeContext, records: &Arc<Mutex<Records>>) {
-    let (context, records) = (node_ctx.clone(), Arc::clone(records));
+    let context = node_ctx.clone();
+    let records = Arc::clone(records);
     let actor = move |activation| (context.clone(), Arc::clone(&records), activation);
     if let Err(error) = node_ctx.cluster.virtual_actors().host(&KIND, HOSTING, actor).await {
         node_ctx.env.fail(format!("{} failed to host the virtual actors: {error}", node_ctx.node()));
@@ -165,7 +167,8 @@ async fn host_virtual_actors(node_ctx: &NodeContext, records: &Arc<Mutex<Records
 }
 
 async fn host_singleton(node_ctx: &NodeContext, records: &Arc<Mutex<Records>>) {
-    let (context, records) = (node_ctx.clone(), Arc::clone(records));
+    let context = node_ctx.clone();
+    let records = Arc::clone(records);
     let actor = move |fence| (context.clone(), Arc::clone(&records), Activation { key: "clerk".to_owned(), fence });
     if let Err(error) = node_ctx.cluster.singletons().host(&SINGLETON, None, actor).await {
         node_ctx.env.fail(format!("{} failed to host the singleton: {error}", node_ctx.node()));
@@ -251,8 +254,10 @@ struct FencedActor {
 
 impl FencedActor {
     fn step(&self, ctx: &Ctx<Self>) {
-        let (node, incarnation) = (self.node_ctx.node(), self.node_ctx.incarnation());
-        let (at, serial) = (self.node_ctx.env.now(), ctx.pid().serial);
+        let node = self.node_ctx.node();
+        let incarnation = self.node_ctx.incarnation();
+        let at = self.node_ctx.env.now();
+        let serial = ctx.pid().serial;
         let step = Step { at, fence: self.activation.fence, node, incarnation, serial };
         if let Err(broken) = lock(&self.records).step(&self.activation.key, step) {
             self.node_ctx.env.fail(format!("{}: {broken}", self.activation.key));

@@ -34,7 +34,8 @@ pub(super) struct Workflows {
 impl Workflows {
     /// Starts the clients and the workers of a node.
     pub(super) fn begin(&self, node_ctx: &NodeContext, handle: &Handle) {
-        let (client, workflows) = (self.client(node_ctx), handle.workflows());
+        let client = self.client(node_ctx);
+        let workflows = handle.workflows();
         drop(tiebeam_world::spawn("sim.workflows", clients::run(client.clone(), workflows.clone())));
         drop(tiebeam_world::spawn("sim.worker", workers::run(client, workflows.clone())));
     }

@@ -23,7 +23,8 @@ type Leads = Arc<Mutex<Option<[i64; 2]>>>;
 async fn run_core(node_ctx: NodeContext, cores: Cores, leads: Leads) {
     let app = WorkflowApp::new("nothing", |_: Handle, _: Wf, _: Bytes| async { Ok(Bytes::new()) });
     let node = cores.start(&node_ctx, Arc::new(app)).await.unwrap();
-    let (topics, workflows) = (node.handle().topics(), node.handle().workflows());
+    let topics = node.handle().topics();
+    let workflows = node.handle().workflows();
     if node_ctx.node() == WRONG && node_ctx.incarnation().0 == 1 {
         while topics.create("orders", 1).await.is_err() {
             tiebeam_world::sleep(Duration::from_millis(100)).await;
@@ -46,7 +47,8 @@ async fn run_core(node_ctx: NodeContext, cores: Cores, leads: Leads) {
 fn core_that_starts_with_a_clock_that_is_behind_writes_the_time_of_the_others() {
     for is_third_up in [true, false] {
         let leads = run_simulated(7, move || {
-            let (cores, leads) = (Cores::default(), Leads::default());
+            let cores = Cores::default();
+            let leads = Leads::default();
             let shared = Arc::clone(&leads);
             let work = move |node_ctx| run_core(node_ctx, cores.clone(), Arc::clone(&shared)).boxed();
             let mut simulation = Simulation::with_roles(7, 3, 3, Level::INFO, Arc::new(work)).unwrap();

@@ -30,7 +30,9 @@ fn draws(seed: u64) -> Vec<u64> {
 
 #[test]
 fn entropy_follows_from_the_seed() {
-    let (first, again, other) = (draws(7), draws(7), draws(8));
+    let first = draws(7);
+    let again = draws(7);
+    let other = draws(8);
     assert_eq!(first, again);
     for (index, (one, two)) in first.iter().zip(&other).enumerate() {
         assert_ne!(one, two, "draw {index} does not depend on the seed");

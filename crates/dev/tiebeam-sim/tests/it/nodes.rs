@@ -108,7 +108,8 @@ fn crashed_node_is_lost_and_returns_with_a_new_incarnation() {
     simulated(3, |simulation| {
         start_all(simulation);
         simulation.run_until(3 * SECOND);
-        let (one, two) = (NodeId(1), NodeId(2));
+        let one = NodeId(1);
+        let two = NodeId(2);
         simulation.crash(two);
         simulation.run_until(8 * SECOND);
         let live =
@@ -128,7 +129,8 @@ fn paused_node_is_lost_only_after_the_idle_timeout() {
     simulated(2, |simulation| {
         start_all(simulation);
         simulation.run_until(3 * SECOND);
-        let (one, two) = (NodeId(1), NodeId(2));
+        let one = NodeId(1);
+        let two = NodeId(2);
         for (seconds, is_seen) in [(1, true), (6, false)] {
             simulation.pause(two);
             simulation.run_until(simulation.now() + seconds * SECOND);
@@ -146,13 +148,15 @@ fn death_on_a_slow_network_is_noticed_as_soon_as_on_a_fast_one() {
     simulated(2, |simulation| {
         start_all(simulation);
         simulation.run_until(3 * SECOND);
-        let (one, two) = (NodeId(1), NodeId(2));
+        let one = NodeId(1);
+        let two = NodeId(2);
         let delay_us = 1_500_000;
         simulation.network(|network| network.set_default_link(Link { delay_us, ..Link::GOOD }));
         simulation.run_until(60 * SECOND);
         assert!(simulation.sees(one, &[two]) && simulation.sees(two, &[one]));
         simulation.pause(two);
-        let (idle, keep_alive) = (3 * SECOND, 3 * SECOND / 4);
+        let idle = 3 * SECOND;
+        let keep_alive = 3 * SECOND / 4;
         simulation.run_until(simulation.now() + delay_us * 1_000 + idle + keep_alive + SECOND / 100);
         assert!(!simulation.sees(one, &[two]));
     });
@@ -180,7 +184,9 @@ fn nodes_stay_connected_with_clock_drift_and_reconnect_after_a_clock_jump() {
 #[test]
 fn partitioned_edges_call_each_other_through_a_core() {
     let answers = simulated_with_cores(3, 1, |simulation| {
-        let (one, two, three) = (NodeId(1), NodeId(2), NodeId(3));
+        let one = NodeId(1);
+        let two = NodeId(2);
+        let three = NodeId(3);
         simulation.network(|network| {
             network.cut(two, three);
             network.cut(three, two);

@@ -31,7 +31,8 @@ struct Observed {
 
 /// Runs a core that applies `specs`, as a program does at each start, and then observes the cluster.
 async fn run_core(node_ctx: NodeContext, cores: Cores, specs: Vec<ScheduleSpec>, observed: Arc<Mutex<Observed>>) {
-    let (env, seen) = (Arc::clone(&node_ctx.env), Arc::clone(&observed));
+    let env = Arc::clone(&node_ctx.env);
+    let seen = Arc::clone(&observed);
     if env.now() == 0 {
         lock(&observed).epoch_ms = tiebeam_world::wall_clock_ms();
     }
@@ -56,11 +57,12 @@ async fn run_core(node_ctx: NodeContext, cores: Cores, specs: Vec<ScheduleSpec>,
             let found = node.handle().workflows().search(&search).await.map_or(0, |found| found.len());
             lock(&observed).found = found;
         }
-        let (counts, schedules) =
-            (node.handle().workflows().counts().await, node.handle().schedules().list("", 9).await);
+        let counts = node.handle().workflows().counts().await;
+        let schedules = node.handle().schedules().list("", 9).await;
         if let (Ok(counts), Ok(schedules)) = (counts, schedules) {
             let observed = &mut *lock(&observed);
-            (observed.started, observed.schedules) = (counts.started, schedules);
+            observed.started = counts.started;
+            observed.schedules = schedules;
         }
     }
 }
@@ -68,7 +70,8 @@ async fn run_core(node_ctx: NodeContext, cores: Cores, specs: Vec<ScheduleSpec>,
 /// Returns the observations, and the true time at the end.
 fn simulated(specs: Vec<ScheduleSpec>, faults: impl FnOnce(&mut Simulation) + Send + 'static) -> (Observed, i64) {
     run_simulated(7, move || {
-        let (cores, observed) = (Cores::default(), Arc::new(Mutex::new(Observed::default())));
+        let cores = Cores::default();
+        let observed = Arc::new(Mutex::new(Observed::default()));
         let shared = Arc::clone(&observed);
         let work = move |node_ctx| run_core(node_ctx, cores.clone(), specs.clone(), Arc::clone(&shared)).boxed();
         let mut simulation = Simulation::with_roles(7, 3, 3, Level::INFO, Arc::new(work)).unwrap();

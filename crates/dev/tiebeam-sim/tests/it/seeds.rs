@@ -15,7 +15,8 @@ pub(crate) fn output_text(output: &Output) -> String {
 fn same_seed_gives_the_same_run_in_two_processes() {
     let run = |seed, nodes| output_text(&sim(&["--seed", seed, "--nodes", nodes, "--faults", "15"]));
     let [of_two_nodes, _] = ["2", "5"].map(|nodes| {
-        let (first, again) = (run("7", nodes), run("7", nodes));
+        let first = run("7", nodes);
+        let again = run("7", nodes);
         assert!(first.starts_with("seed 7: "), "{first}");
         assert_eq!(first, again);
         first
@@ -57,7 +58,8 @@ fn transfers_among_durable_actors_happen_once() {
 #[test]
 fn same_seed_gives_the_same_run_of_whole_nodes() {
     let run = || output_text(&sim(&["--seed", "4", "--workloads", "nodes", "--faults", "8"]));
-    let (first, again) = (run(), run());
+    let first = run();
+    let again = run();
     assert!(first.starts_with("seed 4: "), "{first}");
     assert_eq!(first, again);
 }
@@ -67,7 +69,8 @@ fn same_seed_gives_the_same_run_of_whole_nodes() {
 fn failed_seed_prints_how_to_repeat_it() {
     let log = std::env::temp_dir().join(format!("sim-test-{}.log", std::process::id()));
     let output = sim(&["--seed", "3", "--nodes", "0", "--faults", "5", "--log", log.to_str().unwrap()]);
-    let (text, written) = (output_text(&output), std::fs::read_to_string(&log).unwrap());
+    let text = output_text(&output);
+    let written = std::fs::read_to_string(&log).unwrap();
     std::fs::remove_file(&log).unwrap();
     assert!(
         text.starts_with(

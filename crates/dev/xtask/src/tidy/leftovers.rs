@@ -41,7 +41,8 @@ fn note_violation(line: &str) -> Option<String> {
 fn words<'a>(line: &'a str, word: &'a str) -> impl Iterator<Item = &'a str> {
     let part_of_word = |c: char| c.is_alphanumeric() || c == '_';
     line.match_indices(word).filter_map(move |(start, _)| {
-        let (before, rest) = (&line[..start], &line[start + word.len()..]);
+        let before = &line[..start];
+        let rest = &line[start + word.len()..];
         (!before.ends_with(part_of_word) && !rest.starts_with(part_of_word)).then_some(rest)
     })
 }

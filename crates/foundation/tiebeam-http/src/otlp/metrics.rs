@@ -109,7 +109,8 @@ mod tests {
 
     #[tokio::test]
     async fn each_kind_of_metric_is_encoded() {
-        let (mut scrape, sizes) = (Scrape::default(), Histogram::sizes());
+        let mut scrape = Scrape::default();
+        let sizes = Histogram::sizes();
         [1.0, 3.0, 4.0, 5e9].into_iter().for_each(|size| sizes.record(size));
         scrape.counters("orders_total", "Orders.", ["shop"], [(["Graz"], 2_u64)]);
         scrape.gauges("load", "Load.", ["of"], [(["a"], f64::NAN), (["b"], f64::NEG_INFINITY)]);

@@ -109,7 +109,8 @@ impl SpanExport {
     }
 
     async fn post_with_retries(&self, body: Bytes, retry_time: Duration) -> Result<Bytes, String> {
-        let (deadline, mut attempt) = (tiebeam_world::now() + retry_time, 0);
+        let deadline = tiebeam_world::now() + retry_time;
+        let mut attempt = 0;
         loop {
             let error = match post(&self.client, &self.collector, body.clone()).await {
                 Ok(answer) => return Ok(answer),
@@ -174,7 +175,8 @@ mod tests {
         let (sender, receiver) = mpsc::channel(SPANS_WAITING_MAX);
         for span in 0..count as u64 {
             let context = spans::TraceContext { trace: 1, span };
-            let (name, attributes) = ("read".to_owned(), Vec::new());
+            let name = "read".to_owned();
+            let attributes = Vec::new();
             let span = FinishedSpan { context, parent: None, name, began_ns: 1, ended_ns: 2, attributes, error: None };
             sender.try_send(span).unwrap();
         }
@@ -186,7 +188,8 @@ mod tests {
     async fn spans_outlast_the_task_and_undelivered_ones_are_counted() {
         let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let collector = Collector::new(Signal::Traces, &format!("http://{free}"), &BTreeMap::new()).unwrap();
-        let ((_sender, receiver), before) = (waiting(3), dropped_spans());
+        let (_sender, receiver) = waiting(3);
+        let before = dropped_spans();
         let export = SpanExport::new(collector, json!({}), receiver);
         assert_eq!(export.run().now_or_never(), None);
         export.finish().await;
@@ -201,7 +204,8 @@ mod tests {
         let (requests, received) = std::sync::mpsc::channel();
         std::thread::spawn(move || {
             for status in ["503 Busy\r\nretry-after: 1", "200 OK", "400 Bad", "429 Busy\r\nretry-after: 3600"] {
-                let (mut stream, mut head) = (BufReader::new(listener.accept().unwrap().0), String::new());
+                let mut stream = BufReader::new(listener.accept().unwrap().0);
+                let mut head = String::new();
                 while stream.read_line(&mut head).unwrap() > 2 {}
                 let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
                 let mut body = vec![0; length.parse().unwrap()];
@@ -211,7 +215,8 @@ mod tests {
             }
         });
         let collector = Collector::new(Signal::Traces, &url, &BTreeMap::new()).unwrap();
-        let (export, began) = (SpanExport::new(collector, json!({}), waiting(3).1), tiebeam_world::now());
+        let export = SpanExport::new(collector, json!({}), waiting(3).1);
+        let began = tiebeam_world::now();
         export.run().await;
         let [first, second] = &received.try_iter().collect::<Vec<_>>()[..] else { panic!("expected two requests") };
         assert!(first == second && tiebeam_world::now().since(began) >= BATCH_TIME + Duration::from_secs(1));
@@ -225,7 +230,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn full_batches_are_sent_without_a_pause() {
         let (_sender, waiting) = waiting(2 * BATCH_SPANS_MAX + 1);
-        let (mut queue, began) = (Queue { waiting, batch: Vec::new(), is_failing: false }, tiebeam_world::now());
+        let mut queue = Queue { waiting, batch: Vec::new(), is_failing: false };
+        let began = tiebeam_world::now();
         for expected in [(BATCH_SPANS_MAX, false), (BATCH_SPANS_MAX, false), (1, true)] {
             assert!(queue.wait_for_batch().await);
             let has_paused = tiebeam_world::now().since(began) >= BATCH_TIME;

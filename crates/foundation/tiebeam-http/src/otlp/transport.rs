@@ -71,7 +71,8 @@ pub(super) async fn post(client: &HttpClient, collector: &Collector, body: Bytes
 /// Returns the number in `field` of an answer that reports a partial success, and a message about the rejected items.
 pub(super) fn rejected(answer: &[u8], field: &str) -> Option<(u64, String)> {
     let answer: Value = serde_json::from_slice(answer).ok()?;
-    let (count, reason) = (&answer["partialSuccess"][field], &answer["partialSuccess"]["errorMessage"]);
+    let count = &answer["partialSuccess"][field];
+    let reason = &answer["partialSuccess"]["errorMessage"];
     let count = count.as_u64().or_else(|| count.as_str()?.parse().ok()).filter(|count| *count > 0)?;
     Some((count, format!("collector rejected {count} items: {reason}")))
 }

@@ -58,7 +58,9 @@ impl Hook {
 
     /// Generates a call of the hook with `given` and `ctx`, after `receiver`.
     fn call(&self, receiver: Option<TokenStream>, given: &Ident) -> TokenStream {
-        let (span, name, await_token) = (self.span(), &self.name, &self.await_token);
+        let span = self.span();
+        let name = &self.name;
+        let await_token = &self.await_token;
         let arguments = self.arguments.iter().map(|argument| match argument {
             Argument::Given => given.to_token_stream(),
             Argument::Ctx => quote_spanned!(span=> ctx),
@@ -108,7 +110,8 @@ impl Hooks {
             Parameter::ReplyTo(reply_param) => Some(&reply_param.ty),
             Parameter::Ctx(_) | Parameter::Reason => None,
         });
-        let (args, another) = (given.next(), given.next());
+        let args = given.next();
+        let another = given.next();
         if let Some(ty) = another {
             let message = "`init` takes one argument besides `ctx`; put several values into a tuple or a struct";
             return Err(Error::new_spanned(ty, message));

@@ -17,7 +17,8 @@ pub(crate) fn expand_in_module(options: TokenStream, item: TokenStream) -> Token
 fn generate(options: TokenStream, block: &mut ItemImpl) -> Result<TokenStream> {
     let options = read_options(options);
     let shared = options.as_ref().map(|(_, vis)| quote!(vis = #vis)).unwrap_or_default();
-    let (actor, (version, _)) = (Actor::read(shared, block)?, options?);
+    let actor = Actor::read(shared, block)?;
+    let (version, _) = options?;
     if !block.generics.params.is_empty() {
         return Err(Error::new_spanned(
             &block.generics,
@@ -30,15 +31,19 @@ fn generate(options: TokenStream, block: &mut ItemImpl) -> Result<TokenStream> {
         Error::new_spanned(&method.name, message)
     };
     combine_errors(actor.methods.iter().filter(|method| method.tag.is_none()).map(untagged).collect())?;
-    let (owner, name) = (actor.owner(block), actor.name.unraw().to_string());
+    let owner = actor.owner(block);
+    let name = actor.name.unraw().to_string();
     let entries = actor.methods.iter().map(|method| {
-        let (entry, cfgs, name) =
-            (table_entry(method, &owner.message_type(method)), &method.cfgs, method.name.unraw().to_string());
+        let entry = table_entry(method, &owner.message_type(method));
+        let cfgs = &method.cfgs;
+        let name = method.name.unraw().to_string();
         quote!(#entry #(#cfgs)* let table = table.named(#name);)
     });
-    let (state, text) = (quote!(::tiebeam::State), quote!(|error| ::std::format!("{error:#}")));
+    let state = quote!(::tiebeam::State);
+    let text = quote!(|error| ::std::format!("{error:#}"));
     let result = |of| quote!(::core::result::Result<#of, ::std::string::String>);
-    let (migrated, downgraded) = (result(quote!(Self)), result(state.clone()));
+    let migrated = result(quote!(Self));
+    let downgraded = result(state.clone());
     let migrate = function(block, "migrate").map(|name| {
         quote_spanned! {name.span()=>
             fn migrate(version: u32, state: #state) -> #migrated {
@@ -68,7 +73,8 @@ fn generate(options: TokenStream, block: &mut ItemImpl) -> Result<TokenStream> {
 }
 
 fn read_options(options: TokenStream) -> Result<(u32, Visibility)> {
-    let (mut version, mut vis) = (1, syn::parse_quote!(pub));
+    let mut version = 1;
+    let mut vis = syn::parse_quote!(pub);
     let parser = syn::meta::parser(|option| {
         match option.path.get_ident().map(Ident::to_string).as_deref() {
             Some("version") => version = option.value()?.parse::<LitInt>()?.base10_parse()?,

@@ -28,7 +28,8 @@ pub(super) fn variables() -> [Ident; 3] {
 
 impl Call {
     pub(super) fn read(marker: &Attribute, function: &ImplItemFn, owner: &Type) -> Result<Self> {
-        let (signature, is_public) = (&function.sig, !matches!(marker.meta, Meta::Path(_)));
+        let signature = &function.sig;
+        let is_public = !matches!(marker.meta, Meta::Path(_));
         if is_public && !marker.parse_args::<Ident>().is_ok_and(|option| option == "http") {
             return Err(Error::new_spanned(marker, "the only option of a durable call is `#[call(http)]`"));
         }
@@ -40,7 +41,8 @@ impl Call {
         let Some(receiver) = signature.receiver().filter(|receiver| receiver.reference.is_some()) else {
             return Err(Error::new_spanned(&signature.ident, "a call takes `&mut self` or `&self`"));
         };
-        let (mut parameters, mut changes_tx) = (Vec::new(), false);
+        let mut parameters = Vec::new();
+        let mut changes_tx = false;
         for parameter in &signature.inputs {
             let FnArg::Typed(parameter) = parameter else { continue };
             match (&*parameter.pat, &*parameter.ty) {
@@ -63,7 +65,8 @@ impl Call {
         };
         check_sendable("a reply", &output)?;
         let named = |name| function.attrs.iter().filter(|of| of.path().is_ident(name)).cloned().collect();
-        let (name, changes_self) = (signature.ident.clone(), receiver.mutability.is_some());
+        let name = signature.ident.clone();
+        let changes_self = receiver.mutability.is_some();
         Ok(Self {
             name,
             changes_self,
@@ -78,7 +81,9 @@ impl Call {
 
     /// Generates its item of `Durable::METHODS`.
     pub(super) fn entry(&self) -> TokenStream {
-        let (Self { cfgs, .. }, name, is_read) = (self, self.text(), self.is_read());
+        let Self { cfgs, .. } = self;
+        let name = self.text();
+        let is_read = self.is_read();
         let http = if self.is_public { self.http_signature() } else { quote!(::core::option::Option::None) };
         quote!(#(#cfgs)* ::tiebeam::durable::__private::Method { name: #name, is_read: #is_read, http: #http },)
     }
@@ -96,7 +101,9 @@ impl Call {
 
     /// Generates its arm of `Durable::handle`.
     pub(super) fn arm(&self) -> TokenStream {
-        let (Self { name, cfgs, output, .. }, text, [tx, _, arguments]) = (self, self.text(), variables());
+        let Self { name, cfgs, output, .. } = self;
+        let text = self.text();
+        let [tx, _, arguments] = variables();
         let private = quote!(::tiebeam::durable::__private);
         let names = self.arguments().map(|(name, _)| stored_name(name));
         let given = self.parameters.iter().map(|parameter| match parameter {
@@ -132,8 +139,9 @@ impl Call {
 
     /// Generates its method of the handle.
     pub(super) fn call(&self) -> TokenStream {
-        let (Self { name, cfgs, docs, output, .. }, text, (parameters, arguments)) =
-            (self, self.text(), self.signature());
+        let Self { name, cfgs, docs, output, .. } = self;
+        let text = self.text();
+        let (parameters, arguments) = self.signature();
         let fallible = quote!(<#output as ::tiebeam::durable::__private::Fallible>);
         let (types, call) = match self.is_fallible() {
             true => (quote!(#fallible::Value, #fallible::Error), quote!(try_call)),
@@ -150,7 +158,9 @@ impl Call {
 
     /// Generates its method of the sender. A message that only reads would have no effect.
     pub(super) fn send(&self) -> TokenStream {
-        let (Self { name, cfgs, docs, .. }, text, (parameters, arguments)) = (self, self.text(), self.signature());
+        let Self { name, cfgs, docs, .. } = self;
+        let text = self.text();
+        let (parameters, arguments) = self.signature();
         let summary = format!(" Lets `{text}` handle it.\n");
         let send = quote! {
             #(#cfgs)* #[doc = #summary] #(#docs)*

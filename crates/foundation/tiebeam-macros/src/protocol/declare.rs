@@ -16,7 +16,8 @@ pub(super) fn expand(mut declared: ItemTrait) -> Result<TokenStream> {
     check(&declared)?;
     let name = declared.ident.clone();
     let ty: Type = syn::parse_quote!(dyn #name);
-    let (mut methods, mut errors) = (Vec::new(), Vec::new());
+    let mut methods = Vec::new();
+    let mut errors = Vec::new();
     for item in &mut declared.items {
         match item {
             TraitItem::Fn(function) => match read(function, &ty) {
@@ -26,7 +27,8 @@ pub(super) fn expand(mut declared: ItemTrait) -> Result<TokenStream> {
             other => errors.push(Error::new_spanned(other, "a protocol can contain only calls and casts")),
         }
     }
-    let (vis, generics) = (declared.vis.clone(), Generics::default());
+    let vis = declared.vis.clone();
+    let generics = Generics::default();
     let owner = Owner { name: &name, generics: &generics, ty: &ty, vis: &vis };
     errors.extend(check_names(&owner, &methods).err());
     errors.extend(check_tags(&methods).err());
@@ -35,7 +37,8 @@ pub(super) fn expand(mut declared: ItemTrait) -> Result<TokenStream> {
     let structs = methods.iter().map(|method| owner.message_struct(method));
     let signatures = methods.iter().map(signature);
     let keys = methods.iter().map(|method| {
-        let (message, method_hash) = (owner.message_type(method), method_hash(&method.name));
+        let message = owner.message_type(method);
+        let method_hash = method_hash(&method.name);
         quote! {
             #[automatically_derived]
             impl ::tiebeam::__private::MessageOf<#method_hash> for #ty {
@@ -44,7 +47,9 @@ pub(super) fn expand(mut declared: ItemTrait) -> Result<TokenStream> {
         }
     });
     let addresses = ["Addr", "NamedAddr"].map(|address| on_address(&owner, &methods, address));
-    let (attributes, entries, lint_allowances) = (&declared.attrs, entries(&owner, &methods), lint_allowances());
+    let attributes = &declared.attrs;
+    let entries = entries(&owner, &methods);
+    let lint_allowances = lint_allowances();
     Ok(quote! {
         #(#structs)*
 
@@ -78,7 +83,8 @@ fn check(declared: &ItemTrait) -> Result<()> {
 
 fn read(function: &mut TraitItemFn, ty: &Type) -> Result<Method> {
     let marker = take_marker(&mut function.attrs)?;
-    let (name, signature) = (&function.sig.ident, &function.sig);
+    let name = &function.sig.ident;
+    let signature = &function.sig;
     let marker = match marker {
         Some(Marker::Call { deferred: Some(span), .. }) => {
             let message = format!(
@@ -118,7 +124,9 @@ fn read(function: &mut TraitItemFn, ty: &Type) -> Result<Method> {
 
 /// Generates the signature of a method in the trait that addresses and mocks implement.
 fn signature(method: &Method) -> TokenStream {
-    let (span, name, (names, types)) = (spanned_at(method.name.span()), &method.name, method.fields());
+    let span = spanned_at(method.name.span());
+    let name = &method.name;
+    let (names, types) = method.fields();
     let docs = &method.docs;
     match &method.kind {
         Kind::Call { reply, .. } => quote_spanned! {span=>
@@ -127,7 +135,8 @@ fn signature(method: &Method) -> TokenStream {
             fn #name(&self, #(#names: #types),*) -> ::tiebeam::BoxCall<#reply>;
         },
         Kind::Cast => {
-            let (try_name, summary) = (try_name(method), format!(" Casts `{name}` without waiting."));
+            let try_name = try_name(method);
+            let summary = format!(" Casts `{name}` without waiting.");
             quote_spanned! {span=>
                 #(#docs)*
                 fn #name(&self, #(#names: #types),*) -> ::tiebeam::BoxCast<'_>;
@@ -144,7 +153,8 @@ fn signature(method: &Method) -> TokenStream {
 /// Generates the trait bounds of an actor `A` that serves the protocol.
 fn bounds(owner: &Owner<'_>, methods: &[Method]) -> TokenStream {
     let bounds = methods.iter().map(|method| {
-        let (message, reply) = (owner.message_type(method), method.reply());
+        let message = owner.message_type(method);
+        let reply = method.reply();
         match method.kind {
             Kind::Call { .. } => quote!(A: ::tiebeam::Deferred<#message, Reply = #reply>,),
             Kind::Cast => quote!(A: ::tiebeam::Handler<#message, Reply = ()>,),
@@ -155,11 +165,16 @@ fn bounds(owner: &Owner<'_>, methods: &[Method]) -> TokenStream {
 
 /// Implements the trait for `Addr<A>` or `NamedAddr<A>`.
 fn on_address(owner: &Owner<'_>, methods: &[Method], address: &str) -> TokenStream {
-    let (name, ty, bounds) = (owner.name, owner.ty, bounds(owner, methods));
+    let name = owner.name;
+    let ty = owner.ty;
+    let bounds = bounds(owner, methods);
     let address = format_ident!("{address}");
     let methods = methods.iter().map(|method| {
-        let (span, name, (names, types)) = (spanned_at(method.name.span()), &method.name, method.fields());
-        let (message, message_type) = (owner.message(method, &names), owner.message_type(method));
+        let span = spanned_at(method.name.span());
+        let name = &method.name;
+        let (names, types) = method.fields();
+        let message = owner.message(method, &names);
+        let message_type = owner.message_type(method);
         match &method.kind {
             Kind::Call { reply, .. } => quote_spanned! {span=>
                 fn #name(&self, #(#names: #types),*) -> ::tiebeam::BoxCall<#reply> {
@@ -200,7 +215,8 @@ fn on_address(owner: &Owner<'_>, methods: &[Method], address: &str) -> TokenStre
 
 /// Lets an actor that serves the protocol add the tagged messages to its table.
 fn entries(owner: &Owner<'_>, methods: &[Method]) -> TokenStream {
-    let (ty, bounds) = (owner.ty, bounds(owner, methods));
+    let ty = owner.ty;
+    let bounds = bounds(owner, methods);
     let entries = methods.iter().map(|method| table_entry(method, &owner.message_type(method)));
     quote! {
         #[automatically_derived]

@@ -18,7 +18,8 @@ pub(super) fn expand(mut block: ItemImpl) -> Result<TokenStream> {
         return Err(Error::new_spanned(&block.self_ty, message));
     };
     let actor = (*block.self_ty).clone();
-    let (mut methods, mut errors) = (Vec::new(), Vec::new());
+    let mut methods = Vec::new();
+    let mut errors = Vec::new();
     for item in &mut block.items {
         let ImplItem::Fn(function) = item else {
             errors.push(Error::new_spanned(item, "a protocol can contain only calls and casts"));
@@ -37,7 +38,8 @@ pub(super) fn expand(mut block: ItemImpl) -> Result<TokenStream> {
     }
     combine_errors(errors)?;
     let handlers = methods.iter().map(|method| {
-        let (span, method_hash) = (spanned_at(method.name.span()), method_hash(&method.name));
+        let span = spanned_at(method.name.span());
+        let method_hash = method_hash(&method.name);
         let through = match method.kind {
             Kind::Call { .. } => ReplyMode::Deferred,
             Kind::Cast => ReplyMode::Immediate,
@@ -63,7 +65,9 @@ fn untagged(method: Method) -> Result<Method> {
 
 /// Makes the compiler report missing methods here, and not where an address is first converted.
 fn check_complete(block: &ItemImpl, protocol: &Path) -> TokenStream {
-    let (span, actor, lint_allowances) = (spanned_at(protocol.span()), &block.self_ty, lint_allowances());
+    let span = spanned_at(protocol.span());
+    let actor = &block.self_ty;
+    let lint_allowances = lint_allowances();
     let (parameters, _, clause) = block.generics.split_for_impl();
     quote_spanned! {span=>
         const _: () = {

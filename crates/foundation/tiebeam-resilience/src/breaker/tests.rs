@@ -57,7 +57,8 @@ fn probes_are_limited_and_one_failure_opens_again() {
     let mut breaker = opened();
     assert_eq!(breaker.try_call(at(4_000)), Err(BreakerOpen { retry_in: Duration::from_secs(1) }));
     assert_eq!(breaker.state(at(5_000)), BreakerState::HalfOpen);
-    let (first, second) = (breaker.try_call(at(5_000)).unwrap(), breaker.try_call(at(5_000)).unwrap());
+    let first = breaker.try_call(at(5_000)).unwrap();
+    let second = breaker.try_call(at(5_000)).unwrap();
     assert_eq!(
         breaker.try_call(at(6_000)),
         Err(BreakerOpen { retry_in: Duration::from_secs(4) }),

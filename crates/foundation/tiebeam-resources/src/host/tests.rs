@@ -40,7 +40,8 @@ fn fullest_of_nested_groups_counts_without_what_can_be_reclaimed() {
         ("pod/node/cpu.max", "max 100000\n"),
     ];
     let (host, _root) = host("0::/pod/node\n", &files);
-    let (node, pod) = (Memory { limit_bytes: 4000, used_bytes: 1000 }, Memory { limit_bytes: 8000, used_bytes: 7000 });
+    let node = Memory { limit_bytes: 4000, used_bytes: 1000 };
+    let pod = Memory { limit_bytes: 8000, used_bytes: 7000 };
     assert_eq!((host.memories(), host.memory()), (vec![node, pod], Some(pod)));
     assert_eq!(host.cpu_quota(), Some(CpuQuota { millis: 1500, time: Duration::from_millis(2) }));
 }

@@ -22,7 +22,8 @@ impl Problems {
         if self.found.len() == PROBLEMS_MAX || self.text_bytes > DEFINITION_BYTES_MAX {
             return;
         }
-        let (location, message) = (location.clone(), message.into());
+        let location = location.clone();
+        let message = message.into();
         let names = location.0.iter().map(|step| if let Step::Field(name) = step { name.len() } else { 0 });
         self.text_bytes += message.len() + names.sum::<usize>();
         self.found.push(Problem { code, severity: Severity::Error, location, message });

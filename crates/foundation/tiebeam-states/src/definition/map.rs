@@ -233,7 +233,8 @@ impl Writer {
             fields.require(&["Resource", arguments(language)], problems);
         }
         let default_form = if fields.has("Resource") { ResultForm::Described } else { ResultForm::Compact };
-        let (mut form, mut writes_lines) = (None, None);
+        let mut form = None;
+        let mut writes_lines = None;
         if let Some(config) = config {
             let forms =
                 [("NONE", ResultForm::Described), ("COMPACT", ResultForm::Compact), ("FLATTEN", ResultForm::Flatten)];

@@ -171,7 +171,8 @@ impl Template {
 
 /// Parses `{% expression %}`. Returns `None` if the text isn't an expression or is an invalid one.
 fn jsonata(text: &str, location: &Location, problems: &mut Problems) -> Option<Expression> {
-    let (open, close) = (text.starts_with("{%"), text.ends_with("%}") && text.len() >= 4);
+    let open = text.starts_with("{%");
+    let close = text.ends_with("%}") && text.len() >= 4;
     if !open || !close {
         if open != close {
             let message = format!("'{text}' is not valid: a JSONata expression begins with `{{%` and ends with `%}}`");

@@ -84,7 +84,8 @@ impl Execution {
 
 /// Returns JSON texts that an `ItemReader` can read: arrays, or objects for items with keys.
 fn pending_files(items: Vec<Item>) -> Vec<String> {
-    let (mut files, mut bytes) = (Vec::<Vec<Item>>::new(), 0);
+    let mut files = Vec::<Vec<Item>>::new();
+    let mut bytes = 0;
     for item in items {
         let size = item.1.encoded_len() + item.0.as_ref().map_or(0, |key| key.len());
         bytes += size;

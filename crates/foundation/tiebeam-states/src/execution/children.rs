@@ -202,7 +202,8 @@ impl Execution {
             }
             None => Ok(None),
         };
-        let (count, percentage) = (value(&map.tolerated_failure_count)?, value(&map.tolerated_failure_percentage)?);
+        let count = value(&map.tolerated_failure_count)?;
+        let percentage = value(&map.tolerated_failure_percentage)?;
         if count.is_some_and(|count| count < 0.0) {
             return Err(Failure::runtime("ToleratedFailureCount cannot be negative."));
         }
@@ -271,7 +272,9 @@ impl Execution {
         let Some(next) = run.waiting.front().filter(|_| has_room) else { return Ok(()) };
         let (key, item) = next.item.clone();
         let index = run.started;
-        let (name, map, input) = (Arc::clone(&run.name), Arc::clone(&run.map), run.input.clone());
+        let name = Arc::clone(&run.name);
+        let map = Arc::clone(&run.map);
+        let input = run.input.clone();
         let child_of = (map.distributed && self.revision > Revision::First).then(|| Arc::clone(&run.arn));
         let map_context = map_context(index, key, item.clone());
         let is_selected = map.batcher.is_some() && self.revision > Revision::First;
@@ -454,7 +457,8 @@ impl Execution {
         }
         for (index, child) in &children.running {
             let Some(branch) = self.branches.get_mut(child) else { continue };
-            let (pending, previous_event) = (std::mem::take(&mut branch.pending), branch.previous_event);
+            let pending = std::mem::take(&mut branch.pending);
+            let previous_event = branch.previous_event;
             self.cancel(pending);
             if let Some(run) = children.map.as_ref().filter(|_| self.revision < Revision::Third) {
                 let name = Arc::clone(&run.name);

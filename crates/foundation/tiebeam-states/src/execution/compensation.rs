@@ -139,7 +139,9 @@ impl Execution {
 
     pub(super) fn track_success(&mut self, id: BranchId, output: &Value) {
         if let Some(compensable) = self.compensable_task(id) {
-            (compensable.is_open, compensable.may_have_effect, compensable.output) = (false, true, output.clone());
+            compensable.is_open = false;
+            compensable.may_have_effect = true;
+            compensable.output = output.clone();
         }
     }
 
@@ -178,7 +180,8 @@ impl Execution {
     fn undo(&mut self) {
         let Some(compensable) = self.undoing.as_ref().and_then(|undoing| undoing.due.last()) else { return };
         let Some(compensation) = compensable.compensation().cloned() else { return };
-        let (state, entry) = (Arc::clone(&compensable.state.name), compensable.entry);
+        let state = Arc::clone(&compensable.state.name);
+        let entry = compensable.entry;
         let input = Value::object([
             ("Input", compensable.input.clone()),
             ("Output", compensable.output.clone()),
@@ -281,9 +284,10 @@ impl Execution {
     /// Handles a failed attempt. Schedules a retry, unless the attempts are exhausted or the failure is permanent.
     fn undo_failed(&mut self, failure: Failure, is_permanent: bool) {
         let Some(compensable) = self.undoing.as_ref().and_then(|undoing| undoing.due.last()) else { return };
-        let (state, retriers) =
-            (Arc::clone(&compensable.state.name), compensable.compensation().map(|of| of.retry.clone()));
-        let (error, cause) = (failure.error.clone(), failure.cause.clone());
+        let state = Arc::clone(&compensable.state.name);
+        let retriers = compensable.compensation().map(|of| of.retry.clone());
+        let error = failure.error.clone();
+        let cause = failure.cause.clone();
         self.record_compensation_event(&state, CompensationEvent::Failed { error, cause });
         let retriers = retriers.unwrap_or_default();
         let at = retriers.iter().position(|retrier| failure.is_one_of(&retrier.error_equals)).filter(|_| !is_permanent);

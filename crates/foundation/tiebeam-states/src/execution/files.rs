@@ -129,7 +129,8 @@ impl Execution {
     }
 
     pub(super) fn fail_file_task(&mut self, id: BranchId, error: &str, cause: Arc<str>) {
-        let (error, cause) = (Some(Arc::from(error)), Some(cause));
+        let error = Some(Arc::from(error));
+        let cause = Some(cause);
         self.record_next_event(id, HistoryKind::MapRunFailed { error: error.clone(), cause: cause.clone() });
         self.fail(id, Failure::reported(error, cause));
     }
@@ -137,7 +138,8 @@ impl Execution {
     /// Takes the items of a file. Then reads the next file, or starts the iterations.
     fn file_read(&mut self, id: BranchId, mut children: Box<Children>, content: Value) {
         let Some(run) = &mut children.map else { return };
-        let (map, reading) = (Arc::clone(&run.map), &mut run.reading);
+        let map = Arc::clone(&run.map);
+        let reading = &mut run.reading;
         let Some(Reader { config, .. }) = &map.reader else { return };
         let known = reading.items.len();
         let taken = parts::join(std::mem::take(&mut reading.parts), content).and_then(|content| {

@@ -261,11 +261,14 @@ impl RunStatus {
 
 impl RunState {
     fn stop(&mut self, status: RunStatus, now_ms: i64) {
-        (self.status, self.stopped_ms) = (status, Some(now_ms));
+        self.status = status;
+        self.stopped_ms = Some(now_ms);
     }
 
     fn redrive(&mut self, now_ms: i64) {
-        (self.status, self.stopped_ms, self.redriven_ms) = (RunStatus::Running, None, Some(now_ms));
+        self.status = RunStatus::Running;
+        self.stopped_ms = None;
+        self.redriven_ms = Some(now_ms);
         self.redrive_count += 1;
     }
 }
@@ -414,7 +417,8 @@ impl Execution {
     /// Returns the name of a run that begins.
     pub(super) fn new_map_run_arn(&mut self, map: &Map) -> String {
         let label: Arc<str> = map.label.clone().unwrap_or_else(|| self.random.uuid().into());
-        let (machine, uuid) = (&self.identity.state_machine_id, self.random.uuid());
+        let machine = &self.identity.state_machine_id;
+        let uuid = self.random.uuid();
         match self.map_runs.arn_prefix {
             Some(prefix) => {
                 let machine = machine.rsplit(':').next().unwrap_or_default();
@@ -451,7 +455,8 @@ impl Execution {
 
     /// Follows map runs and their iterations by an event of a branch.
     pub(super) fn observe(&mut self, id: BranchId, kind: &HistoryKind) {
-        let (now_ms, runs) = (self.now_ms, &mut self.map_runs);
+        let now_ms = self.now_ms;
+        let runs = &mut self.map_runs;
         match (kind, runs.of_branch(id)) {
             (HistoryKind::MapRunSucceeded, Some(run)) => run.stop(RunStatus::Succeeded, now_ms),
             (HistoryKind::MapRunFailed { .. }, Some(run)) => run.stop(RunStatus::Failed, now_ms),
@@ -507,7 +512,8 @@ impl Execution {
                 state.status = RunStatus::PendingRedrive;
             }
         }
-        let (map_run_arn, redrive_count) = (report.arn.clone(), report.state.redrive_count);
+        let map_run_arn = report.arn.clone();
+        let redrive_count = report.state.redrive_count;
         self.record_next_event(id, HistoryKind::MapRunRedriven { map_run_arn, redrive_count });
     }
 

@@ -88,7 +88,8 @@ impl Execution {
             }
         }
         branch.input = output.clone();
-        let (state_type, name) = (state.kind.name(), Arc::clone(&state.name));
+        let state_type = state.kind.name();
+        let name = Arc::clone(&state.name);
         self.record_next_event(id, HistoryKind::StateExited { state_type, name, output: output.clone(), assigned });
         let Some(branch) = self.branches.get_mut(&id) else { return Ok(()) };
         match next {
@@ -133,7 +134,8 @@ impl Execution {
                 branch.previous_event = branch.event_before_state;
             }
             let text = |text: &Option<Arc<str>>| text.clone().unwrap_or_else(|| "".into());
-            let (error, cause) = (text(&failure.error), text(&failure.cause));
+            let error = text(&failure.error);
+            let cause = text(&failure.cause);
             self.record_next_event(
                 id,
                 HistoryKind::EvaluationFailed { state: Arc::clone(&state.name), error, cause, location },
@@ -171,7 +173,8 @@ impl Execution {
         if let Some((parent, _)) = branch.parent {
             self.return_events(parent, std::mem::take(&mut branch.counted_events));
         }
-        let (parent, previous_event) = (branch.parent, branch.previous_event);
+        let parent = branch.parent;
+        let previous_event = branch.previous_event;
         self.keep_failed(id, branch, progress);
         let Some((parent, index)) = parent else { return self.end_failed(previous_event, failure) };
         let outcome = Outcome::Failed { error: failure.error.clone(), cause: failure.cause.clone() };

@@ -163,7 +163,8 @@ impl Execution {
 
     /// Keeps a branch that has failed.
     pub(super) fn keep_failed(&mut self, id: BranchId, branch: Branch, progress: Option<Progress>) {
-        let (parent, is_entered) = (branch.parent, !matches!(branch.state().kind, StateKind::Fail { .. }));
+        let parent = branch.parent;
+        let is_entered = !matches!(branch.state().kind, StateKind::Fail { .. });
         let failed = Suspended { id, branch, is_entered, progress };
         match parent {
             Some((parent, _)) => self.redrive.held.entry(parent).or_default().failed.push(failed),
@@ -222,7 +223,8 @@ impl Execution {
         let Some(Branch { pending: Pending::Children(children), previous_event, .. }) = self.branches.get(&id) else {
             return;
         };
-        let (previous_event, queued) = (*previous_event, self.queued_count(id));
+        let previous_event = *previous_event;
+        let queued = self.queued_count(id);
         let (limit, waiting) =
             children.map.as_ref().map_or((queued, 0), |run| (run.concurrency_max, run.waiting.len()));
         let room = limit.saturating_sub(children.running.len() - queued);

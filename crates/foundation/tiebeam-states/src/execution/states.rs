@@ -73,7 +73,9 @@ impl Execution {
         branch.event_before_state = branch.previous_event;
         branch.entered_ms = self.now_ms;
         branch.retries = vec![0; state.retry.len()];
-        let (state_type, name, input) = (state.kind.name(), Arc::clone(&state.name), branch.input.clone());
+        let state_type = state.kind.name();
+        let name = Arc::clone(&state.name);
+        let input = branch.input.clone();
         self.record_next_event(id, HistoryKind::StateEntered { state_type, name, input });
         if let Some(branch) = self.branches.get_mut(&id) {
             branch.entered_event = branch.previous_event;
@@ -125,7 +127,8 @@ impl Execution {
                     Ok(None)
                 })?;
                 if let Some(rule) = chosen {
-                    let (output, assign) = (rule.output.as_ref(), rule.assign.as_ref());
+                    let output = rule.output.as_ref();
+                    let assign = rule.assign.as_ref();
                     return self.leave(id, None, AttemptValues::default(), (output, assign), Some(&rule.next));
                 }
                 let Some(default) = default else {
@@ -227,7 +230,8 @@ impl Execution {
 
     /// Returns the ids of the execution and of its state machine, as the context object has them.
     fn context_ids(&self) -> (Value, Value) {
-        let (id, machine) = (&self.identity.id, &self.identity.state_machine_id);
+        let id = &self.identity.id;
+        let machine = &self.identity.state_machine_id;
         let is_named_as_in_aws = id.strip_prefix(&**machine).is_some_and(|name| name.starts_with(':'));
         match self.map_runs.arn_prefix.filter(|_| is_named_as_in_aws && self.revision > Revision::First) {
             Some(prefix) => {

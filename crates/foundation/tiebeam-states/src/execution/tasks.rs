@@ -79,7 +79,8 @@ impl Execution {
         let task_id = TaskId(self.next_id());
         self.tasks.insert(task_id, id);
         let (entry, attempt) = self.entry_and_attempt(id);
-        let (resource, state) = (task.resource.clone(), Arc::clone(&state.name));
+        let resource = task.resource.clone();
+        let state = Arc::clone(&state.name);
         self.track_attempt(id, task, &input);
         if let Some(payload) = self.read_returned_signal(id) {
             self.task_succeeded(task_id, payload);

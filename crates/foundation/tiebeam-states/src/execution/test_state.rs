@@ -67,10 +67,13 @@ impl StateTest {
             check_context(context, &state)?;
         }
         let mut execution = Execution::new(Arc::new(machine), identity);
-        (execution.phase, execution.now_ms, execution.started_ms) = (Phase::Running, now_ms, now_ms);
+        execution.phase = Phase::Running;
+        execution.now_ms = now_ms;
+        execution.started_ms = now_ms;
         let input = request.get("input").cloned().unwrap_or_else(Value::empty_object);
         execution.input = input.clone();
-        (execution.given_context, execution.is_test) = (request.get("context").cloned(), true);
+        execution.given_context = request.get("context").cloned();
+        execution.is_test = true;
         let variables = request.get("variables").and_then(Value::as_object).cloned().unwrap_or_default();
         let setting = |name: &str| request.get("stateConfiguration").and_then(|settings| settings.get(name));
         let count = |name: &str| setting(name).and_then(Value::as_i64).and_then(|count| u64::try_from(count).ok());

@@ -116,7 +116,8 @@ impl Function {
             Self::Array => arguments.to_vec().into(),
             Self::ArrayContains => array(0)?.contains(argument(1)).into(),
             Self::ArrayGetItem => {
-                let (items, index) = (array(0)?, integer(1)?);
+                let items = array(0)?;
+                let index = integer(1)?;
                 let item = usize::try_from(index).ok().and_then(|index| items.get(index));
                 item.cloned().ok_or_else(|| format!("index {index} is outside the array of {} items", items.len()))?
             }
@@ -151,7 +152,8 @@ impl Function {
             Self::JsonToString => json_text(argument(0))?.into(),
             Self::MathAdd => integer(0)?.checked_add(integer(1)?).ok_or("the sum is out of range")?.into(),
             Self::MathRandom => {
-                let (from, to) = (integer(0)?, integer(1)?);
+                let from = integer(0)?;
+                let to = integer(1)?;
                 let mut seeded = arguments.get(2).and_then(rounded).map(|seed| Random::new([seed.cast_unsigned(), 0]));
                 seeded
                     .as_mut()
@@ -219,7 +221,8 @@ pub(crate) fn range(from: i64, to: i64, step: i64) -> Result<Vec<Value>, String>
 
 fn unique(items: &[Value], work: &mut Work) -> Result<Value, String> {
     const UNIQUE_MAX: usize = 10_000;
-    let (mut kept, mut seen) = (Vec::new(), Distinct::default());
+    let mut kept = Vec::new();
+    let mut seen = Distinct::default();
     for item in items {
         if seen.insert(item, work).map_err(|error| error.to_string())? {
             kept.push(item.clone());
@@ -262,7 +265,8 @@ pub(super) fn unescape(text: &str) -> String {
 
 /// Puts `values` where `template` has `{}`.
 fn format(template: &str, values: &[Value]) -> Result<Value, String> {
-    let (mut text, mut used) = (String::new(), 0);
+    let mut text = String::new();
+    let mut used = 0;
     let mut rest = template.chars().peekable();
     while let Some(next) = rest.next() {
         match next {

@@ -22,7 +22,8 @@ pub fn split_items(result: Value) -> (Vec<Value>, Value) {
         return (Vec::new(), result);
     }
     let (form, text) = result.as_str().map_or_else(|| ("json", result.to_string()), |text| ("text", text.to_owned()));
-    let (mut rest, mut parts) = (&*text, Vec::new());
+    let mut rest = &*text;
+    let mut parts = Vec::new();
     while !rest.is_empty() {
         let (part, after) = rest.split_at(rest.floor_char_boundary(PART_BYTES_MAX));
         parts.push(Value::from(vec![parts.len().into(), part.into()]));
@@ -67,7 +68,8 @@ mod tests {
     fn parts_fit_into_events_and_are_joined_after_a_repeated_read() {
         let texts = ["\"\\ü\n", "\u{1}"].map(|text| Value::from(text.repeat(100_000)));
         for file in texts.clone().into_iter().chain([texts.to_vec().into()]) {
-            let ((parts, end), mut text) = (split_items(file.clone()), String::new());
+            let (parts, end) = split_items(file.clone());
+            let mut text = String::new();
             assert!(parts.iter().all(|part| part.to_string().len() <= PAYLOAD_BYTES_MAX));
             parts.iter().chain(&parts).for_each(|part| append(&mut text, part));
             assert_eq!(join(text, end), Ok(file));

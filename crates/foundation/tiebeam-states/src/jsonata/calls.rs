@@ -304,14 +304,16 @@ impl Evaluator<'_> {
             Function::Lambda { lambda, parameters, input, frame, .. } => {
                 self.count_work(parameters.iter().map(|name| FIELD_BYTES + name.len()).sum())?;
                 given.resize(parameters.len(), Some(Data::Undefined));
-                let (mut bound, mut open) = (BTreeMap::new(), Vec::new());
+                let mut bound = BTreeMap::new();
+                let mut open = Vec::new();
                 for (name, argument) in parameters.iter().zip(given) {
                     match argument {
                         Some(argument) => drop(bound.insert(Arc::clone(name), argument)),
                         None => open.push(Arc::clone(name)),
                     }
                 }
-                let (lambda, input) = (Arc::clone(lambda), self.copy(input)?);
+                let lambda = Arc::clone(lambda);
+                let input = self.copy(input)?;
                 self.scope(*frame, bound, |this, frame| {
                     let frame = this.pin(frame);
                     Ok(Function::Lambda { lambda, parameters: open, partial: true, input, frame, levels })

@@ -191,7 +191,8 @@ impl<'a> Lexer<'a> {
     /// Reads a pattern up to the slash that is in no brackets.
     fn pattern(&mut self) -> Result<Token, Error> {
         let start = self.cursor.offset();
-        let (mut depth, mut escaped) = (0_i32, false);
+        let mut depth = 0_i32;
+        let mut escaped = false;
         loop {
             let here = self.cursor.offset();
             match self.cursor.next() {

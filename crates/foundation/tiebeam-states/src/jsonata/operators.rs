@@ -87,8 +87,10 @@ impl Evaluator<'_> {
     }
 
     fn concatenate(&mut self, left: Data, right: Data) -> Result<Data, Error> {
-        let (left, right) = (self.text(left, false)?, self.text(right, false)?);
-        let (left, right) = (left.unwrap_or_default(), right.unwrap_or_default());
+        let left = self.text(left, false)?;
+        let right = self.text(right, false)?;
+        let left = left.unwrap_or_default();
+        let right = right.unwrap_or_default();
         self.count_bytes(left.len() + right.len())?;
         Ok([&*left, &*right].concat().into())
     }
@@ -138,7 +140,8 @@ fn compare(operator: &str, left: &Data, right: &Data) -> Result<Data, Error> {
         (Some(left), Some(right), ..) => left.partial_cmp(&right),
         (.., Some(left), Some(right)) => Some(text::order(left, right)),
         _ => {
-            let (left, right) = (display(left), display(right));
+            let left = display(left);
+            let right = display(right);
             let message = format!(
                 "The values {left} and {right} either side of operator {operator:?} must be of the same data type"
             );

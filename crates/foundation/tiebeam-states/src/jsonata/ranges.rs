@@ -90,7 +90,8 @@ impl Evaluator<'_> {
             Operation::Contains(item) => self.evaluate(item, input, frame)?,
             _ => Data::Undefined,
         };
-        let (first, last) = (self.evaluate(query.first, input, frame)?, self.evaluate(query.last, input, frame)?);
+        let first = self.evaluate(query.first, input, frame)?;
+        let last = self.evaluate(query.last, input, frame)?;
         let range = bounds(&first, &last, self.dialect).map_err(|error| error.at(query.at))?;
         self.apply_to_range(query.operation, item, range)
     }
@@ -119,7 +120,9 @@ impl Evaluator<'_> {
 
     /// A sum that floats can't hold exactly is added item by item, so that it has the rounding errors of an array's.
     fn sum(&mut self, range: &RangeInclusive<i64>) -> Result<f64, Error> {
-        let (first, last, items) = (float(*range.start()), float(*range.end()), float(count(range)));
+        let first = float(*range.start());
+        let last = float(*range.end());
+        let items = float(count(range));
         if first.abs().max(last.abs()) * items < EXACT_MAX {
             return Ok(first.midpoint(last) * items);
         }

@@ -73,7 +73,8 @@ impl Resolver {
             }
             TermKind::Binary("#", left, right) => return self.index(*left, *right, at),
             TermKind::Binary(operator, left, right) => {
-                let (left, right) = (self.node(*left)?, self.node(*right)?);
+                let left = self.node(*left)?;
+                let right = self.node(*right)?;
                 let unresolved = [&left, &right].into_iter().flat_map(unresolved_ancestors).collect();
                 let keep_array = operator == "~>" && (left.keep_array || right.keep_array);
                 let kind = NodeKind::Binary(operator, left.into(), right.into());
@@ -95,7 +96,8 @@ impl Resolver {
                 NodeKind::Lambda(Arc::new(Lambda { parameters, signature, body }))
             }
             TermKind::Transform(pattern, update, delete) => {
-                let (pattern, update) = (self.node(*pattern)?, self.node(*update)?);
+                let pattern = self.node(*pattern)?;
+                let update = self.node(*update)?;
                 let delete = delete.map(|term| self.node(*term)).transpose()?;
                 NodeKind::Transform(Arc::new(Transform { pattern, update, delete }))
             }
@@ -145,7 +147,8 @@ impl Resolver {
                 (NodeKind::Block(nodes), unresolved, constructs)
             }
             TermKind::Condition(condition, then, otherwise) => {
-                let (condition, then) = (self.node(*condition)?, self.node(*then)?);
+                let condition = self.node(*condition)?;
+                let then = self.node(*then)?;
                 let otherwise = otherwise.map(|term| self.node(*term)).transpose()?;
                 let parts = [&condition, &then].into_iter().chain(&otherwise);
                 let unresolved = parts.flat_map(unresolved_ancestors).collect();

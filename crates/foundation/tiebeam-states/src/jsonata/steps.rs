@@ -342,7 +342,8 @@ impl Evaluator<'_> {
                         (Some(left), Some(right), ..) => left.total_cmp(&right),
                         (.., Some(left), Some(right)) => text::order(left, right),
                         (Some(_), _, _, Some(_)) | (_, Some(_), Some(_), _) => {
-                            let (left, right) = (display(left), display(right));
+                            let left = display(left);
+                            let right = display(right);
                             let message =
                                 format!("Type mismatch when comparing values {left} and {right} in order-by clause");
                             return Err(Error::new("T2007", message));
@@ -402,9 +403,11 @@ pub(super) fn merge_sort<T>(
         return Ok(items);
     }
     let right = items.split_off(items.len() / 2);
-    let (left, right) = (merge_sort(items, after)?, merge_sort(right, after)?);
+    let left = merge_sort(items, after)?;
+    let right = merge_sort(right, after)?;
     let mut merged = Vec::with_capacity(left.len() + right.len());
-    let (mut left, mut right) = (left.into_iter().peekable(), right.into_iter().peekable());
+    let mut left = left.into_iter().peekable();
+    let mut right = right.into_iter().peekable();
     while let (Some(a), Some(b)) = (left.peek(), right.peek()) {
         merged.extend(if after(a, b)? { right.next() } else { left.next() });
     }

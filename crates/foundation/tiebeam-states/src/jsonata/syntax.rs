@@ -142,7 +142,8 @@ impl Parser<'_> {
         if self.nesting > self.nesting_max {
             return Err(self.fail("S0500", format!("expression has more than {} levels", self.nesting_max)));
         }
-        let (token, at) = (std::mem::replace(&mut self.token, Token::End), self.at);
+        let token = std::mem::replace(&mut self.token, Token::End);
+        let at = self.at;
         self.advance(true)?;
         let mut left = self.operand(token, at)?;
         while min_power < power(&self.token) {
@@ -350,7 +351,9 @@ impl Parser<'_> {
     }
 
     fn signature(&mut self) -> Result<Signature, Error> {
-        let (start, mut depth, mut text) = (self.at, 1_u32, "<".to_owned());
+        let start = self.at;
+        let mut depth = 1_u32;
+        let mut text = "<".to_owned();
         while depth > 0 && !self.is("{") && self.token != Token::End {
             self.advance(false)?;
             match self.token {

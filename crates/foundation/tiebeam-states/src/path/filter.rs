@@ -126,7 +126,8 @@ impl Operator {
             Self::Equal | Self::NotEqual => left.comparison_bytes(right),
             Self::In | Self::NotIn => left.search_bytes(right.as_array().unwrap_or_default()),
             Self::SubsetOf | Self::AnyOf | Self::NoneOf => {
-                let (left, right) = (left.as_array().unwrap_or_default(), right.as_array().unwrap_or_default());
+                let left = left.as_array().unwrap_or_default();
+                let right = right.as_array().unwrap_or_default();
                 let all: usize = left.iter().map(Value::expanded_bytes).fold(0, usize::saturating_add);
                 all.saturating_mul(right.len().max(1))
             }
@@ -144,7 +145,8 @@ impl Operator {
         let within = || right.and_then(Value::as_array).zip(left).is_some_and(|(items, left)| items.contains(left));
         // For each item of the left array, whether the right one has it.
         let shared = || {
-            let (left, right) = (left?.as_array()?, right?.as_array()?);
+            let left = left?.as_array()?;
+            let right = right?.as_array()?;
             Some(left.iter().map(|item| right.contains(item)))
         };
         let size = || match left? {

@@ -244,7 +244,8 @@ impl Parser<'_> {
             Some(root @ ('@' | '$')) => {
                 self.cursor.next();
                 let segments = self.segments()?;
-                let (text, has_newer_syntax) = (self.cursor.since(start).into(), self.has_newer_syntax);
+                let text = self.cursor.since(start).into();
+                let has_newer_syntax = self.has_newer_syntax;
                 let path = Path { text, root: Root::Input, segments, has_newer_syntax };
                 Ok(if root == '@' { Operand::Item(path) } else { Operand::Root(path) })
             }

@@ -103,7 +103,9 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, I>
     }
 
     fn sequence(&mut self, at: Position, level: usize) -> Result<Node, DocumentError> {
-        let (mut items, mut children, mut values) = (Vec::new(), Vec::new(), 1);
+        let mut items = Vec::new();
+        let mut children = Vec::new();
+        let mut values = 1;
         loop {
             let (event, span) = self.next()?;
             if event == Event::SequenceEnd {
@@ -118,7 +120,9 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, I>
     }
 
     fn mapping(&mut self, at: Position, level: usize) -> Result<Node, DocumentError> {
-        let (mut fields, mut children, mut values) = (Fields::new(), Vec::new(), 1);
+        let mut fields = Fields::new();
+        let mut children = Vec::new();
+        let mut values = 1;
         let mut merged: Vec<Value> = Vec::new();
         loop {
             let (event, span) = self.next()?;

@@ -149,7 +149,8 @@ fn aliases_that_repeat_too_much_are_refused() {
 
 #[test]
 fn long_misspelt_names_get_no_suggestion() {
-    let (name, misspelt) = ("a".repeat(400_000), "a".repeat(399_999));
+    let name = "a".repeat(400_000);
+    let misspelt = "a".repeat(399_999);
     let definition = format!(r#"{{"StartAt":"{misspelt}","States":{{"{name}":{{"Type":"Succeed"}}}}}}"#);
     let problems = StateMachine::new(&Value::parse(&definition).unwrap()).map(drop).unwrap_err();
     assert!(problems.iter().all(|problem| !problem.message.contains("did you mean")));

@@ -18,7 +18,9 @@ pub(crate) fn check(file: &str, mut run: impl FnMut(&Value) -> Result<(), String
         return;
     }
     let known = known(file);
-    let (mut total, mut passed, mut unexpected) = (0, 0, Vec::new());
+    let mut total = 0;
+    let mut passed = 0;
+    let mut unexpected = Vec::new();
     for case in cases.iter().filter(|case| case.get("id").is_some()) {
         let id = case.get("id").and_then(Value::as_str).unwrap();
         total += 1;

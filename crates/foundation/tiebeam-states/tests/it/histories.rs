@@ -76,7 +76,8 @@ fn unordered(masks: &Masks, expected: &[Value], run: &Run) -> Option<String> {
         let without_number = expected.get("previousEventId").and_then(Value::as_i64) == Some(0)
             && expected.get("id").is_some_and(|id| id.as_array().is_some());
         let fits = |found: &Value| {
-            let (expected, found) = (plain(expected, without_number), plain(found, without_number));
+            let expected = plain(expected, without_number);
+            let found = plain(found, without_number);
             masks.difference(&expected, &found, "").is_none()
         };
         let Some(at) = left.iter().position(|found| fits(found)) else {

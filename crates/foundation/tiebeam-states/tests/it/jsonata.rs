@@ -79,7 +79,8 @@ fn evaluate_within(limits: Limits, text: &str, input: Option<&Value>, variables:
 fn is_close(found: &Value, expected: &Value) -> bool {
     match (found, expected) {
         (Value::Number(_), Value::Number(_)) => {
-            let (found, expected) = (found.as_f64().unwrap(), expected.as_f64().unwrap());
+            let found = found.as_f64().unwrap();
+            let expected = expected.as_f64().unwrap();
             (found - expected).abs() <= expected.abs() * 1e-14
         }
         (Value::Array(found), Value::Array(expected)) => {

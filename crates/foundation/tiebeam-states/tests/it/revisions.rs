@@ -102,8 +102,8 @@ fn context_describes_the_iteration_of_a_distributed_map() {
 
 #[test]
 fn items_of_the_input_dont_fill_the_history_in_a_distributed_map() {
-    let (map, items) =
-        (distributed_map(r#""ResultPath":null,"OutputPath":"$[0]","#, ""), format!("{:?}", vec![7; 13_000]));
+    let map = distributed_map(r#""ResultPath":null,"OutputPath":"$[0]","#, "");
+    let items = format!("{:?}", vec![7; 13_000]);
     let [first, second] = REVISIONS.map(|revision| end(&start(revision, "e", &map, &items).1));
     assert!(first.contains("maximum number of history events"), "{first}");
     assert_eq!(second, "7");

@@ -80,7 +80,8 @@ fn result_must_fit_the_newest_model_of_its_service() {
 
 #[test]
 fn each_mode_takes_effect_or_is_refused() {
-    let (folder, result) = (models(), json!({ "Label": { "parsed": true } }));
+    let folder = models();
+    let result = json!({ "Label": { "parsed": true } });
     for (has_models, action, mode, expected) in [
         (true, "post:getParcel", Some("STRICT"), "is missing"),
         (true, "post:getParcel", Some("PRESENT"), ""),

@@ -76,7 +76,8 @@ fn reply_in_output(case: &Value) -> Option<Value> {
     Some(match output.get("final") {
         Some(reply) => Value::object([("outcome", "Succeeded".into()), ("output", reply.clone())]),
         None => {
-            let (error, cause) = (output.get("Error")?.clone(), output.get("Cause")?.clone());
+            let error = output.get("Error")?.clone();
+            let cause = output.get("Cause")?.clone();
             Value::object([("outcome", "Failed".into()), ("error", error), ("cause", cause)])
         }
     })

@@ -21,7 +21,9 @@ pub(super) struct Outline {
 
 impl Outline {
     pub(super) fn new(find: Find) -> Self {
-        let (text, path, seen) = (String::new(), Vec::new(), Vec::new());
+        let text = String::new();
+        let path = Vec::new();
+        let seen = Vec::new();
         let mut outline = Self { text, is_positional: true, find, path, seen, parts: 0 };
         outline.visit();
         outline

@@ -215,7 +215,8 @@ impl<'de> MapAccess<'de> for Children<'_> {
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Error> {
         match self.target.filter(|target| self.next <= *target && *target < self.names.len()) {
             Some(target) => {
-                (self.next, self.count) = (target, target + 1);
+                self.next = target;
+                self.count = target + 1;
                 seed.deserialize(BorrowedStrDeserializer::new(self.names[target])).map(Some)
             }
             None => self.next_element_seed(seed),

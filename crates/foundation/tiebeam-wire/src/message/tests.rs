@@ -117,7 +117,8 @@ fn other_type_is_refused() {
 
 #[test]
 fn fingerprint_of_a_call_depends_on_message_and_reply() {
-    let (one, other) = (Schema::of::<Transfer>(), Schema::of::<Swapped>());
+    let one = Schema::of::<Transfer>();
+    let other = Schema::of::<Swapped>();
     for call in [one.with_reply(other), other.with_reply(one), other.with_reply(other)] {
         assert_ne!(call, one.with_reply(one));
     }
@@ -159,7 +160,8 @@ fn order_of_a_hash_map_is_no_difference() {
 
 #[test]
 fn checked_encoding_is_positional_and_both_encodings_read_each_other() {
-    let (transfer, encodings) = (Transfer { from: 7, to: 8 }, [Encoding::checked(), Encoding::DESCRIBED]);
+    let transfer = Transfer { from: 7, to: 8 };
+    let encodings = [Encoding::checked(), Encoding::DESCRIBED];
     let sent = encodings.map(|encoding| encoding.encode(Format::Checked, &transfer).unwrap());
     assert_eq!(sent[0][HEADER_BYTES..], [1, 7, 8]);
     for bytes in sent {

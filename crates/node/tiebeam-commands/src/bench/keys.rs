@@ -34,7 +34,8 @@ pub(super) async fn measure(node: &Node, name: &str, args: &Args, load: &mut Loa
 
 /// Each caller has one key, so that the size of the store doesn't depend on its speed.
 async fn write_and_read(node: &Node, (name, lease): (&str, u64), size: usize, load: &mut Load) -> Result<()> {
-    let (value, moved) = (value::text(size), Some(Moved::new(1, size)));
+    let value = value::text(size);
+    let moved = Some(Moved::new(1, size));
     let bytes = Bytes::from(value.clone());
     let put = async |caller: u32| {
         node.ask(PutKey::new(format!("{name}/{caller}"), bytes.clone()).lease(lease)).await.map(|_| moved)

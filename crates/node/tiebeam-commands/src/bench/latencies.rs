@@ -20,7 +20,8 @@ impl Latencies {
 
     /// Returns the milliseconds that so many of a thousand requests don't exceed; none if there is no request.
     pub(super) fn within_ms(&self, per_thousand: u64) -> Option<f64> {
-        let (wanted, mut seen) = ((self.count() * per_thousand).div_ceil(1_000), 0);
+        let wanted = (self.count() * per_thousand).div_ceil(1_000);
+        let mut seen = 0;
         let (micros, _) = self.0.iter().find(|(_, count)| {
             seen += **count;
             seen >= wanted

@@ -161,12 +161,14 @@ impl Run {
     }
 
     fn finish(self) -> Measured {
-        let (mut measured, now) = (self.measured.into_inner(), tiebeam_world::now());
+        let mut measured = self.measured.into_inner();
+        let now = tiebeam_world::now();
         let took = now.since(self.began);
         measured.took = took;
         self.in_flight.into_inner().into_values().for_each(|due| measured.add_if_stalled(now.since(due)));
         let Some(rate) = self.plan.rate else { return measured };
-        let (sent, due) = (self.scheduled.get(), (took.min(self.plan.duration) * rate.get()).as_secs());
+        let sent = self.scheduled.get();
+        let due = (took.min(self.plan.duration) * rate.get()).as_secs();
         measured.unsent = due.saturating_sub(sent);
         let step = measured.unsent.div_ceil(UNSENT_STEPS_MAX).max(1);
         for number in (sent..due).step_by(step as usize) {
@@ -211,7 +213,8 @@ impl Run {
     /// A request that is late because all callers were waiting counts from when it was due. Otherwise a stall would
     /// show in a few requests only, although it delays all that users send meanwhile.
     async fn next_turn(&self) -> Option<Instant> {
-        let (now, end) = (tiebeam_world::now(), self.began + self.plan.duration);
+        let now = tiebeam_world::now();
+        let end = self.began + self.plan.duration;
         if now >= end {
             return None;
         }
@@ -233,7 +236,8 @@ impl Run {
         let bar = bar.with_prefix(self.measured.borrow().operation).with_finish(ProgressFinish::AndClear);
         loop {
             tiebeam_world::sleep(PROGRESS_INTERVAL).await;
-            let (took, measured) = (tiebeam_world::now().since(self.began), self.measured.borrow());
+            let took = tiebeam_world::now().since(self.began);
+            let measured = self.measured.borrow();
             let per_second = measured.moved.items as f64 / took.as_secs_f64();
             bar.set_position(took.as_millis() as u64);
             bar.set_message(format!("{per_second:.0} a second, {} failed", measured.failed));
@@ -248,7 +252,8 @@ mod tests {
     /// Runs one caller for ten seconds. Requests take 1 ms, except for the hundredth, which takes `stall_ms`.
     async fn with_a_stall(rate: u32, stall_ms: u64) -> Measured {
         let plan = Plan { callers: 1, duration: Duration::from_secs(10), rate: NonZeroU32::new(rate) };
-        let (run, sent) = (Run::new("test", plan), Cell::new(0));
+        let run = Run::new("test", plan);
+        let sent = Cell::new(0);
         let request = async |_| {
             let number = sent.replace(sent.get() + 1);
             tiebeam_world::sleep(Duration::from_millis(if number == 100 { stall_ms } else { 1 })).await;

@@ -43,7 +43,8 @@ pub(super) struct Args {
 impl Args {
     /// Refuses options that don't fit together.
     pub(super) fn check(&self) -> Result<()> {
-        let (batch, size) = (self.batch(), self.size);
+        let batch = self.batch();
+        let size = self.size;
         ensure!(batch * size <= REQUEST_BYTES_MAX, "{batch} records of {size} bytes exceed 4MiB; hint: lower --batch");
         Ok(())
     }

@@ -25,7 +25,9 @@ pub(super) struct Args {
 
 pub(super) fn run(node: &Node, output: Output, args: &Args) -> Result<()> {
     let mut request = RecoveryRequest::default();
-    (request.lost, request.confirm, request.accept_empty) = (args.lost.clone(), args.confirm, args.accept_empty);
+    request.lost = args.lost.clone();
+    request.confirm = args.confirm;
+    request.accept_empty = args.accept_empty;
     let mut view = node.send(RecoverCluster::new(request.clone()))?;
     let mut left = view.group_count;
     while let Some(waits_for) = view.waits_for.take() {
@@ -34,7 +36,9 @@ pub(super) fn run(node: &Node, output: Output, args: &Args) -> Result<()> {
         if let Some(waits_for) = next.waits_for.as_ref().filter(|_| next.group_count >= left) {
             bail!("recovery is incomplete: {waits_for}; hint: run the same command again, which continues it");
         }
-        (left, view.is_complete, view.waits_for) = (next.group_count, next.is_complete, next.waits_for);
+        left = next.group_count;
+        view.is_complete = next.is_complete;
+        view.waits_for = next.waits_for;
     }
     if output == Output::Json {
         return Ok(writeln!(stdout(), "{}", serde_json::to_string(&view)?)?);

@@ -73,7 +73,8 @@ impl Node {
         version: u64,
         timeout: Option<Duration>,
     ) -> Result<DeploymentView> {
-        let (began, mut had_failed) = (tiebeam_world::now(), None);
+        let began = tiebeam_world::now();
+        let mut had_failed = None;
         let mut time_left = TimeLeft::new(timeout, began);
         poll(Duration::MAX, || {
             let view = self.try_send(GetDeployment::new(name)).map(|details| details.deployment);
@@ -211,7 +212,8 @@ pub(crate) fn while_unavailable<T>((kind, error): (ErrorKind, anyhow::Error)) ->
 pub(crate) fn poll<T>(timeout: Duration, mut ask: impl FnMut() -> Result<ControlFlow<T, String>>) -> Result<T> {
     let interval = if std::io::stderr().is_terminal() { Duration::ZERO } else { LOG_INTERVAL };
     let began = tiebeam_world::now();
-    let (mut printed, mut due) = (String::new(), began);
+    let mut printed = String::new();
+    let mut due = began;
     loop {
         let line = match ask()? {
             Break(result) => return Ok(result),
@@ -221,7 +223,8 @@ pub(crate) fn poll<T>(timeout: Duration, mut ask: impl FnMut() -> Result<Control
         check_time(now.since(began), timeout, &line)?;
         if line != printed && now >= due {
             writeln!(std::io::stderr(), "{}", printable(&line))?;
-            (printed, due) = (line, now + interval);
+            printed = line;
+            due = now + interval;
         }
         pause(POLL_INTERVAL);
     }

@@ -91,7 +91,8 @@ impl Watch {
     }
 
     fn apply(&self, node: &Node) -> Result<()> {
-        let ((applied, name), node) = (apply(node, &self.file)?, node.clone());
+        let (applied, name) = apply(node, &self.file)?;
+        let node = node.clone();
         // The next save must not wait for this.
         std::thread::spawn(move || match node.wait_for_version(&name, applied.version, Some(Duration::MAX)) {
             Ok(_) if applied.changed => note(&format!("{name}: version {} runs", applied.version)),
@@ -104,7 +105,8 @@ impl Watch {
     /// Lists the sources, without hidden files and the output of cargo. Without cargo, the module counts too.
     fn files(&self) -> Files {
         let module = file::module_of(&self.file).ok().filter(|_| !self.is_rust());
-        let (mut files, mut open) = (Files::new(), Vec::from_iter(module.into_iter().chain([self.dir.clone()])));
+        let mut files = Files::new();
+        let mut open = Vec::from_iter(module.into_iter().chain([self.dir.clone()]));
         while let Some(path) = open.pop().filter(|_| files.len() < FILES_MAX) {
             let Ok(metadata) = path.metadata() else { continue };
             if metadata.is_file() {
@@ -134,7 +136,8 @@ fn check_built(module: &Path, messages: &str) -> Result<()> {
     let built: Vec<_> = messages.lines().filter_map(files_in).flatten().filter(is_module).collect();
     let last = built.last().context("cargo has built no module; hint: set crate-type = [\"cdylib\"] under [lib]")?;
     let is_built = |module: PathBuf| built.iter().any(|file| file.canonicalize().is_ok_and(|file| file == module));
-    let (named, last) = (module.display(), last.display());
+    let named = module.display();
+    let last = last.display();
     ensure!(module.canonicalize().is_ok_and(is_built), "module.file is {named}, but cargo has built {last}");
     Ok(())
 }

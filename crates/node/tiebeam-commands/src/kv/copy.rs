@@ -61,7 +61,9 @@ fn note_missing_secrets() {
 /// Restores the keys of a backup.
 pub(super) fn restore(node: &Node, file: &Path, replace: bool) -> Result<String> {
     let (own, pairs): (Vec<_>, Vec<_>) = read_backup(file)?.pairs.into_iter().partition(is_reserved);
-    let (mut batch, mut done, all) = (Batch::default(), 0, pairs.len());
+    let mut batch = Batch::default();
+    let mut done = 0;
+    let all = pairs.len();
     for Pair { key, value, hex } in pairs {
         let absent =
             (!replace).then(|| TransactionCondition { key: key.clone(), revision: Some(0), ..Default::default() });

@@ -81,7 +81,8 @@ fn print(output: Output, quotas: &[Quota]) -> Result<()> {
     let rate = |bytes: Option<u64>| bytes.map(|bytes| bytes.to_string()).unwrap_or_default();
     show(output, &["user", "client", "produce bytes/s", "fetch bytes/s"], quotas, |quota| {
         let QuotaSubject { user, client } = quota.subject.clone();
-        let (produce, fetch) = (rate(quota.produce_bytes_per_second), rate(quota.fetch_bytes_per_second));
+        let produce = rate(quota.produce_bytes_per_second);
+        let fetch = rate(quota.fetch_bytes_per_second);
         [user.unwrap_or_default(), client.unwrap_or_default(), produce, fetch]
     })
 }

@@ -42,7 +42,8 @@ pub(super) struct Args {
 
 impl Node {
     pub(super) fn consume(&self, args: &Args, output: Output) -> Result<()> {
-        let (mut missing, mut has_warned) = (Vec::new(), false);
+        let mut missing = Vec::new();
+        let mut has_warned = false;
         let end = match (!args.follow).then(|| self.page(args, "end", 0, 0)) {
             None => None,
             Some(Ok(page)) => Some(offsets(&page.next)?),
@@ -90,7 +91,8 @@ impl Node {
         if left > 0 {
             self.note_open_transaction(args)?;
         }
-        let (topic, hint) = (&args.topic, "tiebeam topic describe says why");
+        let topic = &args.topic;
+        let hint = "tiebeam topic describe says why";
         ensure!(
             left == 0 || missing.is_empty(),
             "partitions {missing:?} of {topic} don't answer, so only the others were read to their end; hint: {hint}"

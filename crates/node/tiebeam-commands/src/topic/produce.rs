@@ -50,7 +50,8 @@ impl Node {
             bail!("key separator is empty; hint: --key-separator :");
         }
         let lines = lines(if args.raw { Format::Raw } else { Format::Text });
-        let (mut written, mut left) = (0, None);
+        let mut written = 0;
+        let mut left = None;
         let mut out = std::io::stdout().lock();
         loop {
             let (records, error) = next_batch(&lines, &mut left, args, written);

@@ -144,7 +144,9 @@ pub(super) fn run(args: Args) -> Result<()> {
     match command {
         QueueCommand::Create { topic, queue, lease, max_deliveries, from_end } => {
             let mut change = QueueChange::default();
-            (change.lease_ms, change.deliveries_max, change.from_end) = (lease, max_deliveries, from_end);
+            change.lease_ms = lease;
+            change.deliveries_max = max_deliveries;
+            change.from_end = from_end;
             list(output, &[node.timeout(CHANGE_TIMEOUT).send(CreateQueue::new(topic, queue, change))?])
         }
         QueueCommand::List { topic } => list(output, &node.send_and_warn(ListQueues::new().topic(topic))?),

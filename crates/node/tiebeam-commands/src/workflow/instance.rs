@@ -171,7 +171,8 @@ pub(super) fn print_list(output: Output, read: impl Fn(Option<bool>) -> Listed) 
 fn pages(node: &Node, list: &ListWorkflows, count: u32) -> Listed {
     let mut instances: Vec<WorkflowView> = Vec::new();
     loop {
-        let (last, limit) = (instances.last(), (count - instances.len() as u32).min(LIST_PAGE));
+        let last = instances.last();
+        let limit = (count - instances.len() as u32).min(LIST_PAGE);
         let next = list.clone().before_ms(last.map(|of| of.started_ms)).before(last.map(|of| of.id.clone()));
         let page = node.try_send(next.limit(limit))?;
         let is_last = page.len() < LIST_PAGE as usize;
@@ -185,7 +186,9 @@ fn pages(node: &Node, list: &ListWorkflows, count: u32) -> Listed {
 pub(super) fn print_instances(output: Output, instances: &[WorkflowView]) -> Result<()> {
     let head = ["workflow", "definition", "version", "status", "started", "ended", "error"];
     output::show(output, &head, instances, |of| {
-        let (id, definition, status) = (of.id.clone(), of.definition.clone(), of.status.clone());
+        let id = of.id.clone();
+        let definition = of.definition.clone();
+        let status = of.status.clone();
         [id, definition, version(of), status, time(of.started_ms), time(of.finished_ms), of.error.clone()]
     })
 }

@@ -28,7 +28,8 @@ pub(super) fn runs(node: &Node, output: Output, id: &str) -> Result<()> {
     output::show(output, &head, &node.send(ListMapRuns::new(id))?, |of| {
         let [run, pending, running, succeeded, failed, aborted] =
             [of.run, of.pending, of.running, of.succeeded, of.failed, of.aborted].map(|number| number.to_string());
-        let (started, ended) = (time(of.started_ms), time(of.finished_ms));
+        let started = time(of.started_ms);
+        let ended = time(of.finished_ms);
         [run, of.state.clone(), of.status.clone(), started, ended, pending, running, succeeded, failed, aborted]
     })
 }

@@ -65,7 +65,9 @@ impl Selection {
                 Action::Resolve { note } => node.send(ResolveWorkflow::new(id).note(note)),
             };
         }
-        let (mut done, mut refused, mut after) = (0, Vec::new(), None);
+        let mut done = 0;
+        let mut refused = Vec::new();
+        let mut after = None;
         loop {
             after = if self.dry_run {
                 let instances = self.list_page(node, action, after.as_ref())?;

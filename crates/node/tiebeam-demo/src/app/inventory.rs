@@ -184,7 +184,8 @@ impl Inventory {
         let writing = std::mem::take(&mut self.next);
         let records: Vec<Record> = writing.iter().map(|waiting| record(&waiting.change())).collect();
         self.writing = Some(writing);
-        let (journal, addr) = (self.journal.clone(), ctx.addr());
+        let journal = self.journal.clone();
+        let addr = ctx.addr();
         ctx.spawn_task(async move {
             let written = async {
                 for record in records {

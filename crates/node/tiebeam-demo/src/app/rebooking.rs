@@ -77,7 +77,8 @@ async fn rebook(wf: Wf, input: Bytes, inventory: inventory::Client) -> Result<By
     });
     let seat: String = reserve
         .run(|call: StepCall| {
-            let (inventory, flight) = (&inventory, alternative.clone());
+            let inventory = &inventory;
+            let flight = alternative.clone();
             async move {
                 if fails_twice(line) && call.attempt <= 2 {
                     return Err(StepError::Transient("no seat map yet".to_owned()));

@@ -34,7 +34,8 @@ impl Actor for Reporter {
 
     async fn init(args: Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         ctx.spawn_task(async move {
-            let (inventory, mut dead) = (inventory::Client::new(&args.handle), DeadLetters::default());
+            let inventory = inventory::Client::new(&args.handle);
+            let mut dead = DeadLetters::default();
             loop {
                 match build_report(&args, &inventory, &mut dead).await {
                     Ok(report) => args.reports.set_report(report),

@@ -20,7 +20,9 @@ pub(super) struct Expected {
 impl Expected {
     pub(super) fn compute(file: &Path) -> Result<Self> {
         let reference = flights::compute_reference(file)?;
-        let (mut workflows, mut compensated, mut retries) = (0, 0, 0);
+        let mut workflows = 0;
+        let mut compensated = 0;
+        let mut retries = 0;
         for row in flights::reader(file)? {
             let (line, raw) = row?;
             if flights::parse(&raw).is_ok_and(|flight| flight.cancelled) {

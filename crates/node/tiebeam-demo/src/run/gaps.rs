@@ -32,7 +32,8 @@ impl Gaps {
     pub(crate) fn record_progress(&mut self, parts: Vec<Part>, now: Instant) {
         let killed = self.killed;
         let since = |moved: Option<Instant>| {
-            let (killed, moved) = (killed?, moved?);
+            let killed = killed?;
+            let moved = moved?;
             Some(now.since(killed.max(moved)))
         };
         let whole = since(self.moved.replace(now));
@@ -62,7 +63,8 @@ mod tests {
     #[test]
     fn gap_is_attributed_to_the_preceding_kill_and_ends_with_progress() {
         let at = |ms: u64| Instant { nanos: ms * 1_000_000 };
-        let (one, two) = (Part::Ended(1), Part::Ended(2));
+        let one = Part::Ended(1);
+        let two = Part::Ended(2);
         let mut gaps = Gaps::default();
         gaps.record_progress(vec![one.clone(), two.clone()], at(100));
         gaps.record_progress(vec![one.clone()], at(5_000));

@@ -13,7 +13,8 @@ const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Waits until all nodes are ready. Returns those that aren't after [`READY_TIMEOUT`].
 pub(super) async fn wait(nodes: Vec<LocalNode>) -> Vec<LocalNode> {
-    let (began, mut unready) = (now(), Vec::new());
+    let began = now();
+    let mut unready = Vec::new();
     for node in nodes {
         while !is_ready(node.http).await {
             if now().since(began) > READY_TIMEOUT {

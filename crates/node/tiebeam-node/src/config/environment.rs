@@ -71,7 +71,8 @@ mod tests {
     fn misspelt_variable_is_found_with_the_most_similar_one() {
         let found =
             unknown_variables(["TIEBEAM_CLUSTER_NAM", "TIEBEAM_CLUSTER_NAME", "tiebeam_node_id", "PATH"].into_iter());
-        let (name, nearest) = ("TIEBEAM_CLUSTER_NAM".to_owned(), "TIEBEAM_CLUSTER_NAME".to_owned());
+        let name = "TIEBEAM_CLUSTER_NAM".to_owned();
+        let nearest = "TIEBEAM_CLUSTER_NAME".to_owned();
         assert_eq!(found, [Variable { name, nearest }]);
         assert_eq!(unknown_variables(NON_CONFIG_VARIABLES.into_iter()), []);
     }

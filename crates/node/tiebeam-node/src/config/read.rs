@@ -198,7 +198,8 @@ impl Config {
         }
         check_keys(path, &table)?;
         let typed = |section: &str, key: &str| Some(table.get(section)?.get(key)?.as_str()?.to_owned());
-        let (cookie, dir) = (typed("cluster", "cookie"), typed("node", "dir"));
+        let cookie = typed("cluster", "cookie");
+        let dir = typed("node", "dir");
         trim_values(&mut table);
         resolve_addresses(&mut table)?;
         let mut config: Self = serde_path_to_error::deserialize(table).map_err(|error| {

@@ -231,7 +231,8 @@ fn errors_never_repeat_a_secret() {
 
 #[test]
 fn credentials_of_collectors_are_checked_and_never_shown() {
-    let (url, headers) = ("TIEBEAM_TRACES_OTLP", "TIEBEAM_OTLP_HEADERS_TRACES");
+    let url = "TIEBEAM_TRACES_OTLP";
+    let headers = "TIEBEAM_OTLP_HEADERS_TRACES";
     for (values, expected) in [
         ([(url, "ftp://ada:sesame@otel"), (headers, "")], "traces.otlp is \"(secret)\": expected a URL"),
         ([(url, "http://otel"), (headers, "Bearer sesame")], "otlp_headers.traces: expected a string"),
@@ -281,7 +282,8 @@ fn white_space_around_a_value_is_ignored() {
 #[test]
 fn directory_with_white_space_in_its_name_is_found_again() {
     let site = tempfile::tempdir().unwrap();
-    let (clean, typed) = (site.path().join("data"), site.path().join("data\n"));
+    let clean = site.path().join("data");
+    let typed = site.path().join("data\n");
     let load = || parse(VALID, &[("TIEBEAM_NODE_DIR", typed.to_str().unwrap())]);
     assert_eq!(load().unwrap().node.dir, clean);
     std::fs::create_dir(&typed).unwrap();

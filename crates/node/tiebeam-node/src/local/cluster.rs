@@ -89,7 +89,8 @@ impl LocalCluster {
         if self.children[index].is_some() {
             return Ok(());
         }
-        let (node, log) = (&self.nodes[index], self.log(index));
+        let node = &self.nodes[index];
+        let log = self.log(index);
         let log = File::options().create(true).append(true).open(&log).map_err(file_error(&log))?;
         let child = Command::new(&self.programs[index])
             .args(["node", "run", "--exit-with-stdin", "--config"])

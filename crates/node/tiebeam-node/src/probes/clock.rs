@@ -52,7 +52,8 @@ pub(super) struct ClockCheck {
 impl ClockCheck {
     pub(super) fn new(clock: ClusterClock) -> Self {
         clock.set_pending();
-        let (last, trusts_own) = (Mutex::new(Verdict::NoMajority), AtomicBool::new(false));
+        let last = Mutex::new(Verdict::NoMajority);
+        let trusts_own = AtomicBool::new(false);
         Self { clock, started: tiebeam_world::now(), last, trusts_own }
     }
 
@@ -82,8 +83,8 @@ impl ClockCheck {
         // Older programs can't tell their time, so they abstain.
         let older = outcomes.values().filter(|outcome| matches!(outcome, Outcome::Unsupported)).count();
         let mut voters = outcomes.len() - older;
-        let (is_verified, has_quorum) =
-            (self.clock.verified_now_ms().is_some(), ahead_ms.len() + older > outcomes.len() / 2);
+        let is_verified = self.clock.verified_now_ms().is_some();
+        let has_quorum = ahead_ms.len() + older > outcomes.len() / 2;
         let is_overdue = !is_verified && tiebeam_world::now().since(self.started) >= PATIENCE;
         // With their help the cluster has a quorum and must work, even if the voters that are down never return.
         if is_overdue && older > 0 && has_quorum {
@@ -166,7 +167,8 @@ mod tests {
 
     /// Returns the answer of a node whose clock is `ahead_ms` ahead of this node's.
     fn at(ahead_ms: i64) -> Outcome {
-        let (wall_clock_ms, version) = (tiebeam_world::wall_clock_ms() + ahead_ms, ClusterVersion::V3);
+        let wall_clock_ms = tiebeam_world::wall_clock_ms() + ahead_ms;
+        let version = ClusterVersion::V3;
         let answer = ProbeAnswer { wall_clock_ms, version, supported: version, is_founding: false, agreed_ms: None };
         Outcome::Answered { answer, read_at: tiebeam_world::now() }
     }
@@ -203,7 +205,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn own_clock_that_is_set_during_a_round_does_not_move_the_agreed_time() {
         let clock = ClusterClock::default();
-        let (check, outcomes) = (ClockCheck::new(clock.clone()), [at(0), at(0), Outcome::Silent]);
+        let check = ClockCheck::new(clock.clone());
+        let outcomes = [at(0), at(0), Outcome::Silent];
         tiebeam_world::sleep(Duration::from_hours(24)).await;
         check.compare(NodeId(1), &(1..).map(NodeId).zip(outcomes).collect());
         assert_eq!((clock.now_ms() - tiebeam_world::wall_clock_ms() + DAY / 2) / DAY, 1);
@@ -253,8 +256,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn quorum_with_an_older_program_does_not_wait_for_ever_for_a_core_that_is_down() {
-        let (clock, outcomes) = (ClusterClock::default(), [at(0), Outcome::Unsupported, Outcome::Silent]);
-        let (check, outcomes) = (ClockCheck::new(clock.clone()), (1..).map(NodeId).zip(outcomes).collect());
+        let clock = ClusterClock::default();
+        let outcomes = [at(0), Outcome::Unsupported, Outcome::Silent];
+        let check = ClockCheck::new(clock.clone());
+        let outcomes = (1..).map(NodeId).zip(outcomes).collect();
         check.compare(NodeId(1), &outcomes);
         assert_eq!(clock.verified_now_ms(), None);
         tiebeam_world::sleep(PATIENCE).await;

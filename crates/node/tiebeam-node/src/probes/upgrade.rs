@@ -13,7 +13,8 @@ use super::{Outcome, Probes};
 impl Probes {
     /// Asks all cores of the layout and all members that are up.
     pub(crate) async fn status(&self) -> UpgradeView {
-        let (layout, members) = (self.layout.layout(), self.cluster.members());
+        let layout = self.layout.layout();
+        let members = self.cluster.members();
         let cores = layout.cores.iter().chain(&layout.voters).chain(&layout.leaving).map(|core| (*core, Role::Core));
         let up = members.iter().filter(|member| member.live).map(|member| (member.node, member.role));
         let roles: BTreeMap<NodeId, Role> = cores.chain(up).collect();
@@ -26,7 +27,9 @@ impl Probes {
             };
             let clock_skew_ms = outcome.wall_clock_ms().map(|ms| ms.saturating_sub(self.cluster.clock().now_ms()));
             let name = members.iter().find(|member| member.node == node).map(|member| member.name.clone());
-            let (id, name, role) = (node.0, name.unwrap_or_default(), roles[&node].to_string());
+            let id = node.0;
+            let name = name.unwrap_or_default();
+            let role = roles[&node].to_string();
             let waits_for_time = matches!(outcome, Outcome::Answered { answer, .. } if answer.agreed_ms.is_none());
             NodeVersionView { id, name, role, version, supported, clock_skew_ms, waits_for_time }
         };
@@ -47,7 +50,8 @@ impl Probes {
         let Some(status) = answer.ok().and_then(|answer| serde_json::from_slice::<NodeStatus>(&answer).ok()) else {
             return Some(format!("core {} doesn't report its free space", core.0));
         };
-        let (id, megabytes) = (core.0, status.upgrade_lacks_bytes.div_ceil(1_000_000));
+        let id = core.0;
+        let megabytes = status.upgrade_lacks_bytes.div_ceil(1_000_000);
         (megabytes > 0)
             .then(|| format!("core {id} needs {megabytes} MB more free space to move its records to segments"))
     }

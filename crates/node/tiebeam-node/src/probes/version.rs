@@ -56,7 +56,8 @@ impl Versions {
     /// Takes the outcomes of probing all voters. If all of them are founding, the cluster is new, and begins at the
     /// newest version that all support.
     pub(super) async fn learn(&self, outcomes: &BTreeMap<NodeId, Outcome>) {
-        let (mut highest, mut common) = (self.cluster.version(), Some(ClusterVersion::NEWEST));
+        let mut highest = self.cluster.version();
+        let mut common = Some(ClusterVersion::NEWEST);
         for outcome in outcomes.values() {
             match outcome {
                 Outcome::Answered { answer, .. } if answer.is_founding => {

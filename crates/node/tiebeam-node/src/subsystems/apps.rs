@@ -39,7 +39,8 @@ impl Apps {
     /// Selects the applications that have one of the `sections`, and logs why the others don't run.
     pub(crate) fn new(all: Vec<Arc<dyn Application>>, sections: &BTreeMap<String, toml::Table>, node: &Handle) -> Self {
         let mut handles = BTreeMap::from([(PROGRAM, node.clone())]);
-        let (mut running, mut supervisors) = (Vec::new(), Vec::new());
+        let mut running = Vec::new();
+        let mut supervisors = Vec::new();
         for application in all {
             let name = application.name();
             let Some(settings) = sections.get(name).cloned() else {
@@ -51,7 +52,8 @@ impl Apps {
                 supervisors.push(handle.supervisor.clone());
                 handle
             });
-            let (handle, progress) = (handle.clone(), Mutex::new(Progress::Starting));
+            let handle = handle.clone();
+            let progress = Mutex::new(Progress::Starting);
             running.push(Arc::new(App { application, handle, settings, progress }));
         }
         // The program's own children may use the applications, so they stop first.
@@ -123,7 +125,8 @@ impl App {
     /// Starts the application, until that succeeds. After a restart of its supervisor there is nothing to do, because
     /// the supervisor has restarted the application's children.
     async fn start(self: Arc<Self>) {
-        let (name, mut retry) = (self.application.name(), Retry::default());
+        let name = self.application.name();
+        let mut retry = Retry::default();
         while !matches!(*lock(&self.progress), Progress::Started) {
             let attempt = async { self.application.start(self.handle.clone(), self.settings.clone()).await };
             match self.handle.supervisor.repeat(attempt).await {

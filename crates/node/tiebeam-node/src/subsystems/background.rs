@@ -42,10 +42,12 @@ enum TaskAnswer {
 
 impl Background {
     pub(crate) fn new(cluster: &Cluster, tasks: &Tasks) -> Self {
-        let (served, me) = (tasks.clone(), cluster.node());
+        let served = tasks.clone();
+        let me = cluster.node();
         gather::serve(cluster, Service::TASKS, move |from, request| {
             // As with actors, an edge controls only its own.
-            let (tasks, may_cancel) = (served.clone(), from.role == Role::Core || from.node == me);
+            let tasks = served.clone();
+            let may_cancel = from.role == Role::Core || from.node == me;
             async move {
                 Ok(match request {
                     TaskRequest::List { name } => TaskAnswer::Tasks(list_here(&tasks, name.as_deref())),
@@ -72,7 +74,8 @@ impl Subsystem for Background {
     }
 
     fn operations(&self) -> Operations {
-        let (for_list, for_cancel) = (self.cluster.clone(), self.cluster.clone());
+        let for_list = self.cluster.clone();
+        let for_cancel = self.cluster.clone();
         Operations::default()
             .with(move |_, request| list(for_list.clone(), request))
             .with(move |_, request| cancel(for_cancel.clone(), request))
@@ -95,7 +98,8 @@ fn keep_oldest(list: &mut TaskList) {
 async fn list(cluster: Cluster, ListTasks { node, name, .. }: ListTasks) -> Result<TaskList, Problem> {
     let members = gather::select(&cluster, node.as_deref())?;
     let requests = members.into_iter().map(|member| (member, TaskRequest::List { name: name.clone() })).collect();
-    let (mut answers, mut all) = (gather::ask_each(&cluster, Service::TASKS, requests), TaskList::default());
+    let mut answers = gather::ask_each(&cluster, Service::TASKS, requests);
+    let mut all = TaskList::default();
     while let Some(answer) = answers.next().await {
         match answer {
             Ok((_, TaskAnswer::Tasks(list))) => {

@@ -75,7 +75,8 @@ impl Subsystem for CacheHost {
     }
 
     fn operations(&self) -> Operations {
-        let (lister, invalidator) = (self.clone(), self.clone());
+        let lister = self.clone();
+        let invalidator = self.clone();
         Operations::default()
             .with(move |_, _: ListCaches| lister.clone().list())
             .with(move |_, request| invalidator.clone().invalidate(request))

@@ -82,7 +82,8 @@ fn durable_host(handle: &Handle, replicas: Option<Replicas>, apps: &Apps) -> Res
     let topics = handle.durable.topics.clone();
     let open: OpenProducer = Box::new(move |topic, name| {
         // The topic's limit is the only one.
-        let (topics, config) = (topics.clone(), ProducerConfig { batch_bytes_max: usize::MAX, ..Default::default() });
+        let topics = topics.clone();
+        let config = ProducerConfig { batch_bytes_max: usize::MAX, ..Default::default() };
         Box::pin(async move { topics.producer(&topic, &name, config).await })
     });
     let clients = (handle.durable_actors().clone(), handle.workflows().clone(), open);

@@ -221,7 +221,9 @@ impl OpenListener {
 impl Kafka {
     pub(crate) fn new(listener: KafkaListener, handle: &Handle, audit: Arc<AuditEvents>) -> Self {
         let KafkaListener { bound, config, requires_sign_in } = listener;
-        let (topics, kv, cluster) = (handle.topics().clone(), handle.context.kv.clone(), handle.cluster().clone());
+        let topics = handle.topics().clone();
+        let kv = handle.context.kv.clone();
+        let cluster = handle.cluster().clone();
         let access = Access { rights: handle.rights.clone(), audit, requires_sign_in };
         let (server, parts) = bound.into_parts(topics, kv, cluster, config, access);
         let open = (!requires_sign_in).then(|| OpenListener {

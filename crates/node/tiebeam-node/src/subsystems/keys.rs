@@ -54,9 +54,11 @@ impl Subsystem for KeyStore {
         let keys = Subtree::new("keys", Strategy::OneForOne);
         // A spare core gets its replica when it is added.
         if self.meta().is_none() {
-            let (layout, replicas) = (self.handle.context.layout.clone(), replicas.clone());
+            let layout = self.handle.context.layout.clone();
+            let replicas = replicas.clone();
             keys.child(try_task("join", move || {
-                let (layout, replicas) = (layout.clone(), replicas.clone());
+                let layout = layout.clone();
+                let replicas = replicas.clone();
                 async move {
                     let voters = layout.wait_until_member().await.into_iter().collect();
                     open_meta(&replicas, voters, Founding::Never).await

@@ -39,11 +39,15 @@ impl LayoutController {
 impl Subsystem for LayoutController {
     fn supervise(&mut self, tree: &Tree) {
         let Some((replicas, controller)) = self.core.clone() else { return };
-        let (layout, groups) = (self.handle.layout().clone(), replicas.groups().clone());
+        let layout = self.handle.layout().clone();
+        let groups = replicas.groups().clone();
         let departure = move || layout.clone().leave_when_unneeded(groups.clone());
-        let (layout, replace_after) = (self.handle.layout().clone(), self.replace_after);
+        let layout = self.handle.layout().clone();
+        let replace_after = self.replace_after;
         let controller = move || {
-            let (layout, replicas, controller) = (layout.clone(), replicas.clone(), controller.clone());
+            let layout = layout.clone();
+            let replicas = replicas.clone();
+            let controller = controller.clone();
             async move {
                 let meta = replicas.wait_for(GroupId::META).await;
                 let moves = layout.reconcile(replicas.groups().clone(), meta.clone(), replace_after);

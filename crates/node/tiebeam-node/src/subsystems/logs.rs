@@ -82,7 +82,8 @@ async fn follow(
     FollowLogs { node, trace, level, since_ms, limit, cursor, .. }: FollowLogs,
 ) -> Result<BoxStream<'static, StreamItem<LogPage>>, Problem> {
     let request = ListLogs::new().node(node).trace(trace).level(level).since_ms(since_ms).limit(limit);
-    let (mut reader, permit) = (LogReader::new(cluster, request)?, call.stream_permit()?);
+    let mut reader = LogReader::new(cluster, request)?;
+    let permit = call.stream_permit()?;
     if let Some(cursor) = cursor {
         reader.continue_at(&cursor)?;
     }
@@ -104,7 +105,8 @@ async fn follow(
 async fn filters(cluster: Cluster, request: ListLogFilters) -> Result<LogFilters, Problem> {
     let members = gather::select(&cluster, request.node.as_deref())?;
     let requests = members.into_iter().map(|member| (member, LogRequest::Filter)).collect();
-    let (mut answers, mut all) = (gather::ask_each(&cluster, Service::LOGS, requests), LogFilters::default());
+    let mut answers = gather::ask_each(&cluster, Service::LOGS, requests);
+    let mut all = LogFilters::default();
     while let Some(answer) = answers.next().await {
         match answer {
             Ok((member, filter)) => _ = all.filters.insert(member.name, filter),

@@ -127,7 +127,8 @@ async fn announce(cluster: Cluster, mut lost: watch::Receiver<BTreeSet<NodeId>>)
         let live = cluster.members().into_iter().filter(|member| member.live);
         let now: BTreeMap<_, _> = live.map(|member| (member.node, (member.incarnation, cores.len()))).collect();
         informed.retain(|node, state| now.get(node) == Some(&*state));
-        let (cluster, request) = (&cluster, &Request::Refuse(cores));
+        let cluster = &cluster;
+        let request = &Request::Refuse(cores);
         let tell = |(node, state)| async move {
             // An older program forbids the service. It learns of the removal from the layout.
             let answer = message::send::<()>(cluster, node, request).await;

@@ -74,7 +74,8 @@ impl SettingsCopy {
         while !self.may_save() {
             tiebeam_world::sleep(RETRY_PAUSE).await;
         }
-        let (mut changes, mut is_failing) = (self.context.settings.changes(), false);
+        let mut changes = self.context.settings.changes();
+        let mut is_failing = false;
         loop {
             match self.save().await {
                 Ok(()) => {
@@ -99,7 +100,8 @@ impl SettingsCopy {
     }
 
     async fn save(&self) -> io::Result<()> {
-        let (file, settings) = (Arc::clone(&self.file), self.context.settings.clone());
+        let file = Arc::clone(&self.file);
+        let settings = self.context.settings.clone();
         tiebeam_world::blocking_io(move || tiebeam_world::lock(&file).write(settings.list(""))).await
     }
 }

@@ -105,7 +105,8 @@ pub(super) fn set_task_runners(registry: &mut Registry, handle: &Handle, binding
 
 pub(super) fn bindings(config: &Config, handle: &Handle) -> Result<BindingHost, StartError> {
     let hosts = AllowedHosts::new(&config.tasks.hosts)?;
-    let (topics, actors) = (handle.topics().clone(), handle.durable_actors().clone());
+    let topics = handle.topics().clone();
+    let actors = handle.durable_actors().clone();
     let own_api = tiebeam_step_functions::SdkTasks::new(&config.tasks, &handle.context, handle.workflows().clone());
     Ok(BindingHost::new(
         &handle.context,
@@ -150,7 +151,8 @@ fn backups(config: &Config, handle: &Handle, others: &[Box<dyn Subsystem>]) -> B
 fn agent(config: &Config, handle: &Handle) -> Agent {
     let node = &config.node;
     let node = NodeDescription { dir: node.dir.clone(), zone: node.zone.clone(), labels: node.labels.clone() };
-    let (gateway, topics) = (handle.deployments().clone(), handle.topics().clone());
+    let gateway = handle.deployments().clone();
+    let topics = handle.topics().clone();
     let clients = Clients { gateway, topics, durable_actors: handle.durable_actors().clone() };
     Agent::new(&config.services, node, &handle.context, clients)
 }

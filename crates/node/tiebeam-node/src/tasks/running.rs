@@ -54,8 +54,10 @@ impl Running {
     pub(super) fn views(&self, node: &str) -> Vec<TaskView> {
         let view = |(pid, (name, started_ms)): (&Pid, &(String, i64))| {
             let mut view = TaskView::default();
-            (view.pid, view.name) = (pid.to_string(), name.clone());
-            (view.node, view.started_ms) = (node.to_owned(), *started_ms);
+            view.pid = pid.to_string();
+            view.name = name.clone();
+            view.node = node.to_owned();
+            view.started_ms = *started_ms;
             view
         };
         self.0.borrow().tasks.iter().map(view).collect()

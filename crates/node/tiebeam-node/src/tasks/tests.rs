@@ -54,7 +54,8 @@ async fn task_completes_panics_or_is_cancelled_alone() {
 #[tokio::test(start_paused = true)]
 async fn at_the_limit_spawn_waits_and_try_spawn_refuses() {
     let limit = BackgroundSection::default().tasks_max;
-    let ((tasks, _tree), began) = (start(limit).await, now());
+    let (tasks, _tree) = start(limit).await;
+    let began = now();
     for _ in 0..limit {
         tasks.try_spawn("filler", sleep(60 * SECOND)).await.unwrap();
     }
@@ -75,7 +76,8 @@ async fn names_are_checked() {
 
 #[tokio::test(start_paused = true)]
 async fn drain_lets_tasks_finish_until_the_deadline_and_starts_no_more() {
-    let ((tasks, _tree), began) = (start(2).await, now());
+    let (tasks, _tree) = start(2).await;
+    let began = now();
     let polite = tasks.spawn("polite", tasks.stopping().then(|()| sleep(SECOND))).await.unwrap();
     let endless = tasks.spawn("endless", pending::<()>()).await.unwrap();
     let (waiting, ()) = tokio::join!(biased; tasks.spawn("waiting", async {}), tasks.drain());
@@ -84,7 +86,8 @@ async fn drain_lets_tasks_finish_until_the_deadline_and_starts_no_more() {
     assert_eq!((polite.await, endless.await), (Ok(()), Err(TaskError::Exit(ExitReason::Shutdown))));
     assert_eq!(tasks.try_spawn("late", async {}).await.unwrap_err(), SpawnTaskError::Stopping);
 
-    let ((tasks, _tree), began) = (start(2).await, now());
+    let (tasks, _tree) = start(2).await;
+    let began = now();
     tasks.spawn("short", sleep(SECOND)).await.unwrap();
     tasks.drain().await;
     assert_eq!(now().since(began).as_secs(), 1);

@@ -27,7 +27,9 @@ pub(super) fn new(level: LogLevel, target: &str, message: String) -> LogLine {
     let mut line = LogLine::default();
     // Writing into a string never fails.
     let _ = SystemTime.format_time(&mut Writer::new(&mut line.time));
-    (line.level, line.target, line.message) = (level, target.to_owned(), message);
+    line.level = level;
+    line.target = target.to_owned();
+    line.message = message;
     let actor = tiebeam_actor::current_actor();
     line.node = match read_lock(&NODES).as_slice() {
         [(_, only)] => Some(only.clone()),

@@ -93,7 +93,8 @@ impl RecentLines {
                 && (query.trace.is_none() || entry.trace == query.trace)
         };
         let ring = lock(&self.0);
-        let (first, next) = (ring.first, ring.first + ring.entries.len() as u64);
+        let first = ring.first;
+        let next = ring.first + ring.entries.len() as u64;
         let from = query.from.unwrap_or(first);
         let unseen = ring.entries.iter().skip(usize::try_from(from.saturating_sub(first)).unwrap_or(usize::MAX));
         let found: Vec<_> = unseen.filter(matches).map(|entry| Arc::clone(&entry.json)).collect();

@@ -44,7 +44,8 @@ async fn program_gets_its_variables_and_secrets_and_only_the_program_sees_the_se
 async fn instance_survives_the_agent_and_is_replaced_once_when_its_own_supervisors_are_killed() {
     let cluster = Cluster::start(1).await;
     cluster.apply(json!({ "exclusive": true })).await;
-    let (system, first) = (cluster.edges[0].handle().system(), cluster.call().await["pid"].clone());
+    let system = cluster.edges[0].handle().system();
+    let first = cluster.call().await["pid"].clone();
     let kill = async |prefix: &str| {
         let find = || processes(system).into_iter().find(|(path, _)| path.starts_with(prefix)).map(|(_, pid)| pid);
         let killed = find().unwrap();
@@ -159,7 +160,8 @@ async fn mailbox_busyness_and_cpu_of_instances_reach_the_autoscaler() {
     cluster.apply(scaled("busy", "busyness", actor)).await;
     cluster.apply(scaled("spinning", "cpu", json!({ "env": { "SPIN": "" } }))).await;
     cluster.apply(scaled("worker", "busyness", json!({}))).await;
-    let (services, worker) = (cluster.core().handle().cluster().services(), cluster.core().handle().deployments());
+    let services = cluster.core().handle().cluster().services();
+    let worker = cluster.core().handle().deployments();
     for name in ["worker", "queued", "busy", "spinning"] {
         until(&format!("{name} has grown"), async || {
             worker.client("worker").call::<Value>(&0.1).await.unwrap();
@@ -178,8 +180,8 @@ async fn node_itself_refuses_what_it_does_not_allow_and_new_instances_under_over
     cluster.apply(json!({})).await;
     cluster.call().await;
     let assign = async |sequence, changes: Value| {
-        let (spec, kv) =
-            (ServiceSpec::from_json(&cluster.spec(changes)).unwrap(), edge.handle().kv().with_reserved(&[]));
+        let spec = ServiceSpec::from_json(&cluster.spec(changes)).unwrap();
+        let kv = edge.handle().kv().with_reserved(&[]);
         let assignment = Assignment {
             id: AssignmentId { fence: 0, sequence },
             node: edge.handle().cluster().node(),
@@ -201,7 +203,8 @@ async fn node_itself_refuses_what_it_does_not_allow_and_new_instances_under_over
     assign(1, json!({ "name": "other", "health": {}, "program": { "command": ["python3", "-V"] } })).await;
     until("it is refused", async || is_refused("other", "doesn't allow this command of python3").await).await;
 
-    let (system, monitor) = (edge.handle().system(), edge.handle().resources());
+    let system = edge.handle().system();
+    let monitor = edge.handle().resources();
     let (_, orchestration) = processes(system).into_iter().find(|(path, _)| path == "/orchestration").unwrap();
     system.addr::<tiebeam_node::actor::Supervisor>(orchestration).stop_child("resource-monitor").await.unwrap();
     let memory_bytes = 1 << 30;
@@ -287,7 +290,8 @@ async fn no_call_fails_when_the_only_instance_is_updated_and_when_its_node_stops
     cluster.call().await;
     let is_over = Arc::new(AtomicBool::new(false));
     let callers = [(); 3].map(|()| {
-        let (client, is_over) = (cluster.core().handle().deployments().client("worker"), Arc::clone(&is_over));
+        let client = cluster.core().handle().deployments().client("worker");
+        let is_over = Arc::clone(&is_over);
         world::spawn("test.caller", async move {
             while !is_over.load(Ordering::Relaxed) {
                 // Each call takes a tenth of a second, so some are in flight at any time.
@@ -314,7 +318,8 @@ async fn no_call_fails_when_the_only_instance_is_updated_and_when_its_node_stops
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn container_is_limited_called_and_adopted_and_an_orphan_is_removed() {
     let mut cluster = Cluster::start(1).await;
-    let (mut engine, containers) = (cluster.start_engine(), cluster.dir().join("containers"));
+    let mut engine = cluster.start_engine();
+    let containers = cluster.dir().join("containers");
     let container = json!({ "image": "shop/web:1", "port": 8080 });
     let resources = json!({ "memory": "64MiB" });
     cluster.apply(json!({ "program": null, "health": {}, "container": container, "resources": resources })).await;
@@ -347,10 +352,12 @@ async fn container_is_limited_called_and_adopted_and_an_orphan_is_removed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn container_keeps_its_new_network_hides_its_secret_and_has_the_timeout_of_its_file() {
     let cluster = Cluster::start(1).await;
-    let (mut engine, edge) = (cluster.start_engine(), &cluster.edges[0]);
+    let mut engine = cluster.start_engine();
+    let edge = &cluster.edges[0];
     edge.handle().settings().set(None, "tiebeam/secrets/key", Some(json!("open sesame")), "test").await.unwrap();
     std::fs::write(cluster.dir().join("slow"), "").unwrap();
-    let (container, update) = (json!({ "image": "shop/web:1" }), json!({ "healthy_after": "0s", "timeout": "1s" }));
+    let container = json!({ "image": "shop/web:1" });
+    let update = json!({ "healthy_after": "0s", "timeout": "1s" });
     let slow = json!({
         "name": "slow", "program": null, "health": {}, "container": container, "update": update, "env": { "SLOW": "" },
     });

@@ -131,7 +131,8 @@ impl Memory {
 }
 
 async fn start() -> (Memory, Node, tempfile::TempDir) {
-    let ((node, dir), memory) = (site::start().await, Memory::default());
+    let (node, dir) = site::start().await;
+    let memory = Memory::default();
     node.stop().await;
     let node = memory.start_node(&dir).await;
     node.handle().topics().create("orders", 1).await.unwrap();
@@ -248,15 +249,19 @@ async fn mistakes_are_refused_and_failures_open_the_breaker_without_showing_the_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stage_opens_its_sink_again_after_a_failure_and_reports_rejections() {
-    let (system, memory) = (tiebeam_actor::System::local(), Memory::default());
+    let system = tiebeam_actor::System::local();
+    let memory = Memory::default();
     memory.is_down.store(true, Ordering::Relaxed);
-    let (opened, rejected, has_opened) = (memory.clone(), memory.clone(), AtomicBool::new(false));
+    let opened = memory.clone();
+    let rejected = memory.clone();
+    let has_opened = AtomicBool::new(false);
     let open = move || {
         opened.is_down.store(!has_opened.swap(true, Ordering::Relaxed), Ordering::Relaxed);
         std::future::ready(Ok(opened.clone()))
     };
     let on_rejected = move |_: &Record, reason: &str| lock(&rejected.values).push(reason.to_owned());
-    let (mut pipeline, (input, stage)) = (Pipeline::new("out"), tiebeam_pipeline::input("in", 2, Overflow::Block));
+    let mut pipeline = Pipeline::new("out");
+    let (input, stage) = tiebeam_pipeline::input("in", 2, Overflow::Block);
     let records = pipeline.add(stage);
     let sink = sink_stage("memory", Batching::new(2, Duration::from_mins(1)), open, on_rejected);
     pipeline.add(sink.subscribe(&records, Subscription::demand(4)));
@@ -271,7 +276,8 @@ async fn stage_opens_its_sink_again_after_a_failure_and_reports_rejections() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn position_begins_at_the_start_changes_only_in_a_pause_and_skips_nothing_silently() {
     let (memory, node, _dir) = start().await;
-    let (topics, group) = (node.handle().topics(), "/api/topics/orders/groups/tiebeam.bridge.out");
+    let topics = node.handle().topics();
+    let group = "/api/topics/orders/groups/tiebeam.bridge.out";
     topics.publish("orders", "old").await.unwrap();
     let from_end = spec("orders", "tiebeam/secrets/a").replacen('{', r#"{"start":"end","#, 1);
     // The bridge begins at the first success, although others apply it at the same time.

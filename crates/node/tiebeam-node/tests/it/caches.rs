@@ -77,7 +77,8 @@ async fn invalidation_by_rust_or_http_drops_only_its_keys_on_all_nodes() {
 async fn node_that_was_cut_off_serves_no_entry_that_was_invalidated_meanwhile() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = start_cluster(dir.path(), 1, 1).await;
-    let (core, edge) = (&nodes[0], &nodes[1]);
+    let core = &nodes[0];
+    let edge = &nodes[1];
     let staleness_max = Duration::from_secs(2);
     let strict = open(edge, "strict", staleness_max);
     let [patient, untouched] = ["patient", "untouched"].map(|name| open(edge, name, HOUR));

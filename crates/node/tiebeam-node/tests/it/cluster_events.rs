@@ -38,7 +38,9 @@ async fn changes_of_members_leaders_and_topics_are_recorded() {
     let dir = tempfile::tempdir().unwrap();
     let [old, new, edge_config] = configs_with_one_founder(dir.path(), 2, 1);
     let start = async |config| Node::start(config, Vec::new()).await.unwrap();
-    let (old, new, edge) = (start(old).await, start(new).await, start(edge_config.clone()).await);
+    let old = start(old).await;
+    let new = start(new).await;
+    let edge = start(edge_config.clone()).await;
     until(&old, "node.joined", |events| events.len() == 3).await;
 
     let topics = edge.handle().topics();
@@ -143,7 +145,9 @@ async fn floods_are_counted_exactly_without_secrets_and_survive_a_restart() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changes_of_topics_without_an_observer_are_recorded_later() {
     let (node, _dir) = crate::site::start().await;
-    let (topics, kv, system) = (node.handle().topics(), node.handle().kv(), node.handle().system());
+    let topics = node.handle().topics();
+    let kv = node.handle().kv();
+    let system = node.handle().system();
     for topic in ["grows", "goes"] {
         topics.create(topic, 1).await.unwrap();
     }

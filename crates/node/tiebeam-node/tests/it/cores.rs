@@ -24,7 +24,9 @@ async fn produce(handle: &Handle, values: std::ops::Range<u32>) {
 
 async fn read(handle: &Handle, count: usize) -> Vec<String> {
     let topic = handle.catalog().find(TOPIC).await.unwrap().unwrap();
-    let (mut reader, mut offset, mut found) = (handle.reader(&topic.partitions[0]), Offset::ZERO, Vec::new());
+    let mut reader = handle.reader(&topic.partitions[0]);
+    let mut offset = Offset::ZERO;
+    let mut found = Vec::new();
     while found.len() < count {
         for batch in reader.fetch(offset, Duration::from_secs(5)).await.unwrap() {
             offset = batch.end_offset();

@@ -37,7 +37,8 @@ async fn edge_finds_the_cluster_through_an_edge_and_later_without_it() {
     let dir = tempfile::tempdir().unwrap();
     let [founder, _, seed, new] = configs(dir.path());
     let new = with_only_seed(new, &seed);
-    let (founder, seed) = (start(&founder).await, start(&seed).await);
+    let founder = start(&founder).await;
+    let seed = start(&seed).await;
     let edge = start(&new).await;
     edge.handle().kv().put("greeting", "hello").await.unwrap();
     assert!(edge.handle().cluster().leases().acquire("lease", LONG).await.unwrap().is_held());
@@ -57,8 +58,10 @@ async fn edge_finds_the_cluster_through_an_edge_and_later_without_it() {
 async fn core_finds_the_cluster_through_an_edge_and_takes_over_its_data() {
     let dir = tempfile::tempdir().unwrap();
     let [founder, new, seed, late] = configs(dir.path());
-    let (new, late) = (with_only_seed(new, &seed), with_only_seed(late, &seed));
-    let (founder, seed) = (start(&founder).await, start(&seed).await);
+    let new = with_only_seed(new, &seed);
+    let late = with_only_seed(late, &seed);
+    let founder = start(&founder).await;
+    let seed = start(&seed).await;
     founder.handle().kv().put("greeting", "hello").await.unwrap();
     founder.handle().catalog().create("orders", 1, 1).await.unwrap();
     let core = start(&new).await;

@@ -26,7 +26,8 @@ async fn embedded_node_keeps_its_data_and_its_directory() {
 async fn stop_frees_ports_and_directory_although_handles_live() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::embedded(dir.path()).await.unwrap();
-    let (handle, http) = (node.handle().clone(), node.http());
+    let handle = node.handle().clone();
+    let http = node.http();
     node.stop().await;
     drop(std::net::UdpSocket::bind(handle.cluster().local_addr()).unwrap());
     drop(std::net::TcpListener::bind(http).unwrap());

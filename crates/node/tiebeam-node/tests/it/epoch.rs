@@ -47,7 +47,8 @@ async fn edge_brings_no_id_ban_or_voter_into_a_cluster_that_was_founded_again() 
     std::fs::create_dir_all(&edge_config.node.dir).unwrap();
     std::fs::write(edge_config.node.dir.join("lost-cores"), "3\n").unwrap();
     let [founder, spare, edge] = [start(&one).await, start(&two).await, start(&edge_config).await];
-    let (cluster, layout) = (edge.handle().cluster(), edge.handle().layout());
+    let cluster = edge.handle().cluster();
+    let layout = edge.handle().layout();
     until("both cores", || layout.cores_up().len() == 2 && founder.handle().layout().cores_up().len() == 2).await;
     let old_ids = new_ids(&founder, &edge).await;
     founder.handle().layout().remove(NodeId(2)).await.unwrap();

@@ -99,7 +99,8 @@ async fn overflow_is_counted_exactly_and_the_rest_is_found_by_each_filter() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bad_requests_are_refused_and_the_topics_are_internal() {
     let (node, _dir) = site::start().await;
-    let (events, topics) = (node.handle().events(), node.handle().topics());
+    let events = node.handle().events();
+    let topics = node.handle().topics();
     let (status, stored) =
         ask(&node, "POST /api/events", r#"{"kind": "a.b", "correlation": "x y", "data": [1]}"#).await;
     assert_eq!((status, &stored["id"], &stored["node"]), (200, &json!("u0"), &json!("one")));
@@ -167,7 +168,8 @@ async fn each_event_is_stored_and_streamed_once_through_kills_a_lost_majority_an
     let start = async |at: usize| start_node(&laid_out[at].config).await;
     let mut cores = vec![start(0).await, start(1).await, start(2).await];
     let edge = start(3).await;
-    let (events, ticks) = (edge.handle().events().clone(), ListEvents::new().kind("tick").limit(10_000));
+    let events = edge.handle().events().clone();
+    let ticks = ListEvents::new().kind("tick").limit(10_000);
     flush(&events).await;
     events.store(Event::new("tick").data(&0)).await.unwrap();
     let page = events.query(ticks.clone()).await.unwrap();

@@ -43,7 +43,9 @@ async fn prometheus_accepts_all_metrics_and_the_documentation_lists_them() {
     node.handle().cache::<u32, String>("prices", CacheOptions::new(1_000, String::len)).unwrap();
     // The node adds keys of its own meanwhile, such as those of the topics of events.
     let keys = async || node.handle().kv().list("").await.unwrap().len();
-    let (before, text, after) = (keys().await, scrape_metrics(node.http()), keys().await);
+    let before = keys().await;
+    let text = scrape_metrics(node.http());
+    let after = keys().await;
     assert!((before..=after).any(|count| text.contains(&format!("\ntiebeam_kv_keys {count}\n"))), "{text}");
 
     for line in
@@ -89,7 +91,8 @@ fn absent_counters_of_alerts(metrics: &str) -> BTreeSet<String> {
 /// Fails if Prometheus refuses an alert rule, or if a rule uses a metric that doesn't exist and so never fires.
 #[test]
 fn alerts_use_existing_metrics() {
-    let (rules, page) = (docs("operations/alerts.yml"), std::fs::read_to_string(docs("reference/metrics.md")).unwrap());
+    let rules = docs("operations/alerts.yml");
+    let page = std::fs::read_to_string(docs("reference/metrics.md")).unwrap();
     let documented = documented(&page);
     let text = std::fs::read_to_string(&rules).unwrap();
     let words =

@@ -31,7 +31,8 @@ async fn programs_embed_submit_jobs_that_survive_a_restart_and_run_stages() {
     node.stop().await;
     let start = async |allowed: &[&str]| {
         let mut config = Config::load(&dir.path().join("node.toml"), []).unwrap();
-        (config.services.on_core, config.models.memory_bytes) = (true, 1024);
+        config.services.on_core = true;
+        config.models.memory_bytes = 1024;
         config.services.allow_programs = allowed.iter().map(ToString::to_string).collect();
         let node = Node::start(config, Vec::new()).await.unwrap();
         site::until_upgraded(&node).await;
@@ -56,8 +57,10 @@ async fn programs_embed_submit_jobs_that_survive_a_restart_and_run_stages() {
     let job = node.handle().models().job(&id, Duration::from_mins(1)).await.unwrap();
     assert_eq!(job.result.unwrap()["data"][0]["embedding"], json!([7_000_000]));
 
-    let (mut pipeline, (input, texts)) = (Pipeline::new("embed"), tiebeam_pipeline::input("in", 2, Overflow::Block));
-    let (texts, (sender, mut lengths)) = (pipeline.add(texts), mpsc::unbounded_channel());
+    let mut pipeline = Pipeline::new("embed");
+    let (input, texts) = tiebeam_pipeline::input("in", 2, Overflow::Block);
+    let texts = pipeline.add(texts);
+    let (sender, mut lengths) = mpsc::unbounded_channel();
     let embed = node.handle().model("m").stage("embed", |text: &String| json!([text]));
     let answers = pipeline.add(embed.subscribe(&texts, Subscription::demand(4)));
     pipeline.add(Stage::consumer("out", move || Lengths(sender.clone())).subscribe(&answers, Subscription::demand(4)));
@@ -71,8 +74,10 @@ async fn programs_embed_submit_jobs_that_survive_a_restart_and_run_stages() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn results_of_jobs_expire_only_by_a_verified_time() {
     let (node, _dir) = site::start().await;
-    let (handle, key) = (node.handle(), "tiebeam/models/results/000000000001-0-m");
-    let (clock, models) = (handle.cluster().clock(), handle.models());
+    let handle = node.handle();
+    let key = "tiebeam/models/results/000000000001-0-m";
+    let clock = handle.cluster().clock();
+    let models = handle.models();
     // The node's next round of probes verifies the clock again, and may do so before the expiry.
     loop {
         handle.kv().with_reserved(&[]).put(key, "0").await.unwrap();

@@ -21,7 +21,8 @@ const RECORDS: usize = 500;
 
 /// Returns the values of all records of a topic, partition by partition.
 pub(crate) async fn values(topics: &Topics, topic: &str) -> Vec<String> {
-    let (mut cursor, mut found) = (topics.cursor(topic, Start::Beginning, None).await.unwrap(), Vec::new());
+    let mut cursor = topics.cursor(topic, Start::Beginning, None).await.unwrap();
+    let mut found = Vec::new();
     loop {
         let page = topics.read(topic, &cursor, &ReadOptions::default()).await.unwrap();
         if page.records.is_empty() {
@@ -102,7 +103,8 @@ async fn pipeline_continues_on_another_node() {
 #[tokio::test(flavor = "multi_thread")]
 async fn flow_from_topic_to_topic_counts_and_writes_each_record_once() {
     let node = Node::in_memory().await.unwrap();
-    let (topics, system) = (node.handle().topics(), node.handle().system());
+    let topics = node.handle().topics();
+    let system = node.handle().system();
     topics.create("words", 3).await.unwrap();
     topics.create("totals", 2).await.unwrap();
     let totals = TopicFlow::read("words", "totals")
@@ -193,7 +195,8 @@ async fn processed(topics: &Topics, records: u64) {
 async fn idle_flow_that_is_restarted_writes_each_window_and_each_late_event_once() {
     const EVENTS: u64 = 100;
     let node = Node::in_memory().await.unwrap();
-    let (topics, system) = (node.handle().topics(), node.handle().system());
+    let topics = node.handle().topics();
+    let system = node.handle().system();
     for (topic, partitions) in [("times", 1), ("windows", 2), ("late", 2)] {
         topics.create(topic, partitions).await.unwrap();
     }
@@ -227,7 +230,8 @@ async fn idle_flow_that_is_restarted_writes_each_window_and_each_late_event_once
     };
     tiebeam_world::timeout(Duration::from_secs(60), all).await.expect("the last window closes");
 
-    let (windows, late) = (values(topics, "windows").await, values(topics, "late").await);
+    let windows = values(topics, "windows").await;
+    let late = values(topics, "late").await;
     assert_eq!(windows.len() as u64, EVENTS / 10 + 1, "{windows:?}");
     let found = windows.iter().chain(&late).flat_map(|times| times.split(' '));
     let mut found: Vec<u64> = found.map(|time| time.parse().unwrap()).collect();

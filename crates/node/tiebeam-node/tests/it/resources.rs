@@ -53,7 +53,8 @@ async fn overloaded_node_refuses_only_new_work_and_resumes_by_itself() {
     refuse_above(core, 0).await;
     // A full disk makes a partition refuse records in the same way.
     assert!(warning().await.unwrap().contains("are missing here, because node 1 is overloaded"));
-    let (record, workflow) = (publish().await.unwrap_err(), start("new").await.unwrap_err());
+    let record = publish().await.unwrap_err();
+    let workflow = start("new").await.unwrap_err();
     for (text, is_retryable) in
         [(error_chain(&record), record.is_retryable()), (error_chain(&workflow), workflow.is_retryable())]
     {

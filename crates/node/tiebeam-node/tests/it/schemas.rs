@@ -43,7 +43,8 @@ fn order(id: u8, total: u8) -> Record {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn versions_must_be_compatible_and_ids_outlast_them() {
     let (node, dir) = start().await;
-    let (added, changed) = (ORDER.replace('}', "bool paid = 3; }"), ORDER.replace("int32", "string"));
+    let added = ORDER.replace('}', "bool paid = 3; }");
+    let changed = ORDER.replace("int32", "string");
     let id_and_version = |answer: Value| json!([answer["id"], answer["version"]]);
     assert_eq!(id_and_version(register(&node, "a", ORDER).await), json!([1, 1]));
     let saved = format!("\u{feff}// An order.\r\n{}", ORDER.replace("; ", ";\r\n"));
@@ -231,7 +232,8 @@ async fn readers_and_routes_show_and_filter_records_as_json() {
         let page: Value = serde_json::from_str(&http(&node, &format!("GET /api/topics/{query}"), "").await.1).unwrap();
         page["records"].as_array().unwrap().iter().map(|record| record["value"].clone()).collect::<Vec<_>>()
     };
-    let (raw, decoded) = (values("orders/records").await, values("orders/records?decode=true").await);
+    let raw = values("orders/records").await;
+    let decoded = values("orders/records?decode=true").await;
     assert_eq!(
         decoded[..3],
         [json!(r#"{"item":"pear","total":5}"#), raw[1].clone(), json!(r#"{"item":"pear","total":70}"#)]

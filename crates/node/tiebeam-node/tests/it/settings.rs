@@ -100,7 +100,8 @@ async fn each_receives(receivers: &mut [mpsc::UnboundedReceiver<Provider>], expe
 async fn update_is_validated_stored_as_one_event_counted_and_sent_to_the_subscribers_of_three_nodes() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = start_cluster(dir.path(), 3, 0).await;
-    let (mut actors, mut received) = (Vec::new(), Vec::new());
+    let mut actors = Vec::new();
+    let mut received = Vec::new();
     for handle in nodes.iter().map(Node::handle) {
         let (sender, receiver) = mpsc::unbounded_channel();
         actors.push(handle.system().spawn::<Assistant>((handle.live_settings().clone(), sender)).await.unwrap());
@@ -108,7 +109,8 @@ async fn update_is_validated_stored_as_one_event_counted_and_sent_to_the_subscri
         handle.live_settings().add_check("ai", |name: String| if name == "off" { Err("no".into()) } else { Ok(()) });
     }
     each_receives(&mut received, Provider::Mock).await;
-    let (settings, live) = (nodes[0].handle().settings(), |index: usize| nodes[index].handle().live_settings());
+    let settings = nodes[0].handle().settings();
+    let live = |index: usize| nodes[index].handle().live_settings();
     settings.set_schema("ai", Some(json!({ "type": "string" }))).await.unwrap();
 
     let refused = settings.set(None, "ai/provider", Some(json!(7)), "ann").await;
@@ -170,7 +172,8 @@ async fn each_change_is_one_event_although_writers_and_leaders_fail() {
     let dir = tempfile::tempdir().unwrap();
     let mut nodes = start_cluster(dir.path(), 3, 1).await;
     let edge = nodes.pop().unwrap();
-    let (settings, kv) = (edge.handle().settings(), edge.handle().kv());
+    let settings = edge.handle().settings();
+    let kv = edge.handle().kv();
     for version in 1..=90_u64 {
         settings.set(None, "rate", Some(json!(version)), "ann").await.unwrap();
         if version % 10 == 0 {
@@ -215,7 +218,8 @@ async fn core_and_edge_start_with_their_last_values_without_a_majority() {
     until("the edge has its value", async || nodes[3].handle().live_settings().get("rate").unwrap() == Some(5)).await;
     join_all(nodes.into_iter().map(Node::stop)).await;
 
-    let (core, edge) = (start(dir.path(), "core-1").await, start(dir.path(), "edge-1").await);
+    let core = start(dir.path(), "core-1").await;
+    let edge = start(dir.path(), "edge-1").await;
     let live = core.handle().live_settings();
     let mut rate = edge.handle().live_settings().watch("rate", 1).unwrap();
     assert_eq!((live.get("rate").unwrap(), rate.next().await), (Some(10), 5));

@@ -78,7 +78,8 @@ fn paths(system: &System) -> Vec<String> {
 
 /// Kills each process in turn, and returns a table of the times until it and all below it ran again.
 async fn kill_each(node: &Node) -> String {
-    let (system, mut table) = (node.handle().system(), String::new());
+    let system = node.handle().system();
+    let mut table = String::new();
     let all = paths(system);
     for path in &all {
         let pid = processes(system).into_iter().find(|(other, _)| other == path).unwrap().1;
@@ -89,7 +90,8 @@ async fn kill_each(node: &Node) -> String {
             running.iter().all(|(_, other)| *other != pid) && running.iter().map(|(path, _)| path).eq(&all)
         })
         .await;
-        let (name, path) = (node.handle().name(), path.strip_prefix('/').unwrap_or("(root)"));
+        let name = node.handle().name();
+        let path = path.strip_prefix('/').unwrap_or("(root)");
         writeln!(table, "| {name} | {path} | {} ms |", now().since(began).as_millis()).unwrap();
         sleep(Duration::from_millis(100)).await;
     }
@@ -120,7 +122,8 @@ async fn each_process_of_a_core_and_an_edge_is_restarted_under_load_and_nothing_
         let config = load_config(&laid_out.config);
         nodes.push(Node::start(config, vec![Arc::new(Shop)]).await.unwrap());
     }
-    let (core, edge) = (nodes[0].handle(), nodes[1].handle());
+    let core = nodes[0].handle();
+    let edge = nodes[1].handle();
     for node in &nodes {
         until("the node is ready", async || health(node).await.ready).await;
     }
@@ -190,7 +193,8 @@ async fn crash_loop_of_an_actor_makes_the_node_unready_and_leaves_keys_and_topic
     let is_broken = Arc::new(AtomicBool::new(true));
     handle.supervise(ChildSpec::actor::<Faulty>("prices", Arc::clone(&is_broken))).await.unwrap();
     until("the node is unready", async || !health(&node).await.ready).await;
-    let (began, mut count) = (now(), 0);
+    let began = now();
+    let mut count = 0;
     while now().since(began) < Duration::from_secs(seconds) {
         handle.kv().put("count", count.to_string()).await.unwrap();
         handle.topics().publish_all("orders", vec![(None, Record::new("order"))]).await.unwrap();
@@ -240,7 +244,8 @@ async fn application_that_does_not_start_says_why_and_others_run() {
     // By now the start was repeated, and has found its child running.
     sleep(Duration::from_millis(500)).await;
     assert_eq!(health(&node).await.reasons, expected);
-    let (system, address) = (node.handle().system().clone(), node.http());
+    let system = node.handle().system().clone();
+    let address = node.http();
     // The stop is polled once, so the node drains while it is asked.
     let mut stop = node.stop();
     assert!((&mut stop).now_or_never().is_none());

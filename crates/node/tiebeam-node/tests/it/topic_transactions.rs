@@ -37,7 +37,8 @@ fn text(record: &Record) -> String {
 
 /// Returns the records of a topic as `OFFSET:VALUE`, and the cursor behind them.
 async fn read(topics: &Topics, topic: &str) -> (Vec<String>, String) {
-    let (mut cursor, mut found) = (topics.cursor(topic, Start::Beginning, None).await.unwrap(), Vec::new());
+    let mut cursor = topics.cursor(topic, Start::Beginning, None).await.unwrap();
+    let mut found = Vec::new();
     loop {
         let page = topics.read(topic, &cursor, &ReadOptions::default()).await.unwrap();
         if page.records.is_empty() {
@@ -109,8 +110,8 @@ impl Processor for Forward {
 async fn groups_processors_and_queues_get_committed_records_only() {
     let (node, _dir) = start().await;
     let topics = node.handle().topics();
-    let ((to_group, mut of_group), (to_processor, mut of_processor)) =
-        (mpsc::unbounded_channel(), mpsc::unbounded_channel());
+    let (to_group, mut of_group) = mpsc::unbounded_channel();
+    let (to_processor, mut of_processor) = mpsc::unbounded_channel();
     let handler = move |record: Delivery| {
         let sent = to_group.send(text(&record));
         async move { Ok(sent?) }
@@ -122,8 +123,10 @@ async fn groups_processors_and_queues_get_committed_records_only() {
     let queue = topics.queue("orders", "queue");
     queue.create(QueueOptions::default()).await.unwrap();
 
-    let (mut one, mut other) = (producer(topics, "one").await, producer(topics, "other").await);
-    let (mut aborted, mut committed) = (one.begin().await.unwrap(), other.begin().await.unwrap());
+    let mut one = producer(topics, "one").await;
+    let mut other = producer(topics, "other").await;
+    let mut aborted = one.begin().await.unwrap();
+    let mut committed = other.begin().await.unwrap();
     aborted.publish("orders", "aborted").await.unwrap();
     committed.publish("orders", "committed").await.unwrap();
     topics.publish("orders", "plain").await.unwrap();
@@ -204,7 +207,8 @@ async fn transaction_beyond_its_timeout_is_aborted_and_an_idle_id_expires() {
     assert!(matches!(transaction.commit().await, Err(TransactionError::Fenced)));
 
     let mut idle = producer(topics, "idle").await;
-    let (coordinator, now_ms) = (topics.transaction_coordinator(None), node.handle().cluster().clock().now_ms());
+    let coordinator = topics.transaction_coordinator(None);
+    let now_ms = node.handle().cluster().clock().now_ms();
     for (days, is_known) in [(Duration::from_hours(6 * 24), true), (ID_EXPIRATION + Duration::from_hours(1), false)] {
         coordinator.end_abandoned(now_ms + days.as_millis() as i64).await.unwrap();
         assert_eq!(coordinator.describe("idle").await.unwrap().is_some(), is_known);

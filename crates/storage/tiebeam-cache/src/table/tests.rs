@@ -41,7 +41,8 @@ async fn waiting_caller_takes_over_a_load_that_was_cancelled_or_has_panicked() {
     let table = table(options());
     let mut cancelled = table.load(key(1), slow("a")).boxed();
     let panics = std::panic::AssertUnwindSafe(table.load(key(1), async { panic!("no database") }.boxed()));
-    let (mut panics, mut waiting) = (panics.catch_unwind().boxed(), table.load(key(1), slow("c")).boxed());
+    let mut panics = panics.catch_unwind().boxed();
+    let mut waiting = table.load(key(1), slow("c")).boxed();
     assert!(poll!(&mut cancelled).is_pending() && poll!(&mut panics).is_pending() && poll!(&mut waiting).is_pending());
     drop(cancelled);
     assert!(panics.await.is_err());
@@ -69,7 +70,9 @@ async fn no_value_outlives_its_invalidation_under_contention() {
     let table = Arc::new(Table::new(CacheOptions::new(10_000, |_: &u64| 8), Arc::default()));
     let [source, invalidated] = [(); 2].map(|()| Arc::new(AtomicU64::new(0)));
     let readers = [(); 3].map(|()| {
-        let (table, source, invalidated) = (Arc::clone(&table), Arc::clone(&source), Arc::clone(&invalidated));
+        let table = Arc::clone(&table);
+        let source = Arc::clone(&source);
+        let invalidated = Arc::clone(&invalidated);
         tiebeam_world::spawn("test.reader", async move {
             while let floor @ ..5_000 = invalidated.load(Ordering::SeqCst) {
                 let load = async {

@@ -32,7 +32,8 @@ impl Kv {
     /// # Errors
     /// Returns [`KvError::LeaseEnded`] if `lease` ends while this waits, and [`KvError`].
     pub async fn barrier(&self, name: &str, count: usize, lease: &Lease) -> Result<(), KvError> {
-        let (open, waiting) = (format!("barriers/{name}/open"), format!("barriers/{name}/waits/"));
+        let open = format!("barriers/{name}/open");
+        let waiting = format!("barriers/{name}/waits/");
         let mine = format!("{waiting}{}", lease.id());
         let all = Keys::Prefix(format!("barriers/{name}/"));
         let arrive = Op::Put { key: mine.clone(), value: "".into(), lease: Some(lease.id()) };

@@ -105,7 +105,8 @@ mod tests {
         let session = Session::default();
         assert_eq!(session.begin_request().unwrap_err(), NoRequestId::NoSession);
         session.set_open(7);
-        let (a, b) = (session.begin_request().unwrap(), session.begin_request().unwrap());
+        let a = session.begin_request().unwrap();
+        let b = session.begin_request().unwrap();
         assert_eq!((a.id.sequence, b.id.lowest_pending), (0, 0));
         drop(b);
         assert_eq!(session.begin_request().unwrap().id, RequestId { session: 7, sequence: 2, lowest_pending: 0 });

@@ -118,7 +118,8 @@ impl Watch {
         };
         match decode(&answer)? {
             QueryReply::Changes { upto, changes } => {
-                (self.seen, self.ready) = (upto, changes.into());
+                self.seen = upto;
+                self.ready = changes.into();
                 if self.ready.is_empty() {
                     if let Some(now) = self.kv.feed.regressed_revision(self.seen).await {
                         self.seen = now;

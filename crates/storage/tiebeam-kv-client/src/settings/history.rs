@@ -65,7 +65,8 @@ impl SettingHistory {
             found.extend(self.versions(pair).await?.into_iter().filter(|(revision, _)| *revision > self.seen));
         }
         found.sort_by_key(|(revision, _)| *revision);
-        (self.seen, self.ready) = (page.revision, found.into());
+        self.seen = page.revision;
+        self.ready = found.into();
         Ok(())
     }
 
@@ -73,7 +74,8 @@ impl SettingHistory {
     async fn versions(&self, current: &Pair) -> Result<Vec<(Revision, Setting)>, KvError> {
         let Some(newest) = decode(&current.value) else { return Ok(Vec::new()) };
         let prefix = format!("{}@", Setting::row_key(newest.node.as_deref(), &newest.path));
-        let (mut versions, mut written_at) = (Vec::new(), current.created);
+        let mut versions = Vec::new();
+        let mut written_at = current.created;
         // The transaction that writes a version also stores its predecessor as a former version.
         for pair in self.kv.list(&row_key::<PastVersion>(&prefix)).await? {
             let former = decode(&pair.value).filter(|former| former.version < newest.version);

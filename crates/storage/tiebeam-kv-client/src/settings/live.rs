@@ -150,7 +150,8 @@ impl LiveSettings {
     }
 
     async fn read_and_follow(&self) -> Result<Infallible, KvError> {
-        let (keys, known) = (row_keys::<Setting>(), self.state.values().newest());
+        let keys = row_keys::<Setting>();
+        let known = self.state.values().newest();
         let page = self.kv.snapshot(&keys).await?;
         let copy = page.pairs.into_iter().filter_map(|pair| self.update(&pair.key, Some(pair.value), pair.revision));
         self.state.replace(copy.collect(), page.revision, known);

@@ -195,7 +195,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn value_reaches_an_actor_whose_mailbox_overflows() {
         for overflow in [Overflow::Block, Overflow::Fail, Overflow::DropNewest, Overflow::DropOldest] {
-            let (system, rate) = (System::local(), watch::Sender::new(0));
+            let system = System::local();
+            let rate = watch::Sender::new(0);
             let starter = system.starter().mailbox_messages_max(2).overflow(overflow);
             let actor = starter.spawn::<Limiter>(rate.clone()).await.unwrap();
             let flood = || (0..4).for_each(|_| drop(actor.try_cast(())));
@@ -221,7 +222,8 @@ mod tests {
         let mut watch = SettingWatch::new(Arc::clone(&state), "rate", 1_u32);
         assert_eq!(watch.next().now_or_never(), Some(1));
         let mut arrive = |value, revision| {
-            let (path, revision) = ("rate".to_owned(), Revision(revision));
+            let path = "rate".to_owned();
+            let revision = Revision(revision);
             state.apply(vec![Update { scope: Scope::AllNodes, path, value: Some(value), revision }]);
             (watch.next().now_or_never(), state.undecodable.load(Ordering::Relaxed))
         };

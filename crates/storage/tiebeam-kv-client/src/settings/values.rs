@@ -87,7 +87,8 @@ impl Values {
             entry.all_nodes.revision.max(entry.this_node.revision) > revision
         });
         copy.into_iter().for_each(|update| self.insert(update));
-        (self.copied_at, self.newest) = (revision, self.newest.max(revision));
+        self.copied_at = revision;
+        self.newest = self.newest.max(revision);
     }
 
     fn insert(&mut self, Update { scope, path, value, revision }: Update) {

@@ -35,7 +35,8 @@ impl<R: Row> Table<R> {
     pub async fn mirror(&self) -> Result<Mirror<R>, TableError> {
         let (first, revision) = self.load().await?;
         let rows: Rows<R> = Arc::new(RwLock::new(first));
-        let (table, followed) = (self.clone(), Arc::clone(&rows));
+        let table = self.clone();
+        let followed = Arc::clone(&rows);
         let follower = tiebeam_world::spawn("kv.mirror", async move { table.follow(followed, revision).await });
         Ok(Mirror { rows, _follower: follower.into_guard() })
     }

@@ -16,7 +16,8 @@ async fn keys_stay_as_long_as_their_lease_is_kept() {
     let kv = store.kv.clone();
     // A holder gives its lease up if an election outlasts two thirds of the TTL, and one takes half a second here.
     let ttl = 5 * LEASE_MIN;
-    let (kept, dropped) = (kv.lease(ttl).await.unwrap(), kv.lease(ttl).await.unwrap());
+    let kept = kv.lease(ttl).await.unwrap();
+    let dropped = kv.lease(ttl).await.unwrap();
     kv.txn(&put_with_lease("kept", &kept)).await.unwrap();
     kv.txn(&put_with_lease("dropped", &dropped)).await.unwrap();
     let mut watch = kv.watch(Keys::One("dropped".to_owned()), None).await.unwrap();
@@ -79,7 +80,8 @@ async fn lock_has_one_holder_at_a_time() {
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_passes_on_when_its_lease_ends() {
     let store = Store::start().await;
-    let (first, second) = (store.new_handle(), store.new_handle());
+    let first = store.new_handle();
+    let second = store.new_handle();
     let lease = first.lease(LEASE_MIN).await.unwrap();
     let held = first.campaign("chair", "a", &lease).await.unwrap();
     let second_lease = second.lease(Duration::from_secs(10)).await.unwrap();

@@ -58,7 +58,8 @@ async fn concurrent_transfers_keep_the_total() {
             let kv = store.new_handle();
             tiebeam_world::spawn("test.mover", async move {
                 for step in 0..10 {
-                    let (from, to) = ((mover + step) % 3, (mover + step + 1) % 3);
+                    let from = (mover + step) % 3;
+                    let to = (mover + step + 1) % 3;
                     let moved = kv.transaction(|rows| {
                         async move {
                             let mut payer = rows.read::<Account>(&from.to_string()).await?.unwrap();
@@ -87,7 +88,8 @@ async fn changes_arrive_by_row_and_reach_the_mirror() {
     let store = Store::start().await;
     let table = store.kv.table::<Account>();
     table.write(&account("a", "Ulm", 1)).await.unwrap();
-    let (mirror, mut changed) = (table.mirror().await.unwrap(), table.watch().await.unwrap());
+    let mirror = table.mirror().await.unwrap();
+    let mut changed = table.watch().await.unwrap();
     assert_eq!(mirror.get("a").as_deref(), Some(&account("a", "Ulm", 1)));
     table.write(&account("b/c", "Bern", 2)).await.unwrap();
     let expected = RowChange { key: "b/c".to_owned(), row: Some(account("b/c", "Bern", 2)) };

@@ -158,7 +158,8 @@ impl Load {
     fn add(&mut self, group: &GroupFacts, nodes: &[NodeId]) {
         for core in Self::cores(group, nodes) {
             let (all, large) = self.0.entry(core).or_default();
-            (*all, *large) = (*all + 1, *large + usize::from(group.bytes() >= LARGE_BYTES));
+            *all = *all + 1;
+            *large = *large + usize::from(group.bytes() >= LARGE_BYTES);
         }
     }
 
@@ -290,7 +291,8 @@ fn planner_input(next: &Layout, survey: &Survey, stalls: &Stalls) -> (Vec<Core>,
         let is_moving = placement.assignments.get(group.spec.id).is_some_and(Assignment::is_moving);
         // After a lost majority it needs new nodes before it can get a leader.
         let has_no_nodes = group.nodes.iter().all(|node| next.removed.contains(node));
-        let (mut planned, avoided) = (group.spec.planned(next), stalls.avoided(group.spec.id));
+        let mut planned = group.spec.planned(next);
+        let avoided = stalls.avoided(group.spec.id);
         if !avoided.is_empty() {
             let allowed = planned.allowed.get_or_insert_with(|| survey.cores.keys().copied().collect());
             allowed.retain(|core| !avoided.contains(core) || planned.replicas.contains(core));

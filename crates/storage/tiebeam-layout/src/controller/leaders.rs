@@ -109,6 +109,7 @@ fn is_uneven(survey: &Survey) -> bool {
     for (leader, _) in survey.groups.values().filter_map(|group| group.leader.as_ref()) {
         counts.entry(*leader).and_modify(|count| *count += 1);
     }
-    let (least, most) = (counts.values().min().unwrap_or(&0), counts.values().max().unwrap_or(&0));
+    let least = counts.values().min().unwrap_or(&0);
+    let most = counts.values().max().unwrap_or(&0);
     most - least > DIFFERENCE_MAX.max(most / 10) && survey.cores.values().all(|core| core.duration >= CALM_TIME)
 }

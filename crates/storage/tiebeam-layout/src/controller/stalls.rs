@@ -102,8 +102,10 @@ fn lacks(group: &GroupFacts) -> impl Iterator<Item = (NodeId, Extent)> {
     let extent = |node: &NodeId| group.extents.get(node).copied().unwrap_or_default();
     group.leader.iter().flat_map(move |(leader, led)| {
         group.nodes.iter().filter(|node| !led.voters.contains(node)).map(move |node| {
-            let (all, own) = (extent(leader), extent(node));
-            let (entries, bytes) = (all.entries.saturating_sub(own.entries), all.bytes.saturating_sub(own.bytes));
+            let all = extent(leader);
+            let own = extent(node);
+            let entries = all.entries.saturating_sub(own.entries);
+            let bytes = all.bytes.saturating_sub(own.bytes);
             (*node, Extent { entries, bytes })
         })
     })

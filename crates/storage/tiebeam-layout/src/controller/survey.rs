@@ -77,7 +77,8 @@ impl Survey {
         presence: &Presence,
         now: Instant,
     ) -> Self {
-        let (mut leaders, mut confirmed) = (BTreeMap::<GroupId, (NodeId, Led)>::new(), BTreeSet::new());
+        let mut leaders = BTreeMap::<GroupId, (NodeId, Led)>::new();
+        let mut confirmed = BTreeSet::new();
         let mut extents = BTreeMap::<GroupId, BTreeMap<NodeId, Extent>>::new();
         for (node, report) in &mut reports {
             for (group, extent) in std::mem::take(&mut report.extents) {
@@ -97,11 +98,13 @@ impl Survey {
         };
         let group = |spec: GroupSpec| {
             let (nodes, before) = layout.locate(spec.id, &spec.founders);
-            let (leader, has_arrived) = (leaders.remove(&spec.id), confirmed.contains(&spec.id));
+            let leader = leaders.remove(&spec.id);
+            let has_arrived = confirmed.contains(&spec.id);
             let extents = extents.remove(&spec.id).unwrap_or_default();
             (spec.id, GroupFacts { spec, nodes, before, leader, has_arrived, extents })
         };
-        let (cores, groups) = (presence.0.iter().map(core).collect(), specs.into_iter().map(group).collect());
+        let cores = presence.0.iter().map(core).collect();
+        let groups = specs.into_iter().map(group).collect();
         let meta = leaders.get(&GroupId::META);
         let meta_voters = meta.iter().flat_map(|(_, led)| &led.voters).copied().collect();
         Self { layout, cores, groups, meta_leader: meta.map(|(node, _)| *node), meta_voters, now }

@@ -74,7 +74,8 @@ impl Model {
         }
         let survey = Survey::new(Arc::new(self.layout.clone()), self.specs.clone(), reports, &self.presence, self.now);
         let decision = Decision::new(&survey, &[], Some(LOST_AFTER), &mut self.balancer, self.stalls.clone());
-        (self.layout, self.stalls) = (decision.next.clone(), decision.stalls.clone());
+        self.layout = decision.next.clone();
+        self.stalls = decision.stalls.clone();
         (survey, decision)
     }
 
@@ -148,7 +149,8 @@ fn core_takes_part_in_a_few_moves_at_a_time() {
 /// Fails if the old node could delete the only replica, or the target its part while it may be a member.
 #[test]
 fn move_to_a_core_that_goes_down_turns_back_and_no_replica_is_given_up_meanwhile() {
-    let (mut model, group) = (Model::new(2, 1, &[1]), GroupId(1_000));
+    let mut model = Model::new(2, 1, &[1]);
+    let group = GroupId(1_000);
     model.layout = model.layout.drain(NodeId(1), &model.up).unwrap();
     model.decide();
     assert_eq!(model.layout.locate(group, &[]), (nodes(&[2]), nodes(&[1])));
@@ -214,7 +216,8 @@ fn transfers_that_bring_no_progress_are_paused() {
 /// Returns large partitions on core 1, which is drained. New replicas on core 2 never vote.
 fn draining_onto_a_slow_core(cores: u64, partitions: u32) -> Model {
     let mut model = Model::new(cores, partitions, &[1]);
-    (model.bytes, model.behind) = (1 << 30, [(NodeId(2), 0)].into());
+    model.bytes = 1 << 30;
+    model.behind = [(NodeId(2), 0)].into();
     model.layout = model.layout.drain(NodeId(1), &model.up).unwrap();
     model
 }
@@ -260,7 +263,8 @@ fn slow_copy_stalls_only_if_its_topic_grows_faster() {
 
 #[test]
 fn pinned_group_moves_alone_and_stays_until_its_core_is_lost() {
-    let (mut model, group) = (Model::new(5, 10, &[1, 2, 3]), GroupId(1_000));
+    let mut model = Model::new(5, 10, &[1, 2, 3]);
+    let group = GroupId(1_000);
     (model.specs[0].replicas, model.specs[0].pinned) = (3, Some(nodes(&[1, 2, 4])));
     model.run(10);
     assert_eq!((&model.voters[&group], model.replicas(4), model.replicas(5)), (&nodes(&[1, 2, 4]), 1, 0));
@@ -274,7 +278,8 @@ fn pinned_group_moves_alone_and_stays_until_its_core_is_lost() {
 
 #[test]
 fn move_turns_back_when_its_pin_does() {
-    let (mut model, group) = (Model::new(4, 1, &[1, 2, 3]), GroupId(1_000));
+    let mut model = Model::new(4, 1, &[1, 2, 3]);
+    let group = GroupId(1_000);
     model.behind.insert(NodeId(4), 0);
     model.specs[0].pinned = Some(nodes(&[1, 2, 4]));
     model.run(5);

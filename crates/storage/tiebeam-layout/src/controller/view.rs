@@ -22,7 +22,8 @@ const RETURN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Describes the round, for all groups or for those of `topic`.
 pub(super) fn describe(survey: &Survey, decision: &Decision, topic: Option<&str>) -> RebalanceView {
     let is_shown = |group: &&GroupFacts| topic.is_none() || group.spec.topic.as_deref() == topic;
-    let (mut view, mut is_done) = (RebalanceView::default(), true);
+    let mut view = RebalanceView::default();
+    let mut is_done = true;
     let mut list = |group: &GroupFacts, from: &[NodeId], to: &[NodeId], reason: String| {
         view.bytes_left += group.bytes() * to.iter().filter(|node| !from.contains(node)).count() as u64;
         if view.moves.len() < MOVES_LISTED_MAX {
@@ -30,7 +31,9 @@ pub(super) fn describe(survey: &Survey, decision: &Decision, topic: Option<&str>
         }
     };
     let blocked: BTreeSet<_> = decision.blocked.iter().collect();
-    let (mut running, mut planned, mut waits) = (0, 0, Vec::new());
+    let mut running = 0;
+    let mut planned = 0;
+    let mut waits = Vec::new();
     for group in survey.groups.values().filter(is_shown) {
         let moving = decision.next.placement.assignments.get(group.spec.id).filter(|at| at.is_moving());
         let has_stalled = decision.stalls.has_stalled(group.spec.id, STALL_TIMEOUT, survey.now);
@@ -64,14 +67,16 @@ pub(super) fn describe(survey: &Survey, decision: &Decision, topic: Option<&str>
         is_done &= !decision.is_due(next);
         planned += 1;
     }
-    (view.moves_running, view.moves_planned) = (running, planned);
+    view.moves_running = running;
+    view.moves_planned = planned;
     if topic.is_none() {
         is_done &= describe_cluster(survey, decision, &mut view);
     }
     waits.sort_by_key(|(rank, ..)| *rank);
     let sentences = waits.iter().map(|(_, group, wait)| format!("{} {wait}", group.spec.name()));
     view.waits_for.extend(sentences.take(GROUPS_NAMED_MAX));
-    (view.is_done, view.cores) = (is_done, describe_cores(survey, decision));
+    view.is_done = is_done;
+    view.cores = describe_cores(survey, decision);
     view
 }
 
@@ -86,13 +91,15 @@ fn describe_stall(group: &GroupFacts) -> String {
 }
 
 fn describe_avoided(avoided: &[NodeId]) -> String {
-    let (nodes, minutes) = (numbers(avoided), RETRY_PAUSE.as_secs() / 60);
+    let nodes = numbers(avoided);
+    let minutes = RETRY_PAUSE.as_secs() / 60;
     format!("has given up a move to node {nodes}, which didn't catch up and isn't tried again for {minutes} minutes")
 }
 
 /// Adds what concerns cores, voters and leaders to `view`. Returns whether none of it is under way.
 fn describe_cluster(survey: &Survey, decision: &Decision, view: &mut RebalanceView) -> bool {
-    let (layout, mut is_done) = (&decision.next, decision.due_transfers().is_empty());
+    let layout = &decision.next;
+    let mut is_done = decision.due_transfers().is_empty();
     view.leader_transfers = decision.transfers.len() as u64;
     let voters = layout.intended_voters();
     if layout.voters != voters || survey.meta_voters != voters {
@@ -117,9 +124,11 @@ fn describe_cluster(survey: &Survey, decision: &Decision, view: &mut RebalanceVi
 fn describe_cores(survey: &Survey, decision: &Decision) -> Vec<CoreLoadView> {
     let layout = &decision.next;
     let core = |node: &NodeId| {
-        let (facts, is_draining) = (&survey.cores[node], layout.placement.draining.contains(node));
+        let facts = &survey.cores[node];
+        let is_draining = layout.placement.draining.contains(node);
         let mut view = CoreLoadView::default();
-        (view.id, view.votes) = (node.0, layout.voters.contains(node));
+        view.id = node.0;
+        view.votes = layout.voters.contains(node);
         view.zone = layout.placement.zones.get(node).cloned().unwrap_or_default();
         view.state = String::from(match facts.is_up {
             _ if layout.leaving.contains(node) => "leaving",
@@ -182,7 +191,8 @@ pub(super) fn lacks_cores(survey: &Survey, node: NodeId) -> Option<String> {
                 (Some(topic), None) => format!("add a core, or lower them by `tiebeam topic alter {topic} --replicas`"),
                 (None, _) => "add a core first, or only move its leaders by `tiebeam cluster step-down`".to_owned(),
             };
-            let (id, name) = (node.0, spec.name());
+            let id = node.0;
+            let name = spec.name();
             format!(
                 "node {id} can't be emptied: {name} has {wanted} replicas, and {count} cores are left; hint: {hint}"
             )

@@ -23,7 +23,9 @@ impl LayoutManager {
             wanted.iter().zip(leaders).filter(|((_, node), leader)| **leader != Some(*node)).count()
         };
         let before = round().await?;
-        let (mut after, mut least_left, mut idle_rounds) = (before.clone(), count_left(&before), 0);
+        let mut after = before.clone();
+        let mut least_left = count_left(&before);
+        let mut idle_rounds = 0;
         while least_left > 0 && idle_rounds < IDLE_ROUNDS_MAX {
             after = round().await?;
             let left = count_left(&after);

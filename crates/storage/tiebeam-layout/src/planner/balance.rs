@@ -85,7 +85,8 @@ impl<'p, 'a> Graph<'p, 'a> {
         let sources: Vec<Replica> = assignment.after.iter().map(|core| Replica::new(placement, group, *core)).collect();
         let mut count = |to: usize| {
             if placement.may_add(group, to) {
-                let (zone, in_zone) = (placement.cores[to].zone, placement.in_zone_of(group, to));
+                let zone = placement.cores[to].zone;
+                let in_zone = placement.in_zone_of(group, to);
                 for source in sources.iter().filter(|source| source.keeps_zones(zone, in_zone)) {
                     let cost_plus_one = 1 + usize::from(assignment.is_new_on(to)) - usize::from(source.is_new);
                     self.options[source.core][to][cost_plus_one] += change;
@@ -145,7 +146,8 @@ impl<'p, 'a> Graph<'p, 'a> {
     /// Chooses the replica that spreads its family most, then evens out the bytes best, then is no leader.
     fn choose_group(&mut self, Edge { from, to, cost }: Edge) -> Option<usize> {
         let placement = &*self.placement;
-        let (source, target) = (&placement.cores[from], &placement.cores[to]);
+        let source = &placement.cores[from];
+        let target = &placement.cores[to];
         let can_move = |&group: &usize| {
             let assignment = &placement.groups[group];
             self.movable[group]

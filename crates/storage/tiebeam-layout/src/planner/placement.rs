@@ -83,7 +83,8 @@ impl<'a> Placement<'a> {
     }
 
     pub(super) fn add(&mut self, group: usize, core: usize) {
-        let (assignment, load) = (&mut self.groups[group], &mut self.cores[core]);
+        let assignment = &mut self.groups[group];
+        let load = &mut self.cores[core];
         assignment.after.push(core);
         load.groups.insert(group);
         load.families[assignment.family] += 1;
@@ -94,7 +95,8 @@ impl<'a> Placement<'a> {
     }
 
     pub(super) fn remove(&mut self, group: usize, core: usize) {
-        let (assignment, load) = (&mut self.groups[group], &mut self.cores[core]);
+        let assignment = &mut self.groups[group];
+        let load = &mut self.cores[core];
         assignment.after.retain(|other| *other != core);
         load.groups.remove(&group);
         load.families[assignment.family] -= 1;
@@ -112,7 +114,8 @@ impl<'a> Placement<'a> {
 
     /// Returns whether the core could be added to the group, if the plan added nothing else to that core.
     pub(super) fn may_add(&self, group: usize, core: usize) -> bool {
-        let (assignment, load) = (&self.groups[group], &self.cores[core]);
+        let assignment = &self.groups[group];
+        let load = &self.cores[core];
         let fits = load.state == CoreState::Up && load.free_bytes >= assignment.group.bytes.max(1);
         (fits || !assignment.is_new_on(core)) && self.may_stay(group, core) && !assignment.after.contains(&core)
     }
@@ -147,7 +150,8 @@ impl<'a> Placement<'a> {
             these.iter().filter(|core| !those.contains(core)).map(|core| self.cores[*core].id).collect()
         };
         let to_move = |Assignment { group, before, after, reason, .. }: &Assignment<'_>| {
-            let (add, remove) = (difference(after, before), difference(before, after));
+            let add = difference(after, before);
+            let remove = difference(before, after);
             let replicas = group.replicas.iter().filter(|node| !remove.contains(node)).chain(&add).copied().collect();
             Move { group: group.id, replicas, add, remove, reason: *reason }
         };

@@ -65,7 +65,8 @@ fn choose_cores(placement: &mut Placement<'_>, group: usize) {
 
 /// Ranks a core for the next replica of the group; the least is the best.
 fn rank(placement: &Placement<'_>, group: usize, core: usize) -> impl Ord + use<> {
-    let (assignment, load) = (&placement.groups[group], &placement.cores[core]);
+    let assignment = &placement.groups[group];
+    let load = &placement.cores[core];
     (
         placement.in_zone_of(group, core),
         assignment.is_new_on(core),

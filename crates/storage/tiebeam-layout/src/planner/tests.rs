@@ -105,7 +105,8 @@ fn moves_come_in_the_order_of_urgency() {
 
 #[test]
 fn zones_count_more_than_even_numbers() {
-    let (mut cores, mut groups) = (cores("aaaabc"), Vec::new());
+    let mut cores = cores("aaaabc");
+    let mut groups = Vec::new();
     create(&cores, &mut groups, 12);
     assert_eq!(loads(&cores, &groups), (vec![3, 3, 3, 3, 12, 12], vec![2; 6]));
     assert_eq!(settle(&mut cores, &mut groups, |plan| panic!("{plan:?}")), 0);
@@ -156,7 +157,8 @@ fn each_topic_is_spread_when_it_is_created_and_when_the_cluster_grows() {
 fn bytes_and_then_free_disk_decide_between_equal_counts() {
     let sized = |id, node, bytes| Group { bytes, ..group(id, &[node], 1) };
     for id in 10..20 {
-        let (mut cores, new) = (cores("aaa"), [group(id, &[], 1)]);
+        let mut cores = cores("aaa");
+        let new = [group(id, &[], 1)];
         assert_eq!(place(&cores, &[sized(1, 1, 900), sized(2, 2, 10), sized(3, 3, 900)], &new), [nodes(&[2])]);
         (cores[0].free_bytes, cores[1].free_bytes) = (1000, 1000);
         assert_eq!(place(&cores, &[], &new), [nodes(&[3])]);
@@ -196,7 +198,8 @@ impl Random {
         let groups = (0..=self.below(groups_max) as u64).map(|id| {
             let replicas = self.some_of(&cores, 5);
             let allowed = (self.below(4) == 0).then(|| self.some_of(&cores, 8));
-            let (family, wanted) = (self.below(3) as u64, [1, 2, 3, 3, 3, 5][self.below(6)]);
+            let family = self.below(3) as u64;
+            let wanted = [1, 2, 3, 3, 3, 5][self.below(6)];
             Group { leader: Some(replicas[0]), replicas, allowed, family, ..group(id, &[], wanted) }
         });
         let groups = groups.collect();
@@ -211,13 +214,15 @@ impl Random {
             core.free_bytes = [0, 100, 300, u64::MAX][self.below(4)];
         }
         for group in &mut groups {
-            (group.bytes, group.moving) = (self.below(100) as u64, self.below(10) == 0);
+            group.bytes = self.below(100) as u64;
+            group.moving = self.below(10) == 0;
         }
         (cores, groups)
     }
 
     fn keep_one_step(&mut self, plan: &mut Plan) {
-        let (chosen, moves) = (self.below(plan.moves.len() + plan.transfers.len()), plan.moves.len());
+        let chosen = self.below(plan.moves.len() + plan.transfers.len());
+        let moves = plan.moves.len();
         plan.transfers = Vec::from_iter(chosen.checked_sub(moves).map(|index| plan.transfers[index]));
         plan.moves = Vec::from_iter(plan.moves.get(chosen).cloned());
     }
@@ -270,7 +275,9 @@ fn plans_come_to_rest_when_any_one_step_of_each_is_carried_out() {
 
 /// Scores a placement by its spread over the zones, its spread over the cores, and its copies; the least is the best.
 fn score(cores: &[Core], groups: &[Group], placement: &[Vec<NodeId>]) -> (usize, usize, usize) {
-    let (mut zones, mut loads, mut copies) = (BTreeMap::new(), BTreeMap::new(), 0);
+    let mut zones = BTreeMap::new();
+    let mut loads = BTreeMap::new();
+    let mut copies = 0;
     for (group, replicas) in groups.iter().zip(placement) {
         for node in replicas {
             *zones.entry((group.id, &cores[node.0 as usize - 1].zone)).or_insert(0) += 1;

@@ -64,7 +64,8 @@ impl Replica {
 
     /// Returns whether applied entries keep old segments of the node's log.
     pub(super) fn keeps_old_segments(&self) -> bool {
-        let (store, applied) = (self.store(), *self.shared.applied().borrow());
+        let store = self.store();
+        let applied = *self.shared.applied().borrow();
         store.first() < applied && store.count_before_segments(SEGMENTS_KEPT).is_some()
     }
 

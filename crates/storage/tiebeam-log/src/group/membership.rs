@@ -226,7 +226,8 @@ impl Replica {
     /// Only founders can tell that the group is new. The replicas on the nodes that have taken their place are empty in
     /// any case.
     async fn may_found(&self, others: &OtherLogs, waited: Duration) -> bool {
-        let (count, empty) = (self.others().len() + 1, others.empty + 1);
+        let count = self.others().len() + 1;
+        let empty = others.empty + 1;
         let founders = self.founders().len();
         let empty_founders = others.empty_founders + usize::from(self.founders().contains(&self.parts.node));
         let timeout = if others.any_is_unopened { UNOPENED_TIMEOUT } else { ABSENT_TIMEOUT };
@@ -301,7 +302,8 @@ impl Replica {
         if self.takes_part() {
             return None;
         }
-        let (others, count) = (self.other_logs().await, self.others().len() + 1);
+        let others = self.other_logs().await;
+        let count = self.others().len() + 1;
         Some(if 2 * (others.empty + 1) >= count {
             Rejoining::NoMajority
         } else if others.answers + 1 == count {
@@ -397,7 +399,8 @@ impl Replica {
 
     /// Makes this replica take part as a new member, after the group has removed it. `reply` is the leader's answer.
     async fn take_part_as_new_member(&self, reply: &[u8]) -> std::io::Result<()> {
-        let (store, me) = (self.store(), self.parts.node);
+        let store = self.store();
+        let me = self.parts.node;
         if !reply.is_empty() {
             store.save_join_point(me, codec::decode(WIRE_VERSION, reply).map_err(std::io::Error::other)?).await?;
         } else if !store.takes_part() {
@@ -534,7 +537,8 @@ impl Replica {
     pub(crate) async fn is_committed_to(&self, voters: BTreeSet<NodeId>) -> bool {
         let voters = raw_ids(voters);
         let is_applied = || {
-            let (membership, applied) = (self.membership(), *self.shared.applied().borrow());
+            let membership = self.membership();
+            let applied = *self.shared.applied().borrow();
             self.is_held_by(&membership, &voters) && membership.log_id().index().is_some_and(|index| index < applied)
         };
         self.led().is_some() && is_applied() && self.linearize(ReadPolicy::ReadIndex).await.is_ok() && is_applied()
@@ -584,7 +588,8 @@ impl Replica {
             self.require_majority(&wanted).await?;
             return Ok(self.next_voters(voters, wanted).await.map(Change::ReplaceAllVoters));
         }
-        let (learners, wanted) = (held.membership().non_write_voter_ids().collect(), self.learners_beside(voters));
+        let learners = held.membership().non_write_voter_ids().collect();
+        let wanted = self.learners_beside(voters);
         let surplus: BTreeSet<u64> = &learners - &wanted;
         if !surplus.is_empty() {
             return Ok(Some(Change::RemoveNodes(surplus)));

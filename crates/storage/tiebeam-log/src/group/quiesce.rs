@@ -101,7 +101,8 @@ impl Replica {
             return Err(self.not_leader(Some(leader.0)));
         }
         self.wake();
-        let (mut activity, mut leadership) = (self.activity.subscribe(), self.watch_leadership());
+        let mut activity = self.activity.subscribe();
+        let mut leadership = self.watch_leadership();
         // The core of a replica that has stopped refuses the request.
         tokio::select! {
             biased;
@@ -195,13 +196,16 @@ impl Replica {
     /// Waits until this replica leads and nothing was written for `after`. While the node has many active replicas, one
     /// heartbeat interval is enough.
     async fn until_idle(&self, after: Duration) -> IdleState {
-        let (mut before, mut since) = (self.idle_state(), tiebeam_world::now());
+        let mut before = self.idle_state();
+        let mut since = tiebeam_world::now();
         loop {
             self.until_elected().await;
             tiebeam_world::sleep(after.min(self.parts.config.heartbeat_interval)).await;
-            let (state, now) = (self.idle_state(), tiebeam_world::now());
+            let state = self.idle_state();
+            let now = tiebeam_world::now();
             if state != before {
-                (before, since) = (state, now);
+                before = state;
+                since = now;
             } else if let Some(state) = state.filter(|state| state.leader == self.parts.node)
                 // If a transfer fails, only the timers end the term.
                 && state.term != self.transferred_term.load(Ordering::Relaxed)

@@ -143,7 +143,8 @@ impl Replica {
             return;
         }
         // The senders live as long as the replica, so no wait fails.
-        let (mut applied, mut leadership) = (self.shared.applied(), self.watch_leadership());
+        let mut applied = self.shared.applied();
+        let mut leadership = self.watch_leadership();
         loop {
             let asked = self.leadership();
             let target = self.recovery_target().await;
@@ -171,7 +172,8 @@ impl Replica {
             if !self.parts.recovery.has_opened_all.load(Ordering::Acquire) {
                 continue;
             }
-            let (others, answers) = (self.others(), self.poll_others(Kind::HasLog).await);
+            let others = self.others();
+            let answers = self.poll_others(Kind::HasLog).await;
             let mut lacking: Vec<NodeId> = (!has_log).then_some(self.parts.node).into_iter().collect();
             for (node, answer) in others.iter().zip(answers) {
                 let is_lacking = match answer {

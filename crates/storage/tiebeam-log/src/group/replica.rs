@@ -124,7 +124,8 @@ impl Replica {
         let shared = Arc::new(SharedState::new((parts.new_state)()));
         let store = Store::new(parts.wal.group(id), parts.config.append_bytes_max);
         // A new replica gets entries as soon as its core runs.
-        let (has_led, has_log) = (store.has_led(parts.node), store.count() > 0);
+        let has_led = store.has_led(parts.node);
+        let has_log = store.count() > 0;
         // The first leader of a new group is no change, nor is a leader that continues after its restart.
         let last_leader = Mutex::new((has_led || !has_log).then_some(parts.node));
         let core = Started::from_disk(id, &parts, &shared).await?;
@@ -363,7 +364,8 @@ impl Replica {
     pub(crate) fn status(&self) -> GroupStatus {
         let Leadership { term, leader, stopped } = self.leadership();
         let applied = *self.shared.applied().borrow();
-        let (members, holders) = (self.voters(), self.members().into_iter().collect());
+        let members = self.voters();
+        let holders = self.members().into_iter().collect();
         GroupStatus { group: self.id, members, holders, term, leader, applied, stopped, rests: self.is_quiesced() }
     }
 

@@ -282,7 +282,10 @@ impl Replica {
         if vote != chunk.vote || received != chunk.offset {
             return Err(format!("snapshot chunk at {}, expected {received}", chunk.offset));
         }
-        let (snapshots, group, meta, data) = (self.parts.snapshots.clone(), self.id, to_disk(&chunk.meta), chunk.data);
+        let snapshots = self.parts.snapshots.clone();
+        let group = self.id;
+        let meta = to_disk(&chunk.meta);
+        let data = chunk.data;
         let write = move || {
             let begun = partial.map_or_else(|| snapshots.begin(group, &meta), |partial| Ok(partial.draft));
             let written = begun.and_then(|mut draft| draft.write(&data).map(|()| draft));

@@ -78,7 +78,8 @@ impl Replica {
 
     async fn merge(&self, mut merge: Merge, files: &Files) -> io::Result<Rewrite> {
         loop {
-            let (_turn, files) = (self.parts.active.turn_for_merge_step().await, files.clone());
+            let _turn = self.parts.active.turn_for_merge_step().await;
+            let files = files.clone();
             match blocking_io(move || merge.step(&files)).await? {
                 ControlFlow::Continue(rest) => merge = rest,
                 ControlFlow::Break(merged) => return Ok(merged),
@@ -87,7 +88,8 @@ impl Replica {
     }
 
     async fn remove_unused(&self, files: &Arc<StoreFiles>) -> io::Result<()> {
-        let (applied, files) = (self.shared.snapshots.newest().applied(), Arc::clone(files));
+        let applied = self.shared.snapshots.newest().applied();
+        let files = Arc::clone(files);
         blocking_io(move || files.remove_unused(applied)).await
     }
 
@@ -124,7 +126,8 @@ impl Replica {
     }
 
     async fn download(&self, files: &StoreFiles, info: FileInfo, leader: NodeId) -> io::Result<Download> {
-        let (begun, of) = (lock(&files.downloads).get(&info.id).cloned(), files.files.clone());
+        let begun = lock(&files.downloads).get(&info.id).cloned();
+        let of = files.files.clone();
         let mut download = blocking_io(move || begun.map_or_else(|| of.download(info), Ok)).await?;
         loop {
             lock(&files.downloads).insert(info.id, download.clone());

@@ -116,7 +116,8 @@ impl Replica {
 
     /// Waits for one election timeout, and becomes a candidate unless the timer was restarted meanwhile.
     async fn campaign_when_due(&self) {
-        let (timer, (min, max)) = (&self.election_timer, self.parts.config.election_timeout);
+        let timer = &self.election_timer;
+        let (min, max) = self.parts.config.election_timeout;
         let start = timer.start();
         let share = (tiebeam_world::random() % 1_000) as u32;
         tiebeam_world::sleep_until(start + min + max.saturating_sub(min) * share / 1_000).await;
@@ -143,7 +144,8 @@ impl Replica {
         if !self.may_lead().await {
             return;
         }
-        let (mut leadership, term) = (self.watch_leadership(), self.leadership().term);
+        let mut leadership = self.watch_leadership();
+        let term = self.leadership().term;
         let Ok(raft) = self.raft().await else { return };
         self.stand_for_election(&raft).await;
         let is_decided = leadership.wait_for(|now| now.term > term && now.leader.is_some());

@@ -75,7 +75,8 @@ impl Groups {
                     Some(_) => ReplicaLogState::Open,
                 };
                 let voters = open.get(&group).map(|replica| replica.voter_sets()).unwrap_or_default();
-                let (last, committed) = (last.map(LogPosition::of), committed.map(LogPosition::of));
+                let last = last.map(LogPosition::of);
+                let committed = committed.map(LogPosition::of);
                 Ok(ReplicaLog { group, last, committed, voters, state })
             };
             blocking_io(move || all.into_iter().map(log).collect()).await

@@ -22,7 +22,8 @@ fn credentials(authority: &Authority, node: u64, role: Role) -> Credentials {
 /// Fails if each failed request costs a handshake, or if a program can never get a new connection.
 #[tokio::test(flavor = "multi_thread")]
 async fn connection_that_is_left_again_and_again_is_replaced_only_after_two_seconds() {
-    let (authority, cookie) = (Authority::ephemeral("test").unwrap(), Cookie::new("a secret of this test").unwrap());
+    let authority = Authority::ephemeral("test").unwrap();
+    let cookie = Cookie::new("a secret of this test").unwrap();
     let core = credentials(&authority, 1, Role::Core);
     let net = tiebeam_net::Config::new("127.0.0.1:0".parse().unwrap(), Incarnation(1), core, cookie.clone());
     let node = Cluster::start(Config::new(net), tiebeam_actor::System::new(NodeId(1), Incarnation(1))).await.unwrap();
@@ -43,13 +44,15 @@ async fn connection_that_is_left_again_and_again_is_replaced_only_after_two_seco
 
 #[tokio::test(flavor = "multi_thread")]
 async fn version_is_right_before_the_first_request_and_after_a_raise() {
-    let (authority, cookie) = (Authority::ephemeral("test").unwrap(), Cookie::new("a secret of this test").unwrap());
+    let authority = Authority::ephemeral("test").unwrap();
+    let cookie = Cookie::new("a secret of this test").unwrap();
     let core = credentials(&authority, 1, Role::Core);
     let net = tiebeam_net::Config::new("127.0.0.1:0".parse().unwrap(), Incarnation(1), core, cookie.clone());
     let node = Cluster::start(Config::new(net), tiebeam_actor::System::new(NodeId(1), Incarnation(1))).await.unwrap();
     let served = node.clone();
     let answer = move |_, _| {
-        let (version, supported) = (served.version(), ClusterVersion::NEWEST);
+        let version = served.version();
+        let supported = ClusterVersion::NEWEST;
         let answer = ProbeAnswer { wall_clock_ms: 0, version, supported, is_founding: false, agreed_ms: Some(0) };
         std::future::ready(Ok(answer.encode())).boxed()
     };

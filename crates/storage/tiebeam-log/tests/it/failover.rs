@@ -144,7 +144,8 @@ async fn first_read_after_a_power_loss_sees_everything_acknowledged() {
         let acknowledged = Arc::new(Mutex::new(Vec::new()));
         let writers: Vec<_> = (0..8)
             .map(|writer| {
-                let (group, acknowledged) = (group.clone(), Arc::clone(&acknowledged));
+                let group = group.clone();
+                let acknowledged = Arc::clone(&acknowledged);
                 let work = async move {
                     for value in (writer..).step_by(8) {
                         let Ok(_) = group.propose(command(value)).await else { return };
@@ -244,7 +245,8 @@ async fn commands_are_read_back_as_they_were_proposed() {
     for value in 0..10 {
         group.propose(command(value)).await.unwrap();
     }
-    let (mut from, mut values) = (0, Vec::new());
+    let mut from = 0;
+    let mut values = Vec::new();
     while from < group.applied() {
         // Even a limit of one byte returns one entry.
         let commands = group.commands(from, 1).unwrap();
@@ -259,7 +261,8 @@ async fn commands_are_read_back_as_they_were_proposed() {
 #[tokio::test(start_paused = true)]
 async fn large_command_gets_more_time_before_it_is_proposed_again() {
     for (bytes, expected) in [(1024 * 1024, 2), (15 * 1024 * 1024, 1)] {
-        let (mesh, attempts) = (Mesh::default(), Arc::new(Mutex::new(0)));
+        let mesh = Mesh::default();
+        let attempts = Arc::new(Mutex::new(0));
         let counted = Arc::clone(&attempts);
         mesh.of(NODES[0], Role::Core).serve(
             Channel::Group,
@@ -268,8 +271,8 @@ async fn large_command_gets_more_time_before_it_is_proposed_again() {
                 Box::pin(std::future::pending())
             }),
         );
-        let (client, route) =
-            (Client::new(mesh.of(NODES[1], Role::Edge)), Route { group: GROUP, replicas: vec![NODES[0]] });
+        let client = Client::new(mesh.of(NODES[1], Role::Edge));
+        let route = Route { group: GROUP, replicas: vec![NODES[0]] };
         client.propose(&route, vec![0; bytes].into(), Duration::from_secs(4)).await.unwrap_err();
         assert_eq!(*attempts.lock().unwrap(), expected, "{bytes} bytes");
     }
@@ -279,7 +282,8 @@ async fn large_command_gets_more_time_before_it_is_proposed_again() {
 #[tokio::test]
 async fn leader_serves_although_answers_take_longer_than_the_heartbeat_interval() {
     let serve = async |rest_after| {
-        let (heartbeat_interval, second) = (Duration::from_millis(40), Duration::from_secs(1));
+        let heartbeat_interval = Duration::from_millis(40);
+        let second = Duration::from_secs(1);
         let config = GroupConfig { heartbeat_interval, election_timeout: (second, 2 * second), rest_after, ..quick() };
         let cluster = Cluster::start(config).await;
         let group = &cluster.nodes[&cluster.leader().await].group;

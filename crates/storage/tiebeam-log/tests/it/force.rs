@@ -119,7 +119,8 @@ async fn group_is_founded_without_a_lost_founder_only_by_nodes_that_kept_their_d
 #[tokio::test]
 async fn group_whose_founders_were_replaced_begins_again_only_by_force() {
     let cluster = Cluster::start(quick()).await;
-    let (founders, config) = ([NODES[0], NodeId(8), NodeId(9)], |founding| GroupConfig { founding, ..quick() });
+    let founders = [NODES[0], NodeId(8), NodeId(9)];
+    let config = |founding| GroupConfig { founding, ..quick() };
     let holders = |_, _: &[NodeId]| Some(Holders { voters: NODES.into(), before: BTreeSet::new() });
     for (node, founding) in NODES.into_iter().zip([Founding::Majority, Founding::Never, Founding::Never]) {
         let groups = &cluster.nodes[&node].groups;
@@ -140,7 +141,8 @@ async fn group_whose_founders_were_replaced_begins_again_only_by_force() {
 #[tokio::test]
 async fn only_founder_that_lost_its_disk_serves_nothing_once_it_meets_the_others() {
     let mut cluster = Cluster::start(quick()).await;
-    let (founder, config) = (NODES[0], |founding| GroupConfig { founding, rest_after: None, ..quick() });
+    let founder = NODES[0];
+    let config = |founding| GroupConfig { founding, rest_after: None, ..quick() };
     let holders = |_, _: &[NodeId]| Some(Holders { voters: NODES.into(), before: BTreeSet::new() });
     for (node, founding) in NODES.into_iter().zip([Founding::Everyone, Founding::Never, Founding::Never]) {
         let groups = &cluster.nodes[&node].groups;
@@ -154,7 +156,8 @@ async fn only_founder_that_lost_its_disk_serves_nothing_once_it_meets_the_others
     while !futures::future::join_all(NODES.map(has_grown)).await.contains(&true) {
         tiebeam_world::sleep(Duration::from_millis(10)).await;
     }
-    let (client, route) = (cluster.client().0, Route { group: GroupId::META, replicas: NODES.to_vec() });
+    let client = cluster.client().0;
+    let route = Route { group: GroupId::META, replicas: NODES.to_vec() };
     client.propose(&route, command(1), TIMEOUT).await.unwrap();
     cluster.stop_node(founder).await;
     client.propose(&route, command(2), TIMEOUT).await.unwrap();
@@ -184,7 +187,8 @@ async fn only_founder_that_is_joining_its_group_does_not_found_it() {
     let cluster = Cluster::start(quick()).await;
     let [founder, holder, _] = NODES;
     cluster.nodes[&holder].groups.open(OTHER, &[holder], quick(), Journal::default).await.unwrap();
-    let (groups, joining) = (&cluster.nodes[&founder].groups, GroupConfig { founding: Founding::Never, ..quick() });
+    let groups = &cluster.nodes[&founder].groups;
+    let joining = GroupConfig { founding: Founding::Never, ..quick() };
     groups.open(OTHER, &[founder, holder], joining, Journal::default).await.unwrap();
     while groups.rejoining(OTHER).await.is_some() {
         tiebeam_world::sleep(Duration::from_millis(10)).await;

@@ -75,7 +75,8 @@ struct Founders {
 
 impl Founders {
     fn start(version: ClusterVersion, is_lost: IsLost) -> Self {
-        let (mesh, dirs) = (Mesh::default(), Vec::from(NODES.map(|_| tempfile::tempdir().unwrap())));
+        let mesh = Mesh::default();
+        let dirs = Vec::from(NODES.map(|_| tempfile::tempdir().unwrap()));
         mesh.set_cluster_version(version);
         let start = |(id, dir): (NodeId, &tempfile::TempDir)| {
             let (wal, _) = Wal::open(Config::new(dir.path()), Arc::new(RealDisk)).unwrap();

@@ -252,7 +252,8 @@ impl StateMachine for Slow {
 /// Fails if the core ends while nobody waits for its snapshot. The next core would never learn of that snapshot.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replica_does_not_hibernate_while_it_writes_a_snapshot() {
-    let ((cluster, node), slow) = (hibernating_cluster().await, Slow(Arc::new(Semaphore::new(0))));
+    let (cluster, node) = hibernating_cluster().await;
+    let slow = Slow(Arc::new(Semaphore::new(0)));
     let state = slow.clone();
     let group = cluster.nodes[&node].groups.open(GroupId(100), &[node], config(), move || state.clone()).await.unwrap();
     group.wait_until_leader().await;

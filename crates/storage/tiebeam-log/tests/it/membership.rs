@@ -15,7 +15,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 async fn commit_without_one(cluster: &Cluster, value: u64) -> [NodeId; 3] {
     let leader = cluster.leader().await;
     let mut followers = NODES.into_iter().filter(|node| *node != leader);
-    let (has, lacks) = (followers.next().unwrap(), followers.next().unwrap());
+    let has = followers.next().unwrap();
+    let lacks = followers.next().unwrap();
     cluster.settled().await;
     cluster.mesh.cut_off(lacks);
     cluster.nodes[&leader].group.propose(command(value)).await.unwrap();

@@ -68,7 +68,8 @@ async fn command_wakes_only_the_requests_with_its_key() {
     let at_follower = Route { replicas: vec![follower], ..route.clone() };
     let peeks = || cluster.nodes[&follower].group.read(|flags| flags.peeks.load(Ordering::Relaxed));
     let wait = |flag| {
-        let (client, route) = (client.clone(), at_follower.clone());
+        let client = client.clone();
+        let route = at_follower.clone();
         tiebeam_world::spawn("test.wait", async move { client.query_stale(&route, &[flag], TIMEOUT).await.unwrap() })
     };
     let waiting: Vec<_> = (0..WAITING).map(wait).collect();

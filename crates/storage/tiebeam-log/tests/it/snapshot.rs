@@ -185,7 +185,8 @@ async fn start_continues_from_a_checkpoint_where_the_log_is_the_data() {
     let config = GroupConfig { snapshots: Snapshots::Every(20), snapshot_log_bytes: 1_000, ..quick() };
     let mut cluster = testkit::Cluster::<Ledger>::start(config).await;
     let (client, route) = cluster.client();
-    let (node, mut sent) = (NODES[0], 0);
+    let node = NODES[0];
+    let mut sent = 0;
     let continued = async {
         loop {
             for _ in 0..100 {

@@ -93,7 +93,8 @@ struct MemoryFile {
 
 impl MemoryFile {
     fn resize(&self, chunks: &mut Vec<Vec<u8>>, len: u64) -> io::Result<()> {
-        let (before, bytes) = (length(chunks), usize::try_from(len).map_err(io::Error::other)?);
+        let before = length(chunks);
+        let bytes = usize::try_from(len).map_err(io::Error::other)?;
         let take = |free: u64| (free + before).checked_sub(len);
         self.free_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).or(Err(io::ErrorKind::StorageFull))?;
         chunks.resize_with(bytes.div_ceil(CHUNK_BYTES), Vec::new);
@@ -168,7 +169,8 @@ fn length(chunks: &[Vec<u8>]) -> u64 {
 fn pieces(offset: usize, len: usize) -> impl Iterator<Item = (usize, Range<usize>, Range<usize>)> {
     (offset / CHUNK_BYTES..(offset + len).div_ceil(CHUNK_BYTES)).map(move |number| {
         let base = number * CHUNK_BYTES;
-        let (from, to) = (offset.max(base), (offset + len).min(base + CHUNK_BYTES));
+        let from = offset.max(base);
+        let to = (offset + len).min(base + CHUNK_BYTES);
         (number, from - base..to - base, from - offset..to - offset)
     })
 }

@@ -147,7 +147,8 @@ impl DiskFile for MemFile {
     }
 
     fn reserve(&self, len: u64) -> io::Result<()> {
-        let (room, len) = (self.room(), usize::try_from(len).map_err(io::Error::other)?);
+        let room = self.room();
+        let len = usize::try_from(len).map_err(io::Error::other)?;
         self.operate(Operation::Reserve, |content, fails| {
             let grows = len.saturating_sub(content.visible.len());
             if grows as u64 > room {

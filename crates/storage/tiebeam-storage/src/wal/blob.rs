@@ -68,8 +68,10 @@ impl BlobLocation {
 
     /// Returns the payload of the record for an entry that ends with this blob.
     pub(crate) fn encode_with(&self, entry: &[u8]) -> Vec<u8> {
-        let (file, offset) = (self.file.to_le_bytes(), self.offset.to_le_bytes());
-        let (length, checksum) = (self.length.to_le_bytes(), self.checksum.to_le_bytes());
+        let file = self.file.to_le_bytes();
+        let offset = self.offset.to_le_bytes();
+        let length = self.length.to_le_bytes();
+        let checksum = self.checksum.to_le_bytes();
         [&file[..], &offset, &length, &checksum, &entry[..entry.len() - self.outside_bytes()]].concat()
     }
 

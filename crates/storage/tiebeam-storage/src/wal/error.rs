@@ -232,7 +232,8 @@ pub enum WriteError {
 
 impl WriteError {
     pub(super) fn new(operation: &'static str, path: &Path, source: io::Error) -> Self {
-        let (path, source) = (path.to_owned(), Arc::new(source));
+        let path = path.to_owned();
+        let source = Arc::new(source);
         if is_full(&source) {
             return Self::DiskFull { operation, path, source };
         }

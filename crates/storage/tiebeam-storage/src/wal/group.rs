@@ -91,7 +91,8 @@ impl GroupState {
     /// Replaces the payloads of those entries that are cached. Returns the size of the new ones and of the former ones.
     pub(crate) fn replace_cached(&mut self, entries: &[Entry]) -> (u64, u64) {
         let recent_from = self.last - self.recent.len() as u64;
-        let (mut added, mut freed) = (0, 0);
+        let mut added = 0;
+        let mut freed = 0;
         for entry in entries {
             let at = entry.index.checked_sub(recent_from + 1).and_then(|at| usize::try_from(at).ok());
             if let Some(payload) = at.and_then(|at| self.recent.get_mut(at)) {
@@ -131,7 +132,8 @@ impl GroupState {
         self.exists = false;
         self.slots = Slots::default();
         let freed = self.evict(u64::MAX);
-        (self.purged, self.last) = (0, 0);
+        self.purged = 0;
+        self.last = 0;
         freed
     }
 

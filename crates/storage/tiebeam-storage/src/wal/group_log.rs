@@ -64,7 +64,8 @@ impl GroupLog {
         done: impl FnOnce(Result<(), WriteError>) + Send + 'static,
     ) -> Result<(), WriteError> {
         let checked_blob = |entry: &Entry| {
-            let (blob, sizes) = (blob_of(entry)?, BLOB_OWNER_BYTES..=entry.payload.len());
+            let blob = blob_of(entry)?;
+            let sizes = BLOB_OWNER_BYTES..=entry.payload.len();
             assert!(sizes.contains(&blob.bytes), "blob has {} bytes, expected {sizes:?}", blob.bytes);
             Some((entry.index, blob))
         };

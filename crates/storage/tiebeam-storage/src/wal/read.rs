@@ -136,7 +136,8 @@ fn load_run(
     run: &[Location],
     entries: &mut Vec<Entry>,
 ) -> Result<(), ReadError> {
-    let (segment, start) = (run[0].segment, u64::from(run[0].offset));
+    let segment = run[0].segment;
+    let start = u64::from(run[0].offset);
     let bytes = end_of(run[run.len() - 1]) - start;
     let mut buffer = vec![0; usize::try_from(bytes).expect("a run is at most one record plus a megabyte")];
     let corrupt =

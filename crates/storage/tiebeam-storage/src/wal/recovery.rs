@@ -69,7 +69,8 @@ pub(crate) struct RecoveredLog {
 pub(crate) fn recover(dir: &Path, disk: &dyn Disk) -> Result<RecoveredLog, OpenError> {
     let mut recovery =
         Recovery { dir, disk, replay: Replay::default(), recovered: Recovered::default(), last: None, last_batch: 0 };
-    let (segments, blob_files) = (recovery.list(parse_segment_name)?, recovery.list(parse_blob_file_name)?);
+    let segments = recovery.list(parse_segment_name)?;
+    let blob_files = recovery.list(parse_blob_file_name)?;
     for (at, seq) in segments.iter().enumerate() {
         recovery.scan(*seq, at + 1 == segments.len())?;
     }
@@ -183,7 +184,8 @@ impl Recovery<'_> {
     }
 
     fn finish(self, groups: BTreeMap<GroupId, GroupState>) -> Result<RecoveredLog, OpenError> {
-        let (dir, disk) = (self.dir, self.disk);
+        let dir = self.dir;
+        let disk = self.disk;
         let mut next_batch = self.replay.next_batch();
         let io = |operation, source| OpenError::Io { operation, path: dir.to_owned(), source };
         let current = match self.last {

@@ -40,7 +40,8 @@ const SHORTAGE_PAUSE: Duration = Duration::from_millis(200);
 
 /// Starts the writer thread.
 pub(crate) fn start(mut writer: Writer) -> Result<JoinHandle<()>, OpenError> {
-    let (shared, dir) = (Arc::clone(&writer.shared), writer.dir.clone());
+    let shared = Arc::clone(&writer.shared);
+    let dir = writer.dir.clone();
     let not_started = |source| OpenError::Io { operation: "start the writer thread", path: dir.clone(), source };
     writer.closer = Closer::start().map_err(not_started)?;
     let run = move || {
@@ -104,7 +105,8 @@ impl Writer {
     pub(crate) fn new(shared: Arc<OpenLog>, disk: Arc<dyn Disk>, dir: PathBuf, recovered: RecoveredLog) -> Self {
         let mut usage = SegmentUsage::default();
         recovered.segments.iter().for_each(|seq| usage.add_segment(*seq));
-        let (mut groups, mut blob_files) = (BTreeMap::new(), BlobFiles::default());
+        let mut groups = BTreeMap::new();
+        let mut blob_files = BlobFiles::default();
         for (id, group) in recovered.groups {
             group.blobs.values().for_each(|blob| blob_files.add(blob));
             for location in &group.located {
@@ -279,7 +281,8 @@ impl Writer {
             })?;
         let Some(begun) = begun else { return Ok(()) };
         self.shared.files.close(self.current.seq);
-        (self.current, self.blob_bytes) = (begun, 0);
+        self.current = begun;
+        self.blob_bytes = 0;
         self.shared.current_segment.store(seq, Ordering::Relaxed);
         self.shared.files.insert(seq, Arc::clone(&self.current.file));
         self.next_batch += 1;
@@ -297,7 +300,8 @@ impl Writer {
 
     /// Updates the disk view of all groups with a written batch.
     fn apply_batch(&mut self, batch: &[Write], locations: Vec<Location>, blobs: Vec<BlobLocation>) {
-        let (mut locations, mut blob_locations) = (locations.into_iter(), blobs.into_iter());
+        let mut locations = locations.into_iter();
+        let mut blob_locations = blobs.into_iter();
         for write in batch {
             let id = write.group.id;
             if matches!(write.change, Change::Barrier | Change::Replace(_)) {
@@ -422,7 +426,8 @@ fn push<'a>(
 
 fn complete_all(writes: Vec<Write>, result: &Result<(), WriteError>) {
     for write in writes {
-        let (group, done) = (write.group.id, write.done);
+        let group = write.group.id;
+        let done = write.done;
         // A panicking callback must neither prevent other callbacks nor stop the log.
         if catch_unwind(AssertUnwindSafe(|| done(result.clone()))).is_err() {
             tracing::error!(%group, "callback of a write panicked");

@@ -10,7 +10,8 @@ use tiebeam_storage::{Blob, GroupLog, OpenError, ReadError};
 use crate::support::{GROUP, entry, open, payloads, try_open, wait};
 
 fn append(log: &GroupLog, payload: &'static str, begins_file: bool) {
-    let (entries, blob) = (vec![entry(log.last_index() + 1, payload)], Blob { bytes: 12, begins_file });
+    let entries = vec![entry(log.last_index() + 1, payload)];
+    let blob = Blob { bytes: 12, begins_file };
     wait(|done| log.append_with_blobs(entries, |_| Some(blob), done)).expect("the disk works");
 }
 

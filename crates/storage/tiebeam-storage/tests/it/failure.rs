@@ -184,7 +184,8 @@ fn gap_is_refused_and_changes_nothing() {
 fn callback_may_write() {
     let disk = MemDisk::new();
     let wal = open(&disk);
-    let (log, (sender, answers)) = (wal.group(GROUP), mpsc::channel());
+    let log = wal.group(GROUP);
+    let (sender, answers) = mpsc::channel();
     let again = log.clone();
     let first = move |_| again.append(vec![entry(2, "two")], move |a| sender.send(a).expect("the test waits")).unwrap();
     log.append(vec![entry(1, "one")], first).expect("the disk works");

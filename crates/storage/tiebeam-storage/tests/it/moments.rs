@@ -76,7 +76,8 @@ fn before_the_reply_the_new_entry_is_there() {
     let disk = disk_with_old();
     let wal = open(&disk);
     let left = Arc::new(Mutex::new(None));
-    let (seen, at_reply) = (Arc::clone(&left), disk.clone());
+    let seen = Arc::clone(&left);
+    let at_reply = disk.clone();
     let reply = move |answer: Result<(), _>| {
         assert!(answer.is_ok());
         *seen.lock().unwrap() = Some(CRASHES.map(|seed| at_reply.crash(seed)).collect::<Vec<_>>());

@@ -77,7 +77,8 @@ fn replaced_entries_take_less_room_and_stay_replaced() {
 fn needed_entries_are_moved_out_of_a_sparse_segment() {
     let disk = MemDisk::new();
     let wal = Wal::open(Config { segment_bytes_max: 5_000, ..config() }, Arc::new(disk.clone())).unwrap().0;
-    let (idle, busy) = (wal.group(GROUP), GroupId(2));
+    let idle = wal.group(GROUP);
+    let busy = GroupId(2);
     let mut kept = Vec::new();
     for round in ["first", "second", "third", "fourth", "fifth"] {
         append(&idle, &[round]).unwrap();
@@ -119,7 +120,8 @@ fn state_survives_the_segment_it_was_written_in() {
 fn truncation_applies_after_its_segment_was_removed() {
     let disk = MemDisk::new();
     let wal = open(&disk);
-    let (pin, log) = (wal.group(GroupId(1)), wal.group(GROUP));
+    let pin = wal.group(GroupId(1));
+    let log = wal.group(GROUP);
     fill(&wal, GroupId(1), 1);
     append(&log, &["a", "b", "c", "d"]).unwrap();
     fill(&wal, GroupId(2), 3);

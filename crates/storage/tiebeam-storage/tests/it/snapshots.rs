@@ -171,7 +171,8 @@ fn snapshot_is_read_in_parts_while_others_replace_it() {
     let store = open(&disk);
     store.save(GROUP, b"meta", b"0123456789").unwrap();
     let mut reader = store.read_latest(GROUP).unwrap().unwrap();
-    let (mut data, mut part) = (Vec::new(), [0; 4]);
+    let mut data = Vec::new();
+    let mut part = [0; 4];
     loop {
         store.save(GROUP, b"meta", b"newer").unwrap();
         match reader.read(&mut part).unwrap() {

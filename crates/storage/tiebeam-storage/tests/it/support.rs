@@ -123,7 +123,8 @@ impl Op {
         wal: &Wal,
         done: impl FnOnce(Answer) + Send + 'static,
     ) -> Answer {
-        let (id, log) = (self.group(), wal.group(self.group()));
+        let id = self.group();
+        let log = wal.group(self.group());
         let value = Bytes::from(format!("v{version}"));
         let last = |group: &GroupModel| group.purged + group.entries.len() as u64;
         let known = model.get(&id).cloned().unwrap_or_default();

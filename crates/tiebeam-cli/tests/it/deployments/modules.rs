@@ -131,7 +131,8 @@ fn module_uses_the_keys_and_topics_that_it_is_granted() {
 fn largest_module_runs_and_can_be_rolled_back_after_a_restore() {
     let repository = tempfile::tempdir().unwrap();
     let backup = format!("[backup]\nlocation = {:?}\n", repository.path());
-    let (old, mut module) = (Cluster::start(1, 1, &backup), Counter::version(1).module());
+    let old = Cluster::start(1, 1, &backup);
+    let mut module = Counter::version(1).module();
     // A custom section without a name, whose length takes four bytes.
     let length = MODULE_BYTES_MAX - module.len() - 5;
     module.extend([

@@ -22,7 +22,8 @@ type Requests = Arc<Mutex<Vec<(String, bool)>>>;
 /// Serves HTTP. `answer` returns the status with further headers, and the body.
 fn serve(answer: impl Fn(SocketAddr, &str) -> (String, String) + Send + 'static) -> (SocketAddr, Requests) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (address, requests) = (listener.local_addr().unwrap(), Requests::default());
+    let address = listener.local_addr().unwrap();
+    let requests = Requests::default();
     let noted = Arc::clone(&requests);
     std::thread::spawn(move || {
         for mut stream in listener.incoming().map(Result::unwrap) {
@@ -71,7 +72,8 @@ fn files_are_verified_cached_and_deleted_and_only_the_hub_gets_the_token() {
     let (storage, downloads) = serve(|_, _| ("200 OK".to_owned(), "hello".to_owned()));
     let (hub, requests) = hub(storage);
     let cluster = Cluster::start(1, &format!("hub = 'http://{hub}'"));
-    let (client, folder) = (&cluster.client, cluster.site.path("edge-2/models").join(COMMIT));
+    let client = &cluster.client;
+    let folder = cluster.site.path("edge-2/models").join(COMMIT);
     client.expect(&["config", "set", "tiebeam/secrets/huggingface", "hf_secret"], 0, "");
     let model = |repository: &str, include: &[&str]| {
         spec("m", "${FILES}/in folder/large", json!({ "files": { "repository": repository, "include": include } }))

@@ -28,10 +28,12 @@ fn task_into(field: &str, resource: &str, parameters: &Value) -> Value {
 
 #[test]
 fn audit_and_deployment_name_what_is_missing_and_the_example_of_the_guide_runs() {
-    let (node, function) = (BoundNode::start(""), Endpoint::start(|_, _| (200, r#"{"thumbnail":"a.png"}"#.to_owned())));
+    let node = BoundNode::start("");
+    let function = Endpoint::start(|_, _| (200, r#"{"thumbnail":"a.png"}"#.to_owned()));
     let definition = node.file("photo.asl.json", example("json"));
     let bindings = node.file("bindings.toml", &example("toml").replace("127.0.0.1:8080", &function.address()));
-    let (audit, deploy) = (["audit", &definition], ["workflow", "deploy", &definition]);
+    let audit = ["audit", &definition];
+    let deploy = ["workflow", "deploy", &definition];
     for command in [&audit[..], &deploy] {
         node.expect(command, 1, "${ResizeFunction} has no value; hint: --set ResizeFunction=VALUE");
         node.expect(command, 1, "/States/Announce/Resource: sqs:sendMessage:photos has no binding");
@@ -60,8 +62,10 @@ fn audit_and_deployment_name_what_is_missing_and_the_example_of_the_guide_runs()
 fn function_of_cloudformation_keeps_the_positions_of_errors_and_the_types_of_values() {
     let node = BoundNode::start("");
     let text = "StartAt: A\nStates:\n  A:\n    Type: Task\n    Resource: {Ref: F}\n    Parameters:\n      count: ${n}\n    End: true\n";
-    let (definition, set) = (node.file("pack.yaml", text), "--set=F=arn:aws:lambda:r:1:function:f");
-    let (audit, deploy) = (["audit", &definition, set], ["workflow", "deploy", &definition, set]);
+    let definition = node.file("pack.yaml", text);
+    let set = "--set=F=arn:aws:lambda:r:1:function:f";
+    let audit = ["audit", &definition, set];
+    let deploy = ["workflow", "deploy", &definition, set];
     for command in [&audit[..], &deploy] {
         node.expect(command, 1, "pack.yaml:5:5: ");
         node.expect(command, 1, "lambda:invoke:f has no binding");
@@ -75,7 +79,8 @@ fn function_of_cloudformation_keeps_the_positions_of_errors_and_the_types_of_val
 
 #[test]
 fn tested_state_gets_the_substitutions_of_the_cluster() {
-    let (node, service) = (BoundNode::start(""), Endpoint::start(|_, _| (200, "7".to_owned())));
+    let node = BoundNode::start("");
+    let service = Endpoint::start(|_, _| (200, "7".to_owned()));
     node.bind(&format!("substitutions.Shop = 'http://{}/'", service.address()));
     for resource in [json!("${Shop}"), json!({ "Ref": "Shop" })] {
         let state = json!({ "Type": "Task", "Resource": resource, "End": true });
@@ -86,8 +91,8 @@ fn tested_state_gets_the_substitutions_of_the_cluster() {
 /// Fails if a task that was offered to workers were lost in a restart, or were sent to its new target as well.
 #[test]
 fn changed_binding_applies_to_later_tasks_of_a_running_instance() {
-    let (mut node, function) =
-        (BoundNode::start(""), Endpoint::start(|request, _| (200, format!("[{}]", request.body))));
+    let mut node = BoundNode::start("");
+    let function = Endpoint::start(|request, _| (200, format!("[{}]", request.body)));
     node.bind("bindings.lambda.to.activity = 'do-{name}'");
     let invoke = |payload: &str| task("lambda:invoke", &json!({ "FunctionName": "pack", "Payload.$": payload }));
     node.deploy("pack", &[invoke("$"), invoke("$.Payload")]);
@@ -110,7 +115,8 @@ fn credentials_reach_the_hosts_of_their_connection_and_no_history() {
         "/oauth" if request.authorization.ends_with('1') => (401, request.authorization.clone()),
         _ => (200, json!({ "echo": [request.authorization, request.path] }).to_string()),
     });
-    let (node, address) = (BoundNode::start(""), shop.address());
+    let node = BoundNode::start("");
+    let address = shop.address();
     let entries = format!(
         "[connections.key]
          hosts = ['{address}']
@@ -139,7 +145,8 @@ fn credentials_reach_the_hosts_of_their_connection_and_no_history() {
     }
     let sent: Vec<String> = shop.requests().iter().map(|of| format!("{} {}", of.path, of.authorization)).collect();
     let token = "/token Basic YWRhOnNlc2FtZSUyQjE=";
-    let (first, second) = ("/oauth Bearer sesame-token-1", "/oauth Bearer sesame-token-2");
+    let first = "/oauth Bearer sesame-token-1";
+    let second = "/oauth Bearer sesame-token-2";
     assert_eq!(
         sent,
         ["/key?key=sesame%2B1 sesame+1", "/basic Basic YWRhOnNlc2FtZSsx", token, first, token, second, second]
@@ -173,7 +180,8 @@ fn items_are_keys_messages_are_records_and_a_function_is_a_service() {
     node.node.run_ok(&["deploy", "apply", &node.file("echo.toml", &program)]);
     node.node.run_ok(&["topic", "create", "news", "--partitions", "1"]);
     node.bind("[bindings]\nlambda.to.service = '{name}'\ndynamodb.to.key = '{name}/{Key.id}'\n'*'.to.topic = 'news'");
-    let (key, one) = (json!({ "id": { "S": "a/b" } }), json!({ ":one": { "N": "1" } }));
+    let key = json!({ "id": { "S": "a/b" } });
+    let one = json!({ ":one": { "N": "1" } });
     let put = json!({ "TableName": "seats", "Item": key, "ConditionExpression": "attribute_not_exists(id)" });
     let update =
         json!({ "TableName": "seats", "Key": key, "UpdateExpression": "ADD n :one", "ExpressionAttributeValues": one });

@@ -72,7 +72,8 @@ fn list(objects: &Objects, bucket: &str, query: &str) -> String {
         all.filter(|(key, _)| key.starts_with(parameter("prefix=")) && *key > parameter("continuation-token="));
     let page = rest.next().map(|(key, content)| {
         let next = rest.next().map(|_| format!("<NextContinuationToken>{key}</NextContinuationToken>"));
-        let (size, time) = (content.len(), "<LastModified>1994-11-06T08:49:37Z</LastModified>");
+        let size = content.len();
+        let time = "<LastModified>1994-11-06T08:49:37Z</LastModified>";
         format!("<Contents><Key>{key}</Key><Size>{size}</Size>{time}</Contents>{}", next.unwrap_or_default())
     });
     format!("<ListBucketResult>{}</ListBucketResult>", page.unwrap_or_default())

@@ -18,7 +18,8 @@ fn page(node: &BoundNode, id: &str) -> String {
 
 #[test]
 fn instance_shows_the_limit_or_the_code_that_it_waits_for() {
-    let (node, endpoint) = (BoundNode::start(""), Endpoint::start(|_, _| (200, "1".to_owned())));
+    let node = BoundNode::start("");
+    let endpoint = Endpoint::start(|_, _| (200, "1".to_owned()));
     let until_waits_for = |id, cause: &str| {
         until(|| lines(&node, &["show", id]).remove(0), |shown| shown["waits_for"] == cause);
     };

@@ -56,7 +56,8 @@ fn deploy(node: &BoundNode, name: &str, text: &str) -> Result<(), String> {
         let all: Vec<&str> = command.iter().copied().chain(arguments.iter().map(String::as_str)).collect();
         until(|| node.node.tiebeam(&all), |(code, printed)| *code == 0 || printed.contains(&format!("/{name}:")))
     };
-    let ((audited, findings), (deployed, printed)) = (run(&["audit"]), run(&["workflow", "deploy"]));
+    let (audited, findings) = run(&["audit"]);
+    let (deployed, printed) = run(&["workflow", "deploy"]);
     assert_eq!(audited, deployed, "the audit and the deployment disagree:\n{findings}\n{printed}");
     if deployed == 0 {
         Ok(())
@@ -69,11 +70,13 @@ fn deploy(node: &BoundNode, name: &str, text: &str) -> Result<(), String> {
 #[test]
 fn samples_deploy_with_bindings_and_substitutions() {
     let Some(samples) = samples() else { return };
-    let (node, mock) = (BoundNode::start(""), Endpoint::start(|_, _| (200, String::new())));
+    let node = BoundNode::start("");
+    let mock = Endpoint::start(|_, _| (200, String::new()));
     node.bind(&format!("bindings.'*'.to.url = 'http://{}/{{service}}/{{action}}'", mock.address()));
     let outcomes = samples.iter().enumerate().map(|(at, (path, text))| (path, deploy(&node, &format!("s{at}"), text)));
     let refused: Vec<_> = outcomes.filter_map(|(path, outcome)| Some((path, outcome.err()?))).collect();
-    let (total, deployed) = (samples.len(), samples.len() - refused.len());
+    let total = samples.len();
+    let deployed = samples.len() - refused.len();
     println!("\n| {:22} | {total:5} | {deployed:6} | {:70} |", "samples.jsonl", "");
     for (path, reason) in &refused {
         println!("| {:22} | {:5} | {:6} | {path}:{reason} |", "", "", "");
@@ -100,7 +103,9 @@ fn functions() -> Endpoint {
 #[test]
 fn five_samples_run_to_their_end_against_mocks() {
     let Some(samples) = samples() else { return };
-    let (node, functions, queue) = (BoundNode::start(""), functions(), Endpoint::start(|_, _| (200, "{}".to_owned())));
+    let node = BoundNode::start("");
+    let functions = functions();
+    let queue = Endpoint::start(|_, _| (200, "{}".to_owned()));
     let bucket = node.bind_bucket();
     node.node.run_ok(&["topic", "create", "messages", "--partitions", "1"]);
     node.bind(&format!(

@@ -67,7 +67,8 @@ fn history_stays_in_files_that_the_storage_check_verifies() {
     let input = site.path("input.json");
     fs::write(&input, format!(r#"{{"rows": "{}"}}"#, "x".repeat(250_000))).unwrap();
     let ids = (0..).map(|number| format!("order-{number}")).filter(|id| tiebeam_node::workflow::partition_of(id) == 0);
-    let (ids, input): (Vec<String>, _) = (ids.take(20).collect(), format!("@{}", input.display()));
+    let ids: Vec<String> = ids.take(20).collect();
+    let input = format!("@{}", input.display());
     for id in &ids {
         node.run_ok(&["workflow", "start", "order", "--id", id, "--input", &input]);
         node.run_ok(&["workflow", "signal", id, "approve"]);

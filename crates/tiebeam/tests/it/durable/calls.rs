@@ -14,7 +14,8 @@ use super::{Account, RECEIPT, Refusal};
 
 #[test]
 fn method_runs_without_a_runtime_and_its_effects_can_be_compared() {
-    let (mut account, mut tx) = (Account { cents: 9 }, Tx::test("ada").at_ms(1_000));
+    let mut account = Account { cents: 9 };
+    let mut tx = Tx::test("ada").at_ms(1_000);
     assert_eq!(account.pay(&mut tx, "bob".into(), 5), Ok(4));
     let mut expected = Tx::<Account>::test("ada");
     expected.actor::<Account>("bob").credit(5);
@@ -39,7 +40,8 @@ async fn error_or_panic_changes_nothing_and_a_success_has_all_its_effects() {
 
     assert_eq!(ada.pay("bob", 5).await, Ok(15));
     cluster.until_idle().await;
-    let (shown, records) = (cluster.show("account", "ada").await.unwrap(), cluster.records("payments").await);
+    let shown = cluster.show("account", "ada").await.unwrap();
+    let records = cluster.records("payments").await;
     assert_eq!((bob.balance().await, shown.timers.len(), &shown.rows[0].value), (Ok(5), 1, &json!(5)));
     let records: Vec<_> = records.into_iter().map(|record| (record.key.unwrap(), record.value.unwrap())).collect();
     assert_eq!(records, [("ada".into(), "5".into())]);
@@ -69,7 +71,8 @@ async fn write_after_a_deletion_survives_a_restart_without_the_old_rows_and_time
     let mut cluster = Cluster::start(1, &[Account::APP]).await;
     let ada = cluster.of::<Account>().get("ada");
     // These share one job and one commit.
-    let (credited, paid) = (ada.credit(9).into_future(), ada.pay("ada", 0).into_future());
+    let credited = ada.credit(9).into_future();
+    let paid = ada.pay("ada", 0).into_future();
     let (_, _, closed) = tokio::join!(biased; credited, paid, ada.close().into_future());
     closed.unwrap();
     cluster.handle().topics().create("payments", 1).await.unwrap();
@@ -95,7 +98,8 @@ async fn actors_that_send_to_each_other_finish_and_are_listed_in_pages() {
     let cluster = Cluster::start(1, &[Account::APP]).await;
     let accounts = cluster.of::<Account>();
     join_all((0..30).map(|n| accounts.get(format!("a{n:02}")).rally(format!("b{n:02}"), 19).into_future())).await;
-    let (mut keys, is_done) = (Vec::<String>::new(), async |key: &str| accounts.get(key).balance().await == Ok(10));
+    let mut keys = Vec::<String>::new();
+    let is_done = async |key: &str| accounts.get(key).balance().await == Ok(10);
     for key in (0..30).flat_map(|n| [format!("a{n:02}"), format!("b{n:02}")]) {
         until("it has had its share", async || is_done(&key).await).await;
     }
@@ -141,7 +145,8 @@ async fn effects_wait_for_their_topic_and_workflow_whose_tasks_call_actors() {
 #[tokio::test]
 async fn bad_calls_are_refused_with_their_reason() {
     let cluster = Cluster::start(1, &[Account::APP]).await;
-    let (longest, large) = ("k".repeat(KEY_BYTES_MAX), format!(r#"{{"to":"{}"}}"#, "a".repeat(VALUE_BYTES_MAX)));
+    let longest = "k".repeat(KEY_BYTES_MAX);
+    let large = format!(r#"{{"to":"{}"}}"#, "a".repeat(VALUE_BYTES_MAX));
     assert_eq!(cluster.of::<Account>().get(&longest).credit(1).await, Ok(1));
     for (kind, key, method, arguments, reason) in [
         ("account", &*(longest + "k"), "credit", "", "the key of an actor has 513 bytes, expected 1 to 512"),

@@ -107,7 +107,8 @@ impl Cluster {
     }
 
     pub(super) async fn records(&self, topic: &str) -> Vec<Record> {
-        let (topics, mut records) = (self.handle().topics(), Vec::new());
+        let topics = self.handle().topics();
+        let mut records = Vec::new();
         let mut cursor = topics.cursor(topic, Start::Beginning, None).await.unwrap();
         let end = topics.cursor(topic, Start::End, None).await.unwrap();
         while cursor != end {

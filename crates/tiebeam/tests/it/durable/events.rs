@@ -40,7 +40,8 @@ impl PeakMeter {
 
     #[fold]
     fn add(&mut self, reading: u64) {
-        (self.peak, self.count) = (self.peak.max(reading), self.count + 1);
+        self.peak = self.peak.max(reading);
+        self.count = self.count + 1;
     }
 }
 
@@ -65,7 +66,8 @@ impl NarrowMeter {
 
 #[test]
 fn test_commit_folds_the_events() {
-    let (mut meter, mut tx) = (Meter::default(), Tx::test("hall"));
+    let mut meter = Meter::default();
+    let mut tx = Tx::test("hall");
     meter.measure(&mut tx, vec![2, 3]);
     assert_eq!((tx.commit_test(&mut meter).events, meter.sum), (vec!["2".to_owned(), "3".to_owned()], 5));
 }
@@ -73,7 +75,8 @@ fn test_commit_folds_the_events() {
 #[tokio::test]
 async fn events_are_a_history_and_a_topic_and_rebuild_the_state_of_a_new_version() {
     let mut cluster = Cluster::start(1, &[Meter::APP]).await;
-    let (meter, topics) = (cluster.of::<Meter>().get("hall"), cluster.handle().topics());
+    let meter = cluster.of::<Meter>().get("hall");
+    let topics = cluster.handle().topics();
     // The producer's count for the deleted topic must not hide records from the new one.
     topics.create("readings", 3).await.unwrap();
     meter.measure(vec![1, 2, 3]).await.unwrap();

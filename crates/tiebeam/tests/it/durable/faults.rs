@@ -22,7 +22,9 @@ async fn transfers_happen_once_while_a_core_and_an_edge_are_killed() {
     cluster.start_node("edge-1", &[Account::APP]).await;
     cluster.start_node("edge-2", &[Account::APP]).await;
     until("the topic is there", async || cluster.handle().topics().create("payments", 3).await.is_ok()).await;
-    let (accounts, paid, patience) = (cluster.of::<Account>(), AtomicU64::new(0), Duration::from_secs(170));
+    let accounts = cluster.of::<Account>();
+    let paid = AtomicU64::new(0);
+    let patience = Duration::from_secs(170);
     let payer = async |from: u64| {
         let account = accounts.get(from.to_string());
         account.credit(100).timeout(patience).await.unwrap();
@@ -65,7 +67,8 @@ async fn call_is_not_answered_without_a_majority_to_commit_it() {
 #[tokio::test]
 async fn record_that_another_leader_has_published_is_not_published_again() {
     let cluster = Cluster::start(1, &[Account::APP]).await;
-    let (topics, ada) = (cluster.handle().topics(), cluster.of::<Account>().get("ada"));
+    let topics = cluster.handle().topics();
+    let ada = cluster.of::<Account>().get("ada");
     topics.create("payments", 1).await.unwrap();
     ada.credit(9).await.unwrap();
     ada.pay("bob", 1).await.unwrap();
@@ -89,7 +92,8 @@ async fn record_that_another_leader_has_published_is_not_published_again() {
 #[test]
 fn example_of_a_cart_is_short_and_survives_sigkill() {
     assert!(include_str!("../../../examples/durable_cart.rs").lines().count() <= 40);
-    let (dir, tests) = (tempfile::tempdir().unwrap(), std::env::current_exe().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let tests = std::env::current_exe().unwrap();
     let run = |item: &str| {
         let mut command = Command::new(tests.ancestors().nth(2).unwrap().join("examples/durable_cart"));
         let mut cart = command.arg(item).current_dir(&dir).stdout(Stdio::piped()).spawn().unwrap();

@@ -37,7 +37,8 @@ async fn add_host(cluster: &Cluster, kind: &str, run: RunJobsFn) {
 async fn stalled_host_delays_only_its_own_actors() {
     /// Each of the 16 partitions sends a host at most eight requests at once.
     const REQUESTS_MAX: usize = 16 * 8;
-    let (cluster, requests) = (Cluster::start(1, &[Account::APP]).await, Arc::new(AtomicUsize::new(0)));
+    let cluster = Cluster::start(1, &[Account::APP]).await;
+    let requests = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&requests);
     let stall = move |_| {
         counted.fetch_add(1, Ordering::Relaxed);

@@ -63,7 +63,9 @@ impl Shelf {
 }
 
 async fn rows_behave_like_a_map(cluster: &Cluster) {
-    let (shelf, mut model, mut state) = (cluster.of::<Shelf>().get("map"), BTreeMap::new(), 1_u64);
+    let shelf = cluster.of::<Shelf>().get("map");
+    let mut model = BTreeMap::new();
+    let mut state = 1_u64;
     let mut random = |below: u64| {
         state = state * 16_807 % 2_147_483_647;
         state % below
@@ -77,7 +79,8 @@ async fn rows_behave_like_a_map(cluster: &Cluster) {
                 None => model.remove(&key),
             });
         }
-        let (key, limit) = (random(300).to_string(), random(60) as usize);
+        let key = random(300).to_string();
+        let limit = random(60) as usize;
         let range = model.clone().into_iter().filter(|(other, _)| *other > key && other[..1] == key[..1]).take(limit);
         let expected = (model.get(&key).cloned(), range.collect());
         assert_eq!(shelf.change(changes, key, limit).await, Ok(expected), "round {round}");

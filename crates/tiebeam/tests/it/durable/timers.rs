@@ -102,8 +102,10 @@ async fn ticks_of_an_outage_become_one_that_knows_their_number() {
 #[tokio::test]
 async fn failing_message_holds_up_only_its_mailbox_and_becomes_a_dead_letter() {
     let cluster = Cluster::start(1, &[Bell::APP]).await;
-    let (bells, actors) = (cluster.of::<Bell>(), cluster.actors());
-    let (broken, others): (_, Vec<String>) = (bells.get("broken"), (0..40).map(|key| key.to_string()).collect());
+    let bells = cluster.of::<Bell>();
+    let actors = cluster.actors();
+    let broken = bells.get("broken");
+    let others: Vec<String> = (0..40).map(|key| key.to_string()).collect();
     broken.set_broken(true).await.unwrap();
     broken.set("kept", 0, 5).await.unwrap();
     broken.set("replaced", 0, 7).await.unwrap();

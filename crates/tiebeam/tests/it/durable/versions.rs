@@ -19,7 +19,8 @@ struct Old {
 impl Old {
     #[call]
     fn visit(&mut self, tx: &Tx<Self>) -> u64 {
-        (self.name, self.visits) = (tx.key().to_owned(), self.visits + 1);
+        self.name = tx.key().to_owned();
+        self.visits = self.visits + 1;
         self.visits
     }
 }

@@ -77,11 +77,13 @@ impl OpenRun {
             self.blocks.push(Block { offsets: offset..offset, earliest_ms: i64::MAX, latest_ms: i64::MIN });
         }
         let number = self.blocks.len() - 1;
-        let (block, bytes) = (&mut self.blocks[number], self.block_bytes.unwrap_or(0) + json.len());
-        (block.offsets.end, self.offsets.end) = (offset + 1, offset + 1);
+        let block = &mut self.blocks[number];
+        let bytes = self.block_bytes.unwrap_or(0) + json.len();
+        block.offsets.end = offset + 1;
+        self.offsets.end = offset + 1;
         if let Some(event) = Fields::parse(json) {
-            (block.earliest_ms, block.latest_ms) =
-                (block.earliest_ms.min(event.at_ms), block.latest_ms.max(event.at_ms));
+            block.earliest_ms = block.earliest_ms.min(event.at_ms);
+            block.latest_ms = block.latest_ms.max(event.at_ms);
             event.terms().for_each(|term| self.postings.push((term, number as u8)));
         }
         self.block_bytes = (bytes < BLOCK_BYTES && offset + 1 - block.offsets.start < BLOCK_EVENTS).then_some(bytes);
@@ -103,7 +105,9 @@ impl OpenRun {
     /// Returns the file of a full run.
     pub(super) fn encode(&mut self) -> Vec<u8> {
         self.postings.sort_unstable();
-        let (mut postings, mut buckets, mut rest) = (Vec::new(), Vec::new(), &self.postings[..]);
+        let mut postings = Vec::new();
+        let mut buckets = Vec::new();
+        let mut rest = &self.postings[..];
         for bucket in 0..BUCKETS {
             let (members, later) = rest.split_at(rest.partition_point(|(term, _)| bucket_of(*term) == bucket));
             let start = postings.len();
@@ -125,7 +129,8 @@ pub(super) fn select_in_file(file: &dyn DiskFile, filter: &Filter) -> io::Result
     let mut prefix = [0; 8];
     file.read_at(&mut prefix, 0)?;
     let mut prefix = &prefix[..];
-    let (length, checksum) = (prefix.get_u32_le() as usize, prefix.get_u32_le());
+    let length = prefix.get_u32_le() as usize;
+    let checksum = prefix.get_u32_le();
     let header: Header = codec::decode(VERSION, &read_checked(file, 8, length, checksum)?).map_err(io::Error::other)?;
     select(&header.blocks, filter, |term| {
         let bucket = bucket_of(term);

@@ -18,7 +18,8 @@ fn open(disk: &MemDisk) -> Index {
 
 /// Returns the starts of all candidates.
 fn starts(index: &Index, filter: &Filter, order: EventOrder) -> Vec<u64> {
-    let (mut all, mut rest) = (Vec::new(), 0..EVENTS);
+    let mut all = Vec::new();
+    let mut rest = 0..EVENTS;
     while !rest.is_empty() {
         let found = index.candidates(filter, rest, order).unwrap();
         all.extend(found.ranges.iter().map(|range| range.start));
@@ -33,7 +34,8 @@ fn run_matches_golden_bytes() {
     let mut run = OpenRun::new(7);
     run.add(7, br#"{"kind":"a.b","at_ms":5,"node":"n","correlation":"c","trace":"t"}"#);
     let bytes = run.encode();
-    let (header, postings) = (hex::encode(&bytes[..14]), hex::encode(&bytes[bytes.len() - 25..]));
+    let header = hex::encode(&bytes[..14]);
+    let postings = hex::encode(&bytes[bytes.len() - 25..]);
     assert_eq!(header, "1d020000d65a0579010107080a0a");
     assert_eq!(postings, "1cd5e90900796b9a1b00d19aef1d00c4ff6e7100ddbf10b700");
 }

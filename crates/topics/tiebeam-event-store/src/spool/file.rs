@@ -61,9 +61,11 @@ impl Frame {
     /// Removes the first frame from `bytes`. Returns `None` if it is incomplete or damaged.
     fn take(bytes: &mut Bytes) -> Option<Self> {
         let mut header = bytes.get(..FRAME_BYTES)?;
-        let (checksum, version) = (header.get_u32_le(), header.get_u8());
+        let checksum = header.get_u32_le();
+        let version = header.get_u8();
         let end = FRAME_BYTES.checked_add(header.get_u32_le() as usize)?;
-        let (stream, number) = (header.get_u64_le(), header.get_u64_le());
+        let stream = header.get_u64_le();
+        let number = header.get_u64_le();
         if version != VERSION || crc32c::crc32c(bytes.get(4..end)?) != checksum {
             return None;
         }

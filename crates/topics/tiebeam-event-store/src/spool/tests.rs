@@ -32,7 +32,8 @@ fn numbers(spool: &Spool) -> Vec<(u64, u64)> {
 /// Data directories contain these bytes.
 #[test]
 fn frame_matches_golden_bytes() {
-    let (frame, mut bytes) = (Frame { stream: 2, number: 3, json: "{}".into() }, Vec::new());
+    let frame = Frame { stream: 2, number: 3, json: "{}".into() };
+    let mut bytes = Vec::new();
     frame.write_to(&mut bytes);
     assert_eq!(hex::encode(&bytes), "85cd25140102000000020000000000000003000000000000007b7d");
     assert_eq!(Frame::take_next(&mut bytes.into()), (0, Some(frame)));
@@ -44,14 +45,17 @@ fn saved_events_survive_a_power_loss_at_any_step_with_their_numbers() {
     for (step, seed) in (0..20).flat_map(|step| (0..8).map(move |seed| (step, seed))) {
         let disk = MemDisk::new();
         disk.cut_power_at(step, if seed % 2 == 0 { Moment::Before } else { Moment::After });
-        let (spool, mut saved, mut confirmed) = (open(&disk, 1), 0, 0);
+        let spool = open(&disk, 1);
+        let mut saved = 0;
+        let mut confirmed = 0;
         for (round, stored) in (1..).zip([1, 3, 0, 1]) {
             record(&spool, 2, "x");
             if spool.save().is_err() {
                 break;
             }
             spool.confirm(stored);
-            (saved, confirmed) = (2 * round, confirmed + stored as u64);
+            saved = 2 * round;
+            confirmed = confirmed + stored as u64;
         }
         let disk = disk.crash(seed);
         let restarted = open(&disk, 2);
@@ -90,7 +94,8 @@ fn flipped_bit_loses_only_its_event_which_is_reported() {
 #[test]
 fn full_spool_keeps_room_for_audit_entries_and_reports_its_drops_after_a_kill() {
     let disk = MemDisk::new();
-    let (spool, data) = (open(&disk, 1), "x".repeat(100_000));
+    let spool = open(&disk, 1);
+    let data = "x".repeat(100_000);
     record(&spool, 70, &data);
     spool.recorder.expect_writer();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
@@ -117,7 +122,8 @@ fn full_spool_keeps_room_for_audit_entries_and_reports_its_drops_after_a_kill() 
 #[test]
 fn file_stays_small_while_the_spool_is_never_empty_and_recovers_from_a_full_disk() {
     let disk = MemDisk::new();
-    let (spool, data) = (open(&disk, 1), "x".repeat(100_000));
+    let spool = open(&disk, 1);
+    let data = "x".repeat(100_000);
     record(&spool, 1, &data);
     for round in 0..40 {
         record(&spool, 1, &data);

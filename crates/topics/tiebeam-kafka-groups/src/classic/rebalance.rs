@@ -80,7 +80,8 @@ impl ClassicGroup {
         let mut member = Member::new(now, join);
         member.joining = Some(ticket);
         if let Some(before) = before {
-            (member.assignment, member.syncing) = (before.assignment, before.syncing);
+            member.assignment = before.assignment;
+            member.syncing = before.syncing;
         }
         self.members.insert(id, member);
     }
@@ -128,7 +129,8 @@ impl ClassicGroup {
             let subscription = Subscription::decode(metadata).filter(|_| self.protocol_type == CONSUMER)?;
             Some(subscription.topics.into_iter().map(str::to_owned).collect())
         };
-        let (before, after) = (member.protocols.iter(), join.protocols.iter());
+        let before = member.protocols.iter();
+        let after = join.protocols.iter();
         before.map(|(name, of)| (name, topics(of))).eq(after.map(|(name, of)| (name, topics(of))))
     }
 
@@ -238,7 +240,8 @@ impl ClassicGroup {
             member.assignment = assignments.remove(id).unwrap_or_default();
             if let Some(ticket) = member.syncing.take() {
                 member.record_contact(now);
-                let (protocol_type, protocol) = (self.protocol_type.clone(), self.protocol.clone());
+                let protocol_type = self.protocol_type.clone();
+                let protocol = self.protocol.clone();
                 let synced = Synced { protocol_type, protocol, assignment: member.assignment.clone() };
                 self.answers.push((ticket, Answer::Sync(Ok(synced))));
             }

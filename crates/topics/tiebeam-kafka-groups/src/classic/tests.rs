@@ -76,11 +76,13 @@ impl Fixture {
     /// Two members with an assignment each, in generation 1.
     fn with_two_members() -> Self {
         let mut fixture = Self::default();
-        let (a, b) = (fixture.join("", |_| {}), fixture.join("", |_| {}));
+        let a = fixture.join("", |_| {});
+        let b = fixture.join("", |_| {});
         fixture.advance(INITIAL_DELAY);
         let joined = fixture.answers();
         assert_eq!((members(&joined[&a]), members(&joined[&b])), (vec!["m1", "m2"], vec![]));
-        let (b, a) = (fixture.sync("m2", 1, &[]), fixture.sync("m1", 1, &[("m1", "0"), ("m2", "1")]));
+        let b = fixture.sync("m2", 1, &[]);
+        let a = fixture.sync("m1", 1, &[("m1", "0"), ("m2", "1")]);
         let synced = fixture.answers();
         assert_eq!((assignment(&synced[&a]), assignment(&synced[&b])), ("0", "1"));
         fixture
@@ -249,7 +251,8 @@ fn member_without_a_common_protocol_is_refused() {
 
 #[test]
 fn only_members_may_commit_unless_the_group_is_empty() {
-    let (now, non_member) = (Instant::default(), Caller { member: "", instance: None, generation: -1 });
+    let now = Instant::default();
+    let non_member = Caller { member: "", instance: None, generation: -1 };
     assert_eq!(Group::default().check_commit(now, non_member, Commit::Plain), Ok(()));
     let mut group = Group::Classic(Fixture::with_two_members().group);
     assert_eq!(group.check_commit(now, non_member, Commit::Plain), Err(ResponseError::UnknownMemberId));

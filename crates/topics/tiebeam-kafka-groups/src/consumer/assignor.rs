@@ -73,7 +73,8 @@ struct Uniform<'a> {
 
 impl<'a> Uniform<'a> {
     fn assign(topics: &[Topic], members: &'a [Subscriber<'a>]) -> Vec<Partitions> {
-        let (assigned, loads) = (vec![BTreeMap::new(); members.len()], vec![0; members.len()]);
+        let assigned = vec![BTreeMap::new(); members.len()];
+        let loads = vec![0; members.len()];
         let mut this = Self { members, assigned, loads, by_load: (0..members.len()).map(|at| (0, at)).collect() };
         let all = topics.iter().flat_map(|topic| (0..topic.partitions).map(|number| (topic.id, number)));
         let mut free: Partitions = all.collect();
@@ -94,7 +95,8 @@ impl<'a> Uniform<'a> {
 
     /// Lets each member give partitions away until it can't, always the one with the most. Returns whether any moved.
     fn balance(&mut self) -> bool {
-        let (mut is_done, mut has_moved) = (vec![false; self.members.len()], false);
+        let mut is_done = vec![false; self.members.len()];
+        let mut has_moved = false;
         while let Some(&(_, giver)) = self.by_load.iter().rev().find(|(_, at)| !is_done[*at]) {
             match self.best_move(giver).and_then(|(taker, topic)| Some((taker, self.remove(giver, topic)?))) {
                 Some((taker, partition)) => {
@@ -171,7 +173,8 @@ mod tests {
 
     #[test]
     fn largest_group_takes_over_many_partitions_from_its_first_member() {
-        let (sizes, wanted) = ([1_000; 20], vec![(0..20).collect::<BTreeSet<_>>(); crate::MEMBERS_MAX]);
+        let sizes = [1_000; 20];
+        let wanted = vec![(0..20).collect::<BTreeSet<_>>(); crate::MEMBERS_MAX];
         let before = assign(Assignor::Uniform, &sizes, &wanted[..1], &[]);
         assert!(assign(Assignor::Uniform, &sizes, &wanted, &before).iter().all(|assigned| assigned.len() == 20));
     }

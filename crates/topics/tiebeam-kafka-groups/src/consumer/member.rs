@@ -73,7 +73,8 @@ impl Member {
 
     /// Takes over what only the first heartbeat can set.
     pub(super) fn identify(&mut self, beat: &Heartbeat) {
-        (self.instance, self.classic_protocol) = (beat.instance.clone(), beat.classic_protocol.clone());
+        self.instance = beat.instance.clone();
+        self.classic_protocol = beat.classic_protocol.clone();
         self.asked_at = None;
     }
 
@@ -90,7 +91,8 @@ impl Member {
     }
 
     pub(super) const fn resume(&mut self, now: Instant) {
-        (self.last_contact, self.revoking_since) = (now, now);
+        self.last_contact = now;
+        self.revoking_since = now;
     }
 
     /// Refuses a heartbeat with another epoch than the member's, unless the member has only missed answers.
@@ -106,7 +108,8 @@ impl Member {
 
     /// Takes over what a heartbeat says about the member.
     pub(super) fn update(&mut self, now: Instant, beat: &Heartbeat) -> Update {
-        (self.last_contact, self.sent_epoch) = (now, beat.epoch);
+        self.last_contact = now;
+        self.sent_epoch = beat.epoch;
         // A first heartbeat resets the fields that it omits, so a restarted member inherits none.
         let is_first = beat.epoch == JOIN_EPOCH;
         let topics = beat.topics.clone().or_else(|| is_first.then(BTreeSet::new));
@@ -138,7 +141,8 @@ impl Member {
         let is_changed = !self.revoking.is_empty() || !lost.is_empty() || !free.is_empty() || self.epoch != epoch;
         self.assigned.retain(|partition| !lost.contains(partition));
         if may_own(&lost) {
-            (self.revoking, self.revoking_since) = (lost, now);
+            self.revoking = lost;
+            self.revoking_since = now;
         } else {
             self.revoking.clear();
             self.assigned.extend(free);

@@ -41,7 +41,8 @@ impl ConsumerGroup {
     /// # Errors
     /// Returns the error code for the member. `MemberIdRequired` asks it to join with [`Join::new_id`].
     pub fn translate_join(&self, join: &Join, catalog: &impl Catalog) -> Result<Heartbeat, ResponseError> {
-        let (is_new, instance) = (join.member.is_empty(), join.instance.as_deref());
+        let is_new = join.member.is_empty();
+        let instance = join.instance.as_deref();
         if !is_new && instance.and_then(|instance| self.id_of_instance(instance)).is_some_and(|id| id != join.member) {
             return Err(ResponseError::FencedInstanceId);
         }
@@ -91,7 +92,8 @@ impl ConsumerGroup {
     /// Returns the error code for the member.
     pub fn sync_classic(&mut self, now: Instant, caller: Caller<'_>) -> Result<Synced, ResponseError> {
         let member = self.classic_member(now, caller)?;
-        let (protocol, topics) = (member.classic_protocol.clone().unwrap_or_default(), by_topic(&member.assigned));
+        let protocol = member.classic_protocol.clone().unwrap_or_default();
+        let topics = by_topic(&member.assigned);
         let names = self.topic_names();
         let topics = topics.into_iter().filter_map(|(topic, numbers)| Some((*names.get(&topic)?, numbers)));
         let assignment = Assignment::new(topics.collect()).encode();
@@ -110,7 +112,8 @@ impl ConsumerGroup {
     ) -> Result<(), ResponseError> {
         self.classic_member(now, caller)?;
         self.update_targets(catalog);
-        let (epoch, (free, _)) = (self.epoch, self.free_partitions(caller.member, catalog));
+        let epoch = self.epoch;
+        let (free, _) = self.free_partitions(caller.member, catalog);
         let member = self.classic_member(now, caller)?;
         if member.epoch == epoch && !member.is_revoking() && free.is_empty() {
             return Ok(());

@@ -136,7 +136,9 @@ impl World {
 
     /// Sends a classic heartbeat, or joins and syncs. Returns the generation and the partitions after a sync.
     fn send_classic(&mut self, at: usize) -> Option<(i32, Partitions)> {
-        let (client, now, topics) = (&self.clients[at], self.now, &self.topics);
+        let client = &self.clients[at];
+        let now = self.now;
+        let topics = &self.topics;
         let group = self.group.switch_to_consumer(now, topics).unwrap();
         let caller = |generation| Caller { member: &client.id, instance: client.instance.as_deref(), generation };
         if client.epoch != JOIN_EPOCH && !client.must_repeat {
@@ -182,7 +184,8 @@ impl World {
             Event::Heartbeat(at) => {
                 let answer = self.send(&self.clients[at].heartbeat());
                 let client = &mut self.clients[at];
-                (client.must_repeat, client.must_confirm) = (false, false);
+                client.must_repeat = false;
+                client.must_confirm = false;
                 match answer {
                     Ok(HeartbeatAnswer { epoch, assignment, .. }) => {
                         client.epoch = epoch;
@@ -200,11 +203,14 @@ impl World {
             }
             Event::Apply(at) => {
                 let client = &mut self.clients[at];
-                (client.reading, client.must_confirm) = (client.granted.clone(), true);
+                client.reading = client.granted.clone();
+                client.must_confirm = true;
             }
             Event::Subscribe(at, bits, assignor) => {
                 let client = &mut self.clients[at];
-                (client.bits, client.assignor, client.must_repeat) = (bits, assignor, true);
+                client.bits = bits;
+                client.assignor = assignor;
+                client.must_repeat = true;
             }
             Event::Leave(at) => {
                 let epoch = if self.clients[at].instance.is_some() { STATIC_LEAVE_EPOCH } else { LEAVE_EPOCH };

@@ -88,7 +88,8 @@ impl SubscribedTopics {
         subscriptions: impl Iterator<Item = &'a Subscription>,
         catalog: &impl Catalog,
     ) -> bool {
-        let (mut names, mut matches) = (BTreeSet::new(), BTreeMap::new());
+        let mut names = BTreeSet::new();
+        let mut matches = BTreeMap::new();
         for Subscription { topics, pattern } in subscriptions {
             names.extend(topics);
             if let Some(pattern) = pattern.as_ref().filter(|pattern| !matches.contains_key(*pattern)) {

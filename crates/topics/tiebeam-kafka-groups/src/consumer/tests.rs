@@ -192,7 +192,8 @@ fn most_members_choose_the_assignor_and_one_too_many_is_refused() {
 
 #[test]
 fn offsets_need_the_epoch_of_the_member() {
-    let (mut group, now) = (Group::Consumer(Fixture::revoking().group), Instant::default());
+    let mut group = Group::Consumer(Fixture::revoking().group);
+    let now = Instant::default();
     let caller = |member, generation| Caller { member, instance: None, generation };
     assert_eq!(group.check_commit(now, caller("a", 1), Commit::Plain), Ok(()), "it commits before it gives up");
     assert_eq!(group.check_commit(now, caller("b", 1), Commit::Plain), Err(ResponseError::StaleMemberEpoch));
@@ -233,7 +234,8 @@ fn old(generation: i32) -> Caller<'static> {
 
 /// A classic group in generation 1, whose member `old` has this assignment.
 fn classic_group(assignment: Bytes) -> Group {
-    let (mut group, now) = (Group::default(), Instant::default());
+    let mut group = Group::default();
+    let now = Instant::default();
     group.classic().unwrap().join(now, Ticket(1), classic_join("", &[]));
     group.tick(now + INITIAL_DELAY);
     group.classic().unwrap().sync(now, Ticket(2), old(1), (None, None), vec![("old".to_owned(), assignment)]);
@@ -310,7 +312,8 @@ fn only_plain_consumers_share_a_group_with_the_consumer_protocol() {
 fn bytes_are_golden() {
     let mut fixture = Fixture::new();
     fixture.topics.set("orders", 1);
-    let (pattern, assignor) = (Pattern::new("o.*").ok(), Some(Assignor::Range));
+    let pattern = Pattern::new("o.*").ok();
+    let assignor = Some(Assignor::Range);
     fixture.send(Heartbeat { pattern, assignor, client: "c".into(), host: "h".into(), ..named(join("a")) }).unwrap();
     let golden = b"\x01\x01\x02\x02\x01\x01a\x01\x06worker\0\x01c\x01h\0\x01\x06orders\x01\x03o.*\
         \x02\x01\x01\0\x01\x01\0\0\0\x01\x01\x2d\0\x3c\0\

@@ -145,9 +145,11 @@ impl Broker {
 fn read_change(entry: &alter_client_quotas_request::EntryData) -> Result<(QuotaSubject, impl Fn(&mut Quota)), Failure> {
     let subject = quota_subject(entry.entity.iter().map(|part| (&part.entity_type, &part.entity_name)))?;
     check_quota(&Quota { subject: subject.clone(), ..Quota::default() })?;
-    let (mut produce, mut fetch) = (None, None);
+    let mut produce = None;
+    let mut fetch = None;
     for op in &entry.ops {
-        let (key, value) = (op.key.as_str(), op.value);
+        let key = op.key.as_str();
+        let value = op.value;
         let limit = match key {
             PRODUCE => &mut produce,
             FETCH => &mut fetch,

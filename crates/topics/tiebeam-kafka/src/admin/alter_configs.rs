@@ -58,7 +58,9 @@ impl Broker {
         };
         let mut results = Vec::with_capacity(request.resources.len());
         for (resource, is_distinct) in distinct(request.resources, |of| (of.resource_type, of.resource_name.clone())) {
-            let (kind, name, configs) = (resource.resource_type, resource.resource_name, resource.configs);
+            let kind = resource.resource_type;
+            let name = resource.resource_name;
+            let configs = resource.configs;
             let configs = configs.into_iter().map(set).collect();
             let alteration = Alteration { configs, others: Others::AreReset, mode: mode(request.validate_only) };
             let (code, reason) = outcome(&self.alter(kind, &name, is_distinct.map(|()| alteration)).await);
@@ -74,7 +76,9 @@ impl Broker {
     ) -> IncrementalAlterConfigsResponse {
         let mut results = Vec::with_capacity(request.resources.len());
         for (resource, is_distinct) in distinct(request.resources, |of| (of.resource_type, of.resource_name.clone())) {
-            let (kind, name, configs) = (resource.resource_type, resource.resource_name, resource.configs);
+            let kind = resource.resource_type;
+            let name = resource.resource_name;
+            let configs = resource.configs;
             let alteration = Alteration { configs, others: Others::Stay, mode: mode(request.validate_only) };
             let (code, reason) = outcome(&self.alter(kind, &name, is_distinct.map(|()| alteration)).await);
             let result = incremental_alter_configs_response::AlterConfigsResourceResponse::default();
@@ -85,7 +89,8 @@ impl Broker {
     }
 
     async fn alter(&self, kind: i8, name: &str, alteration: Result<Alteration, Refusal>) -> Result<(), Refusal> {
-        let (alteration, mut names) = (alteration?, HashSet::new());
+        let alteration = alteration?;
+        let mut names = HashSet::new();
         if let Some(repeated) = alteration.configs.iter().find(|config| !names.insert(&config.name)) {
             return Err(invalid(format!("the request names {} twice", &*repeated.name)));
         }
@@ -163,7 +168,8 @@ pub(super) fn set(changes: SettingChanges, name: &str, value: Option<&str>) -> S
 }
 
 fn add_change(changes: SettingChanges, config: &AlterableConfig) -> Result<SettingChanges, Refusal> {
-    let (name, value) = (&*config.name, config.value.as_deref());
+    let name = &*config.name;
+    let value = config.value.as_deref();
     match (config.config_operation, value) {
         (SET, _) => Ok(set(changes, name, value)),
         (DELETE, _) if THROTTLES.contains(&name) => Ok(changes),
@@ -194,7 +200,8 @@ fn check_for_broker(config: &AlterableConfig) -> Result<(), Refusal> {
 }
 
 fn change_for_group(settings: &mut GroupSettings, config: &AlterableConfig) -> Result<(), Refusal> {
-    let (name, refused) = (&*config.name, |reason| (ResponseError::InvalidConfig, reason));
+    let name = &*config.name;
+    let refused = |reason| (ResponseError::InvalidConfig, reason);
     let setting = GroupSetting::ALL.into_iter().find(|setting| setting.name() == name);
     match (config.config_operation, setting, config.value.as_deref()) {
         (SET, Some(setting), Some(value)) => _ = settings.0.insert(setting, setting.parse(value).map_err(refused)?),

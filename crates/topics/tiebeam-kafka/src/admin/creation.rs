@@ -35,8 +35,10 @@ type Created = (Arc<TopicEntry>, Vec<Vec<NodeId>>);
 
 impl Broker {
     pub(crate) async fn create_topics(&self, request: CreateTopicsRequest) -> CreateTopicsResponse {
-        let (mode, defaults) = (mode(request.validate_only), self.settings.read().await.ok());
-        let (mut results, mut opening) = (Vec::with_capacity(request.topics.len()), Vec::new());
+        let mode = mode(request.validate_only);
+        let defaults = self.settings.read().await.ok();
+        let mut results = Vec::with_capacity(request.topics.len());
+        let mut opening = Vec::new();
         // One after the other: each creation changes the same entry of the catalog.
         for (topic, is_distinct) in distinct(request.topics, |topic| topic.name.clone()) {
             let mut result = CreatableTopicResult::default().with_name(topic.name.clone());
@@ -62,7 +64,8 @@ impl Broker {
     }
 
     async fn create_topic(&self, topic: CreatableTopic, mode: Mode) -> Result<Created, Refusal> {
-        let (name, chosen) = (topic.name.to_string(), chosen_nodes(&topic)?);
+        let name = topic.name.to_string();
+        let chosen = chosen_nodes(&topic)?;
         let (partitions, replicas) = match chosen.first() {
             Some(nodes) => (chosen.len() as u32, Some(nodes.len())),
             None => self.counts_of(&topic)?,
@@ -104,7 +107,8 @@ impl Broker {
     }
 
     pub(crate) async fn create_partitions(&self, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
-        let (mut results, mut opening) = (Vec::with_capacity(request.topics.len()), Vec::new());
+        let mut results = Vec::with_capacity(request.topics.len());
+        let mut opening = Vec::new();
         // One after the other: each changes the same entry of the catalog.
         for (topic, is_distinct) in distinct(request.topics, |topic| topic.name.clone()) {
             let grown = match is_distinct {

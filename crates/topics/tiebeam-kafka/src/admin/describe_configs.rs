@@ -78,7 +78,8 @@ impl Broker {
                 Ok(stored) => self.settings_of(resource_type, &resource_name, stored).await,
                 Err(refusal) => Err(refusal.clone()),
             };
-            let ((code, reason), mut settings) = (outcome(&settings), settings.unwrap_or_default());
+            let (code, reason) = outcome(&settings);
+            let mut settings = settings.unwrap_or_default();
             let keys = configuration_keys.unwrap_or_default();
             settings.retain(|setting| keys.is_empty() || keys.contains(&setting.name));
             for setting in &mut settings {
@@ -119,7 +120,8 @@ impl Broker {
 
     /// Returns the settings of this broker that can't be changed at run time.
     fn fixed_settings(&self) -> impl Iterator<Item = Described> {
-        let (me, groups) = (self.brokers.me(), self.config.groups);
+        let me = self.brokers.me();
+        let groups = self.config.groups;
         let configured = [
             (
                 "advertised.listeners",
@@ -163,7 +165,8 @@ impl Broker {
         request: ListConfigResourcesRequest,
         version: i16,
     ) -> ListConfigResourcesResponse {
-        let (kinds, answer) = (request.resource_types, ListConfigResourcesResponse::default());
+        let kinds = request.resource_types;
+        let answer = ListConfigResourcesResponse::default();
         if !kinds.iter().all(|kind| [TOPIC, BROKER, GROUP].contains(kind) || WITHOUT_SETTINGS.contains(kind)) {
             return answer.with_error_code(ResponseError::UnsupportedVersion.code());
         }
@@ -211,7 +214,8 @@ fn of_topic(config: &TopicConfig, setting: &Setting, stored: &[Stored]) -> Descr
 }
 
 fn of_broker(stored: &Stored, mut values: Vec<Synonym>) -> Option<Described> {
-    let (name, setting) = (stored.setting.name(), Setting::named(stored.setting.of_topics).ok()?);
+    let name = stored.setting.name();
+    let setting = Setting::named(stored.setting.of_topics).ok()?;
     values.push(synonym(name, setting.default, Source::Default));
     let described = described(name, Kind::of(setting.values), values);
     Some(described.with_documentation(Some(StrBytes::from_static_str(setting.doc))))

@@ -125,7 +125,8 @@ fn next_assignment(
 fn ongoing(index: i32, Assignment { nodes, moves_from }: &Assignment) -> Option<OngoingPartitionReassignment> {
     let without = |all: &[NodeId], others: &[NodeId]| broker_ids(all.iter().filter(|node| !others.contains(node)));
     let from = moves_from.as_deref()?;
-    let (adding, removing) = (without(nodes, from), without(from, nodes));
+    let adding = without(nodes, from);
+    let removing = without(from, nodes);
     let answer = OngoingPartitionReassignment::default().with_partition_index(index);
     let answer = answer.with_replicas([broker_ids(nodes), removing.clone()].concat());
     Some(answer.with_adding_replicas(adding).with_removing_replicas(removing))

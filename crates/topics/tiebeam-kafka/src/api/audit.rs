@@ -30,7 +30,8 @@ impl Broker {
             Outcome::Unauthenticated => ("unknown", 401),
         };
         let path = description.chars().filter(|letter| !letter.is_control()).take(DESCRIPTION_CHARS_MAX).collect();
-        let (at_ms, method) = (tiebeam_world::wall_clock_ms(), "Kafka".to_owned());
+        let at_ms = tiebeam_world::wall_clock_ms();
+        let method = "Kafka".to_owned();
         self.audit.record(AuditEntry { at_ms, by: by.to_owned(), method, path, status }).await;
     }
 }

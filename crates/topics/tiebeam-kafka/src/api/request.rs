@@ -83,7 +83,8 @@ impl Request {
 
     /// Returns this request with another body.
     pub(super) fn with_body<T: Encodable>(&self, asked: &T) -> Result<Self, ApiError> {
-        let (Self { key, version, .. }, mut body) = (self, BytesMut::new());
+        let Self { key, version, .. } = self;
+        let mut body = BytesMut::new();
         let unreadable = |reason| ApiError::Unreadable { key: *key, version: *version, reason };
         asked.encode(&mut body, *version).map_err(|error| unreadable(error.to_string()))?;
         Ok(Self { client: self.client.clone(), body: body.freeze(), turns: Arc::clone(&self.turns), ..*self })
@@ -91,7 +92,8 @@ impl Request {
 
     /// Reads an answer that [`Request::encode`] has written.
     pub(super) fn decode_answer<T: Decodable + HeaderVersion>(&self, answer: &Bytes) -> Result<T, ApiError> {
-        let (Self { key, version, .. }, mut rest) = (self, answer.slice(4..));
+        let Self { key, version, .. } = self;
+        let mut rest = answer.slice(4..);
         let decoded = ResponseHeader::decode(&mut rest, T::header_version(*version));
         let decoded = decoded.and_then(|_| T::decode(&mut rest, *version));
         decoded.map_err(|error| ApiError::Unwritable { key: *key, version: *version, reason: error.to_string() })

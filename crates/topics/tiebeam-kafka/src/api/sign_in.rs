@@ -45,7 +45,8 @@ impl Broker {
         session: &mut Session,
         policy: &Policy,
     ) -> Result<Option<Bytes>, ApiError> {
-        let (asked, answer) = (request.decode::<SaslAuthenticateRequest>()?, SaslAuthenticateResponse::default());
+        let asked = request.decode::<SaslAuthenticateRequest>()?;
+        let answer = SaslAuthenticateResponse::default();
         request.encode(&match self.handle_sasl_message(&asked.auth_bytes, session, policy).await {
             Ok(message) => answer.with_auth_bytes(message.into()),
             Err(failed) => answer

@@ -33,7 +33,8 @@ impl Request {
         fetch.max_bytes = fetch.max_bytes.min(meter.bytes_per_second().try_into().unwrap_or(i32::MAX));
         fetch.min_bytes = fetch.min_bytes.min(fetch.max_bytes);
         if !meter.charge(tiebeam_world::now(), 0).is_zero() {
-            (fetch.topics, fetch.min_bytes) = (Vec::new(), 0);
+            fetch.topics = Vec::new();
+            fetch.min_bytes = 0;
         }
         self.with_body(&fetch)
     }

@@ -37,8 +37,10 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         client: (IpAddr, &Session),
         broker: &Broker,
     ) -> Result<Option<Frame>, ConnectionError> {
-        let (mut running, mut last_turns) = (FuturesOrdered::new(), LastTurns::default());
-        let (mut next, mut alone) = (Some(first), None);
+        let mut running = FuturesOrdered::new();
+        let mut last_turns = LastTurns::default();
+        let mut next = Some(first);
+        let mut alone = None;
         loop {
             match next.take().map(|frame| begin_produce(frame, &mut last_turns, client, self.unknown_offset, broker)) {
                 Some(Ok(answer)) => running.push_back(answer),
@@ -77,7 +79,8 @@ fn begin_produce<'a>(
             .bytes
             .starts_with(&(ApiKey::Produce as i16).to_be_bytes())
             .then(|| Request::read(frame.bytes.clone()))?;
-        let (mut request, policy) = (request.ok()?, Some(broker.rights.policy()).filter(|policy| policy.is_loaded())?);
+        let mut request = request.ok()?;
+        let policy = Some(broker.rights.policy()).filter(|policy| policy.is_loaded())?;
         let principal = principal(&policy, client, broker).filter(|of| broker.meter(&request, &of.name).is_none())?;
         request.turns = Arc::new(last_turns.enqueue(request.concurrent_partitions()?.into_iter()));
         request.unknown_offset = unknown_offset;

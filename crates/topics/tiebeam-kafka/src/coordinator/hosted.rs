@@ -131,7 +131,8 @@ impl HostedGroup {
 
     fn after_change(&self, state: &mut State) {
         if state.group.take_change() {
-            (state.changes, state.idle) = (state.changes + 1, None);
+            state.changes = state.changes + 1;
+            state.idle = None;
             self.shared.changed.notify_one();
         }
         let bytes = if state.group.is_unused() { 0 } else { state.group.bytes() };
@@ -248,8 +249,10 @@ impl HostedGroup {
         state.is_loaded = true;
         let Some((group, idle)) = found else { return Ok(()) };
         // Members are written back at once. That fences the last coordinator, which would let their sessions expire.
-        (state.changes, state.stored_changes) = (1, u64::from(!group.has_members()));
-        (state.group, state.idle) = (group, idle);
+        state.changes = 1;
+        state.stored_changes = u64::from(!group.has_members());
+        state.group = group;
+        state.idle = idle;
         self.after_change(&mut state);
         self.shared.changed.notify_one();
         Ok(())

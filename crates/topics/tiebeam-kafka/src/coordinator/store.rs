@@ -144,7 +144,8 @@ impl StoredGroup {
     }
 
     async fn apply(&mut self, kv: &Kv, ops: Vec<Op>) -> Result<(), StoreError> {
-        let (key, mut txn) = (self.key(HEADS), Txn::of(ops));
+        let key = self.key(HEADS);
+        let mut txn = Txn::of(ops);
         // Only an earlier write of this coordinator causes another round, and it can take effect only once.
         loop {
             txn.compare = vec![Compare::changed(&key, self.revision)];
@@ -206,7 +207,8 @@ mod tests {
         let stored = StoredGroup { name: "g".to_owned(), id: 5, revision: Revision(3) };
         let check = |writer, revision| {
             let value = codec::encode(VERSION, &Head { writer, has_members: true, idle: None, empty: Vec::new() });
-            let (key, revision) = (stored.key(HEADS), Revision(revision));
+            let key = stored.key(HEADS);
+            let revision = Revision(revision);
             stored.check_own(Some(&Pair { key, value: value.into(), revision, created: revision, lease: None })).ok()
         };
         assert_eq!(check(6, 3), Some(Revision(3)), "as it was read");

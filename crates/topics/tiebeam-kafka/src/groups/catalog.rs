@@ -68,7 +68,8 @@ impl TopicLists {
         if let Some((list, _)) = last.as_ref().filter(|(_, read_at)| *read_at + age_max >= asked_at) {
             return Ok(Arc::clone(list));
         }
-        let (before, began_at) = (last.as_ref().map(|(list, _)| Arc::clone(list)), now());
+        let before = last.as_ref().map(|(list, _)| Arc::clone(list));
+        let began_at = now();
         let read = match tiebeam_world::timeout(LIST_TIMEOUT, topics.admin().list()).await {
             Ok(Ok(all)) => (Arc::new(TopicList::after(before.as_deref(), all, topics).await), began_at),
             _ => (before.ok_or(ResponseError::CoordinatorLoadInProgress)?, now()),
@@ -79,7 +80,8 @@ impl TopicLists {
 
 impl TopicList {
     async fn after(before: Option<&Self>, all: Vec<TopicMeta>, topics: &Topics) -> Self {
-        let (health, mut list) = (topics.replica_sets().await, Self::default());
+        let health = topics.replica_sets().await;
+        let mut list = Self::default();
         for topic in all {
             let id = TopicId(topic_id(&topic).as_u128());
             let numbered = (0..).zip(&topic.partitions);

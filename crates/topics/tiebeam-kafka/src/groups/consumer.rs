@@ -113,7 +113,8 @@ impl Broker {
         request: ConsumerGroupDescribeRequest,
     ) -> ConsumerGroupDescribeResponse {
         // Repeating the name of a group must not multiply the answer.
-        let (mut groups, mut seen) = (Vec::new(), HashSet::new());
+        let mut groups = Vec::new();
+        let mut seen = HashSet::new();
         for id in request.group_ids {
             if !seen.insert(id.clone()) {
                 continue;

@@ -51,7 +51,8 @@ impl KnownOffsets {
     }
 
     fn set(&self, group: &str, partition: &PartitionMeta, offset: Option<Offset>) {
-        let (mut known, key) = (lock(&self.0), (group.to_owned(), partition.group));
+        let mut known = lock(&self.0);
+        let key = (group.to_owned(), partition.group);
         if known.len() >= KNOWN_MAX {
             known.clear();
         }
@@ -194,7 +195,8 @@ impl Broker {
     pub(crate) async fn fetch_offsets(&self, request: OffsetFetchRequest, version: i16) -> OffsetFetchResponse {
         if version >= MANY_GROUPS {
             // One group at a time and each only once, since a few bytes ask for all offsets of a group.
-            let (mut groups, mut seen) = (Vec::new(), HashSet::new());
+            let mut groups = Vec::new();
+            let mut seen = HashSet::new();
             for asked in request.groups {
                 if !seen.insert(asked.group_id.clone()) {
                     continue;

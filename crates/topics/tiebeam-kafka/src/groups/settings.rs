@@ -54,7 +54,8 @@ impl GroupSetting {
 
     /// Reads a value. The error is a message for the client.
     pub(crate) fn parse(self, text: &str) -> Result<u32, String> {
-        let (name, range) = (self.name(), self.range());
+        let name = self.name();
+        let range = self.range();
         let value = text.trim().parse().ok().filter(|value| range.contains(value));
         value.ok_or_else(|| format!("{name} is {text:?}: expected {} to {}", range.start(), range.end()))
     }

@@ -31,7 +31,9 @@ impl Broker {
         let mut withheld = BTreeSet::new();
         let assignment = self.without_offline(synced, &mut withheld).await;
         if !withheld.is_empty() {
-            let (group, member, partitions) = (hosted.name(), caller.member, withheld.len());
+            let group = hosted.name();
+            let member = caller.member;
+            let partitions = withheld.len();
             tracing::warn!(group, member, partitions, "member gets its offline partitions when they are back");
         }
         // After an error the member is no longer here, which its next heartbeat tells it.

@@ -39,7 +39,8 @@ pub(super) async fn check_schemas(
     topic: &str,
     settings: &TopicSettings,
 ) -> Result<(), Rejected> {
-    let (mut rejected, mut number) = (None, 0);
+    let mut rejected = None;
+    let mut number = 0;
     for batch in batches {
         let records: Vec<_> = batch.records().collect();
         for record in records {
@@ -47,11 +48,13 @@ pub(super) async fn check_schemas(
                 Ok(()) => {}
                 // Producers repeat the batch after this code.
                 Err(error) if error.is_retryable() => {
-                    let (code, reason) = (ResponseError::RequestTimedOut, error.to_string());
+                    let code = ResponseError::RequestTimedOut;
+                    let reason = error.to_string();
                     return Err(Rejected { code, reason, numbers: Vec::new() });
                 }
                 Err(error) => {
-                    let (code, reason) = (ResponseError::InvalidRecord, format!("record {number} is refused: {error}"));
+                    let code = ResponseError::InvalidRecord;
+                    let reason = format!("record {number} is refused: {error}");
                     let numbers = &mut rejected.get_or_insert(Rejected { code, reason, numbers: Vec::new() }).numbers;
                     numbers.push(number);
                     if numbers.len() == REJECTED_MAX {

@@ -41,7 +41,8 @@ impl FailedBatches {
 
     /// Notes the `error` of a batch, or its success.
     pub(super) fn note(&self, (topic, partition): (&str, i32), stamp: ProducerStamp, error: Option<ResponseError>) {
-        let (mut known, key) = (lock(&self.0), || (stamp.id, stamp.epoch, topic.to_owned(), partition));
+        let mut known = lock(&self.0);
+        let key = || (stamp.id, stamp.epoch, topic.to_owned(), partition);
         match error {
             None if known.is_empty() => {}
             None => drop(known.remove(&key())),
@@ -66,7 +67,8 @@ mod tests {
     /// forgotten it.
     #[tokio::test(start_paused = true)]
     async fn failure_holds_back_later_batches_only_for_a_while() {
-        let (failed, at) = (FailedBatches::default(), ("orders", 0));
+        let failed = FailedBatches::default();
+        let at = ("orders", 0);
         let stamp = |base_sequence| ProducerStamp { id: 7, epoch: 0, base_sequence };
         let is_held_back = |sequence| matches!(failed.first_sequence(at, stamp(sequence)), FirstSequence::Zero);
         failed.note(at, stamp(100), Some(ResponseError::RequestTimedOut));

@@ -52,7 +52,8 @@ impl Exchange {
         let FirstMessage { user, nonce: client_nonce, bare } = first;
         let nonce = format!("{client_nonce}{server_nonce}");
         let answer = format!("r={nonce},s={},i={}", STANDARD.encode(&credential.salt), credential.iterations);
-        let (client_nonce, auth_message) = (client_nonce.to_owned(), format!("{bare},{answer}"));
+        let client_nonce = client_nonce.to_owned();
+        let auth_message = format!("{bare},{answer}");
         (Self { user, credential, client_nonce, nonce, auth_message }, answer)
     }
 
@@ -60,7 +61,8 @@ impl Exchange {
     pub(super) fn finish(&self, message: &str) -> Option<String> {
         let (without_proof, proof) = message.rsplit_once(",p=")?;
         let mut parts = without_proof.split(',');
-        let (binding, nonce) = (attribute(&mut parts, "c")?, attribute(&mut parts, "r")?);
+        let binding = attribute(&mut parts, "c")?;
+        let nonce = attribute(&mut parts, "r")?;
         // librdkafka before 2.6.1 repeats its own nonce before the one that it got.
         let is_fresh = nonce == self.nonce || nonce.strip_prefix(&self.client_nonce) == Some(&self.nonce);
         if !is_fresh || binding != STANDARD.encode(NO_BINDING) {

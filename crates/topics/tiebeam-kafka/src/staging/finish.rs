@@ -96,7 +96,8 @@ impl Broker {
             let mut entry = found.ok_or(ResponseError::InvalidProducerIdMapping)?;
             // Another broker may have finished it too, and the producer may have begun the next transaction.
             if entry.state == decided.state && entry.epoch == decided.epoch {
-                (entry.state, entry.progress) = (State::Idle, progress.clone());
+                entry.state = State::Idle;
+                entry.progress = progress.clone();
                 entry.groups.clear();
             }
             Ok(entry)

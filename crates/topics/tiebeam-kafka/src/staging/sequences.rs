@@ -61,7 +61,8 @@ impl Broker {
         let ProducerStamp { id: producer, epoch, .. } = stamp(batches.first().ok_or(ResponseError::InvalidRecord)?)?;
         let (entry, from) = self.open_transaction(id, (producer, epoch)).await?;
         let staging = self.staging_partition(id).await?;
-        let (at, key) = ((topic.to_owned(), partition), (producer, epoch, topic.to_owned(), partition));
+        let at = (topic.to_owned(), partition);
+        let key = (producer, epoch, topic.to_owned(), partition);
         let known = lock(&self.sequences.0).get(&key).copied().filter(|(begin, _)| *begin == from);
         let mut progress =
             known.map(|(_, known)| known).or_else(|| entry.progress.get(&at).copied()).unwrap_or_default();

@@ -216,7 +216,8 @@ impl Broker {
         to: Offset,
     ) -> StagedReader {
         let reader = self.topics.reader(staging, READ_BYTES);
-        let (topics, staging) = (self.topics.clone(), staging.clone());
+        let topics = self.topics.clone();
+        let staging = staging.clone();
         StagedReader { topics, staging, reader, next: from, to, producer: producer_name(producer, epoch) }
     }
 }

@@ -21,7 +21,8 @@ impl Broker {
     }
 
     async fn name_of(&self, id: Uuid) -> Result<Option<String>, TopicError> {
-        let (TopicNames { by_id, listed_at }, asked_at) = (&self.topic_names, tiebeam_world::now());
+        let TopicNames { by_id, listed_at } = &self.topic_names;
+        let asked_at = tiebeam_world::now();
         let known = || lock(by_id).get(&id).cloned();
         if let Some(name) = known() {
             return Ok(Some(name));

@@ -51,7 +51,8 @@ impl Broker {
         request: &TxnOffsetCommitRequest,
         asked: &[Asked<'_>],
     ) -> Result<Vec<Result<(), ResponseError>>, ResponseError> {
-        let (id, group) = (request.transactional_id.as_str(), request.group_id.as_str());
+        let id = request.transactional_id.as_str();
+        let group = request.group_id.as_str();
         let producer = ProducerEpoch { id: request.producer_id.0, epoch: request.producer_epoch };
         let caller = Caller {
             member: &request.member_id,
@@ -74,7 +75,8 @@ impl Broker {
     }
 
     async fn pending_offset(&self, group: &str, (topic, asked): Asked<'_>) -> Result<PendingOffset, ResponseError> {
-        let (at, text) = ((topic, asked.partition_index), asked.committed_metadata.as_deref().unwrap_or_default());
+        let at = (topic, asked.partition_index);
+        let text = asked.committed_metadata.as_deref().unwrap_or_default();
         let (meta, offset) = self.parse_offset(at, asked.committed_offset, text).await?;
         let offset = offset.ok_or(ResponseError::OffsetOutOfRange)?;
         let member = Member { topic: topic.to_owned(), partition: at.1.unsigned_abs(), meta, has_records: false };
@@ -94,7 +96,8 @@ impl Broker {
         let mut results = Vec::with_capacity(asked.len());
         for (topic, at) in asked {
             let text = at.committed_metadata.as_deref().unwrap_or_default().to_owned();
-            let (partition, offset) = (at.partition_index, at.committed_offset);
+            let partition = at.partition_index;
+            let offset = at.committed_offset;
             let kept = async {
                 // Outside of a transaction, a negative offset deletes the committed one.
                 if offset < 0 {

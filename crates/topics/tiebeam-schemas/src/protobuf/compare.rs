@@ -7,11 +7,13 @@ use prost_reflect::{Cardinality, FieldDescriptor, FileDescriptor, Kind, MessageD
 use super::outline::{oneof, type_of};
 
 pub(super) fn files(reader: &FileDescriptor, writer: &FileDescriptor) -> Vec<String> {
-    let (read, written) = (reader.package_name(), writer.package_name());
+    let read = reader.package_name();
+    let written = writer.package_name();
     if read != written {
         return vec![format!("the package is written as {written:?} and read as {read:?}")];
     }
-    let (mut reasons, mut pairs) = (Vec::new(), Vec::new());
+    let mut reasons = Vec::new();
+    let mut pairs = Vec::new();
     let mut declared: Vec<_> = writer.messages().collect();
     while let Some(written) = declared.pop() {
         declared.extend(written.child_messages().filter(|child| !child.is_map_entry()));
@@ -80,7 +82,8 @@ fn encoding(kind: &Kind) -> Kind {
 
 /// A reader keeps only one field of a oneof, and can't tell an unknown one from none.
 fn oneofs(read: &MessageDescriptor, written: &MessageDescriptor) -> Vec<String> {
-    let (mut reasons, mut first_of) = (Vec::new(), BTreeMap::new());
+    let mut reasons = Vec::new();
+    let mut first_of = BTreeMap::new();
     // The reader's name for each oneof of the writer. One that was renamed is known by its members.
     let mut kept = BTreeMap::new();
     for field in read.fields() {
@@ -99,7 +102,8 @@ fn oneofs(read: &MessageDescriptor, written: &MessageDescriptor) -> Vec<String> 
         let Some(name) = oneof(&counterpart) else { continue };
         let first = first_of.entry(name.clone()).or_insert_with(|| field.clone());
         if *first != field && (oneof(&field).is_none() || oneof(&field) != oneof(first)) {
-            let (field, first) = (describe(&field), first.name());
+            let field = describe(&field);
+            let first = first.name();
             reasons.push(format!("{field} may be written together with {first}, but both are read as oneof {name}"));
         }
     }

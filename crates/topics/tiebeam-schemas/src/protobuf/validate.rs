@@ -29,7 +29,8 @@ fn fields(message: &MessageDescriptor, bytes: &mut &[u8], group: Option<u32>, de
             break;
         }
         missing.retain(|field| field.number() != number);
-        let (field, extension) = (message.get_field(number), || message.get_extension(number));
+        let field = message.get_field(number);
+        let extension = || message.get_extension(number);
         let declared = field.as_ref().map(|of| (of.kind(), of.is_list(), of.is_group()));
         let declared = declared.or_else(|| extension().map(|of| (of.kind(), of.is_list(), of.is_group())));
         let (kind, is_list, is_group) = declared.ok_or_else(|| format!("message {name} has no field {number}"))?;

@@ -51,7 +51,8 @@ fn refs_reach_only_references() {
 
 #[test]
 fn changes_that_break_readers_name_the_property() {
-    let (text, number) = (json!({ "type": "string" }), json!({ "type": "number" }));
+    let text = json!({ "type": "string" });
+    let number = json!({ "type": "number" });
     let list = |item: &Value| {
         let node = json!({ "properties": { "item": item, "next": { "$ref": "#/definitions/node" } } });
         json!({ "$ref": "#/definitions/node", "definitions": { "node": node } })

@@ -105,7 +105,8 @@ fn required_field_is_neither_added_nor_removed() {
 
 #[test]
 fn levels_decide_who_must_read_whom() {
-    let (old, new) = (parse("message A { optional int32 a = 1; }"), parse("message A { required int32 a = 1; }"));
+    let old = parse("message A { optional int32 a = 1; }");
+    let new = parse("message A { required int32 a = 1; }");
     for (level, added, removed) in [("none", 0, 0), ("BACKWARD", 1, 0), ("FORWARD", 0, 1), ("FULL_TRANSITIVE", 1, 1)] {
         let level = level.parse().unwrap();
         assert_eq!((new.conflicts_with(&old, level).len(), old.conflicts_with(&new, level).len()), (added, removed));

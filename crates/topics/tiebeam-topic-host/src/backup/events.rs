@@ -41,13 +41,16 @@ impl EventBackup {
     }
 
     async fn export_topic(&self, topic: &TopicEntry, to: &dyn BackupWriter) -> Result<(), BackupError> {
-        let (name, mut partitions) = (topic.meta.name.clone(), Vec::new());
+        let name = topic.meta.name.clone();
+        let mut partitions = Vec::new();
         to.report(format!("topic {name}"));
         for partition in &topic.meta.partitions {
             let contents = self.0.topics().contents(partition).await.map_err(BackupError::Failed)?;
             let mut copy = RecordCopy::begin(self.0.topics(), partition, &contents, to).await;
             copy.copy_to(&contents).await?;
-            let (group, start, end) = (partition.group, copy.start, contents.end);
+            let group = partition.group;
+            let start = copy.start;
+            let end = contents.end;
             partitions.push(SavedPartition { group, start, end, flows: Vec::new() });
             to.count("events", copy.finish().await?);
         }
@@ -73,7 +76,9 @@ impl EventBackup {
             let next = old.start.advance(producer.appended);
             for piece in pieces_from(from, old, next)? {
                 from.report(format!("topic {}", saved.name));
-                let (mut bytes, mut events, mut decoded_bytes) = (from.get(&piece).await?, Vec::new(), 0);
+                let mut bytes = from.get(&piece).await?;
+                let mut events = Vec::new();
+                let mut decoded_bytes = 0;
                 let damaged = |error| BackupError::Damaged(format!("events of {} are damaged: {error}", saved.name));
                 while let Some(batch) = RecordBatch::take_first(&mut bytes).map_err(damaged)? {
                     for event in batch.records().filter(|event| event.offset >= next) {
@@ -115,7 +120,9 @@ impl EventBackup {
         producer: &mut Opened,
         events: Vec<Record>,
     ) -> Result<(), String> {
-        let (mut events, mut batches, mut bytes) = (events.into_iter().peekable(), Vec::new(), 0);
+        let mut events = events.into_iter().peekable();
+        let mut batches = Vec::new();
+        let mut bytes = 0;
         while events.peek().is_some() {
             let mut builder = BatchBuilder::default();
             while let Some(event) = events.next_if(|_| builder.size() < BATCH_BYTES) {
@@ -124,8 +131,8 @@ impl EventBackup {
             }
             let base_sequence = (producer.appended % SEQUENCE_MODULUS) as i32;
             let stamp = ProducerStamp { id: producer.producer_id, epoch: producer.epoch, base_sequence };
-            (producer.appended, bytes) =
-                (producer.appended + u64::from(builder.records_count()), bytes + builder.size());
+            producer.appended = producer.appended + u64::from(builder.records_count());
+            bytes = bytes + builder.size();
             // As the event store does, since the restored retention has room only for compressed events.
             batches.extend(builder.build(Some(stamp)).map(RecordBatch::compress_if_large));
             if bytes >= APPEND_BYTES || events.peek().is_none() {

@@ -131,7 +131,8 @@ impl<'a> Export<'a> {
         let durable = self.topics.iter().filter(|of| !has_queues(of)).flat_map(At::all).filter(|at| at.is_durable());
         run_all(durable.map(|at| self.unless_deleted(at, self.consumers_of(at).boxed())).collect(), QUERIES_MAX)
             .await?;
-        let (keys, mut after) = (Keys::Prefix(OFFSET_METADATA_PREFIX.to_owned()), String::new());
+        let keys = Keys::Prefix(OFFSET_METADATA_PREFIX.to_owned());
+        let mut after = String::new();
         for number in 0_u64.. {
             let page = self.node.catalog().kv().range(&keys, &after, OPS_MAX as u32).await;
             let page = page.map_err(|error| BackupError::failed("metadata of offsets can't be read", &error))?;
@@ -167,7 +168,8 @@ impl<'a> Export<'a> {
     }
 
     async fn consumers_of(&self, at: At<'_>) -> Result<(), BackupError> {
-        let (prefix, mut after) = (format::consumers_prefix(at.meta().group), String::new());
+        let prefix = format::consumers_prefix(at.meta().group);
+        let mut after = String::new();
         for number in 0_u64.. {
             let page = self.node.topics().export_consumers(at.meta(), after).await.map_err(BackupError::Failed)?;
             let Some((last, _)) = page.last() else { break };
@@ -176,7 +178,8 @@ impl<'a> Export<'a> {
             self.note_unread(at, &offsets).await?;
             self.to.put(format!("{prefix}{number:04}"), format::encode(&page)).await?;
         }
-        let (prefix, mut after) = (format::queues_prefix(at.meta().group), String::new());
+        let prefix = format::queues_prefix(at.meta().group);
+        let mut after = String::new();
         for number in 0_u64.. {
             let queue = self.node.topics().export_queue(at.meta(), after).await.map_err(BackupError::Failed)?;
             let Some(queue) = queue else { break };
@@ -248,7 +251,8 @@ impl<'a> Export<'a> {
         for (name, appended) in std::mem::take(&mut contents.producers) {
             let producer = self.producer(name.clone());
             if let SavedProducer::Flow { flow, source } = &producer {
-                let (mut state, output) = (lock(&self.state), (flow.clone(), at.topic.meta.name.clone()));
+                let mut state = lock(&self.state);
+                let output = (flow.clone(), at.topic.meta.name.clone());
                 let known = state.flows.entry(*source).or_default();
                 if flows == Flows::Known && !known.contains(&output) {
                     continue;
@@ -290,7 +294,8 @@ impl<'a> Export<'a> {
     /// Returns the sources of flows, each with the length of the longest chain of flows that begins with it. A flow's
     /// dead-letter topic counts as a source, whether it exists or not.
     fn levels(&self) -> BTreeMap<String, usize> {
-        let (state, mut levels) = (lock(&self.state), BTreeMap::<String, usize>::new());
+        let state = lock(&self.state);
+        let mut levels = BTreeMap::<String, usize>::new();
         for _ in 0..CHAIN_MAX {
             let before = levels.clone();
             for at in self.topics.iter().flat_map(At::all) {
@@ -345,7 +350,8 @@ impl<'a> Export<'a> {
             Err(error) => return Err(BackupError::failed(format!("topic {name} can't be read"), &error)),
         };
         let describe = |partition: &PartitionMeta| {
-            let (state, group) = (lock(&self.state), partition.group);
+            let state = lock(&self.state);
+            let group = partition.group;
             let (start, end) = state.contents.get(&group).map_or((Offset::ZERO, Offset::ZERO), |of| (of.start, of.end));
             let flows = state.flows.get(&group).into_iter().flatten().map(|(flow, _)| flow.clone()).collect();
             SavedPartition { group, start, end, flows }

@@ -94,7 +94,9 @@ impl RecordsName {
         let [group, from, to, records, compacted_to, last, crc] = numbers.collect::<Option<Vec<u64>>>()?[..] else {
             return None;
         };
-        let (from, to, compacted_to) = (Offset::new(from)?, Offset::new(to)?, Offset::new(compacted_to)?);
+        let from = Offset::new(from)?;
+        let to = Offset::new(to)?;
+        let compacted_to = Offset::new(compacted_to)?;
         let last = (Offset::new(last)?, crc.try_into().ok()?);
         Some(Self { group: GroupId(group), from, to, records, compacted_to, last })
     }

@@ -67,7 +67,8 @@ impl<'a> RecordCopy<'a> {
         contents: &Contents,
         to: &'a dyn BackupWriter,
     ) -> Self {
-        let (group, &Contents { start, end, compacted_to, .. }) = (partition.group, contents);
+        let group = partition.group;
+        let &Contents { start, end, compacted_to, .. } = contents;
         let previous = to.previous(&RecordsName::prefix(group)).into_iter();
         let mut old: Vec<_> = previous.filter_map(|of| Some((RecordsName::parse(&of.name)?, of.bytes))).collect();
         old.retain(|(name, _)| name.to > start);
@@ -86,9 +87,11 @@ impl<'a> RecordCopy<'a> {
             old.clear();
         }
 
-        let (mut from, mut records) = (start, 0);
+        let mut from = start;
+        let mut records = 0;
         for (name, _) in old.into_iter().take_while(|(name, _)| to.keep(&name.to_string())) {
-            (from, records) = (name.to, records + name.records.min(name.to.since(start)));
+            from = name.to;
+            records = records + name.records.min(name.to.since(start));
         }
         let name = RecordsName { group, from, to: from, records: 0, compacted_to, last: (from, 0) };
         let reader = topics.reader(partition, FETCH_BYTES_MAX as u32);
@@ -123,7 +126,8 @@ impl<'a> RecordCopy<'a> {
     }
 
     async fn copy_before(&mut self, end: Offset, contents: &Contents) -> Result<Missed, BackupError> {
-        let (mut missed, mut progress) = (Missed::Nothing, tiebeam_world::now());
+        let mut missed = Missed::Nothing;
+        let mut progress = tiebeam_world::now();
         let mut next = self.name.to.max(self.start);
         while next < end {
             let asked = next;
@@ -132,7 +136,9 @@ impl<'a> RecordCopy<'a> {
                 Err(error) => (Vec::new(), error.last),
             };
             if let Some(start) = self.reader.trimmed().filter(|start| *start > next) {
-                (self.start, next, missed) = (start.min(end), start, missed.max(Missed::Deleted));
+                self.start = start.min(end);
+                next = start;
+                missed = missed.max(Missed::Deleted);
             }
             for batch in batches {
                 // It stands for a marker or for records that aren't committed, and may be the partition's last one.
@@ -194,7 +200,8 @@ pub(super) fn pieces_from(
     saved: &SavedPartition,
     mut next: Offset,
 ) -> Result<Vec<String>, BackupError> {
-    let (group, mut names) = (saved.group, Vec::new());
+    let group = saved.group;
+    let mut names = Vec::new();
     for piece in from.list(&RecordsName::prefix(group)) {
         match RecordsName::parse(&piece.name) {
             Some(name) if name.to <= next => {}

@@ -111,7 +111,9 @@ impl<'a> Import<'a> {
     }
 
     pub(super) async fn run(&self) -> Result<(), BackupError> {
-        let (mut partitions, mut groups, mut closed) = (Vec::new(), Groups::new(), BTreeSet::new());
+        let mut partitions = Vec::new();
+        let mut groups = Groups::new();
+        let mut closed = BTreeSet::new();
         for (name, saved) in &self.topics {
             self.from.report(format!("creating topic {name}"));
             let created = self.create(name, saved, Mode::Apply).await?;
@@ -154,7 +156,8 @@ impl<'a> Import<'a> {
             config =
                 unlimited.map_err(|error| BackupError::failed(format!("topic {name} can't be created"), &error))?;
         }
-        let (config, partitions) = (config.with_restore(Some(self.restore.id)), saved.partitions.len());
+        let config = config.with_restore(Some(self.restore.id));
+        let partitions = saved.partitions.len();
         match self.node.catalog().create_for_restore(name, partitions as u32, saved.replicas, config, mode).await {
             Ok(entry) if self.is_own(&entry).await? => Ok(entry),
             Ok(_) | Err(CreateTopicError::Exists { .. } | CreateTopicError::OtherSettings { .. }) => Err(exists(name)),

@@ -146,7 +146,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn deleted_topic_is_gone_after_the_delay_and_a_late_answer_does_not_bring_it_back() {
-        let (cache, late, mut deleted) = (Cache::default(), cached(7), DeletedGroups::default());
+        let cache = Cache::default();
+        let late = cached(7);
+        let mut deleted = DeletedGroups::default();
         cache.insert(cached(7));
         assert!(cache.get("t", not_read).await.is_some());
         deleted.insert(GroupId(7));

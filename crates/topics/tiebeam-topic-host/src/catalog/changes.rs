@@ -50,7 +50,8 @@ impl Catalog {
     /// # Errors
     /// Returns [`CreateTopicError`] with the limit that is exceeded, or with the numbers of the existing topic.
     pub async fn create(&self, topic: &str, partitions: u32, replication: usize) -> Result<(), CreateTopicError> {
-        let (name, retention) = (topic.to_owned(), Retention::default());
+        let name = topic.to_owned();
+        let retention = Retention::default();
         let topic = NewTopic { name, partitions, replicas: Some(replication), retention };
         self.create_entry(topic, SettingChanges::new(), Creation::Idempotent, Mode::Apply).await.map(drop)
     }
@@ -80,7 +81,8 @@ impl Catalog {
             let NewTopic { name, partitions, replicas, retention } = topic;
             let chosen = if let Creation::Exclusive(chosen) = creation { chosen } else { &[] };
             let layout = self.layout().await?;
-            let (cores, wanted) = (layout.cores.len(), chosen.first().map_or_else(|| wanted_for(replicas), Vec::len));
+            let cores = layout.cores.len();
+            let wanted = chosen.first().map_or_else(|| wanted_for(replicas), Vec::len);
             let asked = replicas.unwrap_or_else(|| cores.min(REPLICAS_DEFAULT));
             check(&name, partitions, asked, cores)?;
             let can_move = self.cluster_version().await? >= ClusterVersion::V3;
@@ -209,7 +211,8 @@ impl Catalog {
         revision: Revision,
         mut txn: Txn,
     ) -> Result<Option<Arc<TopicEntry>>, CreateTopicError> {
-        let (entry, since) = (Arc::new(entry), tiebeam_world::now());
+        let entry = Arc::new(entry);
+        let since = tiebeam_world::now();
         txn.compare.push(Compare::changed(key(&entry.meta.name), revision));
         txn.then.push(Op::put(key(&entry.meta.name), entry.encode()));
         let TxnReply::Done(revision) = self.kv.txn(&txn).await? else { return Ok(None) };
@@ -246,7 +249,8 @@ fn check_same(
     replication: usize,
     settings: &SettingChanges,
 ) -> Result<(), CreateTopicError> {
-    let (topic, shape) = (found.meta.name.clone(), (found.meta.partitions.len(), has));
+    let topic = found.meta.name.clone();
+    let shape = (found.meta.partitions.len(), has);
     if shape != (partitions as usize, replication) {
         return Err(CreateTopicError::Exists { topic, partitions: shape.0, replication: shape.1 });
     }

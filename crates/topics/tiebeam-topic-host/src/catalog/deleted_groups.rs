@@ -52,7 +52,8 @@ mod tests {
     /// Fails if ranges are merged wrongly, since a node would then delete the records of an existing topic.
     #[test]
     fn exactly_the_inserted_groups_are_contained() {
-        let (mut deleted, mut model) = (DeletedGroups::default(), BTreeSet::new());
+        let mut deleted = DeletedGroups::default();
+        let mut model = BTreeSet::new();
         for n in 0..400_u64 {
             let group = n * n * 7 % 97;
             deleted.insert(GroupId(group));

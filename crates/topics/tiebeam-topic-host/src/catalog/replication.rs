@@ -138,10 +138,12 @@ impl Catalog {
         let name: Arc<str> = entry.meta.name.as_str().into();
         let new = |group| {
             let mut spec = GroupSpec::of_topic(Arc::clone(&name), 0, GroupId(group), Vec::new());
-            (spec.replicas, spec.allowed) = (count, allowed.clone());
+            spec.replicas = count;
+            spec.allowed = allowed.clone();
             spec
         };
-        let (latest, new) = (Arc::clone(&counts.layout), groups.clone().map(new).collect::<Vec<_>>());
+        let latest = Arc::clone(&counts.layout);
+        let new = groups.clone().map(new).collect::<Vec<_>>();
         let placed = tiebeam_world::blocking(move || place_groups(&latest, &up, &others, &existing, &new)).await;
         let placed = placed.unwrap_or_default();
         match placed.iter().map(Vec::len).min().unwrap_or(0) {
@@ -221,7 +223,8 @@ pub(crate) fn group_specs(keys: &KvState, layout: &Layout) -> Vec<GroupSpec> {
         let replication = Replication::read(keys, layout, &entry.meta);
         let allowed = entry.settings.directory.as_ref().map(|directory| cores_with(directory, keys.list(DIRECTORIES)));
         for (number, mut spec) in specs(&entry.meta).into_iter().enumerate() {
-            (spec.replicas, spec.allowed) = (replication.wanted(number), allowed.clone());
+            spec.replicas = replication.wanted(number);
+            spec.allowed = allowed.clone();
             spec.pinned = replication.pins.get(number).map(|pin| pin.nodes.clone());
             all.push(spec);
         }

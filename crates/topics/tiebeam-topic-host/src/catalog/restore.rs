@@ -14,7 +14,8 @@ use super::{Catalog, CreateTopicError, PREFIX, entry, key};
 impl Catalog {
     /// Returns all topics in the order of their names, as they are stored.
     pub(crate) async fn entries(&self) -> Result<Vec<TopicEntry>, CreateTopicError> {
-        let (mut entries, mut after) = (Vec::new(), String::new());
+        let mut entries = Vec::new();
+        let mut after = String::new();
         loop {
             let page = self.kv.range(&Keys::Prefix(PREFIX.to_owned()), &after, u32::MAX).await?;
             let Some(last) = page.pairs.last() else { return Ok(entries) };
@@ -75,7 +76,8 @@ impl Catalog {
         for topic in topics {
             let name = topic.meta.name;
             while let Some(found) = self.read(&name).await?.filter(|found| found.entry.settings.restore == Some(id)) {
-                let (partitions, config) = (found.entry.meta.partitions.clone(), found.entry.config.clone());
+                let partitions = found.entry.meta.partitions.clone();
+                let config = found.entry.config.clone();
                 let released = TopicEntry::new(name.clone(), partitions, config.with_restore(None)).encode();
                 let mut txn = Txn::put_if(key(&name), found.revision, released);
                 txn.then.push(Op::put(restored_key(&name), id.to_string()));

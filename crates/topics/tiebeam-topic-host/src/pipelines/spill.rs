@@ -71,7 +71,8 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> TopicSpill<T> {
         let found = match topics.find(topic).await {
             Ok(found) => found,
             Err(_) => {
-                let (name, retention) = (topic.to_owned(), Retention::default());
+                let name = topic.to_owned();
+                let retention = Retention::default();
                 topics.create_with(NewTopic { name, partitions: 1, replicas: Some(1), retention }).await?
             }
         };
@@ -107,7 +108,8 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> TopicSpill<T> {
             *bytes = 0;
         }
         let batches = client.fetch(*next, Duration::ZERO).await?;
-        let (mut events, mut read) = (Vec::new(), *next);
+        let mut events = Vec::new();
+        let mut read = *next;
         for batch in batches {
             for record in batch.records().filter(|record| record.offset >= read) {
                 events.push(state_format::decode::<T>(record.value.as_deref().unwrap_or_default())?);

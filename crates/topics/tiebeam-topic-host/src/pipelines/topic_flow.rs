@@ -90,7 +90,8 @@ impl TopicFlow<Record> {
     #[must_use]
     pub fn write_to(self, handle: &impl TopicAccess, topic: impl Into<String>) -> ConsumerSpec {
         let Self { topic: source, plan, create } = self;
-        let (name, target) = (plan.name.clone(), Arc::<str>::from(topic.into()));
+        let name = plan.name.clone();
+        let target = Arc::<str>::from(topic.into());
         let node = handle.node_topics().clone();
         let processor = move |source: &_| {
             BoxProcessor::new(ExactlyOnce::new(node.clone(), source, plan.clone(), Arc::clone(&target), &create))
@@ -155,8 +156,11 @@ impl<T: Send + 'static> TopicFlow<T> {
     {
         let functions = Arc::new((key, init, f));
         self.then(move |before| {
-            let (of, init, add) = (Arc::clone(&functions), Arc::clone(&functions), Arc::clone(&functions));
-            let (of, init) = (move |event: &T| (of.0)(event), move || (init.1)());
+            let of = Arc::clone(&functions);
+            let init = Arc::clone(&functions);
+            let add = Arc::clone(&functions);
+            let of = move |event: &T| (of.0)(event);
+            let init = move || (init.1)();
             Box::new(ByKey::new(before, of, init, move |value: &mut S, event: T| (add.2)(value, event)))
         })
     }

@@ -118,7 +118,8 @@ impl Drop for FromTopic {
 /// It gives up a record that the topic refuses, such as one that is too large, and publishes the others.
 /// It waits while the topic is unavailable or full.
 pub fn to_topic(topics: &Topics, topic: &str) -> Stage<Record, Infallible> {
-    let (topics, topic) = (topics.clone(), topic.to_owned());
+    let topics = topics.clone();
+    let topic = topic.to_owned();
     Stage::batch_consumer(topic.clone(), Batching::new(PUBLISH_RECORDS_MAX, PUBLISH_WAIT), move || ToTopic {
         topics: topics.clone(),
         topic: topic.clone(),

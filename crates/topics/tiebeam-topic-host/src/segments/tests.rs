@@ -78,8 +78,11 @@ impl FetchTransport for NoPeers {
 
 /// Starts the only replica of a partition, with segments of 100 kB that can be split after any batch.
 async fn start(disk: Arc<dyn Disk>) -> (Groups, Group<Partition>) {
-    let (node, shared, mut settings) = (NodeId(1), SharedSettings::default(), TopicSettings::default());
-    (settings.segment_bytes_max, settings.index_interval_bytes) = (100_000, 1);
+    let node = NodeId(1);
+    let shared = SharedSettings::default();
+    let mut settings = TopicSettings::default();
+    settings.segment_bytes_max = 100_000;
+    settings.index_interval_bytes = 1;
     shared.set(settings);
     let (wal, _) = Wal::open(Config::new("/node"), Arc::clone(&disk)).unwrap();
     let snapshots = SnapshotStore::open("/node", Arc::clone(&disk)).unwrap();

@@ -47,8 +47,11 @@ impl RecordBatch {
     #[must_use]
     pub fn filter_if_changed(&self, mut keep: impl FnMut(&Record) -> bool) -> Option<Self> {
         let (bytes, start) = self.uncompressed();
-        let (mut cursor, mut deltas) = (Cursor::new(bytes, start), self.offset_deltas());
-        let (mut kept, mut records, mut max_timestamp_ms) = (Vec::with_capacity(bytes.len()), 0, -1);
+        let mut cursor = Cursor::new(bytes, start);
+        let mut deltas = self.offset_deltas();
+        let mut kept = Vec::with_capacity(bytes.len());
+        let mut records = 0;
+        let mut max_timestamp_ms = -1;
         for _ in 0..self.records_count() {
             let start = cursor.at();
             let raw = deltas.next_record(&mut cursor).expect("every record was read when the batch was decoded");

@@ -135,13 +135,15 @@ fn snappy(records: &[u8], limit: usize) -> io::Result<Option<Vec<u8>>> {
     if !records.starts_with(SNAPPY_MAGIC) || records.len() < SNAPPY_HEADER_BYTES {
         return append_snappy_block(Vec::new(), records, limit);
     }
-    let (mut bytes, mut blocks) = (Vec::new(), &records[SNAPPY_HEADER_BYTES..]);
+    let mut bytes = Vec::new();
+    let mut blocks = &records[SNAPPY_HEADER_BYTES..];
     while !blocks.is_empty() {
         let length = blocks.try_get_u32().map_err(io::Error::other)? as usize;
         let short = || io::Error::other("block ends after the data");
         let (block, rest) = blocks.split_at_checked(length).ok_or_else(short)?;
         let Some(longer) = append_snappy_block(bytes, block, limit)? else { return Ok(None) };
-        (bytes, blocks) = (longer, rest);
+        bytes = longer;
+        blocks = rest;
     }
     Ok(Some(bytes))
 }

@@ -53,7 +53,8 @@ impl EncodedBatch {
         if b[at::MAGIC] != MAGIC {
             return Err(BatchError::Magic(b[at::MAGIC]));
         }
-        let (found, computed) = (u32::from_be_bytes(array(b, at::CRC)), checksum::crc32c(&b[at::ATTRIBUTES..]));
+        let found = u32::from_be_bytes(array(b, at::CRC));
+        let computed = checksum::crc32c(&b[at::ATTRIBUTES..]);
         if found != computed {
             return Err(BatchError::Checksum { found, computed });
         }
@@ -124,7 +125,8 @@ impl EncodedBatch {
     #[must_use]
     pub fn with_append_time(mut self, now_ms: i64) -> Self {
         let mut bytes = BytesMut::from(std::mem::take(&mut self.bytes));
-        (self.has_append_time, self.max_timestamp_ms) = (true, now_ms);
+        self.has_append_time = true;
+        self.max_timestamp_ms = now_ms;
         self.write_header(&mut bytes);
         Self { bytes: bytes.freeze(), ..self }
     }

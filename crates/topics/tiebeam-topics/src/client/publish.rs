@@ -236,7 +236,8 @@ impl Topics {
     ) -> Result<Vec<Position>, SendError> {
         let partitions = &producer.topic().partitions;
         let mut offline: BTreeMap<u32, bool> = BTreeMap::new();
-        let (mut receipts, mut postponed) = (Vec::with_capacity(records.len()), Vec::new());
+        let mut receipts = Vec::with_capacity(records.len());
+        let mut postponed = Vec::new();
         for (number, (named, record)) in records.into_iter().enumerate() {
             // Without a key or a partition, any partition will do.
             let mut choices = if named.is_none() && record.key.is_none() { partitions.len() } else { 1 };
@@ -430,7 +431,8 @@ pub(crate) fn check_publishable(
     record: &Record,
     timestamps: Option<TimestampLimits>,
 ) -> Result<(), PublishError> {
-    let (name, partitions) = (&topic.meta.name, topic.meta.partitions.len());
+    let name = &topic.meta.name;
+    let partitions = topic.meta.partitions.len();
     check_record(record, topic.settings.batch_bytes_max)
         .and_then(|_| timestamps.map_or(Ok(()), |limits| limits.check(record.timestamp_ms)))
         .map_err(|source| PublishError::Record { topic: name.clone(), number, source })?;

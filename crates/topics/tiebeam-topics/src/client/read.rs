@@ -271,7 +271,8 @@ impl Topics {
             // The cursor skips deleted records also if no record follows them yet.
             let mut next = cursor.clone();
             let mut lost = BTreeMap::new();
-            let (mut found, mut failed) = (Vec::new(), None);
+            let mut found = Vec::new();
+            let mut failed = None;
             for result in join_all(available).await {
                 match result {
                     Ok(Fetched { partition, start, from, records }) => {
@@ -350,7 +351,8 @@ fn page(mut found: Vec<(u32, Vec<Record>)>, cursor: &Cursor, options: &ReadOptio
 }
 
 fn partition_of(topic: &TopicMeta, partition: u32) -> Result<&PartitionMeta, ReadError> {
-    let (topic, partitions) = (&topic.name, &topic.partitions);
+    let partitions = &topic.partitions;
+    let topic = &topic.name;
     let missing = || ReadError::Partition { topic: topic.clone(), partition, partitions: partitions.len() };
     partitions.get(partition as usize).ok_or_else(missing)
 }

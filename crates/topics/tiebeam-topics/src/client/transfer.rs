@@ -193,7 +193,8 @@ impl PartitionRestore<'_> {
     }
 
     async fn flush(&mut self) -> Result<(), String> {
-        let (command, began) = (self.command.split().freeze(), tiebeam_world::now());
+        let command = self.command.split().freeze();
+        let began = tiebeam_world::now();
         if command.is_empty() {
             return Ok(());
         }

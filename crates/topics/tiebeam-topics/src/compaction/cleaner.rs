@@ -133,7 +133,9 @@ impl Cleaner {
             let bytes_max = segments.bytes_max(settings);
             let rewrite = Rewrite::new(group.clone(), segments, bytes_max, expired);
             let outcome = rewrite.run(moved.start, clean..keys_end, last).await?;
-            (self.has_no_tombstones, self.dirty_since_ms, self.keys_end) = (outcome.tombstones == 0, None, keys_end);
+            self.has_no_tombstones = outcome.tombstones == 0;
+            self.dirty_since_ms = None;
+            self.keys_end = keys_end;
             if outcome.tombstones > 0 {
                 self.tombstones.waiting.get_or_insert((outcome.end, now_ms));
             }

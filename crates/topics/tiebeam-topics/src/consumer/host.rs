@@ -123,7 +123,8 @@ impl<P: Processor> ConsumerHost<P> {
             tracing::error!(%partition, limit = SLOTS_MAX, "partition gets no consumer: host is full");
             return;
         }
-        let (number, addr) = (self.slots.len(), ctx.addr());
+        let number = self.slots.len();
+        let addr = ctx.addr();
         let watched = group.clone();
         ctx.spawn_task(async move {
             loop {
@@ -133,7 +134,8 @@ impl<P: Processor> ConsumerHost<P> {
                 addr.cast(LostLeadership(number)).await;
             }
         });
-        let (consumer, config) = (self.consumer.clone(), self.config.clone());
+        let consumer = self.consumer.clone();
+        let config = self.config.clone();
         let assignment = Assignment { group, partition, consumer, config };
         self.slots.push(Slot { assignment, term: None, state: SlotState::Idle, failures: 0 });
     }

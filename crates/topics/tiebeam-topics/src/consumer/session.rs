@@ -130,7 +130,8 @@ impl<P: Processor> ConsumerSession<P> {
         if let Some(committed) = committed {
             let restored = session.processor.restore(&committed.state);
             restored.map_err(|source| session.assignment.process_error(committed.offset, source))?;
-            (session.offset, session.quiet_since) = (committed.offset, Some(tiebeam_world::now()));
+            session.offset = committed.offset;
+            session.quiet_since = Some(tiebeam_world::now());
             session.follow_log().await?;
         }
         Ok(session)
@@ -154,7 +155,8 @@ impl<P: Processor> ConsumerSession<P> {
             let processed = self.processor.process(&self.assignment.partition, &records).await;
             processed.map_err(|source| self.assignment.process_error(self.offset, source))?;
         }
-        let (consumer, state) = (self.assignment.consumer.clone(), self.processor.state());
+        let consumer = self.assignment.consumer.clone();
+        let state = self.processor.state();
         let command = Command::CommitConsumer { consumer, expected: self.offset, next, state }.encode();
         if let Some(committed) = self.assignment.commit(self.term, command).await? {
             return Err(self.conflict(committed));
@@ -204,7 +206,8 @@ impl<P: Processor> ConsumerSession<P> {
     }
 
     fn conflict(&self, committed: Offset) -> ConsumerSessionError {
-        let (consumer, partition) = (self.assignment.consumer.clone(), self.assignment.partition.clone());
+        let consumer = self.assignment.consumer.clone();
+        let partition = self.assignment.partition.clone();
         ConsumerSessionError::Conflict { consumer, partition, committed, here: self.offset }
     }
 }
@@ -282,7 +285,8 @@ impl Assignment {
     }
 
     fn process_error(&self, offset: Offset, source: ProcessError) -> ConsumerSessionError {
-        let (consumer, partition) = (self.consumer.clone(), self.partition.clone());
+        let consumer = self.consumer.clone();
+        let partition = self.partition.clone();
         ConsumerSessionError::Process { consumer, partition, offset, source }
     }
 }

@@ -38,7 +38,8 @@ impl Topics {
         partition: u32,
         is_leader: impl Fn() -> bool + Send + Sync + 'static,
     ) -> BoxFuture<'static, Infallible> {
-        let (topics, topic) = (self.clone(), topic.to_owned());
+        let topics = self.clone();
+        let topic = topic.to_owned();
         Box::pin(async move {
             let mut failures = 0;
             loop {
@@ -79,7 +80,8 @@ impl Queue {
     async fn release(&self, is_leader: &(impl Fn() -> bool + Sync)) -> Result<(), ProcessError> {
         let topic = self.topics.find(&self.name).await?;
         let meta = topic.partitions.get(self.partition as usize).ok_or("topic has no such partition")?;
-        let (mut reader, clock) = (self.topics.reader(meta, FETCH_BYTES), self.topics.inner.client.clock());
+        let mut reader = self.topics.reader(meta, FETCH_BYTES);
+        let clock = self.topics.inner.client.clock();
         let mut next = self.topics.extent(meta).await?.start;
         let mut waiting: VecDeque<(Schedule, Record)> = VecDeque::new();
         while is_leader() {
@@ -112,7 +114,8 @@ impl Queue {
 
     /// Publishes the records from `start` on: those that are due to their topic, the others to their next queue.
     async fn forward(&self, leaving: Vec<(Schedule, Record)>, start: Offset, now_ms: i64) -> Result<(), PublishError> {
-        let (mut due, mut later) = (Vec::new(), Vec::new());
+        let mut due = Vec::new();
+        let mut later = Vec::new();
         for (mut schedule, record) in leaving.into_iter().filter(|(_, record)| record.offset >= start) {
             match schedule.advance(self.partition, now_ms) {
                 Some(queue) => later.push((Some(queue), schedule.attach(record))),
@@ -133,7 +136,8 @@ impl Queue {
             return Ok(due);
         }
         let outcomes = self.topics.publish_each(&self.target, due.clone()).await?;
-        let (mut refused, mut last_error) = (Vec::new(), None);
+        let mut refused = Vec::new();
+        let mut last_error = None;
         for (record, outcome) in due.into_iter().zip(outcomes) {
             match outcome {
                 Ok(_) => {}
@@ -146,7 +150,8 @@ impl Queue {
             }
         }
         if let Some(error) = last_error {
-            let (topic, error) = (&self.target, error_chain(&error));
+            let topic = &self.target;
+            let error = error_chain(&error);
             tracing::error!(topic, error, "topic refuses delayed records; they are offered again each minute");
         }
         Ok(refused)

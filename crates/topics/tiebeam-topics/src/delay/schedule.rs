@@ -49,7 +49,8 @@ impl Schedule {
         match value.as_deref() {
             Some(bytes @ [VERSION, ..]) if bytes.len() == HEADER_BYTES => {
                 let mut fields = &bytes[1..];
-                let (time_ms, timestamp_ms) = (fields.get_i64(), fields.get_i64());
+                let time_ms = fields.get_i64();
+                let timestamp_ms = fields.get_i64();
                 Self { time_ms, timestamp_ms, partition: fields.get_i32().try_into().ok() }
             }
             _ => Self::default(),

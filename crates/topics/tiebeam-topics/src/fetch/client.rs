@@ -94,7 +94,8 @@ impl FetchClient {
 
     /// Reads the batches as they are stored from now on, with markers and aborted records. Needs cluster version 3.
     pub fn read_log(&mut self, isolation: Isolation) {
-        (self.view, self.ahead) = (View::Log(isolation), None);
+        self.view = View::Log(isolation);
+        self.ahead = None;
     }
 
     /// The status in the last answer after [`FetchClient::read_log`].
@@ -201,7 +202,8 @@ impl FetchClient {
         wait: Duration,
         wait_again: Duration,
     ) -> Result<(Vec<EncodedBatch>, Option<EncodedBatch>), FetchFailed> {
-        let (mut skipped, mut trimmed) = (None::<EncodedBatch>, None);
+        let mut skipped = None::<EncodedBatch>;
+        let mut trimmed = None;
         loop {
             let (next, wait) = skipped.as_ref().map_or((offset, wait), |last| (last.end_offset(), wait_again));
             let batches = self.fetch_from(next, wait).await?;
@@ -295,7 +297,8 @@ impl FetchClient {
             FetchReply::NotHere => Err(format!("{from} holds no replica of group {group}")),
             FetchReply::Failed(reason) => Err(format!("{from}: {reason}")),
             FetchReply::Batches { leader, bytes, end } => {
-                (self.end, self.trimmed) = (Some(end), None);
+                self.end = Some(end);
+                self.trimmed = None;
                 let is_full = is_full(&bytes, self.bytes_max);
                 let batches = self.accept_batches(from, leader, bytes.clone(), offset)?;
                 let next = batches.last().map_or(offset, EncodedBatch::end_offset);

@@ -126,7 +126,8 @@ impl FetchServer {
             let read = if is_quick_to_read(&group, from) { read() } else { blocking(read).await };
             let reply = match read {
                 Ok((bytes, status)) => {
-                    let (start, leader) = (status.watermarks.start, group.leader());
+                    let start = status.watermarks.start;
+                    let leader = group.leader();
                     let reply = match request.offset < start {
                         true => FetchReply::Trimmed { start, leader, bytes },
                         false => FetchReply::Batches { end, leader, bytes },

@@ -62,7 +62,8 @@ impl Context {
         followers: Vec<Delivery>,
         call: Option<Call>,
     ) -> Attempt {
-        let (handler, counters) = (Arc::clone(&self.handler), Arc::clone(&self.counters));
+        let handler = Arc::clone(&self.handler);
+        let counters = Arc::clone(&self.counters);
         let timeout = self.options.handler_timeout;
         async move {
             let began = tiebeam_world::now();

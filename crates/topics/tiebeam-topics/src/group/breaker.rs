@@ -234,7 +234,8 @@ mod tests {
         let config = BreakerConfig { failures_in_row: 1, successes_to_close: 1, ..BreakerConfig::default() };
         let counters = Arc::new(GroupCounters::default());
         let breaker = Arc::new(GroupBreaker::new("orders", "billing", config, 4, Arc::clone(&counters)).unwrap());
-        let (start, open) = (tiebeam_world::now(), || counters.breakers_open.load(Ordering::Relaxed));
+        let start = tiebeam_world::now();
+        let open = || counters.breakers_open.load(Ordering::Relaxed);
         let at = |pauses: u32| start + config.open * pauses;
         assert!(!breaker.try_call(at(0)).unwrap().finish(Outcome::Failure, at(0)).unwrap().is_in_outage);
         assert!(breaker.try_call(at(0)).is_none());

@@ -42,7 +42,8 @@ impl Source {
         let meta = meta.ok_or(ReadError::Partition { topic: topic.name, partition, partitions })?;
         let is_new = has_begun_again || partition >= context.partitions;
         let start = if is_new { GroupStart::Beginning } else { context.options.start };
-        let (topic, consumer) = (context.topic.clone(), context.group.clone());
+        let topic = context.topic.clone();
+        let consumer = context.group.clone();
         Ok(Self { topic, meta, consumer, start, end: Offset::MAX, partition: Some(partition) })
     }
 

@@ -264,7 +264,8 @@ mod tests {
     #[test]
     fn steady_stream_is_committed_at_intervals_and_its_end_soon() {
         let mut schedule = CommitSchedule::new(Offset::ZERO);
-        let (began, ms) = (schedule.next, Duration::from_millis);
+        let began = schedule.next;
+        let ms = Duration::from_millis;
         schedule.next = began + COMMIT_INTERVAL;
         let mut is_due = |records, is_idle, at| {
             schedule.due(Offset::ZERO.advance(records), is_idle, began + ms(at)) <= began + ms(at)

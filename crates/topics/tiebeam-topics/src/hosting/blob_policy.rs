@@ -35,7 +35,8 @@ impl BlobPolicy {
     /// Returns the blob for the next batch, which has `bytes`, if it is to be one. A file has the limits of a segment.
     pub(super) fn next(&mut self, bytes: usize, (size_max, age_max): (u64, Duration), now: Instant) -> Option<Blob> {
         if self.last_batch.replace(now).is_none_or(|last| now.since(last) > PAUSE_MAX) {
-            (self.surplus, self.file) = (0, None);
+            self.surplus = 0;
+            self.file = None;
         }
         let size = bytes as u64;
         let large = LARGE_BYTES.min(size_max / LARGE_PER_SEGMENT_MIN);
@@ -58,7 +59,8 @@ impl BlobPolicy {
 
     /// Ends the run at a command that can't be a blob. Frequent ones would otherwise give each blob a segment.
     pub(super) const fn end_run(&mut self) {
-        (self.surplus, self.file) = (0, None);
+        self.surplus = 0;
+        self.file = None;
     }
 }
 
@@ -69,7 +71,8 @@ mod tests {
     /// Returns for batches of `sizes` kB that come `pause` apart: `B` if one begins a file, `b` if it continues one, and
     /// `.` if it stays in the log.
     fn decide(sizes: &[usize], pause: Duration, segment_bytes_max: u64) -> String {
-        let (mut policy, mut now) = (BlobPolicy::default(), tiebeam_world::now());
+        let mut policy = BlobPolicy::default();
+        let mut now = tiebeam_world::now();
         let limits = (segment_bytes_max, Duration::MAX);
         let letter = |size: &usize| {
             now = now + pause;
@@ -80,7 +83,8 @@ mod tests {
 
     #[test]
     fn only_runs_of_large_batches_become_blobs() {
-        let (second, gigabyte) = (Duration::from_secs(1), 1 << 30);
+        let second = Duration::from_secs(1);
+        let gigabyte = 1 << 30;
         assert_eq!(decide(&[500; 20], second, gigabyte), ".".repeat(20));
         assert_eq!(decide(&[1_000; 12], second, gigabyte), "........Bbbb");
         assert_eq!(decide(&[1_000; 12], 11 * second, gigabyte), "............");
@@ -89,7 +93,8 @@ mod tests {
 
     #[test]
     fn large_batches_between_commands_that_end_the_run_stay_in_the_log() {
-        let (mut policy, now) = (BlobPolicy::default(), tiebeam_world::now());
+        let mut policy = BlobPolicy::default();
+        let now = tiebeam_world::now();
         for _ in 0..100 {
             assert_eq!(policy.next(1_000_000, (1 << 30, Duration::MAX), now), None);
             policy.end_run();

@@ -75,7 +75,8 @@ impl CatchUp {
 
     /// Drops the copy of a segment that isn't complete.
     pub(super) fn stop_replacing(&mut self) {
-        (self.is_replacing, self.draft) = (false, None);
+        self.is_replacing = false;
+        self.draft = None;
     }
 
     fn next(&self) -> Offset {

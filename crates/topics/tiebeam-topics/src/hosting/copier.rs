@@ -77,7 +77,8 @@ impl Copier {
     /// Makes a copier that receives at most `bytes_per_second` on average, for all replicas together.
     #[must_use]
     pub fn new(transport: Arc<dyn FetchTransport>, bytes_per_second: u64) -> Self {
-        let (requests, paid_at) = (Semaphore::new(REQUESTS_MAX), Mutex::new(tiebeam_world::now()));
+        let requests = Semaphore::new(REQUESTS_MAX);
+        let paid_at = Mutex::new(tiebeam_world::now());
         Self { inner: Arc::new(Inner { transport, bytes_per_second: bytes_per_second.max(1), requests, paid_at }) }
     }
 
@@ -134,7 +135,8 @@ impl Copier {
             Ok(())
         };
         blocking_io(check).await?;
-        let (mut fetched, end) = (Fetched { deleted_before: wanted.start, batches: Vec::new() }, wanted.end);
+        let mut fetched = Fetched { deleted_before: wanted.start, batches: Vec::new() };
+        let end = wanted.end;
         loop {
             let progress = Arc::clone(progress);
             let missing = blocking_io(move || lock(&progress).store(fetched, end)).await?;
@@ -154,10 +156,12 @@ impl Copier {
         mut nodes: Vec<NodeId>,
     ) -> io::Result<Range<Offset>> {
         let own = (!is_outdated).then_some(segments);
-        let (mut draft, mut next) = (None::<Draft>, wanted.start);
+        let mut draft = None::<Draft>;
+        let mut next = wanted.start;
         while next < wanted.end && draft.as_ref().is_none_or(|draft| draft.bytes() < bytes_max) {
             let batches = self.fetch_from_any(group, own, next..wanted.end, &mut nodes).await?;
-            let (base, segments) = (batches[0].base, Arc::clone(segments));
+            let base = batches[0].base;
+            let segments = Arc::clone(segments);
             next = batches.last().map_or(next, StoredBatch::end);
             let write = move || {
                 let mut draft = draft.map_or_else(|| Draft::begin(segments, base, compacted_to), Ok)?;
@@ -176,7 +180,8 @@ impl Copier {
         wanted: Range<Offset>,
         nodes: &mut [NodeId],
     ) -> io::Result<Vec<StoredBatch>> {
-        let (mut error, mut is_damaged) = (io::Error::other("the partition has no other replica"), false);
+        let mut error = io::Error::other("the partition has no other replica");
+        let mut is_damaged = false;
         for _ in 0..nodes.len() {
             error = match self.fetch(group, wanted.clone(), nodes[0]).await {
                 Ok(fetched) if fetched.deleted_before <= wanted.start => return Ok(fetched.batches),
@@ -219,7 +224,8 @@ impl Copier {
             FetchReply::Failed(reason) => return Err(io::Error::new(io::ErrorKind::InvalidData, failed(&reason))),
         };
         drop(paid_at);
-        let (start, mut batches) = (wanted.start.max(deleted_before), Vec::<StoredBatch>::new());
+        let start = wanted.start.max(deleted_before);
+        let mut batches = Vec::<StoredBatch>::new();
         if start >= wanted.end {
             return Ok(Fetched { deleted_before, batches });
         }

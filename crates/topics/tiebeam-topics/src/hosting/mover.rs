@@ -67,7 +67,8 @@ impl Mover {
         let mut catch_up = lock(&self.catch_up);
         catch_up.stop_replacing();
         let indexes = locations[0].index..locations[locations.len() - 1].index + 1;
-        let (mut commands, mut runs) = (log.commands(indexes, STEP_BYTES_MAX)?.into_iter(), Vec::<Run>::new());
+        let mut commands = log.commands(indexes, STEP_BYTES_MAX)?.into_iter();
+        let mut runs = Vec::<Run>::new();
         for location in locations {
             let Some((_, command)) = commands.find(|(index, _)| *index == location.index) else { break };
             let blob = log.blob(location.index);
@@ -129,7 +130,8 @@ impl ExternalData for Mover {
                 if locations.is_empty() {
                     return Ok(());
                 }
-                let (mover, log) = (Arc::clone(&self), log.clone());
+                let mover = Arc::clone(&self);
+                let log = log.clone();
                 blocking_io(move || mover.step(&log, &locations)).await?;
             }
         })

@@ -93,7 +93,8 @@ fn check_limits(
     settings: &TopicSettings,
     timestamps: Option<TimestampLimits>,
 ) -> Result<(), String> {
-    let (size, limit) = (batch.bytes().len(), settings.batch_bytes_max);
+    let size = batch.bytes().len();
+    let limit = settings.batch_bytes_max;
     if size > limit {
         return Err(format!("batch has {size} bytes, more than the topic's limit of {limit}"));
     }
@@ -145,7 +146,8 @@ mod tests {
     /// Sent between nodes and stored in logs: a change of the format needs a new version.
     #[test]
     fn compressed_and_checked_appends_are_golden_and_need_cluster_version_3() {
-        let (plain, compressed) = (batch(&[1]), zstd(&batch(&[1])));
+        let plain = batch(&[1]);
+        let compressed = zstd(&batch(&[1]));
         let command = |prefix: &[u8], batch: &RecordBatch| Bytes::from([prefix, batch.bytes()].concat());
         for (command, golden) in [
             (append(&compressed), command(&[4], &compressed)),
@@ -200,7 +202,8 @@ mod tests {
         let hour = Some(Duration::from_hours(1));
         let settings = TopicSettings { timestamp_before_max: hour, timestamp_after_max: hour, ..Default::default() };
         let now = ClusterClock::default().now_ms();
-        let (old, new) = (now - 2 * HOUR_MS, now + 2 * HOUR_MS);
+        let old = now - 2 * HOUR_MS;
+        let new = now + 2 * HOUR_MS;
         assert!(prepared(&settings, append(&batch(&[now, -1]))).is_ok());
         for refused in [batch(&[now, old]), batch(&[now, new]), zstd(&batch(&[old, now])), zstd(&batch(&[now, new]))] {
             assert!(prepared(&settings, append(&refused)).unwrap_err().contains("the topic accepts none"));

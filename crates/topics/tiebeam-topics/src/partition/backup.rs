@@ -26,7 +26,9 @@ impl Partition {
                 command::encode(&page.collect::<Vec<_>>())
             }
             ExportQuery::Contents => {
-                let (start, end, producers) = (self.start(), self.end(), self.producers.named());
+                let start = self.start();
+                let end = self.end();
+                let producers = self.producers.named();
                 let compacted_to = self.segments().map(|(segments, _)| segments.compacted_to(start));
                 let compacted_to = compacted_to.filter(|offset| *offset > start).unwrap_or_default();
                 let open = self.producer_states.open.iter().filter_map(|(id, open)| Some((*id, open.first?)));
@@ -55,7 +57,8 @@ impl Partition {
             batches.push(batch);
         }
         let (first, last) = batches.first().zip(batches.last()).ok_or("command has no batch")?;
-        let (base_offset, end) = (first.base_offset(), last.end_offset());
+        let base_offset = first.base_offset();
+        let end = last.end_offset();
         let is_consecutive = batches.windows(2).all(|pair| pair[0].end_offset() == pair[1].base_offset());
         let offsets = u32::try_from(end.since(base_offset)).ok().filter(|_| is_consecutive);
         let offsets = offsets.ok_or("batches must have consecutive offsets, and fewer than 2^32")?;
@@ -109,7 +112,9 @@ mod tests {
     }
 
     fn commit(partition: &mut Partition, consumer: &str, next: u64, state: Bytes) {
-        let (consumer, expected, next) = (consumer.to_owned(), Offset::ZERO, at(next));
+        let consumer = consumer.to_owned();
+        let expected = Offset::ZERO;
+        let next = at(next);
         partition.apply(9, &Command::CommitConsumer { consumer, expected, next, state }.encode());
     }
 
@@ -153,7 +158,8 @@ mod tests {
 
     #[test]
     fn restored_progress_stays_within_the_records_and_never_resets_a_consumer() {
-        let (mut source, mut target) = (Partition::default(), Partition::default());
+        let mut source = Partition::default();
+        let mut target = Partition::default();
         source.apply(1, &batches(&[0, 1, 2]));
         commit(&mut source, "c", 2, Bytes::new());
         let progress = RestoreProgress { consumers: consumers(&source, ""), producers: vec![("p".to_owned(), 3)] };

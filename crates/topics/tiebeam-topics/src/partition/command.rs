@@ -229,7 +229,8 @@ pub(super) fn decode_batches(command: &Bytes) -> Result<Vec<EncodedBatch>, Strin
 /// producer or have none.
 pub(crate) fn count_appendable(batches: &[EncodedBatch]) -> usize {
     let Some(first) = batches.first() else { return 0 };
-    let (mut expected, mut bytes) = (first.producer(), 0);
+    let mut expected = first.producer();
+    let mut bytes = 0;
     let fits = |batch: &&EncodedBatch| {
         let follows = batch.producer() == expected;
         expected = expected.map(|stamp| {

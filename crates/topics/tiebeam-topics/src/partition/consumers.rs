@@ -225,7 +225,8 @@ mod tests {
         let ahead = Offset::ZERO.advance(50);
         let command = SetOffset { consumer: "c".to_owned(), expected: None, to: ahead, leader_epoch: Some(3) }.encode();
         assert_eq!(command[..], *b"\x14\x01c\x00\x32\x01\x03", "the bytes are in logs");
-        let (mut partition, mut restored) = (Partition::default(), Partition::default());
+        let mut partition = Partition::default();
+        let mut restored = Partition::default();
         assert_eq!(partition.admit(&command, ClusterVersion::V2), Err(Bytes::new()));
         assert_eq!(partition.admit(&command, ClusterVersion::V3), Ok(()));
         assert!(matches!(decode_reply(&partition.apply(1, &command)), Ok(CommitReply::Committed)));

@@ -69,7 +69,8 @@ mod tests {
 
     /// Appends one record in each of the `terms`. The first one comes before the partition uses segments.
     fn partition(terms: impl IntoIterator<Item = u64>) -> Partition {
-        let (mut partition, mut builder) = (Partition::default(), BatchBuilder::default());
+        let mut partition = Partition::default();
+        let mut builder = BatchBuilder::default();
         builder.push(&Record::new("v")).unwrap();
         let command = append(&builder.build(None).unwrap());
         for (number, term) in (1..).zip(terms) {
@@ -105,7 +106,8 @@ mod tests {
 
     #[test]
     fn committed_epoch_belongs_to_its_offset() {
-        let (mut partition, consumer) = (partition([1, 2]), || "g".to_owned());
+        let mut partition = partition([1, 2]);
+        let consumer = || "g".to_owned();
         for epoch in [Some(2), None, Some(7)] {
             commit(&mut partition, 1, epoch);
             assert_eq!(partition.offset_with_epoch("g"), Some((at(1), epoch)));
@@ -120,13 +122,15 @@ mod tests {
     /// Sent between nodes and stored in snapshots: a change of the format needs a new version.
     #[test]
     fn formats_are_golden() {
-        let (mut partition, golden) = (partition([1, 2, 2, 5]), [1, 2, 2, 1, 5, 3]);
+        let mut partition = partition([1, 2, 2, 5]);
+        let golden = [1, 2, 2, 1, 5, 3];
         commit(&mut partition, 3, Some(2));
         assert_eq!(ProducerQuery::Offset { group: "g".to_owned() }.encode(), [4, 5, 1, b'g']);
         assert_eq!(partition.query(&[4, 5, 1, b'g'])[..], [1, 1, 3, 1, 2]);
         assert_eq!(ProducerQuery::LeaderEpochs.encode(), [4, 4]);
         assert_eq!(partition.query(&[4, 4]), golden[..]);
-        let (snapshot, mut restored) = (partition.snapshot(), Partition::default());
+        let snapshot = partition.snapshot();
+        let mut restored = Partition::default();
         assert!(
             snapshot.starts_with(&[&[8, 6, 0, 0, 0], &golden[..], &[6, 0, 0, 0, 1, 1, 1, b'g', 3, 2, 5]].concat()),
             "{snapshot:?}"

@@ -279,7 +279,8 @@ impl Index {
 impl Chunk {
     fn locations(&self) -> impl Iterator<Item = BatchLocation> + '_ {
         let mut steps = &self.steps[..];
-        let (mut index, mut end) = (self.base_index, self.base_offset);
+        let mut index = self.base_index;
+        let mut end = self.base_offset;
         std::iter::from_fn(move || {
             index = index.checked_add(take(&mut steps)?)?;
             let records = u32::try_from(take(&mut steps)?).ok().filter(|n| *n > 0)?;

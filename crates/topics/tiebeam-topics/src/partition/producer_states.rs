@@ -109,7 +109,8 @@ impl ProducerStates {
     /// Continues with the `recent` batches that a producer has appended under a name, unless it is known.
     pub(super) fn adopt(&mut self, stamp: ProducerStamp, recent: VecDeque<Recent>) {
         if let Ok(state) = self.touch(stamp.id, stamp.epoch) {
-            (state.recent, state.last_timestamp_ms) = (recent, Some(-1));
+            state.recent = recent;
+            state.last_timestamp_ms = Some(-1);
         }
     }
 

@@ -246,7 +246,8 @@ impl Producers {
         self.next_id += 1;
         self.ids.insert(name.clone(), id);
         self.uses += 1;
-        let (recent, openings) = (VecDeque::new(), VecDeque::new());
+        let recent = VecDeque::new();
+        let openings = VecDeque::new();
         let producer = Producer { name, last_use: self.uses, epoch: 0, appended: 0, recent, openings };
         self.by_id.entry(id).or_insert(producer).begin_epoch(id, 0, nonce)
     }

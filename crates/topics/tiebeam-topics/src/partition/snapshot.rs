@@ -163,7 +163,8 @@ fn read_with_losses(bytes: &[u8]) -> Result<Partition, DecodeError> {
 
 fn read_with_epochs(bytes: &[u8]) -> Result<Partition, DecodeError> {
     let Some(mut rest) = bytes.strip_prefix(&[FORMAT_WITH_EPOCHS]) else { return read_with_transactions(bytes) };
-    let (epochs, committed_epochs) = (take(&mut rest)?, take(&mut rest)?);
+    let epochs = take(&mut rest)?;
+    let committed_epochs = take(&mut rest)?;
     Ok(Partition { epochs, committed_epochs, ..read_with_transactions(rest)? })
 }
 

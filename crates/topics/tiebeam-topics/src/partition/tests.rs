@@ -25,7 +25,8 @@ fn apply<T: serde::de::DeserializeOwned>(partition: &mut Partition, index: u64, 
 
 fn commit(consumer: &str, expected: u64, next: u64, state: &[u8]) -> Bytes {
     let state = Bytes::copy_from_slice(state);
-    let (expected, next) = (offset(expected), offset(next));
+    let expected = offset(expected);
+    let next = offset(next);
     Command::CommitConsumer { consumer: consumer.to_owned(), expected, next, state }.encode()
 }
 
@@ -204,7 +205,8 @@ fn records_are_deleted_up_to_an_offset_within_a_batch() {
 fn stateless_consumer_is_moved_only_from_its_committed_offset() {
     let mut partition = partition_with(10);
     let relocate = |expected: Option<u64>, to| {
-        let (consumer, expected) = ("c".to_owned(), expected.map(offset));
+        let consumer = "c".to_owned();
+        let expected = expected.map(offset);
         Command::MoveConsumer { consumer, expected, to: offset(to) }.encode()
     };
     for (command, reply) in [
@@ -297,7 +299,8 @@ fn arrival_is_golden_and_needs_cluster_version_3() {
     assert_eq!(partition.snapshot()[0], 2);
     let _: TrimReply = apply(&mut partition, 2, &arrival);
     let head = [12, 0, 0, 0, 1, 1, 1, 68, 0, 0, 1, 1, 0, 1, 0, 0];
-    let (deleted_before, arrived) = ([2, 0, 0, 0, 1, 0], [3, 0, 0, 0, 1, 1, 10]);
+    let deleted_before = [2, 0, 0, 0, 1, 0];
+    let arrived = [3, 0, 0, 0, 1, 1, 10];
     let chunk = [9, 0, 0, 0, 1, 0, 1, 1, 2, 0, 1, 68, 18];
     let golden = [&[4][..], &head, &deleted_before, &chunk, &arrived].concat();
     assert_eq!(partition.snapshot(), golden);

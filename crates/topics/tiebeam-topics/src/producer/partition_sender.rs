@@ -55,7 +55,8 @@ impl Context {
     pub(super) fn new(client: Client, name: String, config: ProducerConfig) -> Self {
         let zero = AtomicU64::default;
         let rules = Arc::new(Rules::new(config.batch_bytes_max, client.clock()));
-        let (stops_when_full, may_resume) = (AtomicBool::new(false), AtomicBool::new(false));
+        let stops_when_full = AtomicBool::new(false);
+        let may_resume = AtomicBool::new(false);
         Self {
             client,
             outlasts_recovery: AtomicBool::new(name.starts_with(TEMPORARY_PREFIX)),
@@ -76,7 +77,8 @@ impl Context {
 
     /// Returns whether a repetition is to be logged. A lost node makes all partitions repeat theirs at once.
     fn may_warn(&self) -> bool {
-        let (mut warned, now) = (lock(&self.warned), tiebeam_world::now());
+        let mut warned = lock(&self.warned);
+        let now = tiebeam_world::now();
         let is_due = warned.is_none_or(|warned| now.since(warned) >= WARNING_INTERVAL);
         if is_due {
             *warned = Some(now);
@@ -312,7 +314,8 @@ impl Worker {
     /// Returns the command that appends `batch` in a cluster of version 3.
     async fn encode(&self, mut batch: RecordBatch) -> Bytes {
         let rules = &self.context.rules;
-        let (compression, bytes_max) = (rules.compression(), rules.bytes_max());
+        let compression = rules.compression();
+        let bytes_max = rules.bytes_max();
         if compression != Compression::None {
             let plain = batch.clone();
             let compressed = tiebeam_world::blocking(move || plain.with_compression(compression, bytes_max)).await;

@@ -54,7 +54,9 @@ impl Queue {
     }
 
     async fn move_first(&self, source: &Source, jobs: Vec<(Taken, String)>) -> Result<(), QueueError> {
-        let (mut offsets, mut failed, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut offsets = Vec::new();
+        let mut failed = Vec::new();
+        let mut bytes = 0;
         for (Taken { offset, deliveries }, error) in jobs {
             let Found::Record(record) = self.read_or_skip(source, offset).await? else { continue };
             bytes += bytes_of(&record);

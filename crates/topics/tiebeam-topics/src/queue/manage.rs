@@ -110,7 +110,8 @@ impl Queue {
     pub fn redrive(&self) -> BoxFuture<'_, Result<u64, QueueError>> {
         Box::pin(async move {
             self.check().await?;
-            let (definition, mut count) = (self.definition().await?, 0);
+            let definition = self.definition().await?;
+            let mut count = 0;
             for source in self.latest_sources().await?.iter().filter(|source| source.has_letters()) {
                 // The dead-letter topic may have been deleted and created again.
                 self.adopt(source, definition, GroupStart::Beginning).await?;

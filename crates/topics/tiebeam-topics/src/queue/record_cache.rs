@@ -44,7 +44,8 @@ impl Fetched {
 impl RecordCache {
     /// Returns records that cover `offset`, which the partition has reached. An error is a human-readable message.
     pub(super) async fn covering(&self, reader: &mut FetchClient, offset: Offset) -> Result<Arc<Fetched>, String> {
-        let (group, at) = (reader.group(), tiebeam_world::now());
+        let group = reader.group();
+        let at = tiebeam_world::now();
         {
             let mut cached = lock(&self.0);
             cached.retain(|fetched| at.since(fetched.at) < JOBS_CACHED_FOR);

@@ -53,7 +53,8 @@ impl Search {
         sources: Vec<Source>,
         until: Instant,
     ) -> Self {
-        let (requests, ready) = (FuturesUnordered::new(), VecDeque::new());
+        let requests = FuturesUnordered::new();
+        let ready = VecDeque::new();
         Self { client, transport, leaders, until, unwatched: sources, requests, ready, error: None }
     }
 

@@ -145,7 +145,8 @@ impl Queue {
         let count = leases.len();
         let reply = self.propose(source, Change::Settle { leases, settlement: settlement.clone() }).await?;
         let QueueReply::Settled { stale } = reply else { return Err(self.unexpected(source, &reply)) };
-        let (counters, settled) = (self.counters(), count.saturating_sub(stale.len()) as u64);
+        let counters = self.counters();
+        let settled = count.saturating_sub(stale.len()) as u64;
         match settlement {
             Settlement::Acknowledge => counters.handled.fetch_add(settled, Ordering::Relaxed),
             Settlement::Release { .. } | Settlement::Reject { .. } | Settlement::Postpone { .. } => {

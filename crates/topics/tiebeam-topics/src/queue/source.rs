@@ -67,7 +67,8 @@ impl Source {
 
 /// Runs `request` for each of `sources`, and returns the results in their order.
 pub(super) async fn ask_each<'a, T>(sources: &'a [Source], request: impl Fn(&'a Source) -> BoxFuture<'a, T>) -> Vec<T> {
-    let (permits, mut requests) = (&Semaphore::new(REQUESTS_AT_ONCE), Vec::new());
+    let permits = &Semaphore::new(REQUESTS_AT_ONCE);
+    let mut requests = Vec::new();
     for request in sources.iter().map(request) {
         requests.push(async move {
             let _permit = permits.acquire().await;

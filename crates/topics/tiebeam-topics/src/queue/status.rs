@@ -137,7 +137,8 @@ impl Queue {
             None => None,
         };
         let age = |at_ms: i64| Duration::from_millis(client.clock().now_ms().saturating_sub(at_ms).max(0) as u64);
-        let (topic, partition) = (source.topic.to_string(), source.partition);
+        let topic = source.topic.to_string();
+        let partition = source.partition;
         (definition, QueuePartition { topic, partition, counts, oldest_age: timestamp_ms.map(age) })
     }
 }

@@ -88,7 +88,8 @@ impl Queue {
 
     /// Returns the partitions that have jobs now, and the error of one that didn't answer.
     async fn look_for_jobs(&self) -> Result<(Vec<Source>, Option<QueueError>), QueueError> {
-        let (mut search, mut found) = (self.search(now()).await?, Vec::new());
+        let mut search = self.search(now()).await?;
+        let mut found = Vec::new();
         let mut deadline = now() + 2 * QUERY_TIMEOUT;
         loop {
             match timeout(deadline.since(now()), search.next(usize::MAX)).await {
@@ -109,7 +110,8 @@ impl Queue {
     }
 
     async fn search(&self, until: Instant) -> Result<Search, QueueError> {
-        let (mut online, mut error) = (Vec::new(), None);
+        let mut online = Vec::new();
+        let mut error = None;
         for source in self.sources().await? {
             match self.topics.is_offline(&source.meta).await {
                 true => error = Some(source.offline()),
@@ -130,7 +132,9 @@ impl Queue {
         count: usize,
         lease_ms: Option<u64>,
     ) -> Result<Vec<Job>, QueueError> {
-        let (mut jobs, mut first_leased, mut failed) = (Vec::new(), None, None);
+        let mut jobs = Vec::new();
+        let mut first_leased = None;
+        let mut failed = None;
         for source in sources {
             match self.lease(&source, count - jobs.len(), lease_ms, &mut jobs).await {
                 Err(error) if error.is_retryable() && jobs.is_empty() => failed = Some(error),
@@ -164,8 +168,11 @@ impl Queue {
             reply = self.propose(source, take).await?;
         }
         let QueueReply::Taken { jobs: taken, lease_ms } = reply else { return Err(self.unexpected(source, &reply)) };
-        let (counters, now_ms) = (self.counters(), self.topics.inner.client.clock().now_ms());
-        let (mut unseen, mut skipped_to, mut result) = (Vec::new(), Offset::ZERO, Ok(()));
+        let counters = self.counters();
+        let now_ms = self.topics.inner.client.clock().now_ms();
+        let mut unseen = Vec::new();
+        let mut skipped_to = Offset::ZERO;
+        let mut result = Ok(());
         let mut bytes = size_of_jobs(jobs);
         for Taken { offset, deliveries } in taken {
             let receipt = Receipt { group: source.meta.group, lease: Lease { offset, id } };

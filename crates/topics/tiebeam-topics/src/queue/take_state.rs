@@ -26,7 +26,8 @@ pub(super) struct Waiting {
 
 impl Shared {
     pub(super) fn waiting(&self, topic: &Arc<str>, queue: &Arc<str>) -> Arc<Waiting> {
-        let (mut queues, key) = (lock(&self.queues), [Arc::clone(topic), Arc::clone(queue)]);
+        let mut queues = lock(&self.queues);
+        let key = [Arc::clone(topic), Arc::clone(queue)];
         if queues.len() >= QUEUES_REMEMBERED_MAX && !queues.contains_key(&key) {
             queues.retain(|_, waiting| Arc::strong_count(waiting) > 1);
         }

@@ -133,7 +133,8 @@ impl Queue {
 impl Work {
     async fn run(self: Arc<Self>) {
         let slots = Arc::new(Semaphore::new(self.options.concurrency));
-        let (mut running, mut failures) = (FuturesUnordered::new(), 0);
+        let mut running = FuturesUnordered::new();
+        let mut failures = 0;
         loop {
             let found = async {
                 drop(slots.acquire().await);
@@ -167,7 +168,8 @@ impl Work {
 
     /// Handles a job in a task of its own. The result ends with that task, and aborts it when it is dropped.
     fn spawn(self: &Arc<Self>, job: Job, slot: Option<OwnedSemaphorePermit>) -> impl Future<Output = ()> + use<> {
-        let (work, (done, is_done)) = (Arc::clone(self), tokio::sync::oneshot::channel::<()>());
+        let work = Arc::clone(self);
+        let (done, is_done) = tokio::sync::oneshot::channel::<()>();
         let handle = async move {
             work.handle(job, Arc::new(slot)).await;
             drop(done);
@@ -177,7 +179,9 @@ impl Work {
     }
 
     async fn handle(self: &Arc<Self>, job: Job, slot: Slot) {
-        let (receipts, partition, offset) = ([job.receipt], job.partition, job.offset);
+        let receipts = [job.receipt];
+        let partition = job.partition;
+        let offset = job.offset;
         let drained = async |grace| {
             self.stopped().await;
             sleep(self.options.drain_timeout.saturating_add(grace)).await;
@@ -203,7 +207,9 @@ impl Work {
     async fn call(self: &Arc<Self>, job: Job, slot: Slot) -> Result<Settlement, QueueError> {
         let WorkOptions { delays, handler_timeout, .. } = &self.options;
         let delay = delays.get((job.deliveries as usize).saturating_sub(1)).or_else(|| delays.last()).copied();
-        let (partition, offset, deliveries) = (job.partition, job.offset, job.deliveries);
+        let partition = job.partition;
+        let offset = job.offset;
+        let deliveries = job.deliveries;
         let handled = self.run_handler(job, slot);
         let result = tiebeam_world::timeout(*handler_timeout, handled).await;
         let has_panicked = matches!(result, Ok(Err(_)));
@@ -232,7 +238,8 @@ impl Work {
     /// Runs the handler in a task of its own, so that the lease is extended also while the handler computes or blocks.
     /// Dropping the future aborts that task.
     async fn run_handler(self: &Arc<Self>, job: Job, slot: Slot) -> std::thread::Result<Result<(), ProcessError>> {
-        let (work, (sender, result)) = (Arc::clone(self), tokio::sync::oneshot::channel());
+        let work = Arc::clone(self);
+        let (sender, result) = tokio::sync::oneshot::channel();
         let handler = async move {
             let result = AssertUnwindSafe(async move { (work.handler)(job).await }).catch_unwind().await;
             drop((sender.send(result), slot));

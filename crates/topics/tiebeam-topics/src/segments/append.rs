@@ -77,7 +77,8 @@ impl Segments {
             0 => self.files.create_dir().and_then(|()| self.files.reserving().create(&path))?,
             _ => self.files.reserving().open(&path)?,
         };
-        let (mut writer, mut count) = (SegmentWriter::new(segment, file, settings.index_interval_bytes), 0);
+        let mut writer = SegmentWriter::new(segment, file, settings.index_interval_bytes);
+        let mut count = 0;
         while let Some(batch) =
             batches.get(count).filter(|batch| count == 0 || self.takes(&writer.segment, batch, settings))
         {

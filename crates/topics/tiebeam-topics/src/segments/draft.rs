@@ -49,7 +49,8 @@ impl Draft {
     ) -> io::Result<Self> {
         let replaceable = read_lock(&segments.list).all().iter().map(|old| old.id).collect();
         let mut segment = segments.changes()?.new_segment(base);
-        (segment.header.compacted_to, segment.state) = (compacted_to, State::Sealed);
+        segment.header.compacted_to = compacted_to;
+        segment.state = State::Sealed;
         segments.files.create_dir()?;
         let file = disk.create(&segments.files.path(segment.id, DRAFT))?;
         let writer = SegmentWriter::new(segment, file, segments.settings.get().index_interval_bytes);
@@ -97,7 +98,8 @@ impl Draft {
             return Ok(());
         }
         writer.sync()?;
-        let (segments, files) = (&file.segments, &file.segments.files);
+        let segments = &file.segments;
+        let files = &file.segments.files;
         let _changes = segments.changes()?;
         let list = read_lock(&segments.list);
         let is_unchanged = list.overlapping(&writer.segment).iter().all(|old| replaceable.contains(&old.id));

@@ -88,7 +88,8 @@ impl Index {
 
     /// Returns the number of the first blocks whose entries are all `wanted`. No later entry may be.
     pub(super) fn count_while(&self, wanted: impl Fn(Entry) -> bool) -> io::Result<u64> {
-        let (mut low, mut high) = (0, self.count);
+        let mut low = 0;
+        let mut high = self.count;
         while low < high {
             let middle = (low + high).div_ceil(2);
             (low, high) = if wanted(self.after(middle)?) { (middle, high) } else { (low, middle - 1) };

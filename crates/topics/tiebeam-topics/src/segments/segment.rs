@@ -83,8 +83,10 @@ impl Segment {
         let mut buffer = vec![0; to.bytes.saturating_sub(from.bytes) as usize];
         let file = files.disk.open(&files.path(self.id, LOG));
         file.and_then(|file| file.read_at(&mut buffer, from.bytes)).map_err(ReadFailure::Batches)?;
-        let (mut rest, mut next) = (Bytes::from(buffer), from.end);
-        let (mut batches, mut size) = (Vec::new(), 0);
+        let mut rest = Bytes::from(buffer);
+        let mut next = from.end;
+        let mut batches = Vec::new();
+        let mut size = 0;
         // The checksum doesn't cover the base offset.
         while let Some(batch) = StoredBatch::take_verified(&mut rest).filter(|batch| batch.base == next) {
             next = batch.end();

@@ -43,7 +43,8 @@ fn filled(offsets: Range<u64>) -> (MemDisk, Arc<Segments>) {
 }
 
 fn read_all(segments: &Segments, offsets: Range<u64>) -> Vec<StoredBatch> {
-    let (mut all, mut next) = (Vec::new(), at(offsets.start));
+    let mut all = Vec::new();
+    let mut next = at(offsets.start);
     while next < at(offsets.end) {
         all.extend(segments.read(next, 1_000).unwrap());
         next = all.last().unwrap().end();

@@ -37,7 +37,8 @@ pub(super) struct SegmentWriter {
 impl SegmentWriter {
     /// Continues `segment`, whose batches are in `file`.
     pub(super) fn new(segment: Segment, file: Arc<dyn DiskFile>, block_bytes_min: u64) -> Self {
-        let (blocks_before, block_start) = (segment.blocks, segment.whole.bytes);
+        let blocks_before = segment.blocks;
+        let block_start = segment.whole.bytes;
         Self { segment, blocks_before, file, buffer: Vec::new(), entries: Vec::new(), block_start, block_bytes_min }
     }
 
@@ -91,8 +92,8 @@ impl SegmentWriter {
 
     fn count(&mut self, batch: &StoredBatch) {
         let Entry { bytes, max_timestamp_ms, .. } = self.segment.whole;
-        let (bytes, max_timestamp_ms) =
-            (bytes + batch.bytes.len() as u64, max_timestamp_ms.max(batch.max_timestamp_ms()));
+        let bytes = bytes + batch.bytes.len() as u64;
+        let max_timestamp_ms = max_timestamp_ms.max(batch.max_timestamp_ms());
         self.segment.whole = Entry { end: batch.end(), bytes, max_timestamp_ms };
         // The index then tells exactly how many bytes are compacted.
         if bytes - self.block_start >= self.block_bytes_min || batch.end() == self.segment.header.compacted_to {
@@ -151,11 +152,13 @@ fn index_rest(files: &Files, indexed: Segment, file: Arc<dyn DiskFile>, block_by
 
 /// Reads all batches of `segment` without its index.
 pub(super) fn verify(files: &Files, segment: &Segment) -> io::Result<()> {
-    let (file, mut read) = (files.disk.open(&files.path(segment.id, LOG))?, Entry::start(segment.base()));
+    let file = files.disk.open(&files.path(segment.id, LOG))?;
+    let mut read = Entry::start(segment.base());
     while read.end < segment.end() {
         let damaged = || io::Error::new(io::ErrorKind::InvalidData, format!("batch at offset {} is damaged", read.end));
         let batch = batch_after(&*file, read, segment.whole.bytes)?.ok_or_else(damaged)?;
-        (read.end, read.bytes) = (batch.end(), read.bytes + batch.bytes.len() as u64);
+        read.end = batch.end();
+        read.bytes = read.bytes + batch.bytes.len() as u64;
     }
     Ok(())
 }

@@ -164,7 +164,8 @@ impl Change {
                 return Err(SettingError::NotAList(setting.name));
             }
             Self::Append(list) => {
-                let (old, list) = (config.value(setting), setting.parse(list)?);
+                let old = config.value(setting);
+                let list = setting.parse(list)?;
                 Some(setting.parse(&items(old).chain(without(&list, old)).collect::<Vec<_>>().join(","))?)
             }
             Self::Subtract(list) => {

@@ -64,8 +64,8 @@ impl TopicConfig {
     #[doc(hidden)]
     pub fn check(&self, replicas: usize) -> Result<(), SettingError> {
         let settings = self.settings();
-        let (is_in_memory, is_unbounded) =
-            (settings.storage == Storage::Memory, settings.retention.max_bytes.is_none());
+        let is_in_memory = settings.storage == Storage::Memory;
+        let is_unbounded = settings.retention.max_bytes.is_none();
         let limit = "needs a size limit: retention.bytes, and delete in cleanup.policy";
         let majority = replicas / 2 + 1;
         let conflict = if is_in_memory && is_unbounded {

@@ -47,7 +47,8 @@ fn each_field_has_a_setting_that_reads_back() {
         ("segment.ms", "12"),
         ("when.full", "halt"),
     ];
-    let (config, ms) = (config(&values).unwrap(), Duration::from_millis);
+    let config = config(&values).unwrap();
+    let ms = Duration::from_millis;
     let expected = TopicSettings {
         retention: Retention { max_bytes: Some(2_000_000), max_age_ms: Some(8), compact: true },
         retention_readers: vec!["billing".to_owned(), "route.copy".to_owned()],
@@ -166,7 +167,8 @@ fn added_limits_take_effect_in_a_compacted_topic_and_change_no_others() {
     };
     let add =
         |max_age_ms, compact| SettingChanges::new().add_retention(Retention { max_bytes: None, max_age_ms, compact });
-    let (compact, age) = (("cleanup.policy", "compact"), ("retention.ms", "7"));
+    let compact = ("cleanup.policy", "compact");
+    let age = ("retention.ms", "7");
     assert_eq!(after(&[compact], add(Some(1), false)), (None, Some(1), true));
     assert_eq!(after(&[("cleanup.policy", "compact,delete"), age], add(None, true)), (None, Some(7), true));
     assert_eq!(after(&[compact, age], SettingChanges::new().preset(Preset::Development)), (Some(3 << 20), None, true));

@@ -159,7 +159,8 @@ impl Entry {
                 let epoch = self.producer.epoch.saturating_add(i16::from(!is_repeated));
                 let next = ProducerEpoch { epoch, ..self.producer };
                 self.producer = if epoch <= EPOCH_MAX { next } else { ProducerEpoch { id: unused_id, epoch: 0 } };
-                (self.state, self.timeout_ms) = (State::Empty, timeout_ms);
+                self.state = State::Empty;
+                self.timeout_ms = timeout_ms;
             }
         }
         self.previous = current;
@@ -170,7 +171,8 @@ impl Entry {
     pub(super) fn fence(&mut self) {
         if let State::Open(scope) = &mut self.state {
             self.state = State::Ending(Outcome::Abort, std::mem::take(scope));
-            (self.producer.epoch, self.previous) = (self.producer.epoch.saturating_add(1), None);
+            self.producer.epoch = self.producer.epoch.saturating_add(1);
+            self.previous = None;
         }
     }
 
@@ -191,8 +193,8 @@ impl Entry {
         self.check(producer)?;
         if matches!(self.state, State::Empty | State::Ended(_)) {
             let broker = broker.map(|broker| (broker, i64::MIN));
-            (self.state, self.number) =
-                (State::Open(Scope { began_ms: now_ms, broker, ..Scope::default() }), self.number + 1);
+            self.state = State::Open(Scope { began_ms: now_ms, broker, ..Scope::default() });
+            self.number = self.number + 1;
         }
         let State::Open(scope) = &mut self.state else { return Ok(None) };
         scope.broker.take_if(|(known, _)| Some(*known) != broker);
@@ -313,7 +315,8 @@ mod tests {
 
     #[test]
     fn end_can_be_repeated_but_not_reversed() {
-        let (mut entry, broker) = (opened(0), Some(NodeId(1)));
+        let mut entry = opened(0);
+        let broker = Some(NodeId(1));
         entry.decide(at(0), Outcome::Commit, broker, 8).unwrap();
         assert!(entry.open(at(0), broker, 8).unwrap().is_none());
         finish(&mut entry);
@@ -337,7 +340,8 @@ mod tests {
 
     #[test]
     fn transactions_and_idle_ids_expire_but_decisions_do_not() {
-        let (mut entry, week_ms) = (opened(0), ID_EXPIRATION.as_millis() as i64);
+        let mut entry = opened(0);
+        let week_ms = ID_EXPIRATION.as_millis() as i64;
         assert_eq!([60_007, 60_008].map(|now_ms| entry.is_expired(now_ms)), [false, true]);
         entry.fence();
         assert!(!entry.is_expired(i64::MAX));

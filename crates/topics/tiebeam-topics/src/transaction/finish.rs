@@ -38,7 +38,8 @@ impl Coordinator {
         }
         let transaction =
             TransactionId { producer: entry.producer.id, epoch: entry.producer.epoch, number: entry.number };
-        let (mut markers, mut with_records) = (Vec::with_capacity(scope.members.len()), 0);
+        let mut markers = Vec::with_capacity(scope.members.len());
+        let mut with_records = 0;
         for member in scope.members.values() {
             with_records += usize::from(member.has_records);
             let is_torn = member.has_records && with_records == 2 && tiebeam_world::mutation("tear-transaction");
@@ -104,7 +105,8 @@ impl Coordinator {
     /// # Errors
     /// [`TransactionError`] if the ids can't be listed.
     pub async fn end_abandoned(&self, now_ms: i64) -> Result<usize, TransactionError> {
-        let (all, mut ends) = (self.load_all().await?, Vec::new());
+        let all = self.load_all().await?;
+        let mut ends = Vec::new();
         let count = all.len();
         for (id, current) in all {
             let is_ending = matches!(current.entry.state, State::Ending(..));

@@ -68,7 +68,8 @@ impl Topics {
             tiebeam_world::consume_budget().await;
             let coordinator = self.transaction_coordinator(None);
             let producer = retry(|| coordinator.begin_epoch(id, timeout, None)).await?;
-            let (id, sequences) = (id.to_owned(), BTreeMap::new());
+            let id = id.to_owned();
+            let sequences = BTreeMap::new();
             Ok(TransactionalProducer { coordinator, id, timeout, producer, sequences, is_clean: true })
         })
     }
@@ -123,7 +124,9 @@ impl TransactionalProducer {
         Box::pin(async move {
             if !self.is_clean {
                 let next = retry(|| self.coordinator.begin_epoch(&self.id, self.timeout, Some(self.producer))).await?;
-                (self.producer, self.sequences, self.is_clean) = (next, BTreeMap::new(), true);
+                self.producer = next;
+                self.sequences = BTreeMap::new();
+                self.is_clean = true;
             }
             Ok(())
         })
@@ -138,7 +141,8 @@ impl TransactionalProducer {
         settings: &TopicSettings,
     ) -> Result<(Vec<Offset>, i32), TransactionError> {
         let mut sequence = self.sequences.get(&member.meta.group).copied().unwrap_or(0);
-        let (mut offsets, mut records) = (Vec::with_capacity(records.len()), records.iter().peekable());
+        let mut offsets = Vec::with_capacity(records.len());
+        let mut records = records.iter().peekable();
         loop {
             // Each record fits into an empty batch, since it was checked.
             let mut builder = BatchBuilder::large(settings.batch_bytes_max, BATCH_RECORDS_MAX);
@@ -155,7 +159,8 @@ impl TransactionalProducer {
 
     /// Gives a batch the codec and the time of its topic.
     async fn encode(&self, batch: RecordBatch, settings: &TopicSettings) -> Result<EncodedBatch, TransactionError> {
-        let (batch, bytes_max) = (batch.in_transaction(), settings.batch_bytes_max);
+        let batch = batch.in_transaction();
+        let bytes_max = settings.batch_bytes_max;
         let batch = match settings.compression {
             Some(codec) => tiebeam_world::blocking(move || batch.with_compression(codec, bytes_max).unwrap_or(batch))
                 .await
@@ -245,7 +250,8 @@ impl Transaction<'_> {
                     metadata: None,
                 });
             }
-            (self.is_begun, *is_clean) = (true, false);
+            self.is_begun = true;
+            *is_clean = false;
             retry(|| coordinator.add_group(id, *producer, group)).await?;
             retry(|| async {
                 coordinator.add_offsets(id, *producer, group, &offsets).await?.into_iter().collect::<Result<(), _>>()
@@ -298,7 +304,8 @@ impl Transaction<'_> {
             return Ok(number);
         }
         let TransactionalProducer { coordinator, id, producer, is_clean, .. } = &mut *self.producer;
-        (self.is_begun, *is_clean) = (true, false);
+        self.is_begun = true;
+        *is_clean = false;
         let number = retry(|| coordinator.add_partitions(id, *producer, members)).await?;
         self.partitions.extend(members.iter().map(|member| member.meta.group));
         Ok(*self.number.insert(number))
@@ -315,7 +322,8 @@ fn distribute(
     now_ms: i64,
 ) -> Result<Distribution, PublishError> {
     crate::internal::check_writable(&topic.meta.name).map_err(|error| PublishError::Topic(error.into()))?;
-    let (count, timestamps) = (topic.meta.partitions.len() as u32, TimestampLimits::of(&topic.settings, || now_ms));
+    let count = topic.meta.partitions.len() as u32;
+    let timestamps = TimestampLimits::of(&topic.settings, || now_ms);
     let any = tiebeam_world::random() as u32 % count.max(1);
     let (mut order, mut by_partition) = Distribution::default();
     for (number, (named, mut record)) in records.into_iter().enumerate() {
@@ -331,7 +339,8 @@ fn distribute(
 }
 
 fn member(entry: &TopicEntry, partition: u32, has_records: bool) -> Result<Member, PublishError> {
-    let (topic, partitions) = (entry.meta.name.clone(), &entry.meta.partitions);
+    let topic = entry.meta.name.clone();
+    let partitions = &entry.meta.partitions;
     match partitions.get(partition as usize) {
         Some(meta) => Ok(Member { topic, partition, meta: meta.clone(), has_records }),
         None => Err(PublishError::Partition { topic, partition, partitions: partitions.len() }),
@@ -341,7 +350,8 @@ fn member(entry: &TopicEntry, partition: u32, has_records: bool) -> Result<Membe
 /// Returns the offset of a batch's first record.
 fn stored_at(member: &Member, reply: ProduceReply) -> Result<Offset, TransactionError> {
     let ProduceReply::Append { reply, .. } = reply else { return Err(TransactionError::Fenced) };
-    let (topic, partition) = (member.topic.clone(), member.partition);
+    let topic = member.topic.clone();
+    let partition = member.partition;
     match reply {
         AppendReply::Appended { base_offset } | AppendReply::Duplicate { base_offset: Some(base_offset) } => {
             Ok(base_offset)
@@ -360,7 +370,8 @@ async fn retry<T, F>(step: impl Fn() -> F) -> Result<T, TransactionError>
 where
     F: Future<Output = Result<T, TransactionError>>,
 {
-    let (began, mut attempt) = (tiebeam_world::now(), 0);
+    let began = tiebeam_world::now();
+    let mut attempt = 0;
     loop {
         match step().await {
             Err(error) if error.is_retryable() && tiebeam_world::now().since(began) < RETRY_TIME => {}

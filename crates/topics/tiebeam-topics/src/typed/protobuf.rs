@@ -78,7 +78,8 @@ impl<T: Message + Default> ValueDecoder<T> for ProtobufFormat {
 }
 
 fn skip_prefix(bytes: &mut Bytes) -> Option<()> {
-    let (_magic, _id) = (bytes.try_get_u8().ok()?, bytes.try_get_u32().ok()?);
+    let _magic = bytes.try_get_u8().ok()?;
+    let _id = bytes.try_get_u32().ok()?;
     // Odd varints stand for negative numbers.
     let mut next = || decode_varint(bytes).ok().filter(|zigzag| zigzag % 2 == 0).map(|zigzag| zigzag >> 1);
     (0..next()?).try_for_each(|_| next().map(drop))

@@ -130,7 +130,8 @@ impl Cluster {
             log_bytes_kept: 8 * 1024,
             ..Partition::group_config()
         };
-        let (server, mut partitions) = (FetchServer::default(), Vec::new());
+        let server = FetchServer::default();
+        let mut partitions = Vec::new();
         for (number, partition) in self.topic.partitions.iter().enumerate() {
             let state = store.open(&self.name(number), partition.group, self.settings.clone())?;
             let opened = groups.open(partition.group, &partition.replicas, config.clone(), move || state.clone());
@@ -185,7 +186,9 @@ impl Cluster {
 
     /// Reads the first `count` records of a partition like a client without a replica.
     pub(crate) async fn read(&self, partition: usize, count: usize) -> Vec<Record> {
-        let (mut reader, mut records, mut offset) = (self.reader(partition, 100_000), Vec::new(), Offset::ZERO);
+        let mut reader = self.reader(partition, 100_000);
+        let mut records = Vec::new();
+        let mut offset = Offset::ZERO;
         let all = async {
             while records.len() < count {
                 let batches = reader.fetch(offset, TIMEOUT).await.unwrap();

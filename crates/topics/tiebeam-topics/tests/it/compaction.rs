@@ -29,14 +29,16 @@ async fn stored_offsets(group: &Group<Partition>) -> Vec<u64> {
 async fn deletion_of_a_key_stays_for_a_day_and_until_every_replica_has_it() {
     let mut cluster = Cluster::start(3, 1).await;
     let producer = cluster.producer("p", ProducerConfig::default()).await;
-    let (nodes, away) = ([1, 2, 3].map(NodeId), NodeId(3));
+    let nodes = [1, 2, 3].map(NodeId);
+    let away = NodeId(3);
     publish(&producer, "ada", Some("secret")).await;
     wait_until(&cluster.nodes[&away].partitions[0], |partition| partition.end().get() == 1).await;
     cluster.stop_node(away).await;
     publish(&producer, "ada", None).await;
     publish(&producer, "bob", Some("other")).await;
 
-    let (group, mesh) = (cluster.nodes[&NodeId(1)].partitions[0].clone(), cluster.mesh.clone());
+    let group = cluster.nodes[&NodeId(1)].partitions[0].clone();
+    let mesh = cluster.mesh.clone();
     let end = Offset::ZERO.advance(3);
     wait_until(&group, |partition| partition.end() == end).await;
     let mut compaction = Compaction::default();

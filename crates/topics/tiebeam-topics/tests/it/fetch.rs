@@ -29,7 +29,8 @@ async fn cluster_with_records(records: u64) -> Cluster {
 #[tokio::test]
 async fn fetch_works_from_every_offset() {
     let cluster = cluster_with_records(100).await;
-    let (mut reader, group) = (cluster.reader(0, 1), &cluster.nodes[&SINGLE_NODE].partitions[0]);
+    let mut reader = cluster.reader(0, 1);
+    let group = &cluster.nodes[&SINGLE_NODE].partitions[0];
     for n in 0..100 {
         let offset = Offset::new(n).unwrap();
         let batches = reader.fetch(offset, NO_WAIT).await.unwrap();
@@ -124,7 +125,8 @@ fn only_records_that_are_not_cached_are_read_on_another_thread() {
         assert!((&mut only_thread).now_or_never().is_none());
         let node = &cluster.nodes[&SINGLE_NODE];
         let [mut old, new] = [0, 7].map(|offset| {
-            let (group, offset) = (node.partitions[0].id(), Offset::new(offset).unwrap());
+            let group = node.partitions[0].id();
+            let offset = Offset::new(offset).unwrap();
             node.server.clone().answer(FetchRequest { group, offset, bytes_max: 1_000, wait_ms: 0 }.encode())
         });
         assert!((&mut old).now_or_never().is_none());
@@ -156,7 +158,8 @@ async fn read_ahead_returns_consecutive_records() {
     let cluster = cluster_with_records(300).await;
     // Small enough that each answer is full and is followed by others.
     let mut reader = cluster.reader(0, 1_000);
-    let (mut next, mut numbers) = (Offset::ZERO, Vec::new());
+    let mut next = Offset::ZERO;
+    let mut numbers = Vec::new();
     while next < Offset::new(300).unwrap() {
         let batches = reader.fetch(next, NO_WAIT).await.unwrap();
         numbers.extend(batches.iter().flat_map(|batch| batch.records()).map(|record| number(&record)));

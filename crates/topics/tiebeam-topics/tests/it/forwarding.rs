@@ -31,7 +31,8 @@ fn offsets(replies: &[ProduceReply]) -> Vec<u64> {
 async fn batches_of_one_request_are_stored_in_order_and_once_although_its_answer_is_lost() {
     let cluster = Cluster::start(1, 1).await;
     cluster.leader(0).await;
-    let (topics, partition) = (cluster.topics(), &cluster.topic.partitions[0]);
+    let topics = cluster.topics();
+    let partition = &cluster.topic.partitions[0];
     cluster.mesh.lose_answers(Some(2));
     topics.produce_all(partition, &appends(0..5), TIMEOUT).await.unwrap_err();
     cluster.mesh.lose_answers(None);

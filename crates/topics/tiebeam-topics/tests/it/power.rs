@@ -63,7 +63,9 @@ async fn recovered(disk: &MemDisk) -> Vec<u64> {
 /// durable, stored twice or missing.
 #[tokio::test]
 async fn acknowledged_records_survive_a_power_loss_at_every_moment() {
-    let (mut cuts, mut most, mut losses) = (0, 0, 0);
+    let mut cuts = 0;
+    let mut most = 0;
+    let mut losses = 0;
     for cut in 0.. {
         let mut reached = false;
         for moment in [Moment::Before, Moment::After] {

@@ -37,7 +37,8 @@ async fn producer_reports_a_full_partition_and_continues_when_there_is_room() {
     let cluster = Cluster::start(1, 1).await;
     let settings = cluster.nodes[&SINGLE_NODE].partitions[0].read(|partition| partition.settings().clone());
     let mut halting = TopicSettings::default();
-    (halting.when_full, halting.retention.max_bytes) = (WhenFull::Halt, Some(1));
+    halting.when_full = WhenFull::Halt;
+    halting.retention.max_bytes = Some(1);
     settings.set(halting);
     let producer = cluster.producer("p", small_batches()).await;
     for n in 0..100 {
@@ -157,7 +158,8 @@ async fn lingering(cluster: &Cluster, name: &str, config: ProducerConfig) -> Pro
 
 #[tokio::test]
 async fn lingering_ends_with_a_full_batch_or_buffer() {
-    let (cluster, usual) = (Cluster::start(1, 1).await, ProducerConfig::default);
+    let cluster = Cluster::start(1, 1).await;
+    let usual = ProducerConfig::default;
     let configs =
         [ProducerConfig { batch_records_max: 5, ..usual() }, ProducerConfig { buffer_records_max: 5, ..usual() }];
     for (name, config) in ["batch", "buffer"].into_iter().zip(configs) {
@@ -196,7 +198,8 @@ async fn lingering_ends_on_request_for_the_records_before_it() {
 
 #[tokio::test]
 async fn lingering_ends_when_its_time_is_over() {
-    let (cluster, time) = (Cluster::start(1, 1).await, Duration::from_millis(300));
+    let cluster = Cluster::start(1, 1).await;
+    let time = Duration::from_millis(300);
     let producer = cluster.producer("p", ProducerConfig::default()).await.with_linger(time);
     with_timeout(producer.appended(0)).await.unwrap();
     let began = tiebeam_world::now();

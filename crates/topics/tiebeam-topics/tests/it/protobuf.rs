@@ -45,7 +45,8 @@ const GOLDEN: [&[u8]; 3] =
 /// Starts a node. Its partition 0 is the topic, and partition 1 has the dead letters.
 async fn start() -> (Cluster, Topics) {
     let cluster = Cluster::start(1, 2).await;
-    let (client, host) = (Client::new(cluster.mesh.of(NodeId(99), Role::Edge)), Arc::new(Host(cluster.topic.clone())));
+    let client = Client::new(cluster.mesh.of(NodeId(99), Role::Edge));
+    let host = Arc::new(Host(cluster.topic.clone()));
     let topics = Topics::new(client, Arc::new(cluster.mesh.clone()), host.clone(), host, "test".to_owned());
     (cluster, topics)
 }
@@ -149,7 +150,8 @@ impl TopicAdmin for Host {
 
 impl Coordinator for Host {
     fn join<'a>(&'a self, _: &'a str, _: &'a str, _: u32) -> BoxFuture<'a, Result<Member, JoinError>> {
-        let ((assign, assignments), (released, mut releases)) = (mpsc::channel(1), mpsc::channel(1));
+        let (assign, assignments) = mpsc::channel(1);
+        let (released, mut releases) = mpsc::channel(1);
         tiebeam_world::spawn("coordinator", async move {
             assign.send(Assignment::Assigned(0)).await.unwrap();
             while releases.recv().await.is_some() {}

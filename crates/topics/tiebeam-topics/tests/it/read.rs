@@ -26,9 +26,11 @@ async fn read_fails_if_only_a_replica_that_is_behind_answers() {
     with_timeout(producer.flush()).await.unwrap();
 
     let client = Client::new(cluster.mesh.of(NodeId(99), Role::Edge));
-    let (replica, catalog) = (OneReplica(follower.server.clone()), Arc::new(StaticCatalog(cluster.topic.clone())));
+    let replica = OneReplica(follower.server.clone());
+    let catalog = Arc::new(StaticCatalog(cluster.topic.clone()));
     let topics = Topics::new(client, Arc::new(replica), catalog.clone(), catalog, "reader".to_owned());
-    let (cursor, options) = (Cursor([(0, Offset::ZERO)].into()), ReadOptions::default());
+    let cursor = Cursor([(0, Offset::ZERO)].into());
+    let options = ReadOptions::default();
     assert_eq!(
         topics.read(TOPIC, &cursor, &options).await.unwrap_err().to_string(),
         "partition 0 of timber can't be read: the replica that answered doesn't have offset 0 yet"

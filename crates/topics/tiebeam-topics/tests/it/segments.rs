@@ -61,7 +61,8 @@ async fn publish(group: &Group<Partition>, offsets: Range<u64>) {
 
 /// Returns all records that the replica keeps.
 async fn records(group: &Group<Partition>) -> Result<Vec<Record>, FetchError> {
-    let (mut all, (mut next, end)) = (Vec::new(), group.read(|partition| (partition.start(), partition.end())));
+    let mut all = Vec::new();
+    let (mut next, end) = group.read(|partition| (partition.start(), partition.end()));
     while next < end {
         let batches = read_batches(group, next, 10_000).await?;
         all.extend(batches.iter().flat_map(|batch| batch.records()).filter(|record| record.offset >= next));
@@ -204,7 +205,8 @@ async fn power_loss_at_every_moment_of_a_migration_keeps_the_records() {
 async fn deletion_removes_the_files_of_its_group_alone() {
     let disk = MemDisk::new();
     let cluster = start(std::slice::from_ref(&disk)).await.unwrap();
-    let (group, store) = (leader(&cluster).await, &cluster.nodes[&NODES[0]].store);
+    let group = leader(&cluster).await;
+    let store = &cluster.nodes[&NODES[0]].store;
     group.propose(USE_SEGMENTS).await.unwrap();
     publish(&group, 0..5).await;
     assert!(group.shorten_log().await);
@@ -223,19 +225,22 @@ async fn compaction_follows_its_lags_its_ratio_and_the_retention_of_tombstones()
     let group = leader(&cluster).await;
     group.propose(USE_SEGMENTS).await.unwrap();
     let put = async |timestamp_ms, key: &'static str, bytes: usize| {
-        let (key, value) = (Some(key.into()), (bytes > 0).then(|| vec![0; bytes].into()));
+        let key = Some(key.into());
+        let value = (bytes > 0).then(|| vec![0; bytes].into());
         group.propose(batch_of(&Record { timestamp_ms, key, value, ..Record::default() })).await.unwrap();
         assert!(group.shorten_log().await);
     };
-    let (mut cleaner, mut settings) = (Cleaner::default(), TopicSettings::default());
+    let mut cleaner = Cleaner::default();
+    let mut settings = TopicSettings::default();
     let mut run = async |settings: &TopicSettings, now_ms, replicated| {
         let bounds = Bounds { end: Offset::MAX, replicated: at(replicated) };
         cleaner.run_if_due(&group, settings, bounds, now_ms).await.unwrap();
         records(&group).await.unwrap().iter().map(|record| record.offset.get()).collect::<Vec<_>>()
     };
     let ms = Duration::from_millis;
-    (settings.segment_age_max, settings.compaction_lag_min, settings.tombstone_retention) =
-        (ms(10), ms(100), ms(5_000));
+    settings.segment_age_max = ms(10);
+    settings.compaction_lag_min = ms(100);
+    settings.tombstone_retention = ms(5_000);
     for (timestamp_ms, key, bytes) in [(0, "a", 1), (0, "a", 9_000), (0, "b", 1), (1_000, "b", 0), (1_000, "c", 1)] {
         put(timestamp_ms, key, bytes).await;
     }
@@ -255,7 +260,8 @@ async fn compaction_follows_its_lags_its_ratio_and_the_retention_of_tombstones()
 async fn put_all(group: &Group<Partition>, records: &[(i64, &'static str, usize)]) {
     let mut batch = BatchBuilder::default();
     for &(timestamp_ms, key, bytes) in records {
-        let (key, value) = (Some(key.into()), (bytes > 0).then(|| vec![0; bytes].into()));
+        let key = Some(key.into());
+        let value = (bytes > 0).then(|| vec![0; bytes].into());
         batch.push(&Record { timestamp_ms, key, value, ..Record::default() }).unwrap();
     }
     group.propose(append(&batch.build(None).unwrap())).await.unwrap();
@@ -270,8 +276,11 @@ async fn deleted_value_is_erased_as_soon_as_its_deletion_is_old_enough() {
     let cluster = start(&[MemDisk::new()]).await.unwrap();
     let group = leader(&cluster).await;
     group.propose(USE_SEGMENTS).await.unwrap();
-    let (mut cleaner, mut settings, lag) = (Cleaner::default(), TopicSettings::default(), Duration::from_millis(100));
-    (settings.compaction_lag_min, settings.compaction_lag_max) = (lag, Some(lag));
+    let mut cleaner = Cleaner::default();
+    let mut settings = TopicSettings::default();
+    let lag = Duration::from_millis(100);
+    settings.compaction_lag_min = lag;
+    settings.compaction_lag_max = Some(lag);
     let mut run = async |now_ms| {
         let has_run = cleaner.run_if_due(&group, &settings, UNBOUNDED, now_ms).await.unwrap().is_some();
         (has_run, records(&group).await.unwrap().iter().map(|record| record.offset.get()).collect::<Vec<_>>())
@@ -296,8 +305,9 @@ async fn compaction_ends_the_halt_of_a_partition() {
         put_all(&group, &[(0, "a", 1_000)]).await;
     }
     let mut settings = TopicSettings::default();
-    (settings.retention.compact, settings.retention.max_bytes, settings.when_full) =
-        (true, Some(5_000), WhenFull::Halt);
+    settings.retention.compact = true;
+    settings.retention.max_bytes = Some(5_000);
+    settings.when_full = WhenFull::Halt;
     cluster.settings.set(settings.clone());
     assert!(group.read(Partition::is_halted));
     Cleaner::default().run_if_due(&group, &settings, UNBOUNDED, 0).await.unwrap();
@@ -374,7 +384,8 @@ fn keyed(key: &'static str, value: Option<&'static str>) -> bytes::Bytes {
 /// Returns settings by which each run of a cleaner is due, and tombstones expire at once.
 fn eager() -> TopicSettings {
     let mut settings = TopicSettings::default();
-    (settings.compaction_lag_max, settings.tombstone_retention) = (Some(Duration::ZERO), Duration::ZERO);
+    settings.compaction_lag_max = Some(Duration::ZERO);
+    settings.tombstone_retention = Duration::ZERO;
     settings
 }
 
@@ -626,7 +637,8 @@ async fn timestamp_from_the_future_delays_compaction_only_by_the_lag() {
     for record in [(i64::MAX / 2, "a", 1), (0, "b", 1), (0, "b", 1)] {
         put_all(&group, &[record]).await;
     }
-    let (mut cleaner, mut settings) = (Cleaner::default(), eager());
+    let mut cleaner = Cleaner::default();
+    let mut settings = eager();
     settings.compaction_lag_min = Duration::from_millis(100);
     for (now_ms, expected) in [(1_000, &[0, 1, 2][..]), (1_100, &[0, 1, 2]), (1_101, &[0, 2])] {
         cleaner.run_if_due(&group, &settings, UNBOUNDED, now_ms).await.unwrap();
@@ -690,7 +702,8 @@ async fn large_batches_are_written_once_on_each_replica() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn power_loss_at_every_moment_of_large_batches_keeps_the_records() {
     for cut in 0.. {
-        let (disk, mut acknowledged) = (MemDisk::new(), 0);
+        let disk = MemDisk::new();
+        let mut acknowledged = 0;
         let cluster = start(std::slice::from_ref(&disk)).await.unwrap();
         let group = leader(&cluster).await;
         group.propose(USE_SEGMENTS).await.unwrap();

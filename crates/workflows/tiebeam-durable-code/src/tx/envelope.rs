@@ -24,7 +24,8 @@ impl<'a> Envelope<'a> {
 
     /// Adds the message or the timer to the effects.
     pub fn send(self, method: &str, arguments: ArgumentWriter) {
-        let (method, arguments) = (method.to_owned(), valid(arguments.finish()));
+        let method = method.to_owned();
+        let arguments = valid(arguments.finish());
         match self.to {
             Receiver::Actor(to) => {
                 self.tx.count(&[&to.kind, &to.key, &method], arguments.len());

@@ -80,7 +80,8 @@ impl Transaction {
     }
 
     fn range(&self, prefix: &str, after: Option<&str>, limit: usize) -> Vec<(String, String)> {
-        let (mut rows, mut from) = (Vec::new(), after.map(successor).unwrap_or_default().max(prefix.to_owned()));
+        let mut rows = Vec::new();
+        let mut from = after.map(successor).unwrap_or_default().max(prefix.to_owned());
         while rows.len() < limit && from.starts_with(prefix) {
             let first_written = |writes: &Writes| {
                 let (key, json) = writes.range::<str, _>((Bound::Included(&*from), Bound::Unbounded)).next()?;

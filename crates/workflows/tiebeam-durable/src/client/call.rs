@@ -89,7 +89,8 @@ impl DurableActors {
         idempotency_key: Option<String>,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<String, DurableError<String>>> {
-        let (to, arguments) = (ActorRef { client: self.clone(), actor }, checked_arguments(arguments));
+        let to = ActorRef { client: self.clone(), actor };
+        let arguments = checked_arguments(arguments);
         Untyped { to, method, arguments, origin: Origin::Typed, idempotency_key, timeout }.send()
     }
 }
@@ -141,7 +142,8 @@ impl<T: DeserializeOwned + 'static, E: 'static> IntoFuture for Call<T, E> {
     fn into_future(self) -> Self::IntoFuture {
         let decode_reply: fn(&str) -> Result<T, String> =
             if self.request.origin == Origin::Outside { decode_untyped } else { decode };
-        let (response, decode_error) = (self.request.send(), self.decode_error);
+        let response = self.request.send();
+        let decode_error = self.decode_error;
         let bad_reply = |error| DurableError::BadReply(json::shortened(format!("the reply can't be read: {error}")));
         Box::pin(async move {
             match response.await {

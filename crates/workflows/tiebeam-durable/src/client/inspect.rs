@@ -45,7 +45,8 @@ impl DurableActors {
     ) -> Answer<'a, Option<ActorView>> {
         Box::pin(async move {
             tiebeam_world::consume_budget().await;
-            let (actor, rows_after) = (ActorId::new(kind, key), rows_after.map(str::to_owned));
+            let actor = ActorId::new(kind, key);
+            let rows_after = rows_after.map(str::to_owned);
             actor.check().map_err(DurableError::Invalid)?;
             check_cursor(rows_after.as_deref().unwrap_or_default())?;
             self.query(actor.partition(), Query::Show { actor, events_before, rows_after }).await
@@ -85,7 +86,8 @@ impl DurableActors {
         Box::pin(async move {
             tiebeam_world::consume_budget().await;
             check_page(kind, 1)?;
-            let (number, partition) = (id / u64::from(PARTITIONS), (id % u64::from(PARTITIONS)) as u32);
+            let number = id / u64::from(PARTITIONS);
+            let partition = (id % u64::from(PARTITIONS)) as u32;
             let request = Request::Resolve { kind: kind.to_owned(), number, retries };
             let (response, was_repeated) = self.request(partition, &request, CALL_TIMEOUT).await;
             match parse(response)? {

@@ -54,7 +54,8 @@ impl Cleaner {
             database.has_garbage = from.is_some();
             return false;
         };
-        let (number, mut removed) = (key.number_after(&table), 0);
+        let number = key.number_after(&table);
+        let mut removed = 0;
         self.garbage_from = Some(key.clone());
         for prefix in OWNED.map(|table| Key::of(table).number(number)) {
             let from = self.owned_from.as_ref().unwrap_or(&prefix);

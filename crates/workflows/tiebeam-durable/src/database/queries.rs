@@ -21,7 +21,8 @@ const SHOWN: usize = 100;
 /// Reads rows of the actor with `number`, until they exceed `bytes`.
 pub(crate) fn page(rows: &Overlay, number: u64, RowRange { prefix, from, count }: &RowRange, bytes: usize) -> Page {
     let key = |rest: &str| Key::of(ROWS).number(number).rest(rest);
-    let ((found, is_last), all) = (rows.scan::<String>(&key(prefix), &key(from), (*count as usize, bytes)), key(""));
+    let (found, is_last) = rows.scan::<String>(&key(prefix), &key(from), (*count as usize, bytes));
+    let all = key("");
     let rows = found.into_iter().map(|(key, json)| (key.text_after(&all, 0), json)).collect();
     Page { prefix: prefix.clone(), from: from.clone(), rows, is_last }
 }
@@ -41,17 +42,21 @@ impl Database {
         events_before: Option<u64>,
         rows_after: Option<&str>,
     ) -> Option<ActorView> {
-        let (row, mailbox) = (self.actor(actor), self.mailbox(actor));
+        let row = self.actor(actor);
+        let mailbox = self.mailbox(actor);
         let mut view = ActorView { kind: actor.kind.clone(), key: actor.key.clone(), ..ActorView::default() };
         if let Some(mailbox) = &mailbox {
             let prefix = Key::of(MESSAGES).number(mailbox.number);
             let (messages, _) = self.rows.scan(&prefix, &prefix.clone().number(mailbox.first), (SHOWN, JOB_BYTES));
             let mut attempts = Some(mailbox.attempts.clone());
             let each = messages.into_iter().map(|(_, invocation)| message(invocation, attempts.take()));
-            (view.message_count, view.messages) = (mailbox.end - mailbox.first, each.collect());
+            view.message_count = mailbox.end - mailbox.first;
+            view.messages = each.collect();
         }
         let Some(ActorRow { number, changed_ms, event_count, snapshot }) = row else { return mailbox.map(|_| view) };
-        (view.state, view.version, view.changed_ms) = (value(&snapshot.json), Some(snapshot.version), Some(changed_ms));
+        view.state = value(&snapshot.json);
+        view.version = Some(snapshot.version);
+        view.changed_ms = Some(changed_ms);
 
         let prefix = Key::of(TIMERS).number(number);
         let (timers, _) = self.rows.scan::<TimerRow>(&prefix, &prefix, (SHOWN, JOB_BYTES));
@@ -67,9 +72,11 @@ impl Database {
         let range = RowRange { prefix: String::new(), from, count: SHOWN as u32 };
         let Page { rows, is_last, .. } = page(&self.rows, number, &range, JOB_BYTES);
         view.rows = rows.into_iter().map(|(key, json)| RowView { key, value: value(&json) }).collect();
-        (view.has_more_rows, view.event_count) = (!is_last, event_count);
+        view.has_more_rows = !is_last;
+        view.event_count = event_count;
 
-        let (end, mut bytes) = (events_before.unwrap_or(u64::MAX).min(event_count + 1), 0);
+        let end = events_before.unwrap_or(u64::MAX).min(event_count + 1);
+        let mut bytes = 0;
         let event = |event: u64| {
             let EventRow { at_ms, json } = self.rows.get(&Key::of(EVENTS).number(number).number(event))?;
             bytes += json.len();
@@ -81,7 +88,8 @@ impl Database {
 
     /// Returns the dead letters of a kind from the id `first` on, and whether they are the last.
     pub(crate) fn dead_letters(&self, kind: &str, first: u64, limit: u32) -> (Vec<DeadLetter>, bool) {
-        let (prefix, partitions) = (Key::of(DEAD_LETTERS).text(kind), u64::from(PARTITIONS));
+        let prefix = Key::of(DEAD_LETTERS).text(kind);
+        let partitions = u64::from(PARTITIONS);
         let from = prefix.clone().number(first.saturating_sub(self.partition.into()).div_ceil(partitions));
         let (rows, is_last) = self.rows.scan(&prefix, &from, (limit as usize, JOB_BYTES));
         let letter = |(key, DeadLetterRow { at_ms, error, timer, content })| {
@@ -104,7 +112,8 @@ impl Database {
 }
 
 fn summary(key: String, row: &ActorRow) -> ActorSummary {
-    let (version, bytes) = (row.snapshot.version, row.snapshot.json.len() as u64);
+    let version = row.snapshot.version;
+    let bytes = row.snapshot.json.len() as u64;
     ActorSummary { key, version, bytes, event_count: row.event_count, changed_ms: row.changed_ms }
 }
 

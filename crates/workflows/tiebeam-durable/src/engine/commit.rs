@@ -62,7 +62,8 @@ pub(super) enum CommitStep {
 impl Engine {
     /// Begins to commit the changes or to wait for a permit, if there are any changes or an answer waits.
     pub(super) fn next_commit_step(&mut self) -> Option<BoxFuture<'static, Result<CommitStep, String>>> {
-        let (permit, has_changes) = (self.permit.take(), self.database.has_changes());
+        let permit = self.permit.take();
+        let has_changes = self.database.has_changes();
         if self.waiting.all.is_empty() && !has_changes {
             return None;
         }
@@ -86,7 +87,8 @@ impl Engine {
         if tiebeam_world::mutation("reply-before-commit") {
             committed.answers.send();
         }
-        let (rows, garbage_bytes) = (self.database.rows.take_batch(), std::mem::take(&mut self.database.garbage_bytes));
+        let rows = self.database.rows.take_batch();
+        let garbage_bytes = std::mem::take(&mut self.database.garbage_bytes);
         let after = self.last_batch;
         if !rows.is_empty() {
             self.last_batch = tiebeam_world::random().max(1);
@@ -135,7 +137,8 @@ impl Engine {
 async fn commit(group: &Replica, mut batch: ActorBatch) -> Result<(), String> {
     if let Some(failure) = group.read(|partition| Some(partition.actor_rows()?.failure()?.to_owned())) {
         // Rows may have seemed to be missing. The replica stops at the next entry, and another one takes over.
-        (batch.rows, batch.id) = (Vec::new(), batch.after);
+        batch.rows = Vec::new();
+        batch.id = batch.after;
         drop(group.propose(batch.encode()).await);
         return Err(failure);
     }

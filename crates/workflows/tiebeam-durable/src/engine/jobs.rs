@@ -57,7 +57,8 @@ impl Attempt {
     pub(super) fn skip(&mut self, host: Option<Pid>, mismatch: Option<Mismatch>) {
         self.tried.push(host);
         self.has_silent_host |= mismatch.is_none();
-        (self.mismatch, self.rebuilt) = (self.mismatch.take().max(mismatch), None);
+        self.mismatch = self.mismatch.take().max(mismatch);
+        self.rebuilt = None;
     }
 }
 

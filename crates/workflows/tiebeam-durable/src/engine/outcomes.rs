@@ -47,7 +47,10 @@ impl Engine {
             Some(Work::Stored(what)) => Some(what.clone()),
             _ => None,
         };
-        let (has_steps, mut handled, mut failure, mut deletes) = (!steps.is_empty(), 0, None, false);
+        let has_steps = !steps.is_empty();
+        let mut handled = 0;
+        let mut failure = None;
+        let mut deletes = false;
         for step in steps {
             let is_read = matches!(step, Step::Read(_));
             let (reply, effects) = match step {

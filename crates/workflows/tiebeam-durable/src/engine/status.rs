@@ -58,7 +58,8 @@ impl Engines {
         by_kind("tiebeam_durable_dead_letters", "Messages of durable actors that wait for an operator.", |of| {
             of.dead_letters
         });
-        let (help, outboxes) = ("Committed effects of durable actors that wait to be sent.", sum.outboxes.iter());
+        let help = "Committed effects of durable actors that wait to be sent.";
+        let outboxes = sum.outboxes.iter();
         scrape.gauges("tiebeam_durable_outbox_rows", help, ["to"], outboxes.map(|of| ([&*of.to], of.waiting)));
         let blocked = sum.outboxes.iter().map(|of| ([&*of.to], u64::from(of.problem.is_some())));
         scrape.gauges(

@@ -109,7 +109,8 @@ impl Task {
     fn surplus(&self, appended: &[u64]) -> Result<Vec<u64>, String> {
         let written = self.outbox.written.iter();
         let most: Vec<u64> = appended.iter().zip(written).map(|(has, had)| has.saturating_sub(*had)).collect();
-        let (mut surplus, mut next) = (vec![0; most.len()], self.outbox.first);
+        let mut surplus = vec![0; most.len()];
+        let mut next = self.outbox.first;
         while surplus != most && next < self.attempted_end {
             for row in self.read(next..self.attempted_end)? {
                 let to = partition(&row, most.len());

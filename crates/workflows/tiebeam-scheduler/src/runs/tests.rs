@@ -77,7 +77,8 @@ fn each_policy_for_missed_runs_treats_an_outage_in_its_way() {
 /// Fails if a schedule gives up after many missed times, or decides on them all in one call.
 #[test]
 fn schedule_continues_after_three_years_and_counts_each_missed_run() {
-    let (mut hourly, now_ms) = (Hourly::new(Overlap::Skip, MissedRuns::Latest), 26_280 * HOUR_MS + 120_000);
+    let mut hourly = Hourly::new(Overlap::Skip, MissedRuns::Latest);
+    let now_ms = 26_280 * HOUR_MS + 120_000;
     assert!(!hourly.runs.decide(&hourly.spec, &Timetable::new(&hourly.spec).unwrap(), now_ms));
     hourly.run_at(now_ms);
     assert_eq!(hourly.outcomes(), ["26279 skipped x26279: it was missed, and a later run is due", "26280 started"]);
@@ -102,7 +103,9 @@ fn clock_that_goes_back_makes_no_time_due_again() {
 #[test]
 fn run_that_is_starting_counts_as_unfinished_and_is_never_skipped() {
     let mut hourly = Hourly::new(Overlap::Skip, MissedRuns::Latest);
-    let (spec, runs, timetable) = (&hourly.spec, &mut hourly.runs, Timetable::new(&hourly.spec).unwrap());
+    let spec = &hourly.spec;
+    let runs = &mut hourly.runs;
+    let timetable = Timetable::new(&hourly.spec).unwrap();
     runs.decide(spec, &timetable, HOUR_MS);
     runs.begin_start(spec);
     runs.decide(spec, &timetable, 2 * HOUR_MS);

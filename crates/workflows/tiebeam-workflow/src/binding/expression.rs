@@ -97,7 +97,8 @@ pub fn parse_condition(text: &str, placeholders: Placeholders<'_>) -> Result<Con
 /// # Errors
 /// Says where the text is wrong.
 pub fn parse_update(text: &str, placeholders: Placeholders<'_>) -> Result<Vec<(Path, Action)>, String> {
-    let (mut parser, mut actions) = (Parser::new(text, placeholders)?, Vec::new());
+    let mut parser = Parser::new(text, placeholders)?;
+    let mut actions = Vec::new();
     while !parser.rest.is_empty() {
         let clause = ["SET", "REMOVE", "ADD", "DELETE"].into_iter().find(|clause| parser.take(clause));
         let clause = clause.ok_or_else(|| parser.expected("SET, REMOVE, ADD or DELETE"))?;

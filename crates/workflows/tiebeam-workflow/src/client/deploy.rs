@@ -287,7 +287,8 @@ impl Workflows {
                 let bad_attribute = |reason| StartDeployedError::Attribute { id: id.to_owned(), reason };
                 attributes.extend(search_attributes(&document.value, &parsed).map_err(bad_attribute)?);
             }
-            let (partition, version) = (partition_of(id), definition.version);
+            let partition = partition_of(id);
+            let version = definition.version;
             let at_ms = self.timestamp_ms(partition).await?.max(earliest_ms);
             let start = StartInstance { id: id.to_owned(), definition: name.to_owned(), version, input, at_ms };
             let start = match attributes.is_empty() {

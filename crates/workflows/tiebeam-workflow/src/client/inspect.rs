@@ -229,7 +229,9 @@ impl Workflows {
         journal: Vec<RecordedEvent>,
         read: impl FnOnce(&str, &InstanceDetails, &[RecordedEvent]) -> Result<T, String> + Send + 'static,
     ) -> Result<T, HistoryError> {
-        let (id, name, version) = (details.view.id.clone(), details.view.definition.clone(), details.version);
+        let id = details.view.id.clone();
+        let name = details.view.definition.clone();
+        let version = details.version;
         // The partition of the instance keeps the version for as long as the history, but that of the name may not.
         let query = Query::Definition { name: name.clone(), version: Some(version) };
         let definition = match self.query_partition(partition_of(&id), &query).await? {

@@ -149,7 +149,8 @@ impl Workflows {
     /// # Errors
     /// [`OperateError`]
     pub async fn retry(&self, id: &str) -> Result<(), OperateError> {
-        let (what, partition) = (RETRIED, partition_of(id));
+        let what = RETRIED;
+        let partition = partition_of(id);
         let retry = Command::Retry { id: id.to_owned(), at_ms: self.timestamp_ms(partition).await? };
         let mut reply = self.propose(partition, &retry).await?;
         if reply == Reply::NotDeployed {

@@ -120,7 +120,8 @@ impl Workflows {
             }
         };
         let mut answers: FuturesUnordered<_> = (0..PARTITIONS).map(query_one).collect();
-        let (mut failed, mut error) = (0, None);
+        let mut failed = 0;
+        let mut error = None;
         while let Some((partition, answer)) = answers.next().await {
             match answer {
                 Ok(Some(Answer::OpenTasks(mut tasks))) if !tasks.is_empty() => {

@@ -85,8 +85,8 @@ impl Workflows {
             let each =
                 try_join_all((0..PARTITIONS).map(|partition| self.count(partition, ExportQuery::Contents))).await?;
             let instances = each.iter().map(|of| of.instances).sum();
-            let (definitions, has_actors) =
-                (each.iter().map(|of| of.definitions).sum(), each.iter().any(|of| of.has_actors));
+            let definitions = each.iter().map(|of| of.definitions).sum();
+            let has_actors = each.iter().any(|of| of.has_actors);
             Ok(Contents { instances, definitions, has_actors })
         })
     }
@@ -102,7 +102,8 @@ impl Workflows {
             self.contents().await?;
             try_join_all((0..PARTITIONS).map(|partition| self.export(partition, ExportQuery::Hold { token }))).await?;
             let freeze = |partition| async move {
-                let (contents, buffer) = (self.count(partition, ExportQuery::Freeze { token }).await?, BytesMut::new());
+                let contents = self.count(partition, ExportQuery::Freeze { token }).await?;
+                let buffer = BytesMut::new();
                 Ok(PartitionExport { partition, contents, workflows: self, token, read: 0, buffer, value_left: 0 })
             };
             try_join_all((0..PARTITIONS).map(freeze)).await
@@ -194,7 +195,8 @@ impl PartitionExport<'_> {
 
     /// Reads until the buffer has `bytes`, or the copy ends.
     async fn fill(&mut self, bytes: usize) -> Result<(), TransferError> {
-        let (partition, token) = (self.partition, self.token);
+        let partition = self.partition;
+        let token = self.token;
         while self.buffer.len() < bytes {
             let read = match self.workflows.export(partition, ExportQuery::Read { token, at: self.read }).await? {
                 ExportAnswer::Bytes(read) if read.is_empty() => break,

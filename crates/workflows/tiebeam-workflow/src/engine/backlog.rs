@@ -222,7 +222,8 @@ mod tests {
 
     #[test]
     fn instance_that_needs_newer_code_differs_from_the_others_in_its_queue() {
-        let (mut backlog, key) = (Backlog::new(1, Arc::default()), QueueKey { definition: "d".into(), is_code: true });
+        let mut backlog = Backlog::new(1, Arc::default());
+        let key = QueueKey { definition: "d".into(), is_code: true };
         backlog.push(&key, Turn::Begin, 0);
         backlog.push_ahead_of_code(&key, 1);
         backlog.push(&key, Turn::Resume, 2);

@@ -31,7 +31,8 @@ pub(super) fn begin_code(registry: &Registry, load: &LoadedInstance, run: &Arc<R
 }
 
 fn function(registry: &Registry, load: &LoadedInstance, wf: Wf, run: &Arc<Run>) -> RunFuture {
-    let (name, input) = (load.start.definition.clone(), load.start.input.clone());
+    let name = load.start.definition.clone();
+    let input = load.start.input.clone();
     if let Some(definition) = registry.find(&name) {
         let definition = Arc::clone(definition);
         // Called within the future, so that a panic of the call itself is caught as one of the code.

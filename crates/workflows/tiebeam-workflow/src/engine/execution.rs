@@ -125,8 +125,12 @@ enum Halt {
 
 /// Runs an instance from its journal until it ends or sleeps. `source` is the text of its definition.
 pub(super) async fn run(mut args: InstanceArgs, source: String) -> Exit {
-    let (id, term, node, proposer) = (args.id.clone(), args.term, args.node, args.proposer.clone());
-    let (position, clock) = (position(&args), args.clock.clone());
+    let id = args.id.clone();
+    let term = args.term;
+    let node = args.node;
+    let proposer = args.proposer.clone();
+    let position = position(&args);
+    let clock = args.clock.clone();
     let parking = args.parking.take();
     match Runner::load(args, source).await {
         Ok(mut runner) => {
@@ -472,7 +476,8 @@ impl Runner {
     /// Writes the new events to the journal. Returns the result of the run if it ends with them.
     async fn write(&mut self) -> Option<Exit> {
         if self.must_warn && self.execution.is_half_full() {
-            let (id, attributes) = (self.id.clone(), [(JOURNAL_ATTRIBUTE.to_owned(), LARGE.to_owned())].into());
+            let id = self.id.clone();
+            let attributes = [(JOURNAL_ATTRIBUTE.to_owned(), LARGE.to_owned())].into();
             // After an error the record fails too.
             self.must_warn =
                 self.proposer.propose_operation(Operation::SetAttributes { id, attributes }).await.is_err();
@@ -513,7 +518,8 @@ impl Runner {
         };
         match self.proposer.propose(Command::Append(append)).await {
             Ok(Reply::Recorded { position }) if position == after => {
-                (self.position, self.is_asleep) = (position, sleep.is_some());
+                self.position = position;
+                self.is_asleep = sleep.is_some();
                 if !may_be_retried {
                     succeeded_once.iter().for_each(|task| task.mark_final());
                 }

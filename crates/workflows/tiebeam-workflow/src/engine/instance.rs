@@ -114,8 +114,10 @@ pub(super) async fn run(mut args: Box<InstanceArgs>) -> Exit {
         args.parking = None;
         write = check.before(write);
     }
-    let (inbox, parking) = (args.inbox.clone(), args.parking.take());
-    let (clock, mismatch) = (args.clock.clone(), Arc::clone(&args.mismatch));
+    let inbox = args.inbox.clone();
+    let parking = args.parking.take();
+    let clock = args.clock.clone();
+    let mismatch = Arc::clone(&args.mismatch);
     let mut code = args.into_code();
     let exit = run_code(&mut code, inbox, write).await;
     if let Exit::MustReload(why) = &exit {

@@ -55,7 +55,8 @@ impl Recorder {
             return Box::pin(std::future::ready(Err(OutcomeUnknown(reason))));
         }
         let Self { term, node, .. } = *self;
-        let (id, at_ms) = (self.id.clone(), self.clock.now_ms());
+        let id = self.id.clone();
+        let at_ms = self.clock.now_ms();
         let append = Append { id, position, term, node, at_ms, events, received, sleep };
         let operation = Operation::append(self.run_number, append);
         if operation.needs_version_4() && (self.version)() < ClusterVersion::V4 {

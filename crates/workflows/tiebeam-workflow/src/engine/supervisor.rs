@@ -139,7 +139,8 @@ impl<R: Replica> Actor for InstanceSupervisor<R> {
             ctx.spawn_task(send_failures(shared.replica.clone(), proposer.clone(), Arc::clone(sink)));
         }
         tracing::info!(term, "this node leads a partition of workflows and runs its instances");
-        let (running, reloading) = (BTreeMap::new(), BTreeMap::new());
+        let running = BTreeMap::new();
+        let reloading = BTreeMap::new();
         let recheck = Arc::new(Notify::new());
         let dispatcher = shared.registry.dispatcher();
         if let Some(hosts) = dispatcher.hosts() {
@@ -210,7 +211,8 @@ impl<R: Replica> Handler<InstancesWoken> for InstanceSupervisor<R> {
 impl<R: Replica> InstanceSupervisor<R> {
     /// Passes new messages to the running instances.
     fn deliver_messages(&mut self) {
-        let (known, running) = (self.messages, &self.running);
+        let known = self.messages;
+        let running = &self.running;
         self.messages = self.shared.replica.read(|partition| {
             let changed = running.values().filter(|_| partition.messages_received() != known);
             for Running { id, inbox, slot, .. } in changed {
@@ -265,7 +267,8 @@ impl<R: Replica> InstanceSupervisor<R> {
         }
         // No earlier alarm is needed until the partition has answered.
         self.alarm_ms = Some(i64::MIN);
-        let (woken, addr) = (self.proposer.propose(Command::Wake { until_ms }), ctx.addr());
+        let woken = self.proposer.propose(Command::Wake { until_ms });
+        let addr = ctx.addr();
         ctx.spawn_task(async move {
             // An error means that the term is over, which also ends this actor.
             if woken.await.is_ok() {
@@ -287,7 +290,8 @@ impl<R: Replica> InstanceSupervisor<R> {
             // The rules are read only if there are finished instances, because reading them would wake an idle cluster.
             return;
         }
-        let (replica, proposer) = (self.shared.replica.clone(), self.proposer.clone());
+        let replica = self.shared.replica.clone();
+        let proposer = self.proposer.clone();
         ctx.spawn_task(async move {
             let Some(rules) = retention.rules().await.filter(|rules| !rules.keeps_everything()) else { return };
             while let Some(now_ms) = clock.verified_now_ms() {
@@ -325,9 +329,12 @@ impl<R: Replica> InstanceSupervisor<R> {
 
     /// Makes the supervisor look for instances to start whenever more may have become possible.
     fn watch(&self, ctx: &mut Ctx<Self>) {
-        let (replica, recheck, addr) = (self.shared.replica.clone(), Arc::clone(&self.recheck), ctx.addr());
+        let replica = self.shared.replica.clone();
+        let recheck = Arc::clone(&self.recheck);
+        let addr = ctx.addr();
         ctx.spawn_task(async move {
-            let (mut seen, mut agenda) = (0, None);
+            let mut seen = 0;
+            let mut agenda = None;
             let mut failures = 0;
             loop {
                 tokio::select! {
@@ -355,7 +362,8 @@ impl<R: Replica> InstanceSupervisor<R> {
                 }
             }
         });
-        let (hosts, addr) = (self.shared.registry.dispatcher().hosts(), ctx.addr());
+        let hosts = self.shared.registry.dispatcher().hosts();
+        let addr = ctx.addr();
         match hosts.map(|scope| scope.events()) {
             Some(Ok(mut events)) => ctx.spawn_task(async move {
                 while events.next().await.is_some() {

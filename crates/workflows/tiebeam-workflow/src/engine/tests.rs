@@ -154,7 +154,8 @@ async fn transient_failure_is_tried_again_and_counted() {
 #[tokio::test(start_paused = true)]
 async fn failure_undoes_in_reverse_what_had_or_may_have_had_an_effect() {
     let effects = Effects::default();
-    let (seen, undo) = (effects.clone(), effects.clone());
+    let seen = effects.clone();
+    let undo = effects.clone();
     let (log, journal) = run(registry(move |wf| {
         let undo = undo.clone();
         async move {
@@ -310,12 +311,17 @@ async fn oversized_results_make_the_instance_stuck() {
 async fn instances_run_in_start_order_up_to_the_concurrency_limit() {
     let log = MemoryLog::new();
     (0..9).for_each(|n| log.start(&format!("i{n}"), "w", b""));
-    let (now, peak, order) =
-        (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(vec![])));
+    let now = Arc::new(AtomicUsize::new(0));
+    let peak = Arc::new(AtomicUsize::new(0));
+    let order = Arc::new(Mutex::new(vec![]));
     let code = {
-        let (now, peak, order) = (now, peak.clone(), order.clone());
+        let now = now;
+        let peak = peak.clone();
+        let order = order.clone();
         registry(move |wf| {
-            let (now, peak, order) = (now.clone(), peak.clone(), order.clone());
+            let now = now.clone();
+            let peak = peak.clone();
+            let order = order.clone();
             async move {
                 order.lock().unwrap().push(wf.id().to_owned());
                 let work = |_: StepCall| async {

@@ -100,7 +100,8 @@ impl Partition {
 
     /// Returns the tasks of an activity that have waited longest for a worker.
     fn open_tasks(&self, activity: &str) -> Vec<OpenTask> {
-        let (mut tasks, mut bytes) = (Vec::new(), 0);
+        let mut tasks = Vec::new();
+        let mut bytes = 0;
         for (place, (id, task)) in self.open_tasks.page(activity) {
             let instance = self.instances.get(id);
             let Some(of) = instance.as_ref().and_then(|instance| instance.awaited.get(task)) else { continue };

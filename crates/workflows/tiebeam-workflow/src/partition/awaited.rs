@@ -30,7 +30,9 @@ impl AwaitedTasks {
     pub(crate) fn apply(&mut self, at_ms: i64, event: &Event) {
         match event {
             Event::TaskAwaited { task, token, activity, input } => {
-                let (token, activity, input) = (token.clone(), activity.clone(), input.clone());
+                let token = token.clone();
+                let activity = activity.clone();
+                let input = input.clone();
                 self.tasks.insert(*task, AwaitedTask { token, activity, input, since_ms: at_ms, is_started: false });
             }
             Event::TaskStarted { task, .. } | Event::TaskSubmitted { task, .. } => {

@@ -176,7 +176,8 @@ impl Export {
         if matches!(self.stage, Stage::Held { term } if term == partition.term) {
             let copy = Partition { restoration: Restoration::None, ..partition.clone() };
             let frozen = Frozen { copy, dump: Dump::default(), encoded: Bytes::new(), encoded_at: 0 };
-            (self.stage, self.until) = (Stage::Frozen(Box::new(frozen)), now() + IDLE_MAX);
+            self.stage = Stage::Frozen(Box::new(frozen));
+            self.until = now() + IDLE_MAX;
         }
         let Stage::Frozen(frozen) = &self.stage else { return None };
         Some(ExportAnswer::Contents(frozen.copy.contents()))
@@ -192,7 +193,8 @@ impl Export {
                 (false, 0) => snapshot::write(copy),
                 (false, _) => Vec::new(),
             };
-            (*encoded, *encoded_at) = (next.into(), at);
+            *encoded = next.into();
+            *encoded_at = at;
         }
         let from = usize::try_from(at.checked_sub(*encoded_at)?).ok().filter(|from| *from <= encoded.len())?;
         let bytes = encoded.slice(from..encoded.len().min(from + READ_BYTES));

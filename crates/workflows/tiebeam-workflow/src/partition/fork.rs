@@ -25,7 +25,8 @@ impl Partition {
         if let Some(refusal) = refusal {
             return Reply::Refused(refusal);
         }
-        let (id, at_ms) = (start.id.clone(), start.at_ms);
+        let id = start.id.clone();
+        let at_ms = start.at_ms;
         match self.start(start, attributes.clone()) {
             Reply::Started => {}
             other => return other,

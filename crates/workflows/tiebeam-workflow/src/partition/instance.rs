@@ -172,7 +172,8 @@ impl Instance {
                 self.open_steps.remove(step);
             }
             Event::CompensationStarted { step, .. } => {
-                (self.status, self.has_compensated) = (Status::Compensating, true);
+                self.status = Status::Compensating;
+                self.has_compensated = true;
                 counts.reexecutions += u64::from(!self.open_compensations.insert(step.clone()));
             }
             Event::CompensationCompleted { step } => {

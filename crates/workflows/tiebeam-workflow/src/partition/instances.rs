@@ -192,7 +192,8 @@ impl Instances {
         });
         let active = self.active().filter(move |(id, ..)| after.is_none_or(|after| id.as_str() > after));
         let active = active.map(|(id, instance, _)| (id.clone(), Cow::Borrowed(instance)));
-        let (mut rows, mut active) = (rows.peekable(), active.peekable());
+        let mut rows = rows.peekable();
+        let mut active = active.peekable();
         std::iter::from_fn(move || {
             let row = rows.next_if(|(id, _)| active.peek().is_none_or(|(other, _)| id < other));
             row.or_else(|| active.next())

@@ -21,7 +21,10 @@ impl Partition {
         if self.is_loading() {
             return;
         }
-        let (mut queued, mut stuck, mut count, mut open_tasks) = (0, 0, 0, 0);
+        let mut queued = 0;
+        let mut stuck = 0;
+        let mut count = 0;
+        let mut open_tasks = 0;
         for (id, instance) in self.instances.after(None) {
             assert!(!instance.status.is_finished(), "{id} is finished but stored as unfinished");
             assert!(self.instances.finished(&id).is_none(), "{id} is finished and unfinished");
@@ -45,15 +48,19 @@ impl Partition {
 
     /// Builds the indexes anew, and compares them.
     fn check_indexes(&self) {
-        let (instances, store) = (&self.instances, &self.instances.store);
-        let (mut indexes, mut rebuilt) = (Indexes::default(), tiebeam_state_store::Store::default());
+        let instances = &self.instances;
+        let store = &self.instances.store;
+        let mut indexes = Indexes::default();
+        let mut rebuilt = tiebeam_state_store::Store::default();
         let mut list = |id: &str, listing: Option<&Listing>| indexes.update(&mut rebuilt, id, None, listing);
-        let (mut chunks, mut finished_count) = (0, 0);
+        let mut chunks = 0;
+        let mut finished_count = 0;
         for (key, value) in store.scan(&[keys::UNFINISHED]).chain(store.scan(&[keys::FINISHED])) {
             let id = String::from_utf8_lossy(&key[1..]);
             if key[0] == keys::FINISHED {
                 let finished: Finished = rows::decode(store, &value).expect("the row can be decoded");
-                (chunks, finished_count) = (chunks + finished.chunks, finished_count + 1);
+                chunks = chunks + finished.chunks;
+                finished_count = finished_count + 1;
                 list(&id, Some(&finished.listing()));
             } else if !instances.is_active(&id) {
                 let instance: Instance = rows::decode(store, &value).expect("the row can be decoded");

@@ -81,7 +81,9 @@ impl OpenTasks {
     /// Chooses the tasks that workers see: the oldest of each instance, and then others. So the items of a large map
     /// don't hide the tasks of other instances. Each comes with its place in the queue.
     pub(super) fn page<'a>(&'a self, activity: &str) -> Vec<(usize, (&'a str, u64))> {
-        let (mut ids, mut firsts, mut others) = (BTreeSet::new(), Vec::new(), Vec::new());
+        let mut ids = BTreeSet::new();
+        let mut firsts = Vec::new();
+        let mut others = Vec::new();
         for placed @ (_, (id, _)) in self.of(activity).take(SEARCHED_TASKS_MAX).enumerate() {
             let list = if ids.insert(id) { &mut firsts } else { &mut others };
             list.push(placed);

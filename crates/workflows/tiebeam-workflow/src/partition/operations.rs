@@ -118,8 +118,8 @@ impl Partition {
         self.instances.forget(&[id].into(), |_| true);
         let cancelled = &mut self.instances.indexes.statistics.cancelled;
         *cancelled = cancelled.saturating_sub((status == Status::Cancelled).into());
-        let (start, from) =
-            (Start { definition, version, input: history.input, at_ms: started_ms }, undone_from(&history.journal));
+        let start = Start { definition, version, input: history.input, at_ms: started_ms };
+        let from = undone_from(&history.journal);
         let mut instance = Instance::restore(self.enqueue(id), start, history.journal);
         instance.attributes = attributes;
         if self.has_version_4 {

@@ -59,7 +59,8 @@ mod tests {
         };
         let refusal = Refusal::Overloaded("no".to_owned());
         assert_eq!(tiebeam_wire::codec::encode(1, &refusal), [1, 11, 2, b'n', b'o'], "the bytes are golden");
-        let (refused, status) = (Reply::Refused(refusal), partition.status("old").unwrap());
+        let refused = Reply::Refused(refusal);
+        let status = partition.status("old").unwrap();
         assert_eq!(answer(start("new"), ClusterVersion::V3), Some(refused.clone()));
         let both = Reply::Batch(vec![Reply::AlreadyStarted { status }, refused]);
         assert_eq!(answer(Command::Batch(vec![start("old"), start("new")]), ClusterVersion::V3), Some(both));

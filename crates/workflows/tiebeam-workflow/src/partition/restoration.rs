@@ -160,7 +160,8 @@ impl Partition {
                 if snapshot::first_version(&beginning) != Some(dump::VERSION) {
                     return Ok(());
                 }
-                let (all, mut reader) = (parts.concat(), DumpReader::default());
+                let all = parts.concat();
+                let mut reader = DumpReader::default();
                 self.instances = Instances::stored();
                 let pushed = reader.push(&all, &mut self.instances.store);
                 self.restoration = Restoration::Loading { id, received: all.len() as u64, reader };
@@ -214,8 +215,10 @@ mod tests {
     }
 
     fn sleep(partition: &mut Partition, id: &str, term: u64) -> Reply {
-        let (id, events, received, sleep) =
-            (id.to_owned(), Vec::new(), Vec::new(), Some(Sleep { until_ms: 9, seen: 0 }));
+        let id = id.to_owned();
+        let events = Vec::new();
+        let received = Vec::new();
+        let sleep = Some(Sleep { until_ms: 9, seen: 0 });
         partition.execute(Command::Append(Append { id, position: 0, term, node: 1, at_ms: 1, events, received, sleep }))
     }
 
@@ -243,7 +246,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn restored_instances_wait_for_the_start_and_every_step_may_be_repeated() {
-        let (bytes, mut target) = (exported(), Partition::new());
+        let bytes = exported();
+        let mut target = Partition::new();
         let part = |from: usize, to| RestoreStep::Part { at: from as u64, bytes: bytes.slice(from..to) };
         let install = RestoreStep::Install { bytes: bytes.len() as u64 };
         for early in [part(5, bytes.len()), install.clone(), RestoreStep::Start] {
@@ -266,7 +270,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn restore_never_replaces_an_instance() {
-        let (bytes, mut target) = (exported(), Partition::new());
+        let bytes = exported();
+        let mut target = Partition::new();
         apply(&mut target, RestoreStep::Part { at: 0, bytes: bytes.clone() });
         start(&mut target, "own");
         let reply = apply(&mut target, RestoreStep::Install { bytes: bytes.len() as u64 });

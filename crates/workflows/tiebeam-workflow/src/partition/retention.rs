@@ -12,9 +12,11 @@ impl Partition {
 
     /// Returns at most `limit` finished instances that the rules don't keep, the oldest of each definition first.
     pub(crate) fn expired(&self, rules: &RetentionRules, now_ms: i64, limit: usize) -> Vec<String> {
-        let (indexes, store) = (&self.instances.indexes, &self.instances.store);
+        let indexes = &self.instances.indexes;
+        let store = &self.instances.store;
         let expired = indexes.removable.iter().flat_map(|(definition, removable)| {
-            let (rule, newer) = (rules.of(definition), (0..removable.count).rev());
+            let rule = rules.of(definition);
+            let newer = (0..removable.count).rev();
             let each = indexes.removable(store, definition).zip(newer);
             each.take_while(move |((_, finished_ms, _), newer)| {
                 rule.is_expired(now_ms.saturating_sub(*finished_ms), *newer)
@@ -26,7 +28,8 @@ impl Partition {
     /// Removes the instances in `ids` that have finished. An id may have been started again and failed since retention
     /// chose it, so dead letters stay; earlier releases remove them.
     pub(super) fn forget(&mut self, ids: &[String]) -> Reply {
-        let (ids, is_stored) = (ids.iter().map(String::as_str).collect(), self.instances.is_stored());
+        let ids = ids.iter().map(String::as_str).collect();
+        let is_stored = self.instances.is_stored();
         let count = self.instances.forget(&ids, |of| !(is_stored && of.state().is_dead_letter()));
         for id in ids {
             self.forget_signals(id);

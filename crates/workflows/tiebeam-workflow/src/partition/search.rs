@@ -36,7 +36,8 @@ impl Partition {
     /// Returns the newest instances that match. If it gives up before the page is full, it also returns the rank after
     /// which to continue.
     pub(super) fn search(&self, search: &Search) -> (Vec<Found>, Option<Rank>) {
-        let (mut sources, mut found) = (self.candidates(search), Vec::new());
+        let mut sources = self.candidates(search);
+        let mut found = Vec::new();
         let newest = std::iter::from_fn(|| {
             // Of equal ranks the listed one comes first, since a search that gives up continues below its last rank.
             let newest = sources.iter_mut().filter_map(|source| Some((source.peek()?.clone(), source)));
@@ -102,8 +103,8 @@ impl Partition {
         if let Some(prefix) = narrowest.filter(|prefix| !self.is_status_narrower(search, prefix)) {
             return vec![prefix];
         }
-        let (definition, counted) =
-            (search.filter.definition.as_deref(), &self.instances.indexes.statistics.definitions);
+        let definition = search.filter.definition.as_deref();
+        let counted = &self.instances.indexes.statistics.definitions;
         let exists = |state: &State| match definition {
             Some(name) => counted.get(name).is_some_and(|of| of.count(state.status()) > 0),
             None => counted.values().any(|of| of.count(state.status()) > 0),

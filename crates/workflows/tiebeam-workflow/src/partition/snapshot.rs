@@ -85,7 +85,8 @@ struct UnfinishedV1 {
 }
 
 pub(super) fn write(partition: &Partition) -> Vec<u8> {
-    let (mut out, instances) = (Vec::new(), &partition.instances);
+    let mut out = Vec::new();
+    let instances = &partition.instances;
     let count = |n: u64| u32::try_from(n).expect("the limits on instances are far below four billion");
     let head = Head {
         next_turn: partition.next_queue_number,
@@ -153,7 +154,8 @@ fn read_version_2(bytes: &mut &[u8], empty: Partition) -> Result<Partition, Deco
     for _ in 0..unfinished {
         let Unfinished { id, turn, start, sleeps_until_ms, woken_ms, journal, inbox } = take(VERSION, bytes)?;
         let mut instance = Instance::restore(turn, start, journal);
-        (instance.sleeps_until_ms, instance.woken_ms) = (sleeps_until_ms, woken_ms);
+        instance.sleeps_until_ms = sleeps_until_ms;
+        instance.woken_ms = woken_ms;
         instance.inbox = inbox.into_owned();
         partition.restore_instance(id, instance);
     }

@@ -129,7 +129,8 @@ impl StateMachine for Partition {
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
         let restored = if snapshot::first_version(snapshot) == Some(dump::VERSION) {
-            let (mut reader, mut store) = (DumpReader::default(), Store::default());
+            let mut reader = DumpReader::default();
+            let mut store = Store::default();
             reader.push(snapshot, &mut store)?;
             reader.finish(store)?
         } else {

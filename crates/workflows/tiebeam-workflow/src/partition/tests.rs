@@ -264,7 +264,8 @@ fn queries_are_answered_in_pages() {
 #[test]
 fn torn_snapshots_are_refused_and_leave_the_state_alone() {
     let (mut partition, _) = run([start("a"), record("a", 0, vec![started("s", 1)])]);
-    let (snapshot, before) = (partition.snapshot(), partition.clone());
+    let snapshot = partition.snapshot();
+    let before = partition.clone();
     for end in 0..snapshot.len() {
         assert!(partition.restore(&snapshot[..end]).is_err(), "cut at {end}");
     }
@@ -329,7 +330,8 @@ impl Model {
         self.term = term;
         let Some(status) = self.status(id) else { return Reply::Unknown };
         let journal = self.journals.get_mut(id).unwrap();
-        let (from, to) = (position as usize, position as usize + events.len());
+        let from = position as usize;
+        let to = position as usize + events.len();
         if status.is_finished() {
             self.duplicate_records += 1;
             Reply::Ended { status }

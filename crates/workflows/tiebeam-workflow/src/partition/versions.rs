@@ -26,7 +26,8 @@ impl Partition {
         if let Err(refusal) = check_definition(&definition.name, &definition.source) {
             return Reply::Refused(refusal);
         }
-        let (name, version) = (definition.name.clone(), definition.version);
+        let name = definition.name.clone();
+        let version = definition.version;
         let is_new = self.definition(&name, Some(version)).is_none();
         // An old version would otherwise be the first to make room for itself.
         let mut in_use = Cow::Borrowed(self.instances.in_use());

@@ -45,7 +45,8 @@ impl Handler<PermitsReserved> for LimitAgent {
 async fn report(agent: Pid, singletons: Singletons, permits: Permits) {
     let limiter = singletons.actor_ref(&LIMITER);
     singletons.withdraw(&LIMITER).await;
-    let (mut is_hosted, mut is_known) = (false, false);
+    let mut is_hosted = false;
+    let mut is_known = false;
     for number in 1.. {
         // Without limits there is no limiter, whose lease would keep an idle cluster busy.
         if permits.has_limits() && !is_hosted {
@@ -54,7 +55,8 @@ async fn report(agent: Pid, singletons: Singletons, permits: Permits) {
                 hosted.inspect_err(|error| tracing::warn!(%error, "limiter of workflows can't run here")).is_ok();
         } else if !permits.has_limits() && is_hosted {
             singletons.withdraw(&LIMITER).await;
-            (is_hosted, is_known) = (false, false);
+            is_hosted = false;
+            is_known = false;
         }
         let demands = permits.demands();
         if demands.is_empty() && !is_known {

@@ -90,7 +90,8 @@ impl TaskRunner for LimitedEndpoints {
         let url = if is_invoke { task.input.get("ApiEndpoint").and_then(Value::as_str) } else { None };
         // Without a valid URL the task fails before it sends anything.
         let Some(endpoint) = endpoint(url.unwrap_or_else(|| task.resource.name())) else { return self.http.run(task) };
-        let (permits, http) = (self.permits.clone(), Arc::clone(&self.http));
+        let permits = self.permits.clone();
+        let http = Arc::clone(&self.http);
         Box::pin(async move {
             let context = CONTEXT.try_with(Arc::clone).unwrap_or_else(|_| RequestContext::new("".into(), "".into(), 0));
             *lock(&context.sent) = None;

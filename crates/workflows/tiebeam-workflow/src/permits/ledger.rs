@@ -118,7 +118,8 @@ impl Account {
         let used = |share: &Share| u64::from(share.held) + u64::from(share.reserved[0]) + u64::from(share.reserved[1]);
         let used: u64 = self.shares.values().map(used).sum();
         let free = self.limit.concurrency().map_or(u64::MAX, |most| u64::from(most).saturating_sub(used));
-        let (mut turns, mut next_token) = (&Turn::ALL[..], None);
+        let mut turns = &Turn::ALL[..];
+        let mut next_token = None;
         let mut count = 0;
         while count < free
             && let Some((node, turn)) = self.next_in_turn(turns)
@@ -126,7 +127,8 @@ impl Account {
             if turn == Turn::Begin
                 && let Some(Err(lack)) = self.bucket.as_mut().map(|bucket| bucket.take(now, 1))
             {
-                (turns, next_token) = (&[Turn::Resume], lack.ready_in);
+                turns = &[Turn::Resume];
+                next_token = lack.ready_in;
                 continue;
             }
             self.shares.entry(node).or_default().reserved[turn as usize] += 1;
@@ -185,7 +187,8 @@ mod tests {
 
     #[test]
     fn rate_holds_for_all_nodes_together_and_spares_instances_that_resume() {
-        let (mut ledger, rate) = (Ledger::new(at(0)), Limit::new(None, Some(0.5)));
+        let mut ledger = Ledger::new(at(0));
+        let rate = Limit::new(None, Some(0.5));
         assert_eq!(ask(&mut ledger, 2_000, 1, rate, 0, [0, 1]), [0, 1]);
         ledger.report(at(2_001), NodeId(1), Vec::new());
         assert_eq!(ask(&mut ledger, 2_500, 2, rate, 0, [3, 9]), [3, 0]);

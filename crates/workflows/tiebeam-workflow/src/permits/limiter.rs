@@ -93,7 +93,8 @@ mod tests {
 
     #[test]
     fn report_and_its_reply_match_golden_bytes() {
-        let (subject, limit) = (Subject::Endpoint("h".to_owned()), Limit::new(Some(7), Some(2.0)));
+        let subject = Subject::Endpoint("h".to_owned());
+        let limit = Limit::new(Some(7), Some(2.0));
         assert_eq!(codec::encode(1, &vec![(subject.clone(), [1_u32, 2])]), [1, 1, 1, 1, b'h', 1, 2]);
         let agent = Pid { node: NodeId(2), incarnation: Incarnation(3), serial: 4 };
         let report = Report { agent, number: 5, demands: vec![Demand { subject, limit, held: 6, wanted: [8, 9] }] };

@@ -103,7 +103,8 @@ impl Permits {
         let entry = table.entries.entry(subject.clone()).or_default();
         let round = entry.last_rounds.entry(definition.to_owned()).or_default();
         *round = entry.round.max(*round) + 1;
-        let (position, (grant, granted)) = ((*round, ticket), oneshot::channel());
+        let position = (*round, ticket);
+        let (grant, granted) = oneshot::channel();
         entry.waiting[turn as usize].insert(position, Waiter { grant, instance });
         self.update(&mut table, &subject);
         Permit { permits: self.clone(), subject, turn, position, granted: Some(granted) }
@@ -341,7 +342,8 @@ mod tests {
 
     #[test]
     fn definitions_take_turns_at_an_endpoint_and_a_new_limit_counts_earlier_permits() {
-        let (permits, subject) = (Permits::default(), Subject::Endpoint("h".to_owned()));
+        let permits = Permits::default();
+        let subject = Subject::Endpoint("h".to_owned());
         let request = |definition| permits.request(subject.clone(), Turn::Begin, definition);
         let mut earlier = request("mail");
         assert!(earlier.is_granted());

@@ -87,7 +87,8 @@ where
     /// As [`Self::with_context`], for a type of context of which a node has only one value.
     #[doc(hidden)]
     pub fn with_node_context(&self, context: C) -> WorkflowCode {
-        let (name, function) = (self.workflow.name(), self.function);
+        let name = self.workflow.name();
+        let function = self.function;
         let code = move |wf: Wf, input: Bytes| -> RunFuture {
             let context = context.clone();
             Box::pin(async move {

@@ -64,7 +64,9 @@ impl Workflows {
     /// Returns a handle of the instance `id` of `workflow`, without checking that it exists.
     #[must_use]
     pub fn handle<I, O>(&self, workflow: &Workflow<I, O>, id: &str) -> WorkflowHandle<O> {
-        let (workflows, id, name) = (self.clone(), id.to_owned(), workflow.name());
+        let workflows = self.clone();
+        let id = id.to_owned();
+        let name = workflow.name();
         WorkflowHandle { workflows, id, name, started: None, result: PhantomData }
     }
 }

@@ -130,8 +130,11 @@ impl<I: Serialize, O: 'static> StartTarget<&I, Direct> for Workflow<I, O> {
         id: &str,
         input: &I,
     ) -> BoxFuture<'a, Result<WorkflowHandle<O>, StartError>> {
-        let (mut handle, input) = (workflows.handle(self, id), json::encode(input));
-        let (id, name, is_deployed) = (id.to_owned(), self.name(), self.is_deployed());
+        let mut handle = workflows.handle(self, id);
+        let input = json::encode(input);
+        let id = id.to_owned();
+        let name = self.name();
+        let is_deployed = self.is_deployed();
         Box::pin(async move {
             tiebeam_world::consume_budget().await;
             let invalid =

@@ -79,7 +79,8 @@ impl Wf {
 
     async fn child_step(&self, name: &str, child: ChildWorkflow, args: Bytes) -> Result<Bytes, WorkflowError> {
         let retry = Retry::attempts(1).attempt_timeout(CHILD_TIMEOUT);
-        let (run, child) = (&self.run, &child);
+        let run = &self.run;
+        let child = &child;
         let work = |call: super::StepCall| async move {
             let failed = |why: String| StepError::Permanent(why);
             let none = || failed("this node has nothing that starts workflows".to_owned());

@@ -117,7 +117,8 @@ impl Run {
         state.durable = load.journal.position();
         state.pushed = state.durable;
         state.handle_cancel_request();
-        let (instance_started_ms, clock) = (load.start.at_ms, InstanceClock::new(clock, load.woken_ms));
+        let instance_started_ms = load.start.at_ms;
+        let clock = InstanceClock::new(clock, load.woken_ms);
         Self {
             id,
             definition: load.start.definition.clone(),

@@ -301,7 +301,8 @@ impl State {
 
     /// Returns why a requested step contradicts the journal or a limit, or `None` if it is valid.
     pub(super) fn mismatch(&self, step: &StepId, declared: &StepDeclaration) -> Option<String> {
-        let (name, args) = (step.name.len(), declared.args.len());
+        let name = step.name.len();
+        let args = declared.args.len();
         if name == 0 || name > NAME_BYTES_MAX {
             return Some(format!("name of step {step} has {name} bytes; between 1 and {NAME_BYTES_MAX} are allowed"));
         }
@@ -499,7 +500,8 @@ impl State {
     }
 
     pub(super) fn drop_unstarted(&mut self) {
-        let (before, durable) = (self.buffer.len(), self.durable);
+        let before = self.buffer.len();
+        let durable = self.durable;
         let steps = &mut self.steps;
         let has_begun = |step_state: &StepState| {
             // Setting a query result takes no time, so such a step has an outcome already.

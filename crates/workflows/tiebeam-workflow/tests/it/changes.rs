@@ -23,7 +23,8 @@ impl Effects {
     /// Returns the workflow `w`, which does the words of `plan`. A word in upper case is a step with a compensation,
     /// `wait` waits for a signal, `+step` is a step within a patch, and `=step` one after that patch was deprecated.
     fn code(&self, plan: &'static str) -> Registry {
-        let (mut registry, effects) = (Registry::new(), self.clone());
+        let mut registry = Registry::new();
+        let effects = self.clone();
         registry.register("w", move |wf, _| {
             let effects = effects.clone();
             async move {
@@ -214,7 +215,8 @@ async fn cancelled_instance_stays_stuck_rather_than_skip_a_compensation() {
 /// Fails if a cancellation hides a compensation that failed, or repeats it without end.
 #[tokio::test(start_paused = true)]
 async fn failed_compensation_is_tried_once_more_when_the_instance_is_cancelled() {
-    let (mut registry, effects) = (Registry::new(), Effects::default());
+    let mut registry = Registry::new();
+    let effects = Effects::default();
     let attempts = effects.clone();
     registry.register("w", move |wf, _| {
         let attempts = attempts.clone();

@@ -59,7 +59,8 @@ impl Cluster {
         let (wal, _) = Wal::open(WalConfig::new(dir), disk.clone()).unwrap();
         let snapshots = SnapshotStore::open(dir, disk).unwrap();
         let groups = Groups::start(id, Arc::new(wal), snapshots, self.mesh.of(id, Role::Core));
-        let (system, mut engines) = (System::new(id, Incarnation(1)), Vec::new());
+        let system = System::new(id, Incarnation(1));
+        let mut engines = Vec::new();
         self.mesh.heal(id);
         // Elects leaders within about a second, so that tests don't wait. Tests must not assert times.
         let config = GroupConfig {

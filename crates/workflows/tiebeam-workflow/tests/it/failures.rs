@@ -19,7 +19,8 @@ async fn error_and_cause_come_back_unchanged() {
     let long = "frame ".repeat(5_000);
     let cases = [(Some("Out of stock"), "shelf 4"), (None, "Declined"), (None, "a: b"), (Some("Crashed"), &*long)];
     for (number, (error, cause)) in cases.into_iter().enumerate() {
-        let (id, name) = (format!("f{number}"), error.map_or_else(String::new, |name| format!(r#""Error":"{name}","#)));
+        let id = format!("f{number}");
+        let name = error.map_or_else(String::new, |name| format!(r#""Error":"{name}","#));
         let source = format!(r#"{{"StartAt":"F","States":{{"F":{{"Type":"Fail",{name}"Cause":"{cause}"}}}}}}"#);
         workflows.deploy(&id, &source).await.unwrap();
         workflows.start_deployed(&id, &id, None, "{}").await.unwrap();

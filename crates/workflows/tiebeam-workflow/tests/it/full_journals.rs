@@ -37,7 +37,8 @@ fn counted<E>(bytes: usize) -> (impl FnMut(Value) -> Result<String, E>, Arc<Atom
 
 /// Returns a kit whose state `Get` has results of 100 kB, and the number of its calls.
 async fn kit() -> (TestKit, Arc<AtomicUsize>) {
-    let (kit, (mock, calls)) = (TestKit::start(Registry::new().without_compaction()).await, counted(100_000));
+    let kit = TestKit::start(Registry::new().without_compaction()).await;
+    let (mock, calls) = counted(100_000);
     kit.mock_task("Get", mock);
     (kit, calls)
 }
@@ -76,7 +77,8 @@ async fn execution_with_a_full_journal_fails_and_cannot_be_continued() {
 /// The result of the compensation is larger than the room that is left below the limit.
 #[tokio::test(start_paused = true)]
 async fn execution_with_a_full_journal_is_compensated() {
-    let ((kit, _), (undo, undone)) = (kit().await, counted(200_000));
+    let (kit, _) = kit().await;
+    let (undo, undone) = counted(200_000);
     kit.mock_task("First", counted(1).0);
     kit.mock_compensation("First", undo);
     let ended =
@@ -87,7 +89,8 @@ async fn execution_with_a_full_journal_is_compensated() {
 
 #[tokio::test(start_paused = true)]
 async fn execution_whose_compensations_do_not_fit_is_stuck_and_says_so() {
-    let ((kit, _), (undo, undone)) = (kit().await, counted(200_000));
+    let (kit, _) = kit().await;
+    let (undo, undone) = counted(200_000);
     kit.mock_compensation("Get", undo);
     let mut definition = pages(json!({ "Type": "Pass" }));
     definition["States"]["Get"]["Compensate"] = "http://h/undo".into();

@@ -62,7 +62,8 @@ async fn first_branch_of_a_race_wins_again() {
 #[tokio::test(start_paused = true)]
 async fn loop_gets_all_signals_that_came_before_its_deadline() {
     let result = replayed(3, |wf| async move {
-        let (mut deadline, mut count) = (pin!(wf.sleep(10 * MINUTE).fuse()), 0);
+        let mut deadline = pin!(wf.sleep(10 * MINUTE).fuse());
+        let mut count = 0;
         loop {
             select_biased! {
                 () = deadline => return Ok(count.to_string()),

@@ -24,7 +24,8 @@ async fn rebook(wf: Wf, input: Bytes, effects: Effects) -> Result<Bytes, Workflo
         if line.is_multiple_of(7) && attempt <= 2 { Err(StepError::Transient("busy".to_owned())) } else { Ok(line) }
     };
     let found: u32 = wf.run("find", quick, find).await?;
-    let (reserved, released) = (effects.clone(), effects);
+    let reserved = effects.clone();
+    let released = effects;
     let release = move |key| {
         *released.lock().unwrap().entry(format!("release {key}")).or_default() += 1;
         async { Ok(()) }

@@ -52,7 +52,8 @@ fn emptied_queue_can_be_filled_again() {
 #[test]
 fn take_prefix_stops_at_the_first_other_value() {
     for prefix_len in 0..=3 {
-        let (mut to, mut from) = (Queue::default(), Queue::default());
+        let mut to = Queue::default();
+        let mut from = Queue::default();
         to.push(node(9));
         (0..3).for_each(|n| from.push(node(n)));
         to.take_prefix(&mut from, |node| node.0.value < prefix_len);

@@ -21,7 +21,8 @@ fn poll<T>(receiver: &mut Receiver<T>, count: &Arc<Count>) -> Poll<Option<T>> {
 
 #[test]
 fn sent_value_wakes_the_receiver_once() {
-    let (count, (sender, mut receiver)) = (Arc::new(Count::default()), channel());
+    let count = Arc::new(Count::default());
+    let (sender, mut receiver) = channel();
     assert!(poll(&mut receiver, &count).is_pending() && poll(&mut receiver, &count).is_pending());
     assert!(!sender.is_closed());
     sender.send(Box::new(7));
@@ -32,7 +33,8 @@ fn sent_value_wakes_the_receiver_once() {
 
 #[test]
 fn last_waker_is_woken() {
-    let (one, two) = (Arc::new(Count::default()), Arc::new(Count::default()));
+    let one = Arc::new(Count::default());
+    let two = Arc::new(Count::default());
     let (sender, mut receiver) = channel::<u8>();
     assert!(poll(&mut receiver, &one).is_pending() && poll(&mut receiver, &two).is_pending());
     drop(sender);

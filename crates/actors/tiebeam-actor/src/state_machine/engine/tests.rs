@@ -93,8 +93,10 @@ fn step(result: &HandlerResult, event: TestEvent, inserted: &[TestEvent]) -> Ste
 
 /// Runs both with the same results. Each handles the event that is due, or one that arrives.
 fn check(handler_results: &[HandlerResult]) {
-    let (mut engine, mut model) = (Engine::<u8, TestEvent, u8>::new(0, 10_000), Model::default());
-    let (mut names, mut timers) = (0, BTreeSet::new());
+    let mut engine = Engine::<u8, TestEvent, u8>::new(0, 10_000);
+    let mut model = Model::default();
+    let mut names = 0;
+    let mut timers = BTreeSet::new();
     let mut fresh = || {
         names += 1;
         TestEvent::Event(names)

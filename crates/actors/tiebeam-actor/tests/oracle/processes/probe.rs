@@ -150,7 +150,8 @@ async fn pause(events: &Events, ctx: &Ctx<Probe>) {
 }
 
 fn send(to: &Target, number: u32, ctx: &Ctx<Probe>) -> Result<(), CallError> {
-    let (system, note) = (ctx.system(), Note { number, from: ctx.pid() });
+    let system = ctx.system();
+    let note = Note { number, from: ctx.pid() };
     match to {
         Target::Pid(pid) => system.addr::<Probe>(*pid).try_cast(note),
         Target::Name(name) => system.named::<Probe>(system.node(), name).try_cast(note),

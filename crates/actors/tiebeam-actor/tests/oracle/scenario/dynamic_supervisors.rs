@@ -15,7 +15,8 @@ const LABELS: [&str; 6] = ["c0", "c1", "c2", "c3", "c4", "c5"];
 const REASONS: [&str; 4] = ["normal", "shutdown", "x1", "kill"];
 
 pub(super) fn steps(rng: &mut Rng) -> Vec<String> {
-    let (restart, shutdown) = (pick(rng, &["permanent", "transient", "temporary"]), pick(rng, &["brutal", "wait"]));
+    let restart = pick(rng, &["permanent", "transient", "temporary"]);
+    let shutdown = pick(rng, &["brutal", "wait"]);
     // A child whose restart returns `ignore` is removed, as in Elixir. OTP continues to list it.
     let failures: &[_] = if restart == "temporary" { &["stop", "crash", "ignore"] } else { &["stop", "crash"] };
     let mut steps = vec![format!("dynamic {} {restart} {shutdown}", rng.u32(0..5)), "start".to_owned()];

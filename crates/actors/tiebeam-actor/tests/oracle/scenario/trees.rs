@@ -36,7 +36,10 @@ struct Tree {
 }
 
 pub(super) fn steps(rng: &mut Rng) -> Vec<String> {
-    let (lines, supervisors, workers, autos) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let lines = Vec::new();
+    let supervisors = Vec::new();
+    let workers = Vec::new();
+    let autos = Vec::new();
     let mut tree = Tree { lines, supervisors, workers, autos, has_stuck: rng.u32(0..8) == 0 };
     tree.supervisor(rng, "-", "never", 0);
     let mut steps = tree.lines.clone();
@@ -53,7 +56,9 @@ pub(super) fn steps(rng: &mut Rng) -> Vec<String> {
 impl Tree {
     fn supervisor(&mut self, rng: &mut Rng, parent: &str, parent_auto: &str, depth: u32) {
         let id = format!("s{}", self.supervisors.len());
-        let (strategy, auto, restart) = (pick(rng, &STRATEGIES), pick(rng, &AUTOS), restart(rng, parent_auto));
+        let strategy = pick(rng, &STRATEGIES);
+        let auto = pick(rng, &AUTOS);
+        let restart = restart(rng, parent_auto);
         self.lines.push(format!("supervisor {id} {strategy} {} {auto} {restart} {parent}", rng.u32(0..5)));
         self.supervisors.push(id.clone());
         self.autos.push(auto);
@@ -69,13 +74,15 @@ impl Tree {
     fn worker(&mut self, rng: &mut Rng, parent: &str, parent_auto: &str) {
         let id = format!("c{}", self.workers.len());
         let stuck = if self.has_stuck { "stuck" } else { "wait" };
-        let (trap, shutdown) = (pick(rng, &["trap", "plain"]), pick(rng, &["brutal", "wait", "wait", stuck]));
+        let trap = pick(rng, &["trap", "plain"]);
+        let shutdown = pick(rng, &["brutal", "wait", "wait", stuck]);
         self.lines.push(format!("worker {id} {} {trap} {shutdown} {parent}", restart(rng, parent_auto)));
         self.workers.push(id);
     }
 
     fn step(&self, rng: &mut Rng) -> String {
-        let (supervisor, worker) = (any(rng, &self.supervisors), any(rng, &self.workers));
+        let supervisor = any(rng, &self.supervisors);
+        let worker = any(rng, &self.workers);
         match rng.u32(0..100) {
             0..14 => format!("kill {worker}"),
             14..28 => format!("end {worker} {}", pick(rng, &REASONS)),
@@ -101,7 +108,8 @@ impl Tree {
         // A new child, or one whose id may be taken.
         let id = format!("c{}", rng.usize(0..self.workers.len() + 3));
         let number: usize = supervisor[1..].parse().expect("a supervisor's label is s and its number");
-        let (restart, trap) = (restart(rng, self.autos[number]), pick(rng, &["trap", "plain"]));
+        let restart = restart(rng, self.autos[number]);
+        let trap = pick(rng, &["trap", "plain"]);
         format!("add {supervisor} {id} {restart} {trap} {}", pick(rng, &["brutal", "wait"]))
     }
 

@@ -147,7 +147,8 @@ impl Handler<Start> for RootParent {
     type Reply = Result<(), ExitReason>;
 
     async fn handle(&mut self, Start(root): Start, ctx: &mut Ctx<Self>) -> Self::Reply {
-        let (id, recorder) = ("s0".to_owned(), self.recorder.clone());
+        let id = "s0".to_owned();
+        let recorder = self.recorder.clone();
         let root = match root {
             Root::Tree(spec) => start_supervisor::<Supervisor>(ctx.starter(), id, spec, recorder).await?,
             Root::Dynamic(spec) => {

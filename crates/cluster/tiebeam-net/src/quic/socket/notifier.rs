@@ -146,9 +146,11 @@ mod tests {
     /// It must neither report each datagram, which it exists to prevent, nor miss those that arrived before.
     #[tokio::test]
     async fn notifier_fires_once_each_time_it_is_armed() {
-        let (sender, receiver) = (UdpSocket::bind("127.0.0.1:0").unwrap(), UdpSocket::bind("127.0.0.1:0").unwrap());
+        let sender = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let receiver = UdpSocket::bind("127.0.0.1:0").unwrap();
         receiver.set_nonblocking(true).unwrap();
-        let (to, receiver) = (receiver.local_addr().unwrap(), Arc::new(receiver));
+        let to = receiver.local_addr().unwrap();
+        let receiver = Arc::new(receiver);
         let notifier = ReadinessNotifier::new(&receiver, Readiness::Readable).unwrap();
         // On loopback, `send_to` returns after delivery, so that any report would have arrived by now.
         sender.send_to(b"1", to).unwrap();

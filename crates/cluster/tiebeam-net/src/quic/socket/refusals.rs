@@ -48,7 +48,8 @@ fn take(socket: &UdpSocket) -> io::Result<Option<ClosedPort>> {
     use nix::errno::Errno;
     use nix::sys::socket::{ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg};
 
-    let (mut datagram, mut control) = ([0; QUOTE_BYTES], [0; 512]);
+    let mut datagram = [0; QUOTE_BYTES];
+    let mut control = [0; 512];
     let mut parts = [io::IoSliceMut::new(&mut datagram)];
     let flags = MsgFlags::MSG_ERRQUEUE | MsgFlags::MSG_DONTWAIT;
     let message = recvmsg::<SockaddrStorage>(socket.as_raw_fd(), &mut parts, Some(&mut control), flags)?;

@@ -43,7 +43,9 @@ impl KindHost {
         starter: Starter,
     ) -> Result<Pid, ExitReason> {
         if let Some((handover, state)) = self.handover.as_ref().zip(self.take_received(&activation.key)) {
-            let (kind, key, version) = (self.kind, &activation.key, state.version);
+            let kind = self.kind;
+            let key = &activation.key;
+            let version = state.version;
             match (handover.import)(activation.clone(), starter.clone(), state).await {
                 Ok(pid) => return Ok(pid),
                 Err(reason) => {
@@ -100,7 +102,8 @@ impl KindHost {
 
     /// Starts the actor of a received state once its shard is here. If the shard goes elsewhere, the state follows.
     async fn activate(self: &Arc<Self>, node: &Node, key: &str) {
-        let (began, me) = (now(), node.me().node);
+        let began = now();
+        let me = node.me().node;
         let is_waiting = || self.handover.as_ref().is_some_and(|handover| handover.received.contains(key));
         let attempt = || async {
             if !is_waiting() {
@@ -115,7 +118,8 @@ impl KindHost {
             }
             let (answer, answered) = oneshot::channel();
             let answer = Box::new(move |result| drop(answer.send(result)));
-            let (mode, deadline) = (Mode::Cast, began + HANDOVER_TIME_MAX);
+            let mode = Mode::Cast;
+            let deadline = began + HANDOVER_TIME_MAX;
             deliver(
                 node,
                 self.kind,

@@ -45,7 +45,8 @@ impl Expression {
             Self::Quantile(quantile, of) => quantiles(*quantile, of.evaluate(metrics)?)?,
             Self::Aggregate { function, by, of } => aggregate(*function, by, of.evaluate(metrics)?),
             Self::Binary { operator, on, left, right } => {
-                let (lefts, rights) = (left.evaluate(metrics)?, right.evaluate(metrics)?);
+                let lefts = left.evaluate(metrics)?;
+                let rights = right.evaluate(metrics)?;
                 match (&*lefts, &*rights) {
                     (_, &[(_, number)]) if right.is_scalar() => {
                         map(lefts, |value| operator.apply(value, number, value))
@@ -152,7 +153,8 @@ fn interpolate(quantile: f64, mut buckets: Vec<(f64, f64)>) -> f64 {
         _ => return f64::NAN,
     };
     let rank = quantile * total;
-    let (mut lower, mut below) = (0.0, 0.0);
+    let mut lower = 0.0;
+    let mut below = 0.0;
     for (upper, count) in buckets {
         if upper.is_infinite() {
             break;
@@ -160,7 +162,8 @@ fn interpolate(quantile: f64, mut buckets: Vec<(f64, f64)>) -> f64 {
         if count >= rank && count > below {
             return lower + (upper - lower) * (rank - below) / (count - below);
         }
-        (lower, below) = (upper, count);
+        lower = upper;
+        below = count;
     }
     lower
 }

@@ -100,7 +100,8 @@ impl Parser<'_> {
             return self.term();
         }
         if self.tokens.skip("-") {
-            let (left, right) = (Box::new(Expression::Number(0.0)), Box::new(self.term()?));
+            let left = Box::new(Expression::Number(0.0));
+            let right = Box::new(self.term()?);
             return Ok(Expression::Binary { operator: Operator::Arithmetic(|a, b| a - b), on: None, left, right });
         }
         if self.tokens.is_at("(") {

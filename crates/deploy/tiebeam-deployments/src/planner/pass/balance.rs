@@ -27,7 +27,8 @@ impl Pass<'_> {
             let Some(number) = (0..self.tracked.instances.end()).rev().find(is_movable) else { continue };
             self.assign(number, Which::Target, to, Cause::Balance);
             (moving[from], moving[to], excluded[to]) = (true, true, true);
-            (self.tracked.due, in_flight) = (self.now, in_flight + 1);
+            self.tracked.due = self.now;
+            in_flight = in_flight + 1;
         }
         self.tracked.balanced_at = (!moving.contains(&true)).then_some(self.hosts.revision());
     }
@@ -68,7 +69,8 @@ impl Pass<'_> {
         }
         let gain = |from: Share, to: Share| {
             let gap = |from: u32, to: u32| i64::from(from) - i64::from(to) - 1;
-            let (from_zone, to_zone) = (self.hosts[from.2].zone, self.hosts[to.2].zone);
+            let from_zone = self.hosts[from.2].zone;
+            let to_zone = self.hosts[to.2].zone;
             let zones = if from_zone == to_zone { 0 } else { gap(by_zone[from_zone], by_zone[to_zone]) };
             // An exclusive instance is down while it moves, which only its own deployment's spread is worth.
             (zones, gap(from.0, to.0), if placement.spec.exclusive { 0 } else { gap(from.1, to.1) })

@@ -129,8 +129,8 @@ impl Pass<'_> {
 
     /// Returns whether a node that is expected back could take the target. An outage says nothing about a version.
     fn waits_for_lost_node(&self) -> bool {
-        let (need, suitability) =
-            (Resources::of(&self.record().target.spec), self.placement(Which::Target).suitability);
+        let need = Resources::of(&self.record().target.spec);
+        let suitability = self.placement(Which::Target).suitability;
         let mut lost = self.hosts.iter().enumerate().filter(|(_, host)| host.presence == Presence::Lost);
         lost.any(|(index, host)| match host.profile_revision {
             0 => self.tracked.instances.on(index) > 0,
@@ -154,7 +154,8 @@ impl Pass<'_> {
         for failed in self.failing().filter(|it| {
             !self.is_on_each_node() && !self.tracked.has_data(it) && !it.is_not_upgraded(&self.hosts[it.host])
         }) {
-            let (host, instance) = (&self.hosts[failed.host], failed.assignment.instance);
+            let host = &self.hosts[failed.host];
+            let instance = failed.assignment.instance;
             let has_worked_elsewhere = failed.assignment.cause == Cause::Balance
                 || self
                     .tracked

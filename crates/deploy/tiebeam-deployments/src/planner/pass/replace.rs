@@ -91,7 +91,8 @@ impl Pass<'_> {
             return self.replace_with_data(number, cause);
         }
         let old = &self.tracked.instances.of(number)[0];
-        let (own, placement) = (old.host, self.placement(Which::Target));
+        let own = old.host;
+        let placement = self.placement(Which::Target);
         let host = &self.hosts[own];
         let fits_beside = placement.obstacle(own, host.room()).is_none();
         let fits_instead =

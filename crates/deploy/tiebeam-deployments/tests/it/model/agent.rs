@@ -64,7 +64,8 @@ impl Agent {
         };
         let (usage, overload, breaks, may_have_drained, linked_at, incarnation, instances, seen, next_report) =
             Default::default();
-        let (id, link) = (NodeId(index as u64), Link::Connected);
+        let id = NodeId(index as u64);
+        let link = Link::Connected;
         Self {
             id,
             profile,
@@ -83,7 +84,8 @@ impl Agent {
     }
 
     pub(crate) fn suits(&self, spec: &ServiceSpec) -> bool {
-        let (placement, profile) = (&spec.placement, &self.profile);
+        let placement = &spec.placement;
+        let profile = &self.profile;
         profile.allowed.permit(spec).is_ok()
             && spec.added_tables().all(|table| profile.tables.contains(table))
             && (placement.zones.is_empty() || placement.zones.contains(&profile.zone))
@@ -100,7 +102,8 @@ impl Agent {
             _ if link == self.link || (self.link, link) == (Link::Crashed, Link::SplitOff) => return,
             Link::Crashed => {
                 self.instances.drain(..).for_each(|instance| processes.kill(&instance.assignment, LEASE, now));
-                (self.incarnation, self.seen) = (self.incarnation + 1, None);
+                self.incarnation = self.incarnation + 1;
+                self.seen = None;
             }
             Link::SplitOff => self.instances.iter().for_each(|instance| processes.note_split(&instance.assignment)),
             Link::Connected if self.link == Link::Crashed => {
@@ -108,7 +111,8 @@ impl Agent {
             }
             Link::Connected => {}
         }
-        (self.link, self.linked_at) = (link, Some(now));
+        self.link = link;
+        self.linked_at = Some(now);
     }
 
     /// Lets a tick pass, and returns the report that the node sends.
@@ -134,7 +138,9 @@ impl Agent {
                 && (has_lost_leases || is_split_off && !instance.is_running)
             {
                 processes.kill(&instance.assignment, Duration::ZERO, now);
-                (instance.state, instance.is_running, instance.next_event) = (InstanceState::Starting, false, now);
+                instance.state = InstanceState::Starting;
+                instance.is_running = false;
+                instance.next_event = now;
                 return true;
             }
             has_changed |= instance.next_event <= now;
@@ -178,7 +184,8 @@ impl Agent {
                 let is_broken_here = self.breaks.as_ref() == Some(&assignment.deployment);
                 let fault = store.spec(&assignment.deployment, assignment.version).env.get("FAULT").cloned();
                 let fault = is_broken_here.then(|| "crashes".to_owned()).or(fault);
-                let (assignment, state) = (assignment.clone(), InstanceState::Starting);
+                let assignment = assignment.clone();
+                let state = InstanceState::Starting;
                 self.instances.push(Instance {
                     assignment,
                     fault,

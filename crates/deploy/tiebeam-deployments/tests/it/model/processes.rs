@@ -90,7 +90,8 @@ impl Processes {
         if self.process(assignment).is_some() {
             self.end(assignment);
             let number = self.number(assignment);
-            (number.hit_at, number.leased_until) = (Some(now), number.leased_until.max(now + lease));
+            number.hit_at = Some(now);
+            number.leased_until = number.leased_until.max(now + lease);
         }
     }
 

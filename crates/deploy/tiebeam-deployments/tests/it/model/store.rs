@@ -84,7 +84,8 @@ impl Store {
         }
         let unscaled = self.deployments.get(&record.name).filter(|stored| stored.record.count() == record.count());
         let scaled_at = unscaled.map_or(now, |stored| stored.scaled_at);
-        (self.revision, self.changed_at) = (self.revision + 1, now);
+        self.revision = self.revision + 1;
+        self.changed_at = now;
         self.deployments.insert(record.name.clone(), Stored { record, revision: self.revision, scaled_at });
     }
 
@@ -121,7 +122,8 @@ impl Store {
 
     fn node(&mut self, node: NodeId, now: Instant) -> &mut BTreeMap<AssignmentId, Assignment> {
         let (assignments, changes) = self.nodes.entry(node).or_default();
-        (*changes, self.changed_at) = (*changes + 1, now);
+        *changes = *changes + 1;
+        self.changed_at = now;
         assignments
     }
 

@@ -23,8 +23,8 @@ impl Simulation {
         resize(&mut state, Some("workers"), locations(2, &[], None), &[], |_| true);
         state.nodes.iter_mut().for_each(|node| node.phase = Phase::Member);
         let cluster = json!({ "image": "v1", "settings": {}, "cores": {}, "has_kafka": false });
-        let (cluster, pool) =
-            (serde_json::from_value(cluster).unwrap(), serde_json::from_value(json!({ "edges": {} })).unwrap());
+        let cluster = serde_json::from_value(cluster).unwrap();
+        let pool = serde_json::from_value(json!({ "edges": {} })).unwrap();
         let mut simulation = Self { state, cluster, pool, pods: BTreeMap::new(), now_ms: 0, restarts: Vec::new() };
         let pods = simulation.choose();
         simulation.state.nodes.clone().iter().for_each(|node| simulation.start(&pods, node));
@@ -132,7 +132,8 @@ fn edge_that_a_change_does_not_affect_neither_delays_nor_fails_it() {
     simulation.pool.image = Some("own".into());
     simulation.run();
     let edge = simulation.pods.get_mut(&4).unwrap();
-    (edge.ready_since_ms, edge.is_failing) = (None, true);
+    edge.ready_since_ms = None;
+    edge.is_failing = true;
     assert_eq!(simulation.upgrade("v2"), "2=v2 3=v2 1=v2");
     assert_eq!(simulation.state.rollout.stable.as_ref().unwrap().image, "v2");
 }

@@ -107,7 +107,8 @@ pub(crate) async fn audit(
         let read = try_join_all(page.iter().map(|of| actors.of::<Account>().get(&of.key).change().into_future()));
         changes.extend(page.iter().map(|of| of.key.clone()).zip(read.await?));
     }
-    let (mut bookings, mut cursor) = (Vec::new(), topics.cursor(TOPIC, Start::Beginning, None).await?);
+    let mut bookings = Vec::new();
+    let mut cursor = topics.cursor(TOPIC, Start::Beginning, None).await?;
     let end = topics.cursor(TOPIC, Start::End, None).await?;
     while cursor.0.iter().any(|(partition, at)| *at < end.0[partition]) {
         let page = topics.read(TOPIC, &cursor, &ReadOptions::default()).await?;

@@ -37,7 +37,8 @@ async fn begin_changes(node_ctx: &NodeContext, manager: &LayoutManager) {
             None => continue,
         };
         let outcome = changed.map_or_else(|error| error.to_string(), |()| "done".to_owned());
-        let (cores, draining) = (&layout.cores, &manager.layout().placement.draining);
+        let cores = &layout.cores;
+        let draining = &manager.layout().placement.draining;
         let line = format!("cores {cores:?}, {core} and spare {spare:?}: {outcome}; draining {draining:?}");
         node_ctx.env.log(node_ctx.node(), line);
     }

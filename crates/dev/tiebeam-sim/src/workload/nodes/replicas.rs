@@ -76,7 +76,8 @@ mod tests {
 
     #[test]
     fn different_states_after_the_same_entry_are_found() {
-        let (mut replicas, group) = (Replicas::default(), GroupId(7));
+        let mut replicas = Replicas::default();
+        let group = GroupId(7);
         replicas.record(NodeId(1), &[], &[(group, 5, 111)]).unwrap();
         replicas.record(NodeId(2), &[], &[(group, 6, 222)]).unwrap();
         replicas.record(NodeId(3), &[], &[(group, 5, 111)]).unwrap();

@@ -31,7 +31,8 @@ pub(super) async fn publish(client: &Client, handle: &Handle) {
 }
 
 fn next_record(client: &Client) -> (RecordId, Record) {
-    let (mut records, timestamp_ms) = (client.records.lock(), client.node_ctx.env.wall_clock_ms());
+    let mut records = client.records.lock();
+    let timestamp_ms = client.node_ctx.env.wall_clock_ms();
     let id = RecordId { producer: client.node_ctx.node().0, sequence: records.published.len() as u64 };
     records.published.insert(id, timestamp_ms);
     let record = id.to_record(pick(&[1, 1, 1, 10, 300])).with_key(random_in(0..20).to_string());

@@ -47,7 +47,8 @@ pub(super) async fn read_replicas(client: &Client, handle: &Handle, topic: &Topi
 }
 
 async fn read_replica(client: &Client, handle: &Handle, partition: u32, meta: &PartitionMeta) {
-    let (node, transport) = (client.node_ctx.node(), Arc::new(OwnReplica(handle.cluster().clone())));
+    let node = client.node_ctx.node();
+    let transport = Arc::new(OwnReplica(handle.cluster().clone()));
     let mut reader = FetchClient::new(transport, handle.client().clone(), meta, pick(&[4 * 1024, 1024 * 1024]));
     let mut next = Offset::ZERO;
     loop {
@@ -90,7 +91,8 @@ pub(super) async fn read_extents(client: &Client, handle: &Handle, topic: &Topic
             sleep_ms_in(0..2_000).await;
             let seen = client.partition(partition, |partition| partition.log.end());
             let Ok(extent) = handle.topics().extent(meta).await else { continue };
-            let (start, end) = (extent.start.get(), extent.end.get());
+            let start = extent.start.get();
+            let end = extent.end.get();
             if end < seen {
                 client.fail(partition, &format!("the leader's end is {end}, but {seen} records were seen before"));
             }

@@ -83,7 +83,8 @@ impl Partition {
             return Some(format!("the leader's end is {end}, before {}", self.log.end()));
         }
         for node in state.latest.keys() {
-            let (read, replica) = (self.readers.get(node).copied().unwrap_or(0), self.replicas.get(node));
+            let read = self.readers.get(node).copied().unwrap_or(0);
+            let replica = self.replicas.get(node);
             if read < end {
                 return Some(format!("the reader on {node} is at {read} of {end}"));
             }

@@ -26,7 +26,8 @@ pub(super) async fn run(client: Client, workflows: Workflows) {
         let mut ids = adopt(&client);
         ids.extend((!client.node_ctx.env.is_healed()).then(|| add_instance(&client)));
         for id in ids {
-            let (client, workflows) = (client.clone(), workflows.clone());
+            let client = client.clone();
+            let workflows = workflows.clone();
             drop(tiebeam_world::spawn("sim.instance", async move {
                 if let Err(error) = accompany(&client, &workflows, &id).await {
                     client.check(&id, |_| Err(format!("{error:#}")));
@@ -50,7 +51,8 @@ fn add_instance(client: &Client) -> String {
 
 /// Takes over the instances of this node's earlier incarnations, and of nodes that were removed from the cluster.
 fn adopt(client: &Client) -> Vec<String> {
-    let (me, env) = (client.node_ctx.process(), &client.node_ctx.env);
+    let me = client.node_ctx.process();
+    let env = &client.node_ctx.env;
     if env.is_removed(me.0) {
         return Vec::new();
     }

@@ -15,7 +15,8 @@ const QUOTE: &str = "quote";
 pub(super) const APPROVE: &str = "approve";
 
 pub(super) fn register(client: &Client, registry: &mut Registry) {
-    let (of_order, of_quote) = (client.clone(), client.clone());
+    let of_order = client.clone();
+    let of_quote = client.clone();
     registry.register(ORDER, move |wf, _| order(of_order.clone(), wf));
     registry.register(QUOTE, move |wf, _| quote(of_quote.clone(), wf));
 }
@@ -38,7 +39,8 @@ async fn order(client: Client, wf: Wf) -> Result<Bytes, WorkflowError> {
     };
     let check = step("check").run(check).await?;
     wf.sleep(Duration::from_millis(200)).await;
-    let (first, second) = (wf.signal(APPROVE).await, wf.signal(APPROVE).await);
+    let first = wf.signal(APPROVE).await;
+    let second = wf.signal(APPROVE).await;
     let quote = wf.child(QUOTE, ChildWorkflow::registered(QUOTE, "")).await?;
     let charge = |call| async move {
         set_recorded(client, id, "reserve", reserve);

@@ -70,7 +70,8 @@ impl Instance {
         if !self.is_started {
             return "its start isn't acknowledged".to_owned();
         }
-        let (signals, reports) = (self.signals.len(), self.accepted.len());
+        let signals = self.signals.len();
+        let reports = self.accepted.len();
         format!("{:?} has accepted {signals} signals and {reports} reports, and is {}", self.kind, self.last_seen)
     }
 

@@ -11,7 +11,8 @@ use crate::node_context::{random_in, sleep_ms_in};
 
 /// Takes tasks, and works on several at a time. The nodes that remain in the cluster serve the activities in turn.
 pub(super) async fn run(client: Client, workflows: Workflows) {
-    let (node, env) = (client.node_ctx.node(), &client.node_ctx.env);
+    let node = client.node_ctx.node();
+    let env = &client.node_ctx.env;
     let name = node.to_string();
     loop {
         let rank = client.node_ctx.nodes.iter().filter(|other| **other < node && !env.is_removed(**other)).count();

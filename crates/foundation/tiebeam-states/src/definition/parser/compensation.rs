@@ -8,7 +8,8 @@ use crate::value::Value;
 impl FlowParser<'_> {
     /// Reads how a task is undone: the name of a resource, or an object with further settings.
     pub(super) fn compensation(&mut self, fields: &Fields<'_>, language: QueryLanguage) -> Option<Compensation> {
-        let (value, location) = (fields.get("Compensate")?, fields.at("Compensate"));
+        let value = fields.get("Compensate")?;
+        let location = fields.at("Compensate");
         let compensation = if let Value::String(name) = value {
             let resource = Resource::new(name);
             Compensation {

@@ -233,7 +233,8 @@ fn format_offset(marker: &Marker, offset: i64) -> Result<String, Error> {
     if offset == 0 && marker.traditional {
         return Ok("Z".to_owned());
     }
-    let (hours, minutes) = (offset.div_euclid(100), offset.rem_euclid(100));
+    let hours = offset.div_euclid(100);
+    let minutes = offset.rem_euclid(100);
     let text = match picture.digits_min {
         _ if picture.repeats() => picture.format(offset)?,
         1 | 2 if minutes == 0 => picture.format(hours)?,
@@ -364,7 +365,8 @@ fn parse(evaluator: &mut Evaluator<'_>, text: &str, picture: &str) -> Result<Opt
     let half_days = has("h") && !has("H");
     let order = format!("{}{}", if by_day_of_year { "Yd" } else { "YMD" }, if half_days { "Phmsf" } else { "Hmsf" });
     let now = DateTime::from_millis(evaluator.environment.now_ms);
-    let (mut started, mut ended) = (false, false);
+    let mut started = false;
+    let mut ended = false;
     for part in order.chars() {
         match read.entry(part) {
             Entry::Occupied(_) if ended => return Err(incomplete()),

@@ -283,7 +283,8 @@ fn roman(mut value: u64) -> String {
 }
 
 fn read_roman(text: &str) -> Option<i64> {
-    let (mut number, mut largest) = (0, 1);
+    let mut number = 0;
+    let mut largest = 1;
     for next in text.chars().rev() {
         let (value, _) = ROMAN.into_iter().find(|(_, numeral)| numeral.len() == 1 && numeral.starts_with(next))?;
         let value = i64::try_from(value).ok()?;
@@ -367,7 +368,8 @@ fn read_words(text: &str) -> Option<f64> {
     };
     let mut segments = vec![0.0];
     for word in text.split([' ', ',', '-']).filter(|word| !word.is_empty() && *word != "and") {
-        let (value, top) = (value(word)?, segments.pop()?);
+        let value = value(word)?;
+        let top = segments.pop()?;
         if value >= 100.0 {
             segments.push(top * value);
         } else if top >= 1000.0 {

@@ -318,7 +318,8 @@ pub(super) fn distinct(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> R
         return Ok(list);
     }
     let sequence = matches!(list, Data::Sequence(_));
-    let (mut kept, mut seen) = (Vec::new(), Distinct::default());
+    let mut kept = Vec::new();
+    let mut seen = Distinct::default();
     for item in list.into_values()? {
         evaluator.count_steps(kept.len())?;
         if seen.insert(&item, evaluator.work).map_err(Error::too_much_work)? {
@@ -347,7 +348,9 @@ pub(super) fn partition(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> 
 
 pub(super) fn range(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
     let mut arguments = Arguments::new(arguments);
-    let (first, last, step) = (arguments.number(), arguments.number(), arguments.number());
+    let first = arguments.number();
+    let last = arguments.number();
+    let step = arguments.number();
     let items = intrinsic::range(integer(first)?, integer(last)?, integer(step)?);
     items.map(Data::sequence).map_err(|message| Error::new("D3137", message))
 }

@@ -20,7 +20,8 @@ pub(super) fn find<'t>(
     limit: usize,
 ) -> Result<Vec<Match<'t>>, Error> {
     let malformed = || Error::new("T1010", "The matcher function does not return the correct object structure");
-    let (mut found, mut matcher) = (Vec::<Match<'t>>::new(), Arc::clone(matcher));
+    let mut found = Vec::<Match<'t>>::new();
+    let mut matcher = Arc::clone(matcher);
     while found.len() < limit {
         let argument = if found.is_empty() { Data::Json(text.into()) } else { Data::Undefined };
         let Some(one) = evaluator.apply_fitting(&matcher, vec![argument])?.into_json()? else { break };
@@ -42,7 +43,8 @@ fn read<'t>(one: &Value, groups: &[Value], text: &'t str) -> Option<Match<'t>> {
         let characters = usize::try_from(one.get(field)?.as_i64()?).ok()?;
         text.char_indices().map(|(at, _)| at).chain([text.len()]).nth(characters)
     };
-    let (start, end) = (offset("start")?, offset("end")?);
+    let start = offset("start")?;
+    let end = offset("end")?;
     let within = |group: &Value| group.as_str().and_then(|group| text.matches(group).next());
     Some(Match { text: text.get(start..end)?, start, end, groups: groups.iter().map(within).collect() })
 }

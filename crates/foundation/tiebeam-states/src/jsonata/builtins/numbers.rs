@@ -138,7 +138,8 @@ pub(super) fn format_base(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result
         return Err(Error::new("D3100", message));
     };
     let number = whole(rounded(number, 0)).ok_or_else(|| Error::new("D1001", "Number out of range"))?;
-    let (mut rest, mut text) = (number.unsigned_abs(), Vec::new());
+    let mut rest = number.unsigned_abs();
+    let mut text = Vec::new();
     loop {
         text.extend(char::from_digit(u32::try_from(rest % u64::from(radix)).unwrap_or(0), radix));
         rest /= u64::from(radix);

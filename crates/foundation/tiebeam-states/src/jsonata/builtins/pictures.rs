@@ -103,10 +103,13 @@ impl Picture {
         };
         let has = |symbol: char| chars.contains(&symbol);
         let scaling = digits(integer);
-        let (mut integer_min, mut fraction_min, mut fraction_max) = (scaling, digits(fraction), places(fraction));
+        let mut integer_min = scaling;
+        let mut fraction_min = digits(fraction);
+        let mut fraction_max = places(fraction);
         if integer_min == 0 && fraction_max == 0 {
             if exponent.is_some() {
-                (fraction_min, fraction_max) = (1, 1);
+                fraction_min = 1;
+                fraction_max = 1;
             } else {
                 integer_min = 1;
             }
@@ -142,7 +145,8 @@ impl Picture {
         let mut mantissa = number.abs() * self.scale;
         let mut exponent = 0_i32;
         if self.exponent_min.is_some() && mantissa > 0.0 {
-            let (most, least) = (10_f64.powi(self.scaling), 10_f64.powi(self.scaling - 1));
+            let most = 10_f64.powi(self.scaling);
+            let least = 10_f64.powi(self.scaling - 1);
             while mantissa < least {
                 mantissa *= 10.0;
                 exponent -= 1;
@@ -158,7 +162,8 @@ impl Picture {
         let integer = format!("{:0>width$}", integer.trim_start_matches('0'), width = self.integer_min);
         let fraction = format!("{:0<width$}", fraction.trim_end_matches('0'), width = self.fraction_min);
         let mut result = self.prefix.clone();
-        let (count, repeat) = (integer.len(), repeating(&self.integer_groups));
+        let count = integer.len();
+        let repeat = repeating(&self.integer_groups);
         for (at, digit) in integer.chars().enumerate() {
             let after = count - at;
             let groups = if repeat > 0 { after.is_multiple_of(repeat) } else { self.integer_groups.contains(&after) };

@@ -19,7 +19,8 @@ use crate::value::{Value, whole};
 
 pub(super) fn string(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
     let mut arguments = Arguments::new(arguments);
-    let (value, pretty) = (arguments.next(), evaluator.is_true(&arguments.next())?);
+    let value = arguments.next();
+    let pretty = evaluator.is_true(&arguments.next())?;
     let text = evaluator.text(value, pretty)?;
     evaluator.count_bytes(text.as_ref().map_or(0, |text| text.len()))?;
     Ok(text.map_or(Data::Undefined, Data::from))
@@ -67,7 +68,8 @@ pub(super) fn substring(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> 
     let start = integer(start);
     let first = if start < 0 { count.saturating_add(start).max(0) } else { start };
     let length = arguments.number().map_or(i64::MAX, integer).max(0);
-    let (first, length) = (usize::try_from(first).unwrap_or(usize::MAX), usize::try_from(length).unwrap_or(usize::MAX));
+    let first = usize::try_from(first).unwrap_or(usize::MAX);
+    let length = usize::try_from(length).unwrap_or(usize::MAX);
     Ok(text.chars().skip(first).take(length).collect::<String>().into())
 }
 
@@ -172,7 +174,8 @@ pub(super) fn matches(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Re
     let needle = needle(arguments.next())?;
     let limit = limit(arguments.next(), "D3040", "Third argument of match")?;
     let Needle::Pattern(function) = needle else { return Ok(Data::Undefined) };
-    let (mut last, mut index) = (0, 0);
+    let mut last = 0;
+    let mut index = 0;
     let results = found(evaluator, &function, &text, limit)?.into_iter().map(|one| {
         // Positions count UTF-16, as in JavaScript.
         index += text[last..one.start].encode_utf16().count();
@@ -226,7 +229,8 @@ pub(super) fn join(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Resul
 pub(super) fn replace(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
     let mut arguments = Arguments::new(arguments);
     let Some(text) = arguments.text() else { return Ok(Data::Undefined) };
-    let (pattern, replacement) = (needle(arguments.next())?, arguments.next());
+    let pattern = needle(arguments.next())?;
+    let replacement = arguments.next();
     let limit = limit(arguments.next(), "D3011", "Fourth argument of replace")?;
     let mut result = String::new();
     let mut start = 0;

@@ -6,7 +6,8 @@
 /// Returns the pattern for partial matches of the valid pattern `source`, without capturing groups. Returns `None` if
 /// it has the flag `x`, which changes the syntax.
 pub(super) fn partial_pattern(source: &str) -> Option<String> {
-    let (mut partial, mut rest) = (String::new(), source);
+    let mut partial = String::new();
+    let mut rest = source;
     while let Some(first) = rest.chars().next() {
         let length = match first {
             '\\' => escape_length(rest)?,

@@ -22,7 +22,8 @@ fn record_crash(aggregator: &EventAggregator, crash: &Crash) {
         ExitReason::Other(_) => "error".to_owned(),
         without_text => without_text.to_string(),
     };
-    let (pid, series) = (format_pid(crash.pid), format!("{} {reason}", crash.kind));
+    let pid = format_pid(crash.pid);
+    let series = format!("{} {reason}", crash.kind);
     let mut details = json!({ "type": crash.kind, "reason": reason });
     if let Some(message) = crash.handling {
         details["handling"] = message.into();

@@ -32,7 +32,9 @@ pub(crate) struct AuditEvents {
 
 impl AuditEvents {
     pub(crate) fn new(context: &Context) -> Self {
-        let (capacity, tokens, period) = (SINGLE_ENTRIES_BURST, SINGLE_ENTRIES_PER_SECOND, Duration::from_secs(1));
+        let capacity = SINGLE_ENTRIES_BURST;
+        let tokens = SINGLE_ENTRIES_PER_SECOND;
+        let period = Duration::from_secs(1);
         let bucket = || Mutex::new(TokenBucket::new(now(), TokenBucketConfig { capacity, tokens, period }));
         Self {
             recent: RecentAudit::default(),

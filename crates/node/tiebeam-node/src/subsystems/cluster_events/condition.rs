@@ -20,7 +20,8 @@ const UNREADY_CHECKS: u32 = 3;
 
 /// Never returns.
 pub(super) async fn observe(context: &Context) {
-    let (mut alarms, mut readiness) = (Vec::new(), ReadinessChanges::default());
+    let mut alarms = Vec::new();
+    let mut readiness = ReadinessChanges::default();
     loop {
         let due = now() + CHECK_INTERVAL;
         tiebeam_world::sleep_until(due).await;

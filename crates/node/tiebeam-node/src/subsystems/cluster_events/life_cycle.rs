@@ -44,12 +44,14 @@ impl LifeCycle {
             _ if claim.is_new => LastStop::None,
             last_stop => last_stop,
         });
-        let (role, incarnation) = (context.cluster.role().to_string(), context.cluster.incarnation().0);
+        let role = context.cluster.role().to_string();
+        let incarnation = context.cluster.incarnation().0;
         let version = env!("CARGO_PKG_VERSION");
         let data = json!({ "role": role, "version": version, "incarnation": incarnation, "last_stop": last_stop });
         context.events.record_system(Event::new("node.started").data(&data));
         let joining = (last_stop == LastStop::None).then(|| {
-            let (cluster, events) = (context.cluster.clone(), context.events.clone());
+            let cluster = context.cluster.clone();
+            let events = context.events.clone();
             let record = async move {
                 cluster.wait_for_majority().await;
                 events.record_system(Event::new("node.joined").data(&json!({ "role": role })));

@@ -13,8 +13,10 @@ const UNREACHABLE_MAX: usize = 4_096;
 
 /// Records on a voter which members it loses and regains. Returns when the cluster is shut down.
 pub(super) async fn observe_members(context: &Context) {
-    let (cluster, mut changes) = (&context.cluster, context.cluster.subscribe());
-    let (mut names, mut unreachable) = (BTreeMap::new(), BTreeSet::new());
+    let cluster = &context.cluster;
+    let mut changes = context.cluster.subscribe();
+    let mut names = BTreeMap::new();
+    let mut unreachable = BTreeSet::new();
     while let Some(change) = changes.next().await {
         let (kind, name) = match change {
             MemberEvent::Up(Member { node, name, .. }) => {
@@ -45,14 +47,16 @@ pub(super) async fn observe_members(context: &Context) {
 
 /// Records when this node loses and regains the majority. Returns when the cluster is shut down.
 pub(super) async fn observe_quorum(context: &Context) {
-    let (cluster, mut changes) = (&context.cluster, context.cluster.watch_quorum_status());
+    let cluster = &context.cluster;
+    let mut changes = context.cluster.watch_quorum_status();
     let mut lost_at = None;
     while let Some(status) = changes.next().await {
         let elapsed_ms = |since| u64::try_from(tiebeam_world::now().since(since).as_millis()).unwrap_or(u64::MAX);
         let event = match (status, lost_at) {
             (QuorumStatus::CutOff { since }, _) => {
                 lost_at = Some(since);
-                let (members, reached) = (cluster.members(), cluster.voters_reached().reached);
+                let members = cluster.members();
+                let reached = cluster.voters_reached().reached;
                 let reached: Vec<_> = reached.into_iter().map(|voter| name_of(&members, voter)).collect();
                 Event::new("quorum.lost").data(&json!({ "reached": reached, "voters": cluster.voters().nodes.len() }))
             }

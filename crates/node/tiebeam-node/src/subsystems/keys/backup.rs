@@ -86,7 +86,8 @@ impl<'a> Pieces<'a> {
             return Ok(());
         }
         let piece = codec::encode(VERSION, &std::mem::take(&mut self.entries));
-        (self.written, self.bytes) = (self.written + 1, 0);
+        self.written = self.written + 1;
+        self.bytes = 0;
         self.to.put(format!("{}{:08}", self.prefix, self.written), piece.into()).await
     }
 }
@@ -136,7 +137,8 @@ impl KeyBackup {
     }
 
     async fn export_all(&self, to: &dyn BackupWriter) -> Result<(), BackupError> {
-        let (mut pairs, mut changes) = (Pieces::new(to, PAIRS), Pieces::new(to, CHANGES));
+        let mut pairs = Pieces::new(to, PAIRS);
+        let mut changes = Pieces::new(to, CHANGES);
         for _ in 0..ATTEMPTS {
             if let Some(count) = self.export_once(&mut pairs, &mut changes).await? {
                 to.count("keys", count);
@@ -151,7 +153,8 @@ impl KeyBackup {
     /// Returns the number of keys; `None` if the store has forgotten changes that the export needs.
     async fn export_once(&self, pairs: &mut Pieces<'_>, changes: &mut Pieces<'_>) -> Result<Option<u64>, BackupError> {
         let mut count = 0;
-        let (mut after, mut known) = (String::new(), None);
+        let mut after = String::new();
+        let mut known = None;
         loop {
             let page = self.page(&after).await?;
             let is_last = page.pairs.is_empty();

@@ -61,7 +61,8 @@ impl LogReader {
     /// Makes the next page begin after the page that had `cursor`.
     pub(super) fn continue_at(&mut self, cursor: &str) -> Result<(), Problem> {
         let invalid = || Problem::invalid("cursor is not valid; hint: pass the cursor of a page as it came");
-        (self.positions, self.limit) = (parse_cursor(cursor).ok_or_else(invalid)?, LINES_MAX);
+        self.positions = parse_cursor(cursor).ok_or_else(invalid)?;
+        self.limit = LINES_MAX;
         Ok(())
     }
 
@@ -69,7 +70,8 @@ impl LogReader {
     pub(super) async fn read(&mut self) -> Result<LogPage, Problem> {
         let members = gather::select(&self.cluster, self.node.as_deref())?;
         let requests = members.into_iter().map(|member| (member.clone(), self.request_for(&member))).collect();
-        let (mut answers, mut page) = (gather::ask_each(&self.cluster, Service::LOGS, requests), LogPage::default());
+        let mut answers = gather::ask_each(&self.cluster, Service::LOGS, requests);
+        let mut page = LogPage::default();
         while let Some(answer) = answers.next().await {
             match answer {
                 Ok((member, SelectedLines { lines, omitted, next })) => {
@@ -86,14 +88,16 @@ impl LogReader {
         }
         page.unanswered.sort_by(|a, b| a.node.cmp(&b.node));
         self.positions.retain(|node, _| !self.cluster.has_departed(*node));
-        (page.cursor, self.limit) = (cursor(&self.positions), LINES_MAX);
+        page.cursor = cursor(&self.positions);
+        self.limit = LINES_MAX;
         Ok(page)
     }
 
     fn request_for(&self, member: &Member) -> LogRequest {
         let mut query = self.query.clone();
         if let Some(&(incarnation, next)) = self.positions.get(&member.node) {
-            (query.from, query.limit) = (Some(if incarnation == member.incarnation { next } else { 0 }), LINES_MAX);
+            query.from = Some(if incarnation == member.incarnation { next } else { 0 });
+            query.limit = LINES_MAX;
         }
         LogRequest::Lines(query)
     }

@@ -155,7 +155,8 @@ impl Coordinator<'_> {
 
     /// Asks all cores that are up what they have.
     async fn plan(&self) -> Result<Plan, StepError> {
-        let (cluster, mut reports) = (&self.context.cluster, Reports::new());
+        let cluster = &self.context.cluster;
+        let mut reports = Reports::new();
         let ask = |core| async move { (core, message::send::<Report>(cluster, core, &Request::Report).await) };
         for (core, answer) in join_all(connected_cores(self.context).into_iter().map(ask)).await {
             match answer {

@@ -87,7 +87,8 @@ mod tests {
 
     #[test]
     fn bytes_are_golden() {
-        let (group, nodes) = (GroupId(7), BTreeSet::from([NodeId(2)]));
+        let group = GroupId(7);
+        let nodes = BTreeSet::from([NodeId(2)]);
         let last = Some(LogPosition { term: 4, leader: NodeId(1), index: 9 });
         let order = ForceVoter { group, learners: nodes.clone(), committed: last, command: None };
         assert_eq!(codec::encode(VERSION, &Request::Refuse(nodes.clone())), [1, 2, 1, 2]);

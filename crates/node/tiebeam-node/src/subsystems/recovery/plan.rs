@@ -161,8 +161,11 @@ impl Plan {
 
     pub(super) fn view(&self) -> RecoveryView {
         let describe = |stalled: &StalledGroup| {
-            let (mut group, source) = (RecoveredGroup::default(), stalled.replicas.first());
-            (group.group, group.name, group.topic) = (stalled.id.0, stalled.name.clone(), stalled.topic.clone());
+            let mut group = RecoveredGroup::default();
+            let source = stalled.replicas.first();
+            group.group = stalled.id.0;
+            group.name = stalled.name.clone();
+            group.topic = stalled.topic.clone();
             group.voters = stalled.voters().iter().map(|voter| voter.0).collect();
             group.source = source.map(|(core, _)| core.0);
             group.entries = source.and_then(|(_, log)| log.last).map_or(0, |last| last.index + 1);
@@ -225,7 +228,8 @@ mod tests {
         let topics = vec![("orders".to_owned(), vec![ORDERS])];
         let inventory = Inventory { cores: nodes(&[1, 2, 3, 4, 5]), topics, ..Inventory::default() };
         let mut request = RecoveryRequest::default();
-        (request.lost, request.confirm) = (lost.to_vec(), !lost.is_empty());
+        request.lost = lost.to_vec();
+        request.confirm = !lost.is_empty();
         Plan::new(&request, &inventory, reports.into_iter().map(|(core, report)| (NodeId(core), report)).collect())
     }
 

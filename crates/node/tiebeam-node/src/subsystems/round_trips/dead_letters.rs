@@ -38,7 +38,8 @@ async fn handle_records(handle: &Handle, count: usize) -> Vec<Bytes> {
 /// Fails if letters lose their headers, if a request to send them again is forgotten, or if the group skips a record.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_letters_are_restored_with_the_request_to_send_them_again() {
-    let (old, new) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
+    let old = Cluster::start(1, &[]).await;
+    let new = Cluster::start(1, &[]).await;
     let letters = dead_letter_topic("orders", "billing");
     create(old.handle(), "orders", 1, &[]).await;
     fail(old.handle(), "a", 0).await;
@@ -59,8 +60,10 @@ async fn dead_letters_are_restored_with_the_request_to_send_them_again() {
 /// The topic of dead letters is created after the backup has read the offsets.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn record_that_fails_during_the_backup_is_handled_again_and_has_its_letter() {
-    let (old, new) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
-    let (letters, saved) = (dead_letter_topic("orders", "billing"), Saved::default());
+    let old = Cluster::start(1, &[]).await;
+    let new = Cluster::start(1, &[]).await;
+    let letters = dead_letter_topic("orders", "billing");
+    let saved = Saved::default();
     create(old.handle(), "orders", 1, &[]).await;
     source(old.handle()).prepare_export(&saved).await.unwrap();
     fail(old.handle(), "a", 0).await;

@@ -22,7 +22,8 @@ fn at_first_records<F>(handle: &Handle, action: impl Fn(Handle) -> F + Send + Sy
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let (handle, has_run) = (handle.clone(), AtomicBool::new(false));
+    let handle = handle.clone();
+    let has_run = AtomicBool::new(false);
     Box::new(move |name| {
         let is_due = name.starts_with("records/") && !has_run.swap(true, Ordering::Relaxed);
         Box::pin(OptionFuture::from(is_due.then(|| action(handle.clone()))).map(|_| Ok(())))
@@ -32,7 +33,8 @@ where
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn delayed_record_enters_the_restored_topic() {
     let cluster = Cluster::start(1, &[]).await;
-    let (handle, source) = (cluster.handle(), source(cluster.handle()));
+    let handle = cluster.handle();
+    let source = source(cluster.handle());
     create(handle, "reminders", 1, &[]).await;
     handle.topics().publish_delayed("reminders", "call", Duration::from_secs(5)).await.unwrap();
     Saved::default().export(&source).await.restore(&source, only("reminders", "copy")).await.unwrap();
@@ -45,9 +47,11 @@ async fn delayed_record_enters_the_restored_topic() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn delayed_record_that_is_refused_during_the_backup_is_in_it() {
     let cluster = Cluster::start(1, &[]).await;
-    let (handle, source) = (cluster.handle(), source(cluster.handle()));
+    let handle = cluster.handle();
+    let source = source(cluster.handle());
     create(handle, "reminders", 1, &[]).await;
-    let (topics, large) = (handle.topics(), Record::new(vec![7; 2_000]));
+    let topics = handle.topics();
+    let large = Record::new(vec![7; 2_000]);
     topics.publish_delayed("reminders", "holds the backup", Duration::from_secs(60)).await.unwrap();
     topics.publish_delayed("reminders", large.clone(), Duration::from_secs(6)).await.unwrap();
     topics.alter_settings("reminders", SettingChanges::new().set("max.message.bytes", 1_000)).await.unwrap();
@@ -75,7 +79,8 @@ async fn backup_keeps_a_delayed_record_that_leaves_its_queue_after_it_was_read()
         }
     }
     let cluster = Cluster::start(1, &[]).await;
-    let (handle, source) = (cluster.handle(), source(cluster.handle()));
+    let handle = cluster.handle();
+    let source = source(cluster.handle());
     create(handle, "reminders", 1, &[]).await;
     publish(handle, "read", 200).await;
     publish(handle, "holds the backup", 60).await;
@@ -99,10 +104,12 @@ async fn backup_keeps_a_delayed_record_that_leaves_its_queue_after_it_was_read()
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deleting_a_half_restored_topic_deletes_its_delayed_records() {
     let cluster = Cluster::start(1, &[]).await;
-    let (handle, source) = (cluster.handle(), source(cluster.handle()));
+    let handle = cluster.handle();
+    let source = source(cluster.handle());
     create(handle, "reminders", 1, &[]).await;
     handle.topics().publish_delayed("reminders", "call", Duration::from_hours(1)).await.unwrap();
-    let (saved, before) = (Saved::default().export(&source).await, handle.topics().list().await.unwrap());
+    let saved = Saved::default().export(&source).await;
+    let before = handle.topics().list().await.unwrap();
     source.restore(&saved, &Restore::new(1, only("reminders", "copy"))).await.unwrap();
     handle.topics().delete("copy").await.unwrap();
     assert_eq!(handle.topics().list().await.unwrap(), before);

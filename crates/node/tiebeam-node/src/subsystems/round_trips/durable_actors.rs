@@ -37,7 +37,8 @@ impl Player {
 async fn messages_that_are_under_way_in_a_backup_arrive_once_after_the_restore() {
     let apps: [Arc<dyn Application>; 1] = [Arc::new(Player::APP)];
     let source = |cluster: &Cluster| WorkflowBackup(cluster.handle().workflows().clone());
-    let (old, new) = (Cluster::start(1, &apps).await, Cluster::start(1, &apps).await);
+    let old = Cluster::start(1, &apps).await;
+    let new = Cluster::start(1, &apps).await;
     let player = |cluster: &Cluster, key: u64| cluster.handle().durable::<Player>().get(key.to_string());
     // The engines of the new cluster run before the restore.
     assert_eq!(player(&new, 0).catches().await, Ok(0));

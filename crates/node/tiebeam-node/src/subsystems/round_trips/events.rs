@@ -16,7 +16,8 @@ async fn flush(handle: &Handle) {
 }
 
 async fn query(handle: &Handle, kind: &str) -> Vec<Option<String>> {
-    let (mut found, mut cursor) = (Vec::new(), None::<String>);
+    let mut found = Vec::new();
+    let mut cursor = None::<String>;
     loop {
         let query = ListEvents::new().kind(kind).order(EventOrder::Oldest).cursor(cursor);
         let page = handle.events().query(query).await.unwrap();
@@ -31,7 +32,8 @@ async fn query(handle: &Handle, kind: &str) -> Vec<Option<String>> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn interrupted_restore_adds_each_saved_event_once_and_keeps_those_of_the_new_cluster() {
     let (old, new) = tokio::join!(Cluster::start(1, &[]), Cluster::start(1, &[]));
-    let (from, to) = (old.handle(), new.handle());
+    let from = old.handle();
+    let to = new.handle();
     // These compress to about half their size, and then fill two pieces.
     for number in 0..500 {
         let data = (Vec::from_iter((0..600).map(|_| tiebeam_world::random())), "x".repeat(12_000));
@@ -47,12 +49,14 @@ async fn interrupted_restore_adds_each_saved_event_once_and_keeps_those_of_the_n
 
     to.events().record(Event::new("new")).unwrap();
     flush(to).await;
-    let (pieces, prefix) = (AtomicU32::new(0), format!("records/{}/", partition.group.0));
+    let pieces = AtomicU32::new(0);
+    let prefix = format!("records/{}/", partition.group.0);
     saved.hook = Some(Box::new(move |name| {
         let fails = name.starts_with(&prefix) && pieces.fetch_add(1, Ordering::Relaxed) == 1;
         Box::pin(async move { if fails { Err(BackupError::Failed("interrupted".to_owned())) } else { Ok(()) } })
     }));
-    let (target, restore) = (EventBackup::new(to.durable.topics.clone()), Restore::new(7, RestoreScope::Everything));
+    let target = EventBackup::new(to.durable.topics.clone());
+    let restore = Restore::new(7, RestoreScope::Everything);
     assert!(target.restore(&saved, &restore).await.unwrap_err().to_string().ends_with("interrupted"));
     for _ in 0..2 {
         target.restore(&saved, &restore).await.unwrap();

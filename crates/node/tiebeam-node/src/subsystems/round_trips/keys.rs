@@ -27,8 +27,10 @@ async fn pairs(kv: &Kv) -> Vec<(String, Bytes)> {
 /// One transaction changes keys that the backup has read and keys that it hasn't. Fails if it is restored in part.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_of_one_revision_and_the_history_of_settings_are_restored() {
-    let (old, new) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
-    let (kv, settings) = (old.handle().kv().clone(), old.handle().settings());
+    let old = Cluster::start(1, &[]).await;
+    let new = Cluster::start(1, &[]).await;
+    let kv = old.handle().kv().clone();
+    let settings = old.handle().settings();
     fill(&kv).await;
     for value in [1, 2] {
         settings.set(None, "shop/limit", Some(json!(value)), "ann").await.unwrap();
@@ -38,9 +40,11 @@ async fn keys_of_one_revision_and_the_history_of_settings_are_restored() {
         .await
         .unwrap();
     old.handle().topics().create("orders", 1).await.unwrap();
-    let (writer, has_written) = (kv.clone(), AtomicBool::new(false));
+    let writer = kv.clone();
+    let has_written = AtomicBool::new(false);
     let hook: super::Hook = Box::new(move |_| {
-        let (kv, is_first) = (writer.clone(), !has_written.swap(true, Ordering::Relaxed));
+        let kv = writer.clone();
+        let is_first = !has_written.swap(true, Ordering::Relaxed);
         Box::pin(async move {
             let changes = [0, KEYS - 2].map(|n| [Op::put(key(n), "new"), Op::Delete(Keys::One(key(n + 1)))]);
             if is_first {
@@ -89,7 +93,8 @@ async fn new_key_changes_only_its_own_piece() {
 /// Also fails if the cluster writes a key of its own that backups take for one of its users.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_that_only_resemble_those_of_the_cluster_are_restored() {
-    let (old, new) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
+    let old = Cluster::start(1, &[]).await;
+    let new = Cluster::start(1, &[]).await;
     for topic in ["stays", "goes"] {
         old.handle().topics().create(topic, 1).await.unwrap();
     }
@@ -112,7 +117,8 @@ async fn keys_that_only_resemble_those_of_the_cluster_are_restored() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fencing_tokens_grow_through_a_restore_although_the_old_clock_was_ahead() {
     const WEEK_US: u64 = 7 * 86_400_000_000;
-    let (old, new) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
+    let old = Cluster::start(1, &[]).await;
+    let new = Cluster::start(1, &[]).await;
     let source = KeyBackup(old.handle().kv().clone());
     let now_us = source.0.epoch().await.unwrap().unwrap().number;
     source.0.begin_epoch(EpochCause::Recovery, now_us + WEEK_US).await.unwrap();
@@ -128,7 +134,8 @@ async fn fencing_tokens_grow_through_a_restore_although_the_old_clock_was_ahead(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn export_begins_again_if_changes_are_forgotten_while_the_repository_stalls() {
-    let (old, new) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
+    let old = Cluster::start(1, &[]).await;
+    let new = Cluster::start(1, &[]).await;
     let kv = old.handle().kv().clone();
     fill(&kv).await;
     let writer = kv.clone();

@@ -50,7 +50,8 @@ async fn publish_large(handle: &Handle, topic: &str, numbers: std::ops::Range<u8
 
 /// Returns all records with their partitions, offsets, timestamps and headers.
 pub(super) async fn records(handle: &Handle, topic: &str) -> Vec<(u32, Record)> {
-    let (topics, mut found) = (handle.topics(), Vec::new());
+    let topics = handle.topics();
+    let mut found = Vec::new();
     let mut cursor = topics.cursor(topic, Start::Beginning, None).await.unwrap();
     loop {
         let page = topics.read(topic, &cursor, &ReadOptions::default()).await.unwrap();
@@ -82,7 +83,8 @@ async fn first_batch(handle: &Handle, topic: &str) -> Bytes {
 /// Makes `orders` with a partition that begins within a compressed batch, one whose records are all deleted, and one
 /// that never had any.
 async fn fill_orders(handle: &Handle) {
-    let (topics, partitions) = (handle.topics(), create(handle, "orders", 3, &[("min.insync.replicas", "2")]).await);
+    let topics = handle.topics();
+    let partitions = create(handle, "orders", 3, &[("min.insync.replicas", "2")]).await;
     let mut batch = BatchBuilder::default();
     for timestamp_ms in 1..=10 {
         batch.push(&Record { timestamp_ms, ..Record::new("order").with_header("h", "v") }).unwrap();
@@ -113,7 +115,8 @@ async fn topics_of_three_cores_are_restored_on_one_and_back_on_three() {
 
     let small = Cluster::start(1, &[]).await;
     saved.restore(&source(small.handle()), RestoreScope::Everything).await.unwrap();
-    let (new, topics) = (small.handle(), small.handle().topics());
+    let new = small.handle();
+    let topics = small.handle().topics();
     assert_same((old.handle(), "orders"), (new, "orders")).await;
     assert_eq!(first_batch(old.handle(), "orders").await, first_batch(new, "orders").await);
     assert_eq!(topics.config("orders").await.unwrap().get("min.insync.replicas"), Some("1"));
@@ -138,7 +141,8 @@ async fn topics_of_three_cores_are_restored_on_one_and_back_on_three() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn second_backup_reads_only_new_records_and_none_of_a_deleted_topic() {
     let cluster = Cluster::start(1, &[]).await;
-    let (handle, source) = (cluster.handle(), source(cluster.handle()));
+    let handle = cluster.handle();
+    let source = source(cluster.handle());
     let partition = create(handle, "log", 1, &[("segment.ms", "1000")]).await.remove(0);
     publish_large(handle, "log", 0..100).await;
     let first = Saved::default().export(&source).await;
@@ -167,7 +171,8 @@ async fn second_backup_reads_only_new_records_and_none_of_a_deleted_topic() {
 /// As after a recovery from a minority: the same group has other records at the same offsets.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn previous_pieces_of_another_history_are_not_kept() {
-    let (one, other) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
+    let one = Cluster::start(1, &[]).await;
+    let other = Cluster::start(1, &[]).await;
     for (cluster, numbers) in [(&one, 0..3), (&other, 10..15)] {
         create(cluster.handle(), "log", 1, &[]).await;
         publish_large(cluster.handle(), "log", numbers).await;
@@ -184,13 +189,15 @@ async fn previous_pieces_of_another_history_are_not_kept() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn compacted_topic_keeps_its_gaps_and_every_key() {
     let cluster = Cluster::start(1, &[]).await;
-    let (handle, source) = (cluster.handle(), source(cluster.handle()));
+    let handle = cluster.handle();
+    let source = source(cluster.handle());
     create(handle, "prices", 1, &[("cleanup.policy", "compact"), ("max.compaction.lag.ms", "1")]).await;
     publish_large(handle, "prices", 0..100).await;
-    let (writer, has_written) = (handle.clone(), AtomicBool::new(false));
+    let writer = handle.clone();
+    let has_written = AtomicBool::new(false);
     let hook: Hook = Box::new(move |name| {
-        let (handle, is_due) =
-            (writer.clone(), name.starts_with("producers/") && !has_written.swap(true, Ordering::Relaxed));
+        let handle = writer.clone();
+        let is_due = name.starts_with("producers/") && !has_written.swap(true, Ordering::Relaxed);
         Box::pin(async move {
             if is_due {
                 publish_large(&handle, "prices", 90..100).await;
@@ -240,7 +247,8 @@ async fn topic_that_is_deleted_during_a_backup_is_left_out() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn interrupted_restore_keeps_its_topic_closed_and_can_be_repeated() {
     let cluster = Cluster::start(1, &[]).await;
-    let (handle, source) = (cluster.handle(), source(cluster.handle()));
+    let handle = cluster.handle();
+    let source = source(cluster.handle());
     let partition = create(handle, "log", 1, &[("when.full", "halt"), ("retention.bytes", "20000000")]).await.remove(0);
     publish_large(handle, "log", 0..100).await;
     handle.topics().commit_offset(&partition, "reader", None, at(99), TIMEOUT).await.unwrap();
@@ -408,14 +416,16 @@ async fn result_refused_during_a_backup_keeps_its_letter_and_repeats_nothing() {
 /// changes a topic that is in use.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn repeated_restore_brings_back_a_deleted_topic_and_leaves_released_ones() {
-    let (old, new) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
+    let old = Cluster::start(1, &[]).await;
+    let new = Cluster::start(1, &[]).await;
     for topic in ["goes", "stays"] {
         create(old.handle(), topic, 1, &[]).await;
         old.handle().topics().publish(topic, "record").await.unwrap();
     }
     let saved = Saved::default().export(&source(old.handle())).await;
-    let (source, topics, restore) =
-        (source(new.handle()), new.handle().topics(), Restore::new(1, RestoreScope::Everything));
+    let source = source(new.handle());
+    let topics = new.handle().topics();
+    let restore = Restore::new(1, RestoreScope::Everything);
     source.restore(&saved, &restore).await.unwrap();
     source.finish_restore(&restore).await.unwrap();
     assert_eq!(source.check_complete(&saved, &restore).await, Ok(()));
@@ -440,7 +450,8 @@ async fn repeated_restore_brings_back_a_deleted_topic_and_leaves_released_ones()
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn topic_loses_its_limit_of_age_only_under_another_name() {
     let cluster = Cluster::start(1, &[]).await;
-    let (handle, source) = (cluster.handle(), source(cluster.handle()));
+    let handle = cluster.handle();
+    let source = source(cluster.handle());
     create(handle, "log", 1, &[("retention.ms", "60000"), ("retention.bytes", "20000000")]).await;
     let saved = Saved::default().export(&source).await;
     handle.topics().delete("log").await.unwrap();

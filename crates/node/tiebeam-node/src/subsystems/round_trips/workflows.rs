@@ -78,7 +78,8 @@ async fn waiting_workflows_finish_after_a_restore_and_not_before_its_end() {
     old.stop().await;
 
     let new = Cluster::start(3, &apps()).await;
-    let (target, restore) = (source(&new), Restore::new(1, RestoreScope::Everything));
+    let target = source(&new);
+    let restore = Restore::new(1, RestoreScope::Everything);
     let workflows = &target.0;
     target.check_restore(&saved, &restore).await.unwrap();
     for _ in 0..2 {
@@ -105,7 +106,8 @@ async fn waiting_workflows_finish_after_a_restore_and_not_before_its_end() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backup_under_load_has_the_child_of_every_parent() {
     let old = Cluster::start(1, &[]).await;
-    let (from, is_saved) = (source(&old), AtomicBool::new(false));
+    let from = source(&old);
+    let is_saved = AtomicBool::new(false);
     from.0.deploy("done", DONE).await.unwrap();
     from.0.deploy("spawn", SPAWN).await.unwrap();
     let load = join_all((0..16).map(async |worker| {
@@ -128,7 +130,8 @@ async fn backup_under_load_has_the_child_of_every_parent() {
     let target = source(&new);
     saved.restore(&target, RestoreScope::Everything).await.unwrap();
     until(async || target.0.counts().await.unwrap().running == 0).await;
-    let (mut parents, counts) = (0, target.0.counts().await.unwrap());
+    let mut parents = 0;
+    let counts = target.0.counts().await.unwrap();
     for worker in 0..16 {
         for id in (0..).map(|number| format!("{worker}-{number}")) {
             let Some(parent) = target.0.status(&id).await.unwrap() else { break };

@@ -92,7 +92,8 @@ impl Cluster {
     pub(super) fn spec(&self, changes: Value) -> Value {
         let program = json!({ "command": ["python3", self.script()], "protocol": "json-lines" });
         // With this check, a healthy instance has recorded its start.
-        let (health, update) = (json!({ "call": 0 }), json!({ "healthy_after": "0s" }));
+        let health = json!({ "call": 0 });
+        let update = json!({ "healthy_after": "0s" });
         let mut spec = json!({ "name": "worker", "program": program, "health": health, "update": update });
         let Value::Object(changes) = changes else { panic!("{changes} has no keys") };
         spec.as_object_mut().unwrap().extend(changes);
@@ -125,7 +126,8 @@ impl Cluster {
 
     pub(super) async fn logs(&self, edge: &Node, deployment: &str) -> Vec<String> {
         let request = LogRequest { deployment: deployment.to_owned(), limit: 1000, ..LogRequest::default() };
-        let (cluster, body) = (edge.handle().cluster(), serde_json::to_vec(&request).unwrap().into());
+        let cluster = edge.handle().cluster();
+        let body = serde_json::to_vec(&request).unwrap().into();
         let answer = cluster.request(cluster.node(), Service::AGENT, body, Duration::from_secs(60)).await.unwrap();
         serde_json::from_slice::<Vec<LogLine>>(&answer).unwrap().into_iter().map(|line| line.text).collect()
     }

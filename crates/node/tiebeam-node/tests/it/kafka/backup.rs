@@ -41,7 +41,8 @@ async fn run_job(node: &Node, path: &str) -> String {
 async fn only_committed_transactions_are_restored_and_their_id_can_be_used_again() {
     let repository = tempfile::tempdir().unwrap();
     let section = format!("[backup]\nlocation = {:?}", repository.path());
-    let ((old, _old_dir), (new, _new_dir)) = (site::start_with(&section).await, site::start_with(&section).await);
+    let (old, _old_dir) = site::start_with(&section).await;
+    let (new, _new_dir) = site::start_with(&section).await;
     let mut producer = Producer::start(&old).await;
     let transactions =
         [("first", None, Some(true)), ("second", Some(1), Some(true)), ("aborted", Some(2), Some(false))];

@@ -96,7 +96,8 @@ async fn setting_that_would_have_no_effect_is_refused_but_a_throttle_may_be_dele
     let (node, _dir) = start().await;
     let client = &mut Client::connect(node.kafka().unwrap()).await;
     create(&node, "t").await;
-    let (request, config) = (ResponseError::InvalidRequest.code(), ResponseError::InvalidConfig.code());
+    let request = ResponseError::InvalidRequest.code();
+    let config = ResponseError::InvalidConfig.code();
     for (resource, name, value, code) in [
         (BROKER, "num.partitions", Some("5"), request),
         (BROKER, "leader.replication.throttled.rate", Some("5"), request),
@@ -120,7 +121,8 @@ async fn setting_that_would_have_no_effect_is_refused_but_a_throttle_may_be_dele
     assert_eq!(values(client, BROKER, "num.partitions").await, ["4:3"]);
 
     // These are the paths under which the cluster stores them.
-    let (settings, path) = (node.handle().settings(), "tiebeam/kafka/message.max.bytes");
+    let settings = node.handle().settings();
+    let path = "tiebeam/kafka/message.max.bytes";
     assert!(settings.set(None, path, Some("much".into()), "ada").await.is_err());
     settings.set(Some("one"), path, Some(1_000.into()), "ada").await.unwrap();
     assert_eq!(values(client, BROKER, LIMIT).await, ["2:1000", "5:1048576"]);

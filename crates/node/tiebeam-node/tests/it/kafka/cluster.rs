@@ -74,7 +74,8 @@ async fn requests_in_flight_keep_their_order_and_their_offsets_at_every_broker()
             encode(&[Record { producer_id, producer_epoch: 0, sequence, ..record(0, "a") }], Compression::None)
         };
         // The last three are repetitions, and each seventh request has two batches.
-        let (mut sequences, mut expected) = (0.., Vec::new());
+        let mut sequences = 0..;
+        let mut expected = Vec::new();
         for request in 1..=40 {
             let sent: Vec<i32> = sequences.by_ref().take(if request % 7 == 0 { 2 } else { 1 }).collect();
             let records = sent.iter().map(|sequence| numbered(*sequence)).collect::<Vec<_>>().concat();
@@ -107,7 +108,8 @@ async fn large_batches_through_different_brokers_get_their_true_offsets() {
     create(&nodes[0], "orders").await;
     let send = async |producer_id: i64, compression| {
         let mut client = Client::connect(nodes[producer_id as usize].kafka().unwrap()).await;
-        let (key, value) = (Some(Bytes::from(producer_id.to_string())), Some(Bytes::from(vec![b'x'; 600_000])));
+        let key = Some(Bytes::from(producer_id.to_string()));
+        let value = Some(Bytes::from(vec![b'x'; 600_000]));
         let large = |offset| Record {
             key: key.clone(),
             value: value.clone(),

@@ -112,7 +112,8 @@ async fn pattern_finds_a_new_topic_and_a_silent_member_is_removed() {
 async fn invalid_heartbeat_is_refused_with_its_reason() {
     let (node, _dir) = site::start().await;
     let mut client = Client::connect(node.kafka().unwrap()).await;
-    let (invalid, long) = (ResponseError::InvalidRequest, StrBytes::from_string("x".repeat(256)));
+    let invalid = ResponseError::InvalidRequest;
+    let long = StrBytes::from_string("x".repeat(256));
     for (request, code, reason) in [
         (join(""), invalid, "member id must have 1 to 255 bytes"),
         (join("a").with_instance_id(Some(long.clone())), invalid, "instance id must"),
@@ -140,8 +141,8 @@ async fn classic_member_stays_while_its_group_changes_to_the_consumer_protocol()
     let (node, _dir) = site::start().await;
     upgraded(&node).await;
     create(&node, "orders").await;
-    let (mut client, mut waiting) =
-        (Client::connect(node.kafka().unwrap()).await, Client::connect(node.kafka().unwrap()).await);
+    let mut client = Client::connect(node.kafka().unwrap()).await;
+    let mut waiting = Client::connect(node.kafka().unwrap()).await;
     let old = groups::join_with_member_id(&mut client).await;
     let id = waiting.call(groups::join(&StrBytes::default()), 9).await.member_id;
     waiting.send(&groups::join(&id), 9).await;

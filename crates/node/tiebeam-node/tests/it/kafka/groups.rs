@@ -141,7 +141,8 @@ async fn kafka_offsets_are_shared_with_native_consumer_groups() {
 async fn member_that_disconnects_while_joining_does_not_block_the_rebalance() {
     let (node, _dir) = site::start().await;
     let address = node.kafka().unwrap();
-    let (mut first, mut second) = (connect(address).await, connect(address).await);
+    let mut first = connect(address).await;
+    let mut second = connect(address).await;
     let member = join_with_member_id(&mut first).await;
     // The second member waits until the first one joins again.
     let id = second.call(join(&StrBytes::default()), 9).await.member_id;

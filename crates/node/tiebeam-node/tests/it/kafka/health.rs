@@ -58,7 +58,8 @@ async fn dead_broker_is_not_in_sync_and_its_only_partition_has_no_leader() {
     assert_eq!((orders[0].replica_nodes.len(), &*orders[0].offline_replicas), (3, &[BrokerId(3)][..]));
     let scratch = metadata_when(&mut client, "scratch", |all| all.iter().any(|of| of.leader_id == -1)).await;
     for partition in scratch {
-        let (index, is_lost) = (partition.partition_index, partition.replica_nodes == [BrokerId(3)]);
+        let index = partition.partition_index;
+        let is_lost = partition.replica_nodes == [BrokerId(3)];
         let code = |error: ResponseError| if is_lost { error.code() } else { 0 };
         assert_eq!(
             (partition.leader_id == -1, partition.error_code),
@@ -130,7 +131,8 @@ async fn broker_without_a_majority_describes_a_known_topic_and_never_lists_none(
     client.send(&MetadataRequest::default().with_topics(None), 12).await;
     assert_eq!(client.stream.read(&mut [0; 1]).await.unwrap(), 0);
 
-    let (mut client, began) = (Client::connect(first.kafka().unwrap()).await, tiebeam_world::now());
+    let mut client = Client::connect(first.kafka().unwrap()).await;
+    let began = tiebeam_world::now();
     let topics = vec![MetadataRequestTopic::default().with_name(Some(topic_name("orders")))];
     let known = client.call(MetadataRequest::default().with_topics(Some(topics)), 12).await.topics.remove(0);
     assert_eq!(known.partitions[0].error_code, ResponseError::LeaderNotAvailable.code());

@@ -111,7 +111,8 @@ async fn new_member_gets_an_offline_partition_only_when_it_is_back() {
     let mut brokers = Box::pin(Brokers::start("billing")).await;
     let mut client = Client::connect(brokers.nodes[0].kafka().unwrap()).await;
     brokers.stop_last(&mut client).await;
-    let (member, both) = (join_with_member_id(&mut client).await, [brokers.lost, brokers.alive]);
+    let member = join_with_member_id(&mut client).await;
+    let both = [brokers.lost, brokers.alive];
     assert_eq!(sync(&mut client, &member, &both).await, assignment(&[brokers.alive]));
     assert_eq!(heartbeat(&mut client, &member).await, 0);
     let topic = OffsetFetchRequestTopic::default().with_name(topic_name("orders"));
@@ -211,7 +212,8 @@ async fn lists_of_other_topics_go_on_and_name_what_they_lack() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transaction_is_refused_by_an_offline_partition_and_commits_to_the_others() {
     let mut brokers = Box::pin(Brokers::start("transfer")).await;
-    let (alive, lost) = (brokers.alive, brokers.lost);
+    let alive = brokers.alive;
+    let lost = brokers.lost;
     crate::site::until_upgraded(&brokers.nodes[0]).await;
     let mut producer = Producer::connect(&brokers.nodes[0]).await;
     assert_eq!(producer.add(vec![alive, lost]).await, [0, 0]);

@@ -118,7 +118,8 @@ async fn topic_that_a_client_asks_for_is_created() {
 async fn topic_of_delayed_records_is_hidden() {
     let (node, _dir) = site::start().await;
     create(&node, "orders").await;
-    let (mut client, queues) = (Client::connect(node.kafka().unwrap()).await, "tiebeam.delayed.orders");
+    let mut client = Client::connect(node.kafka().unwrap()).await;
+    let queues = "tiebeam.delayed.orders";
     let topic = MetadataRequestTopic::default().with_name(Some(topic_name(queues)));
     let asked = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(true);
     let answer = client.call(asked.clone(), 12).await;

@@ -130,7 +130,8 @@ async fn new_partitions_are_on_the_chosen_brokers_and_their_first_replicas_lead(
 async fn reassignment_moves_the_records_and_waits_for_a_broker_until_it_is_cancelled() {
     let dir = tempfile::tempdir().unwrap();
     let [first, second, third] = Box::pin(cluster::start(dir.path())).await;
-    let (mut client, topics) = (connect(&first).await, first.handle().topics());
+    let mut client = connect(&first).await;
+    let topics = first.handle().topics();
     assert_eq!(create(&mut client, &[&[1]]).await, 0);
     assert_eq!(client.produce("t", batch(&["pear"])).await.error_code, 0);
     assert_eq!(reassign(&mut client, 0, None).await, ResponseError::NoReassignmentInProgress.code());
@@ -177,7 +178,8 @@ async fn election_makes_the_first_replica_the_leader_of_a_later_epoch() {
     assert_eq!(create(&mut client, &[&[2, 1, 3]]).await, 0);
     assert_eq!(client.produce("t", batch(&["a", "b"])).await.error_code, 0);
     let before = metadata_when(&mut client, "t", |all| all[0].leader_epoch >= 0 && all[0].isr_nodes.len() == 3).await;
-    let (order, epoch) = (if before[0].leader_id == 3 { [2, 1, 3] } else { [3, 1, 2] }, before[0].leader_epoch);
+    let order = if before[0].leader_id == 3 { [2, 1, 3] } else { [3, 1, 2] };
+    let epoch = before[0].leader_epoch;
     assert_eq!(reassign(&mut client, 0, Some(&order)).await, 0);
     assert_eq!(moves(&mut client).await, []);
     assert_eq!(elect(&mut client, PREFERRED, 0).await, 0);
@@ -224,7 +226,8 @@ async fn election_makes_the_first_replica_the_leader_of_a_later_epoch() {
 /// Sends numbered records to `t`, twenty requests at a time, until `is_done`. Returns the offsets and numbers of those
 /// that were acknowledged.
 async fn send_numbers(producer: &mut Client, is_done: &Cell<bool>) -> Vec<(usize, u64)> {
-    let (mut sent, mut acknowledged) = (0, Vec::new());
+    let mut sent = 0;
+    let mut acknowledged = Vec::new();
     while !is_done.get() {
         for number in sent..sent + 20 {
             let records = [Record { value: Some(format!("{number}").into()), ..record(0, "") }];
@@ -245,7 +248,8 @@ async fn send_numbers(producer: &mut Client, is_done: &Cell<bool>) -> Vec<(usize
 async fn requests_in_flight_keep_their_order_while_the_leader_changes() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = Box::pin(cluster::start(dir.path())).await;
-    let (mut operator, mut producer) = (connect(&nodes[0]).await, connect(&nodes[0]).await);
+    let mut operator = connect(&nodes[0]).await;
+    let mut producer = connect(&nodes[0]).await;
     assert_eq!(create(&mut operator, &[&[1, 2, 3]]).await, 0);
     metadata_when(&mut operator, "t", |all| all[0].isr_nodes.len() == 3).await;
     let is_done = Cell::new(false);

@@ -110,7 +110,8 @@ fn metadata(topics: &[&str]) -> MetadataRequest {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn allowed_parts_of_a_request_are_served_beside_the_refused_ones() {
     let (node, _dir, mut root, mut ada) = start_with_user().await;
-    let (names, refused) = (["eu.orders", "eu.pay", "us.orders"], TopicAuthorizationFailed.code());
+    let names = ["eu.orders", "eu.pay", "us.orders"];
+    let refused = TopicAuthorizationFailed.code();
     for name in names {
         create(&node, name).await;
     }
@@ -365,8 +366,10 @@ async fn quotas_slow_down_their_user_only() {
 async fn quotas_are_validated_described_and_removed() {
     let (node, _dir) = site::start().await;
     upgraded(&node).await;
-    let (mut client, rate) = (Client::connect(node.kafka().unwrap()).await, "producer_byte_rate");
-    let (ada, any_client) = (("user", Some("ada")), ("client-id", None));
+    let mut client = Client::connect(node.kafka().unwrap()).await;
+    let rate = "producer_byte_rate";
+    let ada = ("user", Some("ada"));
+    let any_client = ("client-id", None);
     let valid =
         vec![quota(&[ada], rate, 1.0), quota(&[ada, any_client], rate, 2.0), quota(&[("user", None)], rate, 3.0)];
     assert_eq!(alter_quotas(&mut client, valid).await, [0; 3]);

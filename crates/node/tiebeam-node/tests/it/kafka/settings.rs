@@ -46,7 +46,8 @@ async fn described(client: &mut Client) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn settings_read_back_and_change_one_by_one_or_all_at_once() {
     let (node, _dir) = start_with("").await;
-    let (topics, mut client) = (node.handle().topics(), Client::connect(node.kafka().unwrap()).await);
+    let topics = node.handle().topics();
+    let mut client = Client::connect(node.kafka().unwrap()).await;
     let values = [("cleanup.policy", "compact"), ("flush.ms", "9"), ("retention.ms", "60000")];
     assert_eq!(client.call(creation(&values), 7).await.topics[0].error_code, 0);
     assert_eq!(described(&mut client).await, "cleanup.policy=compact flush.ms=9 retention.ms=60000");

@@ -79,7 +79,8 @@ impl Producer {
         record: Record,
         compression: Compression,
     ) -> i16 {
-        let (producer_id, producer_epoch) = (self.id.0, self.epoch);
+        let producer_id = self.id.0;
+        let producer_epoch = self.epoch;
         let sent = Record { transactional: true, producer_id, producer_epoch, sequence, ..record };
         let mut request = produce(TOPIC, encode(&[sent], compression), -1);
         request.topic_data[0].partition_data[0].index = partition;
@@ -118,7 +119,8 @@ impl Producer {
     /// Returns the values of one fetch that a consumer of committed records passes on, by the rules of Kafka's clients.
     pub(super) async fn stored(&mut self) -> Vec<bytes::Bytes> {
         let fetched = self.fetch_committed(0).await;
-        let (mut aborted, mut values) = (fetched.aborted_transactions.unwrap(), Vec::new());
+        let mut aborted = fetched.aborted_transactions.unwrap();
+        let mut values = Vec::new();
         for record in decode(fetched.records) {
             let is_its =
                 |of: &AbortedTransaction| of.producer_id.0 == record.producer_id && of.first_offset <= record.offset;

@@ -60,7 +60,8 @@ async fn records_get_their_offsets_at_once_and_isolation_decides_who_reads_them(
     let all = producer.client.fetch(TOPIC, 0, 0).await;
     assert_eq!((all.high_watermark, all.last_stable_offset, all.aborted_transactions), (6, 4, None));
     let kinds: Vec<_> = decode(all.records).iter().map(|of| (of.transactional, of.control)).collect();
-    let (data, marker) = ((true, false), (true, true));
+    let data = (true, false);
+    let marker = (true, true);
     assert_eq!(kinds, [data, marker, data, marker, data, (false, false)]);
     for (offset, records, aborted) in [(0, 4, vec![(producer.id, 0)]), (2, 2, Vec::new()), (4, 0, Vec::new())] {
         let stable = producer.fetch_committed(offset).await;
@@ -155,7 +156,8 @@ async fn only_the_partition_of_a_pending_offset_is_unstable() {
             (of(at).error_code, of(at).committed_offset, of(at).metadata.as_ref().map_or(0, |text| text.len()))
         })
     };
-    let (none, unstable) = ((0, -1, 0), (ResponseError::UnstableOffsetCommit.code(), -1, 0));
+    let none = (0, -1, 0);
+    let unstable = (ResponseError::UnstableOffsetCommit.code(), -1, 0);
     for (is_committed, after) in [(false, none), (true, (0, 7, 3))] {
         producer.add_group().await;
         assert_eq!(producer.send_offset(1, 7, 3).await, 0);
@@ -217,7 +219,8 @@ async fn operator_finds_an_open_transaction_and_aborts_it() {
 async fn answers_have_the_start_of_the_partition_and_its_largest_timestamp() {
     let (node, _dir) = start().await;
     create(&node, TOPIC).await;
-    let (topics, mut client) = (node.handle().topics(), Client::connect(node.kafka().unwrap()).await);
+    let topics = node.handle().topics();
+    let mut client = Client::connect(node.kafka().unwrap()).await;
     assert_eq!(offset_at(&mut client, -3, 0).await, -1);
     let at = |timestamp| encode(&[Record { timestamp, ..record(0, "a") }], Compression::None);
     for timestamp in [900, 100, 700, 700, 300] {

@@ -80,7 +80,8 @@ async fn records_beyond_the_limits_are_refused_and_others_follow() {
     create_with(&node, &[("max.message.bytes", "1000"), ("message.timestamp.after.max.ms", "3600000")]).await;
     let mut client = Client::connect(node.kafka().unwrap()).await;
     let good = |offset| Record { producer_id: 7, producer_epoch: 0, sequence: offset as i32, ..record(offset, "a") };
-    let (value, timestamp) = (Bytes::from(vec![7; 1_000]), ClusterClock::default().now_ms() + 7_200_000);
+    let value = Bytes::from(vec![7; 1_000]);
+    let timestamp = ClusterClock::default().now_ms() + 7_200_000;
 
     let large = encode(&[Record { value: Some(value.clone()), ..good(0) }], Compression::None);
     assert_eq!(client.produce("orders", large).await.error_code, ResponseError::MessageTooLarge.code());
@@ -103,11 +104,13 @@ async fn records_beyond_the_limits_are_refused_and_others_follow() {
 async fn dead_letter_of_a_large_record_has_its_value() {
     let (node, _dir) = site::start().await;
     create_with(&node, &[("max.message.bytes", "2000000")]).await;
-    let (topics, value) = (node.handle().topics(), Bytes::from(vec![7; 1_999_900]));
+    let topics = node.handle().topics();
+    let value = Bytes::from(vec![7; 1_999_900]);
     topics.publish("orders", OwnRecord::new(value.clone())).await.unwrap();
     let options = ConsumeOptions { retries: Vec::new(), ..ConsumeOptions::default() };
     let member = topics.consume_with("orders", "billing", options, |_| async { Err("no".into()) }).await.unwrap();
-    let (dead_letters, options) = (dead_letter_topic("orders", "billing"), ReadOptions::default());
+    let dead_letters = dead_letter_topic("orders", "billing");
+    let options = ReadOptions::default();
     let letter = loop {
         if let Ok(cursor) = topics.cursor(&dead_letters, Start::Beginning, None).await
             && let Ok(mut page) = topics.read(&dead_letters, &cursor, &options).await
@@ -237,7 +240,8 @@ async fn requests_in_flight_are_stored_and_answered_in_their_order() {
         let value = Some(Bytes::from(format!("{number:0size$}")));
         encode(&[Record { value, ..record(0, "") }], codec)
     };
-    let (mut stored, mut expected) = (0, Vec::new());
+    let mut stored = 0;
+    let mut expected = Vec::new();
     for request in 0..60 {
         let (records, count) = match request % 6 {
             0 => (numbered(stored, 60_000, Compression::Gzip), 1),

@@ -66,7 +66,8 @@ fn order(service: &Service, version: Version) -> Vec<WorkflowApp> {
 
 async fn signal(cluster: &Cluster, name: &str, orders: std::ops::Range<usize>) {
     let send = async |n| {
-        let (workflows, id) = (cluster.workflows(), format!("order-{n}"));
+        let workflows = cluster.workflows();
+        let id = format!("order-{n}");
         until("it is sent", async || !workflows.signal(&id, name, "").await.is_err_and(|error| error.is_retryable()))
             .await;
     };
@@ -78,7 +79,8 @@ const WITHOUT_CODE: &str = r#"tiebeam_workflow_backlog_instances{definition="ord
 /// Fails if an instance without code gets stuck, or if an edge that stops drops a step in progress.
 #[tokio::test]
 async fn instances_wait_for_an_edge_and_one_that_stops_repeats_no_step() {
-    let (service, mut cluster) = (Service::default(), Cluster::start(1, 2).await);
+    let service = Service::default();
+    let mut cluster = Cluster::start(1, 2).await;
     cluster.start_instances("order", 40).await;
     signal(&cluster, "pay", 0..40).await;
     signal(&cluster, "ship", 0..40).await;
@@ -96,7 +98,8 @@ async fn instances_wait_for_an_edge_and_one_that_stops_repeats_no_step() {
 /// Fails if a backlog is sent to an edge all at once, which is more than a connection holds.
 #[tokio::test]
 async fn backlog_of_large_instances_reaches_an_edge_without_repetitions() {
-    let (service, mut cluster) = (Service::default(), Cluster::start(1, 1).await);
+    let service = Service::default();
+    let mut cluster = Cluster::start(1, 1).await;
     for number in 0..200 {
         cluster.workflows().start(&format!("order-{number}"), "order", vec![7; 250_000]).await.unwrap();
     }
@@ -107,7 +110,8 @@ async fn backlog_of_large_instances_reaches_an_edge_without_repetitions() {
 
 #[tokio::test]
 async fn code_on_an_edge_sleeps_runs_children_and_compensates_when_it_is_cancelled() {
-    let (service, mut cluster) = (Service::default(), Cluster::start(1, 1).await);
+    let service = Service::default();
+    let mut cluster = Cluster::start(1, 1).await;
     let effects = service.clone();
     let parent = WorkflowApp::new("parent", move |_, wf: Wf, _| {
         let service = effects.clone();
@@ -139,7 +143,8 @@ async fn code_on_an_edge_sleeps_runs_children_and_compensates_when_it_is_cancell
 /// has.
 #[tokio::test]
 async fn instance_finds_the_edge_whose_code_fits_and_is_stuck_if_none_does() {
-    let (service, mut cluster) = (Service::default(), Cluster::start(1, 2).await);
+    let service = Service::default();
+    let mut cluster = Cluster::start(1, 2).await;
     cluster.start_node("edge-1", order(&service, Version::Old)).await;
     cluster.start_instances("order", 40).await;
     signal(&cluster, "pay", 0..40).await;
@@ -161,7 +166,8 @@ async fn instance_finds_the_edge_whose_code_fits_and_is_stuck_if_none_does() {
 #[tokio::test]
 async fn rolling_deployment_with_kills_leaves_none_stuck_and_each_step_has_one_effect() {
     const ORDERS: usize = 1_000;
-    let (service, mut cluster) = (Service::default(), Cluster::start(3, 5).await);
+    let service = Service::default();
+    let mut cluster = Cluster::start(3, 5).await;
     for edge in ["edge-1", "edge-2"] {
         cluster.start_node(edge, order(&service, Version::Old)).await;
     }
@@ -198,7 +204,8 @@ async fn rolling_deployment_with_kills_leaves_none_stuck_and_each_step_has_one_e
 #[tokio::test]
 async fn long_instance_continues_on_its_edge_without_a_replay_and_outlives_it() {
     const ROUNDS: usize = 150;
-    let (begun, mut cluster) = (Arc::new(Mutex::new(0)), Cluster::start(1, 2).await);
+    let begun = Arc::new(Mutex::new(0));
+    let mut cluster = Cluster::start(1, 2).await;
     for edge in ["edge-1", "edge-2"] {
         let begun = Arc::clone(&begun);
         let counter = WorkflowApp::new("order", move |_, wf: Wf, _| {

@@ -32,13 +32,17 @@ impl Overlap {
 
 /// Answers HTTP requests after some work, each on a thread of its own. Returns the port.
 fn serve(overlap: &Arc<Overlap>, requests: usize) -> u16 {
-    let (listener, overlap) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::clone(overlap));
-    let (port, runtime) = (listener.local_addr().unwrap().port(), tokio::runtime::Handle::current());
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let overlap = Arc::clone(overlap);
+    let port = listener.local_addr().unwrap().port();
+    let runtime = tokio::runtime::Handle::current();
     std::thread::spawn(move || {
         for mut stream in listener.incoming().take(requests).flatten() {
-            let (overlap, runtime) = (Arc::clone(&overlap), runtime.clone());
+            let overlap = Arc::clone(&overlap);
+            let runtime = runtime.clone();
             std::thread::spawn(move || {
-                let (mut request, mut byte) = (Vec::new(), [0]);
+                let mut request = Vec::new();
+                let mut byte = [0];
                 while !request.ends_with(b"\r\n\r\n{}") {
                     stream.read_exact(&mut byte).unwrap();
                     request.push(byte[0]);
@@ -53,8 +57,10 @@ fn serve(overlap: &Arc<Overlap>, requests: usize) -> u16 {
 
 #[tokio::test]
 async fn limit_of_1_means_1_in_the_whole_cluster_for_a_definition_and_for_an_endpoint() {
-    let (steps, requests) = (Arc::<Overlap>::default(), Arc::<Overlap>::default());
-    let (overlap, mut cluster) = (Arc::clone(&steps), Cluster::start(3, 1).await);
+    let steps = Arc::<Overlap>::default();
+    let requests = Arc::<Overlap>::default();
+    let overlap = Arc::clone(&steps);
+    let mut cluster = Cluster::start(3, 1).await;
     let report = WorkflowApp::new("report", move |_, wf: Wf, _| {
         let overlap = Arc::clone(&overlap);
         async move {

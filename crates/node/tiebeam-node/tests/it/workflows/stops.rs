@@ -41,7 +41,8 @@ fn two_hundred_stops_leave_no_task_and_no_thread() {
         };
         let _ = world::timeout(END_TIMEOUT, ended).await;
     });
-    let (left, threads) = (left(), threads_by_name());
+    let left = left();
+    let threads = threads_by_name();
     // Dropping the runtime would wait for a task that spins.
     runtime.shutdown_background();
     assert_eq!(left, (0, 0), "tasks and threads are left; all threads: {threads:?}");

@@ -150,8 +150,11 @@ impl<'a> Scanner<'a> {
 
     /// Applies batches until the end, or until one is incomplete.
     fn records(&mut self, replay: &mut Replay, follows: bool) -> Result<ScannedBatches, OpenError> {
-        let (mut offset, mut records, mut checkpoint_end) = (SEGMENT_HEADER_BYTES as u64, 0, None);
-        let (mut last_batch, mut batch_start) = (0, offset);
+        let mut offset = SEGMENT_HEADER_BYTES as u64;
+        let mut records = 0;
+        let mut checkpoint_end = None;
+        let mut last_batch = 0;
+        let mut batch_start = offset;
         let mut batch = Vec::new();
         loop {
             let due = replay.next_batch();
@@ -202,7 +205,8 @@ impl<'a> Scanner<'a> {
 
     /// Returns the end of the last byte after `offset` that isn't zero. Everything behind it is unused space.
     fn written_until(&mut self, offset: u64) -> Result<u64, OpenError> {
-        let (mut at, mut end) = (offset, offset);
+        let mut at = offset;
+        let mut end = offset;
         while at < self.window.len() {
             let step = (self.window.len() - at).min(STEP_BYTES);
             let bytes = self.bytes(at, step as usize)?.unwrap_or_default();

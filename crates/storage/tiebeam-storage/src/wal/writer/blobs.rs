@@ -61,7 +61,8 @@ impl BlobFiles {
 impl Writer {
     /// Makes the blobs of a batch durable, which must precede their records. Returns their locations, in order.
     pub(super) fn write_blobs(&mut self, batch: &[Write]) -> Result<Vec<BlobLocation>, WriteError> {
-        let (mut locations, mut files) = (Vec::new(), BTreeMap::new());
+        let mut locations = Vec::new();
+        let mut files = BTreeMap::new();
         for write in batch {
             let Change::Append { entries, blobs } = &write.change else { continue };
             for (index, blob) in blobs {

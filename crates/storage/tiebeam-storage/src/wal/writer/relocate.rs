@@ -61,7 +61,8 @@ impl Writer {
     /// Copies the entries `moving` of segment `seq` to the current segment, in batches of the usual size. Groups share
     /// these, since there may be thousands.
     fn relocate_entries(&mut self, seq: u64, moving: &[Moving]) -> Result<(), WriteError> {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         for (group, located) in moving.iter().flat_map(|(group, all)| all.iter().map(move |one| (&**group, *one))) {
             if bytes + record_bytes(&located.1) > self.shared.config.batch_bytes_max as u64 {
                 self.write_moved(&std::mem::take(&mut batch))?;

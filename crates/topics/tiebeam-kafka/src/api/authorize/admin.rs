@@ -24,7 +24,8 @@ const TOPIC_SETTINGS: i8 = 2;
 const GROUP_SETTINGS: i8 = 32;
 
 pub(super) fn create_topics(asked: &mut CreateTopicsRequest, check: &mut Check) -> Verdict<CreateTopicsResponse> {
-    let (permissions, has_settings) = (check.permissions.clone(), check.version >= 5);
+    let permissions = check.permissions.clone();
+    let has_settings = check.version >= 5;
     Verdict::parts(
         &mut asked.topics,
         |answer: &mut CreateTopicsResponse| &mut answer.topics,
@@ -37,7 +38,9 @@ pub(super) fn create_topics(asked: &mut CreateTopicsRequest, check: &mut Check) 
         for topic in answer.topics.iter_mut().filter(|topic| has_settings && topic.error_code == 0) {
             if !permissions.allows(DescribeConfigs, Topic, &topic.name) {
                 topic.topic_config_error_code = ResponseError::TopicAuthorizationFailed.code();
-                (topic.configs, topic.num_partitions, topic.replication_factor) = (Some(Vec::new()), -1, -1);
+                topic.configs = Some(Vec::new());
+                topic.num_partitions = -1;
+                topic.replication_factor = -1;
             }
         }
     })

@@ -135,7 +135,8 @@ pub(super) fn find_coordinator(
     asked: &mut FindCoordinatorRequest,
     check: &mut Check,
 ) -> Verdict<FindCoordinatorResponse> {
-    let (is_single, kind) = (check.version < 4, asked.key_type);
+    let is_single = check.version < 4;
+    let kind = asked.key_type;
     let mut code_of = |key: &str| match kind {
         OF_TRANSACTIONS => check.transactional_id(Describe, key),
         _ => check.group(Describe, key),

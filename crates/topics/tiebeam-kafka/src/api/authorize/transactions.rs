@@ -38,8 +38,8 @@ pub(super) fn add_partitions(
     asked: &mut AddPartitionsToTxnRequest,
     check: &mut Check,
 ) -> Verdict<AddPartitionsToTxnResponse> {
-    let (of_id, topics) =
-        (check.transactional_id(Write, &asked.v3_and_below_transactional_id), &asked.v3_and_below_topics);
+    let of_id = check.transactional_id(Write, &asked.v3_and_below_transactional_id);
+    let topics = &asked.v3_and_below_topics;
     let codes: Vec<_> = topics.iter().map(|topic| of_id.or_else(|| check.topic(Write, &topic.name))).collect();
     if of_id.is_none() && codes.iter().all(Option::is_none) {
         return Verdict::Allow;
@@ -98,7 +98,8 @@ pub(super) fn describe(
     asked: &mut DescribeTransactionsRequest,
     check: &mut Check,
 ) -> Verdict<DescribeTransactionsResponse> {
-    let (ids, is_visible) = (&mut asked.transactional_ids, check.filter(Topic));
+    let ids = &mut asked.transactional_ids;
+    let is_visible = check.filter(Topic);
     Verdict::parts(
         ids,
         |answer: &mut DescribeTransactionsResponse| &mut answer.transaction_states,

@@ -27,7 +27,8 @@ impl<'a> Export<'a> {
     /// it returns to one queue and stays there, so that one is visited again in the end.
     pub(super) async fn copy_queues(&self, topic: &TopicEntry) -> Result<(), BackupError> {
         self.to.report(format!("topic {}", topic.meta.name));
-        let (refused_at, mut refused) = (At { topic, number: REFUSED_QUEUE as usize }, None);
+        let refused_at = At { topic, number: REFUSED_QUEUE as usize };
+        let mut refused = None;
         for number in std::iter::once(0).chain((1..QUEUES as usize).rev()) {
             let at = At { topic, number };
             if number == refused_at.number {
@@ -67,7 +68,8 @@ impl<'a> Export<'a> {
     async fn visit_last(&self, at: At<'_>, mut copy: Option<QueueCopy<'a>>) -> Result<(), BackupError> {
         self.visit(at, &mut copy).await?;
         let Some((copy, mut contents)) = copy else { return Ok(()) };
-        (contents.end, contents.producers) = (copy.end(), Vec::new());
+        contents.end = copy.end();
+        contents.producers = Vec::new();
         lock(&self.state).contents.insert(at.meta().group, contents);
         self.to.count("records", copy.finish().await?);
         Ok(())

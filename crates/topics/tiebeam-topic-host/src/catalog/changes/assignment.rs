@@ -28,7 +28,8 @@ impl Catalog {
         let layout = self.latest_layout().await?;
         loop {
             let Cached { entry, revision, .. } = self.read_existing(topic).await?;
-            let (usable, mut pins) = (self.usable_cores(&layout, &entry).await?, self.read_pins(topic).await?);
+            let usable = self.usable_cores(&layout, &entry).await?;
+            let mut pins = self.read_pins(topic).await?;
             let mut insert = |(group, pin): &(GroupId, Pin)| {
                 let number = entry.meta.partitions.iter().position(|partition| partition.group == *group);
                 let number = number.ok_or("the topic was created again meanwhile")?;
@@ -64,9 +65,11 @@ impl Catalog {
         chosen: &[Vec<NodeId>],
         txn: &mut Txn,
     ) -> Result<Vec<PartitionMeta>, CreateTopicError> {
-        let (topic, usable) = (&entry.meta.name, self.usable_cores(layout, entry).await?);
+        let topic = &entry.meta.name;
+        let usable = self.usable_cores(layout, entry).await?;
         chosen.iter().try_for_each(|nodes| check_nodes(entry, nodes, &usable)).map_err(CreateTopicError::Assignment)?;
-        let (up, mut pins) = (self.wait_for_cores(layout, layout.cores.len()).await, self.read_pins(topic).await?);
+        let up = self.wait_for_cores(layout, layout.cores.len()).await;
+        let mut pins = self.read_pins(topic).await?;
         let mut added = Vec::with_capacity(chosen.len());
         for (group, nodes) in groups.zip(chosen) {
             let replicas: Vec<NodeId> = nodes.iter().copied().filter(|node| up.contains(node)).collect();

@@ -182,7 +182,8 @@ where
             Input::Idle => window.idle_time().is_some(),
             Input::CloseWindows => !window.is_counted() || window.idle_time().is_some(),
         };
-        let (late_before, mut records) = (windows.late(), Vec::new());
+        let late_before = windows.late();
+        let mut records = Vec::new();
         before.apply(input, late, &mut |event| match late_topic {
             Some(LateTopic { name, record }) => {
                 records.extend(windows.try_add(event, &mut emit).err().map(|event| (Arc::clone(name), record(event))));

@@ -49,9 +49,12 @@ where
         let Self { mut flow, window, of, late_topic } = self;
         flow.plan.idle_time = flow.plan.idle_time.max(window.idle_time());
         flow.plan.late_topics.extend(late_topic.as_ref().map(|topic| Arc::clone(&topic.name)));
-        let (init, f) = (Arc::new(init), Arc::new(f));
+        let init = Arc::new(init);
+        let f = Arc::new(f);
         flow.then(move |before| {
-            let (of, init, f) = (Arc::clone(&of), Arc::clone(&init), Arc::clone(&f));
+            let of = Arc::clone(&of);
+            let init = Arc::clone(&init);
+            let f = Arc::clone(&f);
             let windows = Windows::new(
                 window,
                 move |event: &T| of(event),

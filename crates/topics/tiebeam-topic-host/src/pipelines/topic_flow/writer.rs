@@ -113,7 +113,9 @@ impl ExactlyOnce {
         target: Arc<str>,
         create: &CreateOperator<Record>,
     ) -> Self {
-        let (counters, written, outputs) = (node.flows.of(&plan.name), Written::default(), BTreeMap::new());
+        let counters = node.flows.of(&plan.name);
+        let written = Written::default();
+        let outputs = BTreeMap::new();
         let naming = if node.cluster.version() >= ClusterVersion::V3 { Naming::Group } else { Naming::Partition };
         let redrive = (source.partition == 0).then(|| {
             let letters = FlowLetters::new(&node, &source.topic, &plan.name);
@@ -276,7 +278,8 @@ impl Processor for ExactlyOnce {
     fn restore(&mut self, state: &Bytes) -> Result<(), ProcessError> {
         self.naming = if state.first() == Some(&(Naming::Group as u8)) { Naming::Group } else { Naming::Partition };
         let Committed { written, states } = codec::decode(self.naming as u8, state)?;
-        (self.written, self.state) = (written, state.clone());
+        self.written = written;
+        self.state = state.clone();
         let mut states = states.into_iter();
         self.operator.load(&mut states)?;
         match states.next() {

@@ -64,7 +64,8 @@ impl FetchTransport for Replica {
 /// Reads all that follows a first answer, and asserts that each batch came once and in order. Returns the round trips
 /// that this took, and the bytes that were sent for each 100 that were needed.
 async fn read_all(replica: Arc<Replica>) -> (u128, usize) {
-    let (start, first) = (now(), replica.read(Offset::ZERO, BYTES_MAX));
+    let start = now();
+    let first = replica.read(Offset::ZERO, BYTES_MAX);
     let transport = Arc::clone(&replica);
     let source = Source { transport, from: NODE, group: GroupId(7), bytes_max: BYTES_MAX, timeout: ROUND_TRIP };
     let mut ahead = ReadAhead::start(source, &first, replica.end()).unwrap();

@@ -221,7 +221,8 @@ fn queue_has_no_jobs_until_its_creation_is_complete() {
 #[test]
 fn letters_become_jobs_only_when_they_are_sent_again() {
     let mut letters = Fixture::new(2);
-    let (name, definition) = (redrive_name("t", "q"), letters.summary().definition);
+    let name = redrive_name("t", "q");
+    let definition = letters.summary().definition;
     assert_eq!(redriven_queue(&redrive_name("tiebeam:events", "q")), Some(("tiebeam:events", "q")));
     assert_eq!(letters.partition.queue_ready_at_ms(&name), None);
     letters.change(&name, Change::Adopt { definition, at_end: false });
@@ -289,7 +290,8 @@ fn commands_of_version_4_are_refused_before() {
 
 #[test]
 fn leader_sets_the_time_and_refuses_without_one_or_before_version_3() {
-    let (partition, clock) = (Partition::default(), ClusterClock::default());
+    let partition = Partition::default();
+    let clock = ClusterClock::default();
     let prepare = |version| partition.prepare(command("q", 1, Change::CollectDead), version, &clock);
     assert_eq!(prepare(ClusterVersion::V2), Err(Bytes::new()));
     clock.set_agreed(7_000_000);

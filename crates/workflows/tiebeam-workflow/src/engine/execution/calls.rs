@@ -89,7 +89,8 @@ impl Runner {
         let running = self.running.iter().filter_map(|(task, running)| Some((task, running.child.as_ref()?)));
         let abandoned = running.chain(&self.inherited_children).filter(|(task, _)| is_abandoned(task));
         for child in abandoned.map(|(_, child)| child.clone()) {
-            let (workflows, reason) = (workflows.clone(), format!("workflow {} doesn't wait for it any more", self.id));
+            let workflows = workflows.clone();
+            let reason = format!("workflow {} doesn't wait for it any more", self.id);
             tiebeam_world::spawn("workflow.cancel", async move {
                 if let Err(error) = workflows.cancel(&child, &reason).await {
                     tracing::debug!(child, %error, "child not cancelled");
@@ -100,7 +101,8 @@ impl Runner {
 
     fn start(&self, request: &TaskRequest) -> RunningTask {
         let outcomes = self.outcomes.0.clone();
-        let (id, child) = (request.id, Child::of(request));
+        let id = request.id;
+        let child = Child::of(request);
         let waits_for = child.as_ref().and_then(|child| child.as_ref().ok()).filter(|child| child.is_awaited());
         let waits_for = waits_for.map(|child| child.id.clone());
         let work = match child {
@@ -145,7 +147,8 @@ impl Runner {
         let Some(request) = self.execution.tasks().get(&id) else { return Ok(()) };
         let outcome = match outcome {
             Ok(Dispatched::Offered { activity, input }) => {
-                let (token, input) = (request.token.to_string(), input.to_string().into());
+                let token = request.token.to_string();
+                let input = input.to_string().into();
                 return self.apply_event(0, Event::TaskAwaited { task: id.0, token, activity, input }).await;
             }
             Ok(Dispatched::Done(output)) if is_file_task(&request.resource) => return self.file_read(id, output).await,

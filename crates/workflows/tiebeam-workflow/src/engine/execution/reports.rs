@@ -32,7 +32,8 @@ impl Runner {
         if self.unwritten.is_empty() {
             self.at_ms = self.clock.now_ms();
         }
-        let (now, term) = (self.execution.compensating_step(), self.term);
+        let now = self.execution.compensating_step();
+        let term = self.term;
         if now != self.compensating_step {
             let before = std::mem::replace(&mut self.compensating_step, now.clone());
             let ended = before.map(|step| Event::CompensationCompleted { step });
@@ -60,7 +61,8 @@ impl Runner {
     /// Returns the next report about a task as an event. `due_ms` is the time of a timer that is due: reports from
     /// before that time come first.
     pub(super) fn next_report(&mut self, due_ms: Option<i64>) -> Option<Event> {
-        let (mut found, mut obsolete) = (None, Vec::new());
+        let mut found = None;
+        let mut obsolete = Vec::new();
         for Received { number, message, .. } in self.inbox.borrow().messages() {
             if self.handled_messages.contains(number) {
                 continue;

@@ -34,7 +34,8 @@ impl Actor for CodeHost {
     async fn init((cluster, registry): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         // The end of one instance must not end the others.
         ctx.trap_exit();
-        let (addr, mut stopping) = (ctx.addr(), registry.dispatcher().watch_stopping());
+        let addr = ctx.addr();
+        let mut stopping = registry.dispatcher().watch_stopping();
         let scope = registry.dispatcher().hosts().ok_or(ExitReason::Ignore)?;
         let groups: Vec<_> = registry.names().map(|name| scope.group::<Self>(name)).collect();
         for group in &groups {
@@ -60,7 +61,8 @@ impl Handler<RunInstance> for CodeHost {
     type Reply = Option<Pid>;
 
     async fn handle(&mut self, instance: RunInstance, ctx: &mut Ctx<Self>) -> Option<Pid> {
-        let (key, (position, bytes)) = (format!("{}/{}", instance.term, instance.id), instance.size);
+        let key = format!("{}/{}", instance.term, instance.id);
+        let (position, bytes) = instance.size;
         let code = if instance.journal.is_some() {
             None
         } else {
@@ -72,7 +74,8 @@ impl Handler<RunInstance> for CodeHost {
         };
         self.run_count += 1;
         let parking = self.parked.reserve(&key, self.run_count, (position, usize::try_from(bytes).ok()?));
-        let (cluster, registry) = (self.cluster.clone(), Arc::clone(&self.registry));
+        let cluster = self.cluster.clone();
+        let registry = Arc::clone(&self.registry);
         let args = HostedInstanceArgs { instance, code, parking, cluster, registry };
         ctx.spawn_link::<HostedInstance>(args).await.ok().map(|addr| addr.pid())
     }

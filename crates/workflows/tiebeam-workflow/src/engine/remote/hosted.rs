@@ -68,9 +68,10 @@ impl Actor for HostedInstance {
         };
         ctx.spawn_task(async move {
             let parents_changed = Arc::new(Notify::new());
-            let (parents, workflows) =
-                (WaitingParents::new(Arc::clone(&parents_changed)), registry.workflows().cloned());
-            let (clock, version) = (cluster.clock(), Arc::new(move || cluster.version()));
+            let parents = WaitingParents::new(Arc::clone(&parents_changed));
+            let workflows = registry.workflows().cloned();
+            let clock = cluster.clock();
+            let version = Arc::new(move || cluster.version());
             clock.wait_while_pending().await;
             let mut code = if let Some(code) = code {
                 code.run().wake(load.inbox, parents.clone());

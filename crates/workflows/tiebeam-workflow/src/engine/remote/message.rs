@@ -61,7 +61,8 @@ mod tests {
     fn messages_match_golden_bytes() {
         let relay = Pid { node: NodeId(2), incarnation: Incarnation(3), serial: 4 };
         let start = Start { definition: "w".to_owned(), version: 0, input: "x".into(), at_ms: 1 };
-        let (journal, inbox) = (Some(Journal::default()), Inbox::default());
+        let journal = Some(Journal::default());
+        let inbox = Inbox::default();
         let run = RunInstance { relay, id: "i".to_owned(), term: 5, start, journal, size: (7, 8), inbox, woken_ms: 3 };
         let golden = [1, 2, 3, 4, 1, b'i', 5, 1, b'w', 0, 1, b'x', 2, 1, 0, 0, 7, 8, 0, 0, 0, 6];
         assert_eq!(codec::encode(1, &run), golden);

@@ -115,7 +115,8 @@ impl<R: Replica> InstanceSupervisor<R> {
         if permit.is_granted() {
             return self.start_next(key, turn, permit, ctx).await;
         }
-        let (addr, request) = (ctx.addr(), &mut self.backlog.queue(&key).requests[turn as usize]);
+        let addr = ctx.addr();
+        let request = &mut self.backlog.queue(&key).requests[turn as usize];
         let wait = async move { addr.cast(Granted { key, turn, permit: permit.granted().await }).await };
         *request = Some(tiebeam_world::spawn("workflow.permit", wait).into_guard());
     }

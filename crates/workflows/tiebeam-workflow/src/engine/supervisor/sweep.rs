@@ -112,7 +112,9 @@ impl<R: Replica> InstanceSupervisor<R> {
         }
         let page = self.backlog.page(self.sweep.from, PAGE_MAX);
         self.sweep.from = page.get(PAGE_MAX - 1).map_or(0, |last| last + 1);
-        let (term, node, at_ms) = (self.term, ctx.pid().node.0, self.shared.replica.clock().now_ms());
+        let term = self.term;
+        let node = ctx.pid().node.0;
+        let at_ms = self.shared.replica.clock().now_ms();
         let cancelled: Vec<_> = self.shared.replica.read(|partition| {
             page.into_iter().filter_map(|number| Some((number, cancellation(partition, number)?))).collect()
         });
@@ -152,7 +154,8 @@ fn cancellation(partition: &Partition, queue_number: u64) -> Option<Cancellation
     if must_run {
         return Some(Cancellation::Run);
     }
-    let (events, received) = (vec![Event::Cancelled { reason }], vec![number]);
+    let events = vec![Event::Cancelled { reason }];
+    let received = vec![number];
     let append = Append { id, position, term: 0, node: 0, at_ms: 0, events, received, sleep: None };
     Some(Cancellation::Record { run_number: load.run_number, append })
 }

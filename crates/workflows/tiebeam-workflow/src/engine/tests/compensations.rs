@@ -39,7 +39,8 @@ const ORDER: &str = r#"{"StartAt":"Hold","States":{
 async fn order(
     failures: &[(&'static str, &'static str)],
 ) -> (MemoryLog, Shop, (System, Addr<LeadershipWatcher<MemoryLog>>)) {
-    let (log, shop) = (MemoryLog::new(), Shop::default());
+    let log = MemoryLog::new();
+    let shop = Shop::default();
     shop.failures.lock().unwrap().extend(failures);
     log.start_definition("i", ORDER, "{}");
     log.lead(1);

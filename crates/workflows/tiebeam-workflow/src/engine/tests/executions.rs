@@ -33,7 +33,8 @@ impl TaskRunner for Endpoint {
 impl MemoryLog {
     pub(super) fn start_definition(&self, id: &str, source: &str, input: &str) {
         // A version never changes, so each text has a name of its own.
-        let (name, input) = (format!("flow-{}", source.len()), Bytes::from(input.to_owned()));
+        let name = format!("flow-{}", source.len());
+        let input = Bytes::from(input.to_owned());
         let definition = Definition { name: name.clone(), version: 1, source: source.to_owned(), deployed_ms: 1 };
         self.apply(&Command::CopyDefinition(definition).encode());
         let start = StartInstance { id: id.to_owned(), definition: name, version: 1, input, at_ms: 1 };
@@ -53,7 +54,8 @@ pub(super) fn tasks(endpoint: &Endpoint) -> Registry {
 }
 
 async fn outcome(source: &str, input: &str) -> (MemoryLog, Endpoint, String) {
-    let (log, endpoint) = (MemoryLog::new(), Endpoint::default());
+    let log = MemoryLog::new();
+    let endpoint = Endpoint::default();
     log.start_definition("i", source, input);
     log.lead(1);
     let _engine = engine(&log, tasks(&endpoint), Config::default()).await;
@@ -113,7 +115,8 @@ async fn branches_and_items_run_concurrently() {
 async fn sleeping_instance_survives_its_node_and_does_not_count_as_running() {
     let wait = r#"{"StartAt":"W","States":{"W":{"Type":"Wait","Seconds":60,"Next":"A"},
         "A":{"Type":"Task","Resource":"http://h/a","End":true}}}"#;
-    let (log, endpoint) = (MemoryLog::new(), Endpoint::default());
+    let log = MemoryLog::new();
+    let endpoint = Endpoint::default();
     (0..5).for_each(|n| log.start_definition(&format!("w{n}"), wait, ""));
     log.start_definition("last", r#"{"StartAt":"S","States":{"S":{"Type":"Succeed"}}}"#, "");
     log.lead(1);
@@ -135,7 +138,8 @@ async fn sleeping_instance_survives_its_node_and_does_not_count_as_running() {
 #[tokio::test(start_paused = true)]
 async fn task_without_an_outcome_is_done_again_by_the_next_leader() {
     let source = r#"{"StartAt":"A","States":{"A":{"Type":"Task","Resource":"http://h/a","End":true}}}"#;
-    let (log, endpoint) = (MemoryLog::new(), Endpoint::default());
+    let log = MemoryLog::new();
+    let endpoint = Endpoint::default();
     log.start_definition("i", source, r#""slow""#);
     log.lead(1);
     let (system, first) = engine(&log, tasks(&endpoint), Config::default()).await;
@@ -165,7 +169,8 @@ async fn signal_ends_the_task_that_waits_for_it() {
     let source = r#"{"StartAt":"W","States":{
         "W":{"Type":"Task","Resource":"signal:approve","TimeoutSeconds":60,"Next":"A"},
         "A":{"Type":"Task","Resource":"http://h/a","ResultPath":"$.a","End":true}}}"#;
-    let (log, endpoint) = (MemoryLog::new(), Endpoint::default());
+    let log = MemoryLog::new();
+    let endpoint = Endpoint::default();
     log.start_definition("i", source, "");
     log.start_definition("late", source, "");
     log.lead(1);
@@ -181,7 +186,8 @@ async fn signal_ends_the_task_that_waits_for_it() {
 #[tokio::test(start_paused = true)]
 async fn cancelled_instance_drops_its_running_task() {
     let source = r#"{"StartAt":"A","States":{"A":{"Type":"Task","Resource":"http://h/a","End":true}}}"#;
-    let (log, endpoint) = (MemoryLog::new(), Endpoint::default());
+    let log = MemoryLog::new();
+    let endpoint = Endpoint::default();
     log.start_definition("i", source, r#""hang""#);
     log.lead(1);
     let _engine = engine(&log, tasks(&endpoint), Config::default()).await;
@@ -199,7 +205,8 @@ async fn failed_instance_is_retried_from_the_task_that_failed() {
     let source = r#"{"StartAt":"A","States":{
         "A":{"Type":"Task","Resource":"http://h/a","ResultPath":"$.a","Next":"B"},
         "B":{"Type":"Task","Resource":"http://h/b","InputPath":"$.how","ResultPath":"$.b","End":true}}}"#;
-    let (log, endpoint) = (MemoryLog::new(), Endpoint::default());
+    let log = MemoryLog::new();
+    let endpoint = Endpoint::default();
     log.start_definition("i", source, r#"{"how":"busy"}"#);
     log.lead(1);
     let _engine = engine(&log, tasks(&endpoint), Config::default()).await;
@@ -223,7 +230,8 @@ impl RetentionSource for KeepNone {
 /// Fails if expired instances are kept, or if a failed one is removed before it was resolved.
 #[tokio::test(start_paused = true)]
 async fn finished_instances_are_removed_by_the_retention_rules() {
-    let (log, mut registry) = (MemoryLog::new(), tasks(&Endpoint::default()));
+    let log = MemoryLog::new();
+    let mut registry = tasks(&Endpoint::default());
     registry.set_retention(Arc::new(KeepNone));
     log.start_definition("good", r#"{"StartAt":"S","States":{"S":{"Type":"Succeed"}}}"#, "");
     log.start_definition("bad", r#"{"StartAt":"F","States":{"F":{"Type":"Fail"}}}"#, "");

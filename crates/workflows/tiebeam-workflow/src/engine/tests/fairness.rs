@@ -8,7 +8,8 @@ use crate::permits::{Limit, Limits};
 const MINUTE: Duration = Duration::from_secs(60);
 
 fn limited(endpoint: &Endpoint) -> (Registry, Dispatcher) {
-    let (mut registry, dispatcher) = (Registry::new(), Dispatcher::default());
+    let mut registry = Registry::new();
+    let dispatcher = Dispatcher::default();
     registry.set_task_runner(dispatcher.limit_endpoints(Arc::new(endpoint.clone())));
     registry.set_dispatcher(dispatcher.clone());
     (registry, dispatcher)
@@ -32,7 +33,8 @@ fn waits_for(log: &MemoryLog, id: &str) -> String {
 #[tokio::test(start_paused = true)]
 async fn instance_tells_which_limit_it_waits_for_until_that_is_lifted() {
     let source = r#"{"StartAt":"A","States":{"A":{"Type":"Task","Resource":"http://h:81/a","End":true}}}"#;
-    let (log, (mut registry, dispatcher)) = (MemoryLog::new(), limited(&Endpoint::default()));
+    let log = MemoryLog::new();
+    let (mut registry, dispatcher) = limited(&Endpoint::default());
     registry.register("mail", |_, _| std::future::pending());
     let mut limits = Limits::default();
     limits.endpoints.others = Limit::new(Some(0), None);
@@ -52,7 +54,8 @@ async fn instance_tells_which_limit_it_waits_for_until_that_is_lifted() {
 
 #[tokio::test(start_paused = true)]
 async fn backlog_of_one_definition_delays_no_other() {
-    let (log, (mut registry, dispatcher)) = (MemoryLog::new(), limited(&Endpoint::default()));
+    let log = MemoryLog::new();
+    let (mut registry, dispatcher) = limited(&Endpoint::default());
     registry.register("mail", |_, _| std::future::pending());
     registry.register("login", |_, input| async { Ok(input) });
     // More than the supervisor reads at once.
@@ -106,7 +109,8 @@ async fn instance_without_code_waits_and_is_cancelled_only_if_it_has_nothing_to_
 async fn timeout_of_a_request_begins_when_it_is_sent_also_after_a_takeover() {
     let source =
         r#"{"StartAt":"A","States":{"A":{"Type":"Task","Resource":"http://h/a","TimeoutSeconds":6,"End":true}}}"#;
-    let (log, endpoint) = (MemoryLog::new(), Endpoint::default());
+    let log = MemoryLog::new();
+    let endpoint = Endpoint::default();
     let (registry, dispatcher) = limited(&endpoint);
     pause_endpoints(&dispatcher);
     log.start_definition("slow", source, r#""slow""#);
@@ -128,7 +132,8 @@ async fn timeout_of_a_request_begins_when_it_is_sent_also_after_a_takeover() {
 async fn request_that_times_out_with_its_workflow_before_it_is_sent_is_counted() {
     let source =
         r#"{"StartAt":"A","TimeoutSeconds":9,"States":{"A":{"Type":"Task","Resource":"http://h/a","End":true}}}"#;
-    let (log, (registry, dispatcher)) = (MemoryLog::new(), limited(&Endpoint::default()));
+    let log = MemoryLog::new();
+    let (registry, dispatcher) = limited(&Endpoint::default());
     pause_endpoints(&dispatcher);
     log.start_definition("i", source, "1");
     log.lead(1);
@@ -142,7 +147,8 @@ async fn hanging_requests_are_bounded_and_leave_room_for_other_definitions_at_th
     let map = r#"{"StartAt":"M","States":{"M":{"Type":"Map","End":true,"ItemProcessor":
         {"StartAt":"A","States":{"A":{"Type":"Task","Resource":"http://h/a","End":true}}}}}}"#;
     let other = r#"{"StartAt":"B","States":{"B":{"Type":"Task","Resource":"http://h/b","End":true}}}"#;
-    let (log, (registry, dispatcher)) = (MemoryLog::new(), limited(&Endpoint::default()));
+    let log = MemoryLog::new();
+    let (registry, dispatcher) = limited(&Endpoint::default());
     (0..30).for_each(|n| log.start_definition(&format!("m{n}"), map, &format!("{:?}", ["hang"; 40])));
     log.lead(1);
     let _engine = engine(&log, registry, Config::default()).await;

@@ -67,7 +67,8 @@ fn check_outcome(log: &MemoryLog, effects: &Effects, context: &str) {
         let id = format!("line-{line}");
         let journal = log.journal(&id);
         let count = |wanted: fn(&Event) -> bool| journal.iter().filter(|e| wanted(e)).count();
-        let (is_retried, is_compensated) = (line % 7 == 3, line % 5 == 4);
+        let is_retried = line % 7 == 3;
+        let is_compensated = line % 5 == 4;
         assert_eq!(
             count(|e| matches!(e, Event::StepFailed { last: false, .. })),
             if is_retried { 2 } else { 0 },
@@ -98,7 +99,8 @@ fn check_outcome(log: &MemoryLog, effects: &Effects, context: &str) {
 
 /// How many proposals a run without faults takes.
 async fn proposals_without_faults() -> u32 {
-    let (log, effects) = (MemoryLog::new(), Effects::default());
+    let log = MemoryLog::new();
+    let effects = Effects::default();
     start_all(&log);
     log.lead(1);
     let _engine = engine(&log, rebook(&effects), Config::default()).await;
@@ -113,7 +115,8 @@ async fn proposals_without_faults() -> u32 {
 async fn outcome_is_exact_whichever_proposal_fails() {
     for number in 0..proposals_without_faults().await {
         for outcome in [ProposalOutcome::FailedBefore, ProposalOutcome::FailedAfter] {
-            let (log, effects) = (MemoryLog::new(), Effects::default());
+            let log = MemoryLog::new();
+            let effects = Effects::default();
             start_all(&log);
             log.set_outcomes(move |n| if n == number { outcome } else { ProposalOutcome::Committed });
             log.lead(1);
@@ -129,7 +132,8 @@ async fn outcome_is_exact_whichever_proposal_fails() {
 #[tokio::test(start_paused = true)]
 async fn step_runs_once_though_its_record_is_refused_for_a_while() {
     for outcome in [ProposalOutcome::FailedBefore, ProposalOutcome::FailedAfter] {
-        let (log, effects) = (MemoryLog::new(), Effects::default());
+        let log = MemoryLog::new();
+        let effects = Effects::default();
         log.start("i", "w", b"");
         log.set_outcomes(move |number| if number % 8 == 0 { ProposalOutcome::Committed } else { outcome });
         log.lead(1);
@@ -158,7 +162,8 @@ async fn step_runs_once_though_its_record_is_refused_for_a_while() {
 /// Every third proposal fails, alternately before and after its commit. The instances must still make progress.
 #[tokio::test(start_paused = true)]
 async fn outcome_is_exact_when_many_proposals_fail() {
-    let (log, effects) = (MemoryLog::new(), Effects::default());
+    let log = MemoryLog::new();
+    let effects = Effects::default();
     start_all(&log);
     log.set_outcomes(|n| match n % 6 {
         2 => ProposalOutcome::FailedBefore,
@@ -176,10 +181,12 @@ async fn outcome_is_exact_when_many_proposals_fail() {
 async fn outcome_is_exact_whenever_another_node_takes_over() {
     for number in 0..proposals_without_faults().await {
         for outcome in [ProposalOutcome::FailedBefore, ProposalOutcome::FailedAfter] {
-            let (first, effects) = (MemoryLog::new(), Effects::default());
+            let first = MemoryLog::new();
+            let effects = Effects::default();
             let second = first.replica();
             start_all(&first);
-            let (old, new) = (first.clone(), second.clone());
+            let old = first.clone();
+            let new = second.clone();
             first.set_outcomes(move |n| {
                 if n != number {
                     return ProposalOutcome::Committed;
@@ -202,7 +209,8 @@ async fn outcome_is_exact_whenever_another_node_takes_over() {
 async fn outcome_is_exact_when_two_nodes_lead_at_once() {
     let mut conflicts = 0;
     for from in 0..proposals_without_faults().await {
-        let (first, effects) = (MemoryLog::new(), Effects::default());
+        let first = MemoryLog::new();
+        let effects = Effects::default();
         let second = first.replica();
         start_all(&first);
         let new = second.clone();
@@ -225,7 +233,8 @@ async fn outcome_is_exact_when_two_nodes_lead_at_once() {
 /// Two engines of the same term race for every record: only the compare-and-set keeps the journal consistent.
 #[tokio::test(start_paused = true)]
 async fn outcome_is_exact_when_two_engines_share_a_term() {
-    let (first, effects) = (MemoryLog::new(), Effects::default());
+    let first = MemoryLog::new();
+    let effects = Effects::default();
     let second = first.replica();
     start_all(&first);
     first.lead(1);

@@ -25,8 +25,9 @@ const COMPENSATED: &str = r#""Type":"Task","Resource":"http://h/a","Compensate":
 
 /// Starts an instance that runs the state `first` and then tasks for ever.
 fn start(version: ClusterVersion, first: &str) -> (MemoryLog, Registry, Arc<Pages>) {
-    let (mut log, mut registry, pages) =
-        (MemoryLog::new(), Registry::new().without_compaction(), Arc::new(Pages::default()));
+    let mut log = MemoryLog::new();
+    let mut registry = Registry::new().without_compaction();
+    let pages = Arc::new(Pages::default());
     log.version = version;
     let source = format!(
         r#"{{"StartAt":"A","States":{{"A":{{{first},"Next":"Get"}},
@@ -96,7 +97,8 @@ async fn run_map_until_full(count: i64, concurrency: u32, runner: Arc<dyn TaskRu
         "ItemProcessor":{{"ProcessorConfig":{{"Mode":"DISTRIBUTED","ExecutionType":"STANDARD"}},"StartAt":"A",
             "States":{{"A":{{"Type":"Task","Resource":"http://h/a","OutputPath":"$.n","End":true}}}}}}}}}}}}"#
     );
-    let (log, mut registry) = (MemoryLog::new(), Registry::new().without_compaction());
+    let log = MemoryLog::new();
+    let mut registry = Registry::new().without_compaction();
     let items: Vec<i64> = (0..count).collect();
     log.start_definition("i", &source, &format!("{items:?}"));
     log.lead(1);
@@ -140,8 +142,10 @@ impl TaskRunner for Stalling {
             let request = Arc::clone(&self.request);
             return std::future::pending().inspect(move |_| drop(request)).boxed();
         }
-        let (request, was_open) = (Arc::downgrade(&self.request), Arc::clone(&self.was_open));
-        let (is_file, answer) = (task.input.get("Key").is_some(), self.storage.run(task));
+        let request = Arc::downgrade(&self.request);
+        let was_open = Arc::clone(&self.was_open);
+        let is_file = task.input.get("Key").is_some();
+        let answer = self.storage.run(task);
         Box::pin(async move {
             if is_file {
                 tiebeam_world::sleep(Duration::from_millis(1)).await;

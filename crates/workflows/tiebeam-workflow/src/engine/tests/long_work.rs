@@ -44,7 +44,8 @@ async fn execution_that_is_cancelled_twice_in_a_loop_is_compensated() {
         "Next":"S"}},
         "S":{{"Type":"Task","Resource":"signal:go","Next":"Loop"}},{LOOP}}}}}"#
     );
-    let (log, endpoint) = (MemoryLog::new(), Endpoint::default());
+    let log = MemoryLog::new();
+    let endpoint = Endpoint::default();
     log.start_definition("i", &source, "");
     log.lead(1);
     let _engine = engine(&log, tasks(&endpoint), Config::default()).await;
@@ -77,7 +78,8 @@ async fn looping_execution_times_out() {
         (r#""Type":"Wait","Seconds":1"#, "Failed"),
         (r#""Type":"Task","Resource":"http://h/a","Compensate":"http://h/undo""#, "Compensated"),
     ] {
-        let (log, endpoint) = (MemoryLog::new(), Endpoint::default());
+        let log = MemoryLog::new();
+        let endpoint = Endpoint::default();
         log.start_definition("i", &with_timeout(2, first), "");
         log.lead(1);
         let _engine = engine(&log, tasks(&endpoint), Config::default()).await;
@@ -100,7 +102,8 @@ async fn stuck_execution_times_out() {
     ] {
         log.start_definition(id, &with_timeout(3_600, r#""Type":"Wait","Seconds":60"#), "");
         events.push(Event::Stuck { reason: "journal is full".to_owned() });
-        let (id, received) = (id.to_owned(), Vec::new());
+        let id = id.to_owned();
+        let received = Vec::new();
         let append = Append { id, position: 0, term: 1, node: 1, at_ms, events, received, sleep: None };
         log.apply(&Command::Append(append).encode());
     }

@@ -142,7 +142,8 @@ impl MemoryLog {
 
     /// Replaces the row with the input and the first events of an instance, and returns the old one.
     pub(super) fn replace_first_chunk(&self, id: &str, row: Vec<u8>) -> Option<Vec<u8>> {
-        let (key, mut log) = ([&[3, 0, id.len() as u8], id.as_bytes(), &[0; 8]].concat(), self.log());
+        let key = [&[3, 0, id.len() as u8], id.as_bytes(), &[0; 8]].concat();
+        let mut log = self.log();
         let store = tiebeam_log::StoredState::store_mut(&mut log.partition);
         let old = store.get(&key);
         store.put(key, row);

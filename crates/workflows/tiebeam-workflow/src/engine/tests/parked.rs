@@ -26,7 +26,9 @@ async fn signal_all(log: &MemoryLog, mut after_round: impl FnMut(u64)) {
 /// Fails if each signal runs the code from its beginning, or if a parked run misses a signal or a change of leader.
 #[tokio::test(start_paused = true)]
 async fn long_code_is_replayed_only_by_a_new_leader() {
-    let (log, mut registry, begun) = (MemoryLog::new(), Registry::new(), Arc::new(AtomicUsize::new(0)));
+    let log = MemoryLog::new();
+    let mut registry = Registry::new();
+    let begun = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&begun);
     registry.register("sum", move |wf: Wf, _| {
         counter.fetch_add(1, Ordering::Relaxed);

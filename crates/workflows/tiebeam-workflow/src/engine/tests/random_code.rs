@@ -40,7 +40,8 @@ fn follow(wf: &Wf, seed: u64, depth: u32) -> BoxFuture<'_, String> {
 
 #[tokio::test(start_paused = true)]
 async fn random_code_takes_the_same_course_in_each_run() {
-    let (mut registry, courses) = (Registry::new(), Arc::new(Mutex::new(BTreeMap::new())));
+    let mut registry = Registry::new();
+    let courses = Arc::new(Mutex::new(BTreeMap::new()));
     registry.register("w", move |wf: Wf, _| {
         let courses = Arc::clone(&courses);
         async move {
@@ -50,7 +51,8 @@ async fn random_code_takes_the_same_course_in_each_run() {
             Ok(wf.signal("end").await)
         }
     });
-    let (mut kit, ids) = (TestKit::start(registry).await, (0..200).map(|seed: u64| seed.to_string()));
+    let mut kit = TestKit::start(registry).await;
+    let ids = (0..200).map(|seed: u64| seed.to_string());
     for id in ids.clone() {
         kit.workflows().start(&id, "w", "").await.unwrap();
     }

@@ -60,11 +60,13 @@ fn send_heartbeat(log: &MemoryLog, token: &str, at_ms: i64) {
 /// Fails if a heartbeat is lost with the node, or if the journal records every heartbeat.
 #[tokio::test(start_paused = true)]
 async fn worker_with_heartbeats_keeps_its_task_after_a_takeover() {
-    let (log, endpoint) = (MemoryLog::new(), Endpoint::default());
+    let log = MemoryLog::new();
+    let endpoint = Endpoint::default();
     log.start_definition("i", PACK, r#"{"box":7}"#);
     log.lead(1);
     let (system, first) = engine(&log, tasks(&endpoint), Config::default()).await;
-    let (token, began_ms) = (take_task(&log).await, began_ms(&log));
+    let token = take_task(&log).await;
+    let began_ms = began_ms(&log);
     log.until(|p| p.next_wake_ms().is_some_and(|next_ms| next_ms < i64::MAX)).await;
     let taken_ms = log.read(|p| p.load("i").unwrap().journal.last_ms());
     assert_eq!(log.read(Partition::next_wake_ms), Some(taken_ms + 60_000));
@@ -88,11 +90,13 @@ async fn worker_with_heartbeats_keeps_its_task_after_a_takeover() {
 /// Fails if the task of a silent worker never times out, or times out at once when its workflow is retried.
 #[tokio::test(start_paused = true)]
 async fn worker_without_heartbeats_loses_its_task() {
-    let (log, endpoint) = (MemoryLog::new(), Endpoint::default());
+    let log = MemoryLog::new();
+    let endpoint = Endpoint::default();
     log.start_definition("i", PACK, "");
     log.lead(1);
     let _engine = engine(&log, tasks(&endpoint), Config::default()).await;
-    let (token, began_ms) = (take_task(&log).await, began_ms(&log));
+    let token = take_task(&log).await;
+    let began_ms = began_ms(&log);
     send_heartbeat(&log, &token, began_ms + 50_000);
     log.until(|p| p.counts().failed == 1).await;
     assert_eq!(log.result("i"), "Failed States.Timeout");
@@ -109,7 +113,8 @@ async fn worker_without_heartbeats_loses_its_task() {
 /// Fails if the call is repeated although it returned, or if its response ends the task.
 #[tokio::test(start_paused = true)]
 async fn task_ends_with_the_report_and_not_with_the_call_that_hands_out_its_token() {
-    let (log, endpoint) = (MemoryLog::new(), Endpoint::default());
+    let log = MemoryLog::new();
+    let endpoint = Endpoint::default();
     log.start_definition("i", CALL, "");
     log.lead(1);
     let (system, first) = engine(&log, tasks(&endpoint), Config::default()).await;
@@ -136,7 +141,8 @@ async fn abandoned_task_is_no_longer_offered_to_workers() {
         "Branches":[{PACK},{{"StartAt":"S","States":{{"S":{{"Type":"Wait","Seconds":9,"Next":"F"}},"F":{{"Type":"Fail"}}}}}}]}},
         "W":{{"Type":"Wait","Seconds":60,"End":true}}}}}}"#
     );
-    let (log, endpoint) = (MemoryLog::new(), Endpoint::default());
+    let log = MemoryLog::new();
+    let endpoint = Endpoint::default();
     log.start_definition("i", &source, "");
     log.lead(1);
     let _engine = engine(&log, tasks(&endpoint), Config::default()).await;

@@ -53,14 +53,16 @@ impl Instances {
     /// Finishes an active instance whose last event is its end.
     pub(in crate::partition) fn finish(&mut self, id: &str) {
         let Some(Active { mut instance, listed }) = self.active.remove(id) else { return };
-        let (outcome, bytes) = (Outcome::of(&instance), (instance.input_bytes + instance.bytes) as u64);
+        let outcome = Outcome::of(&instance);
+        let bytes = (instance.input_bytes + instance.bytes) as u64;
         write_tail(&mut self.store, id, &mut instance);
         instance.attributes.remove(JOURNAL_ATTRIBUTE);
         if listed.is_some() {
             self.store.delete(Key::of(keys::UNFINISHED, id).0);
         }
         self.unfinished_count -= 1;
-        let (attributes, chunks) = (instance.attributes, instance.chunks);
+        let attributes = instance.attributes;
+        let chunks = instance.chunks;
         self.add_finished(id, Finished { outcome, attributes, number: self.next_end, chunks, bytes }, listed.as_ref());
         self.in_use.remove(&instance.start.definition, instance.start.version);
     }
@@ -70,7 +72,8 @@ impl Instances {
         history.iter().for_each(|history| rows::put(&mut self.store, rows::chunk_key(id, 0), history));
         self.indexes.statistics.count_start(outcome.started_ms);
         let bytes = history.as_ref().map_or(0, |history| codec::encode(ROW_VERSION, history).len() as u64);
-        let (attributes, chunks) = (Attributes::new(), history.is_some().into());
+        let attributes = Attributes::new();
+        let chunks = history.is_some().into();
         self.add_finished(id, Finished { outcome, attributes, number: self.next_end, chunks, bytes }, None);
     }
 
@@ -85,7 +88,8 @@ impl Instances {
 
     /// Removes those of `ids` that have finished and that `may_remove` selects. Returns their number.
     pub(in crate::partition) fn forget(&mut self, ids: &BTreeSet<&str>, may_remove: impl Fn(&Listing) -> bool) -> u32 {
-        let (mut removed, mut definitions) = (BTreeSet::new(), BTreeSet::new());
+        let mut removed = BTreeSet::new();
+        let mut definitions = BTreeSet::new();
         for id in ids {
             if let Some(finished) = self.finished(id).filter(|finished| may_remove(&finished.listing())) {
                 self.delete_finished(id, &finished);
@@ -100,7 +104,8 @@ impl Instances {
 
     fn add_finished(&mut self, id: &str, finished: Finished, listed: Option<&Listing>) {
         self.put_finished(id, &finished, listed);
-        (self.next_end, self.finished_count) = (self.next_end + 1, self.finished_count + 1);
+        self.next_end = self.next_end + 1;
+        self.finished_count = self.finished_count + 1;
         let Outcome { definition, status, error, started_ms, finished_ms, .. } = &finished.outcome;
         self.indexes.statistics.count_end(definition, *status, error, *started_ms, *finished_ms);
         if self.is_stored() {

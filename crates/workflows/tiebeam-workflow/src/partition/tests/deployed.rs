@@ -11,12 +11,15 @@ pub(super) fn deploy(name: &str, source: &str, at_ms: i64) -> Command {
 }
 
 pub(super) fn copy(name: &str, version: u32, source: &str) -> Command {
-    let (name, source) = (name.to_owned(), source.to_owned());
+    let name = name.to_owned();
+    let source = source.to_owned();
     Command::CopyDefinition(Definition { name, version, source, deployed_ms: 5 })
 }
 
 pub(super) fn start_version(id: &str, definition: &str, version: u32, at_ms: i64) -> Command {
-    let (id, definition, input) = (id.to_owned(), definition.to_owned(), Bytes::from_static(b"{}"));
+    let id = id.to_owned();
+    let definition = definition.to_owned();
+    let input = Bytes::from_static(b"{}");
     Command::StartInstance(StartInstance { id, definition, version, input, at_ms })
 }
 
@@ -113,7 +116,8 @@ fn snapshot_of_version_1_is_restored() {
     let mut partition = Partition::new();
     partition.restore(&snapshot).unwrap();
     partition.check();
-    let (a, b) = (details(&partition, "a"), details(&partition, "b"));
+    let a = details(&partition, "a");
+    let b = details(&partition, "b");
     assert_eq!((a.view.status, &*a.view.definition, a.input.as_ref()), (Status::Running, "rebook", b"in".as_ref()));
     assert_eq!((b.view.status, b.view.result.as_ref(), b.has_history), (Status::Completed, b"r".as_ref(), false));
     assert_eq!(partition.queued(0, 9), [(0, "a".to_owned())]);

@@ -45,7 +45,8 @@ fn restart(partition: &mut Partition, files: &Files) {
             ControlFlow::Break(merged) => store.adopt(&merged),
         }
     }
-    let (store, head) = (Store::open(files, &store.manifest()).unwrap(), partition.head());
+    let store = Store::open(files, &store.manifest()).unwrap();
+    let head = partition.head();
     *partition = Partition::new();
     partition.restore_head(&head, store).unwrap();
 }
@@ -163,7 +164,8 @@ fn upgrade_gives_all_replicas_the_same_state() {
 
 #[test]
 fn histories_large_results_and_their_definitions_stay_until_retention_removes_them() {
-    let (mut partition, files) = (stored(), files());
+    let mut partition = stored();
+    let files = files();
     for command in [copy("d", 1, "first"), start_version("order", "d", 1, 1), record_at("order", 0, 2, failure())] {
         partition.execute(command);
     }
@@ -189,7 +191,8 @@ fn histories_large_results_and_their_definitions_stay_until_retention_removes_th
 /// Fails if a sleep or a message writes the whole journal again, or if a journal fills up unnoticed.
 #[test]
 fn late_task_writes_as_little_as_an_early_one_and_a_large_journal_can_be_found() {
-    let (mut partition, mut written) = (stored(), Vec::new());
+    let mut partition = stored();
+    let mut written = Vec::new();
     let large = Search::default().attribute(JOURNAL_ATTRIBUTE, "large");
     partition.execute(start("i"));
     for task in 0..10_000 {
@@ -212,12 +215,15 @@ fn late_task_writes_as_little_as_an_early_one_and_a_large_journal_can_be_found()
 
 #[test]
 fn search_finds_running_sleeping_and_finished_instances_and_statistics_count_them() {
-    let (mut partition, files, count) = (stored(), files(), 7_000_i64);
+    let mut partition = stored();
+    let files = files();
+    let count = 7_000_i64;
     let status = |n: i64| {
         [Status::Running, Status::Completed, Status::Failed, Status::Cancelled, Status::Running][n as usize % 5]
     };
     for n in 0..count {
-        let (id, customer) = (format!("{n:04}"), (n % 100).to_string());
+        let id = format!("{n:04}");
+        let customer = (n % 100).to_string();
         let definition = if n == 0 { "rare" } else { "order" };
         operate(
             &mut partition,
@@ -262,7 +268,8 @@ fn search_finds_running_sleeping_and_finished_instances_and_statistics_count_the
 /// Fails if one answer reads any number of deleted rows, or if a plain list reads those of older instances.
 #[test]
 fn search_gives_up_and_continues_among_deleted_rows() {
-    let (mut partition, files) = (stored(), files());
+    let mut partition = stored();
+    let files = files();
     for command in [start_version("old", "d", 0, 1), sleep_after("old", 0, Vec::new(), 0)] {
         partition.execute(command);
     }
@@ -388,7 +395,9 @@ fn exported(source: &mut Partition) -> Vec<Bytes> {
 
 #[tokio::test(start_paused = true)]
 async fn dump_is_restored_part_by_part_across_restarts_and_is_invisible_until_then() {
-    let (mut source, mut target, files) = (stored(), Partition::new(), files());
+    let mut source = stored();
+    let mut target = Partition::new();
+    let files = files();
     let mut at = 0;
     for bytes in exported(&mut source) {
         let part = RestoreStep::Part { at, bytes: bytes.clone() };
