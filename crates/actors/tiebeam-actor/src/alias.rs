@@ -41,10 +41,7 @@ impl<A: Actor> Alias<A> {
         }
         let message =
             AliasMessage { message: CastMessage::<A, M, Mode>::new(message), active: Arc::clone(&self.active) };
-        self.cell.admit_now(|| match self.is_priority {
-            true => Envelope::priority(message),
-            false => Envelope::message(message),
-        })
+        self.cell.admit_now(|| if self.is_priority { Envelope::priority(message) } else { Envelope::message(message) })
     }
 
     /// Deactivates the alias and all its clones. Returns whether it was active.

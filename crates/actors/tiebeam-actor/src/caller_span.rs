@@ -57,9 +57,10 @@ impl CallerSpan {
     /// Returns `false` if this code certainly runs outside of any span.
     #[inline]
     pub(crate) fn may_exist() -> bool {
-        let may_have_entered = match IS_COUNTED.load(Ordering::Relaxed) {
-            true => ENTERED.get() > 0,
-            false => LevelFilter::current() != LevelFilter::OFF,
+        let may_have_entered = if IS_COUNTED.load(Ordering::Relaxed) {
+            ENTERED.get() > 0
+        } else {
+            LevelFilter::current() != LevelFilter::OFF
         };
         may_have_entered || spans::current().is_some()
     }

@@ -227,10 +227,7 @@ impl<A: Actor> Turn<'_, A> {
                 self.begin(Hibernate);
                 return Step::Continue(());
             }
-            return match self.cell.mailbox.park() {
-                true => Step::Break(TurnOutcome::Sleep),
-                false => Step::Continue(()),
-            };
+            return if self.cell.mailbox.park() { Step::Break(TurnOutcome::Sleep) } else { Step::Continue(()) };
         };
         match next.into_local_message() {
             Ok(message) => self.handle_message(message, cx),

@@ -380,9 +380,10 @@ impl Cluster {
         members.retain(|node, member| member.live || tiebeam_net::hosted::host_of(*node, &member.name).is_none());
         members.insert(self.node.me.node, self.node.me.clone());
         let with_info = |member: Member| {
-            let info = match member.node == self.node() {
-                true => published::current(&self.node),
-                false => published::of_incarnation(&self.node, ReplicaId::new(member.node, member.incarnation)),
+            let info = if member.node == self.node() {
+                published::current(&self.node)
+            } else {
+                published::of_incarnation(&self.node, ReplicaId::new(member.node, member.incarnation))
             };
             member.with_info(info)
         };

@@ -148,9 +148,8 @@ impl Topic {
     /// # Errors
     /// [`TrackError::AlreadyTracked`], [`TrackError::Encode`] or a [`ClusterRegistryError`]; then nothing was changed.
     pub fn track<A: Actor, M: Serialize>(&self, key: &str, actor: &Addr<A>, meta: &M) -> Result<(), TrackError> {
-        self.put(key, actor.pid(), meta, |is_tracked| match is_tracked {
-            true => Err(TrackError::AlreadyTracked { pid: actor.pid(), key: key.to_owned() }),
-            false => Ok(()),
+        self.put(key, actor.pid(), meta, |is_tracked| {
+            if is_tracked { Err(TrackError::AlreadyTracked { pid: actor.pid(), key: key.to_owned() }) } else { Ok(()) }
         })
     }
 
@@ -159,9 +158,8 @@ impl Topic {
     /// # Errors
     /// [`TrackError::NotTracked`], [`TrackError::Encode`] or a [`ClusterRegistryError`]; then nothing was changed.
     pub fn update<A: Actor, M: Serialize>(&self, key: &str, actor: &Addr<A>, meta: &M) -> Result<(), TrackError> {
-        self.put(key, actor.pid(), meta, |is_tracked| match is_tracked {
-            true => Ok(()),
-            false => Err(TrackError::NotTracked { pid: actor.pid(), key: key.to_owned() }),
+        self.put(key, actor.pid(), meta, |is_tracked| {
+            if is_tracked { Ok(()) } else { Err(TrackError::NotTracked { pid: actor.pid(), key: key.to_owned() }) }
         })
     }
 
@@ -170,9 +168,10 @@ impl Topic {
     /// # Errors
     /// [`TrackError::NotTracked`].
     pub fn untrack<A: Actor>(&self, key: &str, actor: &Addr<A>) -> Result<(), TrackError> {
-        match self.node.presence().withdraw(&*self.node, &self.entry_key(key, actor.pid())) {
-            true => Ok(()),
-            false => Err(TrackError::NotTracked { pid: actor.pid(), key: key.to_owned() }),
+        if self.node.presence().withdraw(&*self.node, &self.entry_key(key, actor.pid())) {
+            Ok(())
+        } else {
+            Err(TrackError::NotTracked { pid: actor.pid(), key: key.to_owned() })
         }
     }
 

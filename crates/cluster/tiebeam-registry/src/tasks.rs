@@ -233,9 +233,10 @@ impl RemoteTasks {
             async move { tasks.run(on, &function, &item, config.timeout).await }
         });
         let concurrency = config.concurrency_max.max(1);
-        let results = match config.is_ordered {
-            true => runs.buffered(concurrency).boxed(),
-            false => runs.buffer_unordered(concurrency).boxed(),
+        let results = if config.is_ordered {
+            runs.buffered(concurrency).boxed()
+        } else {
+            runs.buffer_unordered(concurrency).boxed()
         };
         RemoteTaskStream { results }
     }

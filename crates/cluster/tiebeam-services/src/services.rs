@@ -103,9 +103,10 @@ impl Services {
     /// # Errors
     /// [`NoTtlRegistration`].
     pub fn renew(&self, service: &str, id: &str) -> Result<(), NoTtlRegistration> {
-        match self.node.local_instances().renew(service, id) {
-            true => Ok(()),
-            false => Err(NoTtlRegistration { service: service.to_owned(), id: id.to_owned() }),
+        if self.node.local_instances().renew(service, id) {
+            Ok(())
+        } else {
+            Err(NoTtlRegistration { service: service.to_owned(), id: id.to_owned() })
         }
     }
 

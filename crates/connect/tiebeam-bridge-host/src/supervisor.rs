@@ -149,9 +149,10 @@ fn look(runner: Runner, pause: Duration) -> BoxFuture<'static, (Runs, Vec<Candid
         let has_unplaced = runs.marks.iter().any(|(name, mark)| can_claim(name, &mark.kind));
         let may_hand_over =
             context.cluster.role() == Role::Core && runs.owners.values().any(|owner| *owner == *context.name);
-        let candidates = match has_unplaced || may_hand_over {
-            true => placement::candidates(&context.cluster, !has_unplaced).await,
-            false => Vec::new(),
+        let candidates = if has_unplaced || may_hand_over {
+            placement::candidates(&context.cluster, !has_unplaced).await
+        } else {
+            Vec::new()
         };
         (runs, candidates)
     })

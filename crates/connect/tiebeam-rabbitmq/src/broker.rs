@@ -85,9 +85,10 @@ impl Broker {
 impl fmt::Display for Broker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let AMQPUri { authority, vhost, .. } = &self.uri;
-        match authority.host.contains(':') {
-            true => write!(f, "[{}]:{}", authority.host, authority.port)?,
-            false => write!(f, "{}:{}", authority.host, authority.port)?,
+        if authority.host.contains(':') {
+            write!(f, "[{}]:{}", authority.host, authority.port)?
+        } else {
+            write!(f, "{}:{}", authority.host, authority.port)?
         }
         if vhost == "/" { Ok(()) } else { write!(f, "/{vhost}") }
     }

@@ -52,9 +52,8 @@ pub(crate) fn dead_letter_topic(name: &str) -> String {
 
 /// Returns the topics that a route consumes. A route on the cluster's own events doesn't read those of programs.
 pub(crate) fn source_topics(spec: &RouteSpec) -> BTreeSet<&str> {
-    let topic_of = |kind: &String| match RESERVED_KINDS.contains(&kind.split('.').next().unwrap_or_default()) {
-        true => CLUSTER_TOPIC,
-        false => USER_TOPIC,
+    let topic_of = |kind: &String| {
+        if RESERVED_KINDS.contains(&kind.split('.').next().unwrap_or_default()) { CLUSTER_TOPIC } else { USER_TOPIC }
     };
     match &spec.from {
         RouteSource::Topic(topic) => [topic.as_str()].into(),

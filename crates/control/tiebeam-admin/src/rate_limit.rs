@@ -98,12 +98,11 @@ pub(crate) async fn limit(limits: Option<&RateLimits>, request: Request, next: i
 pub(crate) async fn limited(limits: &RateLimits, max: u32, request: Request, next: impl Chain) -> Response {
     let verdict = limits.count(address(&request), max, tiebeam_world::now());
     let seconds = verdict.resets_in.as_secs() + u64::from(verdict.resets_in.subsec_nanos() > 0);
-    let mut answer = match verdict.is_allowed {
-        true => next.run(request).await,
-        false => {
-            let reason = format!("each address may send {max} requests a minute; hint: try again in {seconds} s");
-            refused(StatusCode::TOO_MANY_REQUESTS, &reason)
-        }
+    let mut answer = if verdict.is_allowed {
+        next.run(request).await
+    } else {
+        let reason = format!("each address may send {max} requests a minute; hint: try again in {seconds} s");
+        refused(StatusCode::TOO_MANY_REQUESTS, &reason)
     };
     let resets_at = u64::try_from(tiebeam_world::wall_clock_ms()).unwrap_or(0) / 1000 + seconds;
     let headers = answer.headers_mut();

@@ -58,11 +58,10 @@ async fn renew(call: Call, request: RenewInstance) -> Result<(), Problem> {
 }
 
 async fn deregister(call: Call, DeregisterInstance { service, id, .. }: DeregisterInstance) -> Result<(), Problem> {
-    match call.source().services().deregister(&service, &id) {
-        true => Ok(()),
-        false => {
-            Err(Problem::not_found(format!("instance {id:?} of service {service:?} is not registered at this node")))
-        }
+    if call.source().services().deregister(&service, &id) {
+        Ok(())
+    } else {
+        Err(Problem::not_found(format!("instance {id:?} of service {service:?} is not registered at this node")))
     }
 }
 

@@ -225,9 +225,8 @@ fn finish(
         y += height + GAP_Y;
     }
     let top = |number: usize| tops[items[number].layer].0;
-    let bottom = |number: usize| match number < boxes {
-        true => top(number) + items[number].size.height,
-        false => top(number) + tops[items[number].layer].1,
+    let bottom = |number: usize| {
+        if number < boxes { top(number) + items[number].size.height } else { top(number) + tops[items[number].layer].1 }
     };
     let has_back = back.iter().any(|is_back| *is_back);
     let side = right - left + BACK_EDGE_MARGIN;

@@ -117,9 +117,10 @@ impl Meter {
         let full = Balance::full(bytes_per_second);
         let left = balances.get(&key).map_or(full, |balance| balance.bytes_at(now).min(full)) - bytes as f64;
         balances.insert(key, Balance { bytes: left, bytes_per_second, at: now });
-        match left < 0.0 {
-            true => Duration::from_secs_f64((-left / bytes_per_second).min(PAUSE_MAX.as_secs_f64())),
-            false => Duration::ZERO,
+        if left < 0.0 {
+            Duration::from_secs_f64((-left / bytes_per_second).min(PAUSE_MAX.as_secs_f64()))
+        } else {
+            Duration::ZERO
         }
     }
 }

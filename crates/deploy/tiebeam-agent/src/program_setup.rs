@@ -45,9 +45,10 @@ impl ProgramSetup {
         });
         let account = account.await.map_err(|error| error.to_string())?;
         let owner = account.as_ref().map(|account| (account.uid, account.gid));
-        let node = match spec.process.node {
-            true => Some(host.hosted.prepare(&host.context, host.services_dir(), owner).await?),
-            false => None,
+        let node = if spec.process.node {
+            Some(host.hosted.prepare(&host.context, host.services_dir(), owner).await?)
+        } else {
+            None
         };
         let mark = host.marks.take();
         let memory = limit_memory(instance, mark).await;

@@ -183,9 +183,10 @@ async fn start_and_serve(
     let endpoint = Mutex::new(instance.host.clients.gateway.endpoint(started.backend.clone()));
     let checks = AtomicU64::new(0);
     let measure = async {
-        match instance.spec.runs_actors() {
-            true => load::of_actor(instance, started.pid, &checks).await,
-            false => join(load::of_endpoint(instance, &endpoint), load::of_cpu(instance, cpu_percent)).await.0,
+        if instance.spec.runs_actors() {
+            load::of_actor(instance, started.pid, &checks).await
+        } else {
+            join(load::of_endpoint(instance, &endpoint), load::of_cpu(instance, cpu_percent)).await.0
         }
     };
     let result = tokio::select! {

@@ -108,9 +108,8 @@ impl Release {
     }
 
     fn permit_effects(&self, outcome: &Outcome) -> Result<(), String> {
-        let permit = |allowed: &[String], name: &String, what, list| match allowed.contains(name) {
-            true => Ok(()),
-            false => Err(denied(what, name, list)),
+        let permit = |allowed: &[String], name: &String, what, list| {
+            if allowed.contains(name) { Ok(()) } else { Err(denied(what, name, list)) }
         };
         let grants = &self.grants;
         outcome.steps.iter().try_for_each(|step| {

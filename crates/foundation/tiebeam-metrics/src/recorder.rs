@@ -183,10 +183,7 @@ impl metrics::Recorder for Recorder {
     }
 
     fn register_histogram(&self, key: &Key, _: &Metadata<'_>) -> metrics::Histogram {
-        let new = || match key.name().ends_with("_seconds") {
-            true => Histogram::seconds(),
-            false => Histogram::sizes(),
-        };
+        let new = || if key.name().ends_with("_seconds") { Histogram::seconds() } else { Histogram::sizes() };
         match self.series(key, || Series::Histogram(Arc::new(new()))) {
             Some(Series::Histogram(histogram)) => metrics::Histogram::from_arc(histogram),
             _ => self.refuse(key, metrics::Histogram::noop()),
@@ -198,9 +195,10 @@ impl metrics::Recorder for Recorder {
 fn sanitize_name(name: &str) -> String {
     let known = |c: char| if c.is_ascii_alphanumeric() { c } else { '_' };
     let sanitized: String = name.chars().map(known).collect();
-    match sanitized.starts_with(|c: char| c.is_ascii_digit()) || sanitized.is_empty() {
-        true => format!("_{sanitized}"),
-        false => sanitized,
+    if sanitized.starts_with(|c: char| c.is_ascii_digit()) || sanitized.is_empty() {
+        format!("_{sanitized}")
+    } else {
+        sanitized
     }
 }
 
@@ -208,10 +206,7 @@ fn sanitize_name(name: &str) -> String {
 /// Prometheus.
 fn sanitize_label(name: &str) -> String {
     let sanitized = sanitize_name(name);
-    match sanitized == "le" || sanitized.starts_with("__") {
-        true => format!("exported_{sanitized}"),
-        false => sanitized,
-    }
+    if sanitized == "le" || sanitized.starts_with("__") { format!("exported_{sanitized}") } else { sanitized }
 }
 
 #[cfg(test)]

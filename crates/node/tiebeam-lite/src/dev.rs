@@ -455,10 +455,7 @@ impl Dev {
 
     /// Returns the option with which commands find this cluster.
     fn dir_option(&self) -> String {
-        match self.dir == Path::new(DEFAULT_DIR) {
-            true => String::new(),
-            false => format!(" --dir {}", self.dir.display()),
-        }
+        if self.dir == Path::new(DEFAULT_DIR) { String::new() } else { format!(" --dir {}", self.dir.display()) }
     }
 
     /// Stops the edges, then the cores, which serve the edges until these are gone. A second Ctrl-C kills what still

@@ -40,10 +40,7 @@ async fn report(cluster: &Cluster, status: &AdminBackend, tick: &Notify) {
             replicas.groups().tick();
         }
         let health = status.health();
-        cluster.set_ready(match health.ready {
-            true => Readiness::Ready,
-            false => Readiness::NotReady(health.reasons.join("; ")),
-        });
+        cluster.set_ready(if health.ready { Readiness::Ready } else { Readiness::NotReady(health.reasons.join("; ")) });
         tiebeam_world::tick(REPORT_INTERVAL).await;
         tick.notify_waiters();
         cluster.set_load(load.update(tiebeam_world::now(), busy_nanos()));

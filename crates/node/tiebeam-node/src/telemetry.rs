@@ -149,9 +149,10 @@ pub(crate) fn configure(node: NodeId, name: &str, section: &LogSection) {
 
 /// Returns the recent lines of the node `name` that match `query`.
 pub(crate) fn recent_lines(name: &str, query: &LineQuery) -> Result<SelectedLines, String> {
-    match KEEPS_LINES.load(Ordering::Relaxed) {
-        true => Ok(recent::RECENT.select(name, query)),
-        false => Err("its program keeps no log lines; hint: add telemetry::layer to its subscriber".to_owned()),
+    if KEEPS_LINES.load(Ordering::Relaxed) {
+        Ok(recent::RECENT.select(name, query))
+    } else {
+        Err("its program keeps no log lines; hint: add telemetry::layer to its subscriber".to_owned())
     }
 }
 

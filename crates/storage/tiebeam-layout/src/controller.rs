@@ -182,10 +182,8 @@ impl Inner {
         memory.stalls.clone_from(&decision.stalls);
         self.transfer(decision.due_transfers()).await;
         let count = survey.groups.len() as u32;
-        let pause = match decision.is_busy() {
-            true => BUSY_PAUSE_PER_GROUP * count,
-            false => IDLE_PAUSE + IDLE_PAUSE_PER_GROUP * count,
-        };
+        let pause =
+            if decision.is_busy() { BUSY_PAUSE_PER_GROUP * count } else { IDLE_PAUSE + IDLE_PAUSE_PER_GROUP * count };
         memory.last_round = (self.manager.revision(), tiebeam_world::now() + pause);
         Ok(round)
     }

@@ -186,9 +186,10 @@ impl Layout {
 
     /// Returns the nodes that are to get the log of `meta` without voting: they read their topics from it.
     pub(crate) fn learners(&self) -> BTreeSet<NodeId> {
-        match self.placement.is_controlled {
-            true => &(&self.cores | &self.placement.draining) - &self.voters,
-            false => BTreeSet::new(),
+        if self.placement.is_controlled {
+            &(&self.cores | &self.placement.draining) - &self.voters
+        } else {
+            BTreeSet::new()
         }
     }
 

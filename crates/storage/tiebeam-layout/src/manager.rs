@@ -205,9 +205,12 @@ impl LayoutManager {
         self.check_removal(node).await?;
         let is_member = self.cluster.members().iter().any(|member| member.node == node);
         let is_known = is_member || self.cluster.has_departed(node);
-        self.change(|layout, up| match layout.is_or_was_core(node) || is_known {
-            true => layout.remove(node, up),
-            false => Err(InvalidChange::Unknown(node)),
+        self.change(|layout, up| {
+            if layout.is_or_was_core(node) || is_known {
+                layout.remove(node, up)
+            } else {
+                Err(InvalidChange::Unknown(node))
+            }
         })
         .await
     }
@@ -414,10 +417,8 @@ impl LayoutManager {
                     misplaced = groups.set_holders(|group, founders| Some(target_holders(&current, group, founders)));
                     in_place = misplaced.is_empty().then_some((revision, count, now));
                 }
-                let has_changed = match misplaced.is_empty() {
-                    true => false,
-                    false => self.move_replicas(&groups, misplaced).await,
-                };
+                let has_changed =
+                    if misplaced.is_empty() { false } else { self.move_replicas(&groups, misplaced).await };
                 if !has_changed {
                     tiebeam_world::tick(interval).await;
                 }
@@ -450,9 +451,12 @@ impl LayoutManager {
             return;
         }
         tracing::warn!(%lost, %spare, ?replace_after, "replacing a lost core by a spare one");
-        let replaced = self.change(|layout, up| match layout.cores.contains(&lost) && !up.contains(&lost) {
-            true => layout.replace(lost, spare, up),
-            false => Ok(layout.clone()),
+        let replaced = self.change(|layout, up| {
+            if layout.cores.contains(&lost) && !up.contains(&lost) {
+                layout.replace(lost, spare, up)
+            } else {
+                Ok(layout.clone())
+            }
         });
         if let Err(error) = replaced.await {
             tracing::warn!(%lost, %error, "lost core can't be replaced yet");
@@ -469,9 +473,10 @@ impl LayoutManager {
                 // The sender lives as long as this future, so this can't fail.
                 let _ = current.wait_for(should_leave).await;
                 // The controller has found that no other group needs this node.
-                let is_needed = match self.layout().placement.is_controlled {
-                    true => groups.is_needed_by(GroupId::META).await,
-                    false => groups.is_needed().await,
+                let is_needed = if self.layout().placement.is_controlled {
+                    groups.is_needed_by(GroupId::META).await
+                } else {
+                    groups.is_needed().await
                 };
                 let depart = |layout: &Layout, _: &BTreeSet<NodeId>| {
                     Ok(layout.with_departed(|node| *node == me).unwrap_or_else(|| layout.clone()))

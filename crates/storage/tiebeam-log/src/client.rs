@@ -80,9 +80,10 @@ impl ClientError {
 impl fmt::Display for ClientError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { group, waited, last } = self;
-        match self.is_too_large() || self.is_missing_feature() || last.starts_with(EXCLUDED) {
-            true => f.write_str(last),
-            false => write!(f, "group {group} gave no answer within {waited:?}; last: {last}"),
+        if self.is_too_large() || self.is_missing_feature() || last.starts_with(EXCLUDED) {
+            f.write_str(last)
+        } else {
+            write!(f, "group {group} gave no answer within {waited:?}; last: {last}")
         }
     }
 }

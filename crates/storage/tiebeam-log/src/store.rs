@@ -276,9 +276,10 @@ impl RaftLogStorage<RaftTypes> for Store {
     async fn get_log_state(&mut self) -> io::Result<LogState<RaftTypes>> {
         let last_purged_log_id = self.purged()?;
         let last = self.log.last_index();
-        let last_entry = match last < self.log.first_index() {
-            true => None,
-            false => self.read_retrying_shortages(last - 1, last, 1).await?.pop(),
+        let last_entry = if last < self.log.first_index() {
+            None
+        } else {
+            self.read_retrying_shortages(last - 1, last, 1).await?.pop()
         };
         let last_log_id = last_entry.map(|e| e.log_id).or(last_purged_log_id);
         Ok(LogState { last_purged_log_id, last_log_id })

@@ -370,9 +370,10 @@ fn copy(dir: &Path) -> tempfile::TempDir {
         for entry in fs::read_dir(from)? {
             let entry = entry?;
             let to = to.join(entry.file_name());
-            match entry.file_type()?.is_dir() {
-                true => files(&entry.path(), &to)?,
-                false => fs::write(to, read_unchanged(&entry.path())?)?,
+            if entry.file_type()?.is_dir() {
+                files(&entry.path(), &to)?
+            } else {
+                fs::write(to, read_unchanged(&entry.path())?)?
             }
         }
         Ok(())

@@ -256,9 +256,10 @@ fn value(path: &str) -> Option<u64> {
     source.lines().find_map(|line| {
         let line = line.trim();
         let (before, rest) = line.split_once(&format!("{name}: "))?;
-        match before.ends_with("const ") {
-            true => evaluate(rest.split_once(" = ")?.1.trim_end_matches(';')),
-            false => evaluate(rest.trim_end_matches(',')).filter(|_| before.is_empty()),
+        if before.ends_with("const ") {
+            evaluate(rest.split_once(" = ")?.1.trim_end_matches(';'))
+        } else {
+            evaluate(rest.trim_end_matches(',')).filter(|_| before.is_empty())
         }
     })
 }

@@ -106,9 +106,10 @@ impl Index {
     /// Returns the fingerprint of the newest event that the index covers.
     pub(crate) fn newest(&self) -> Option<Fingerprint> {
         let state = self.state();
-        let (end, checksum) = match state.open.offsets.is_empty() {
-            true => state.runs.last().map(|run| (run.offsets.end, run.checksum))?,
-            false => (state.open.offsets.end, state.open_checksum),
+        let (end, checksum) = if state.open.offsets.is_empty() {
+            state.runs.last().map(|run| (run.offsets.end, run.checksum))?
+        } else {
+            (state.open.offsets.end, state.open_checksum)
         };
         Some(Fingerprint { offset: end - 1, checksum })
     }

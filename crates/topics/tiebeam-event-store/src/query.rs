@@ -183,9 +183,10 @@ fn live(scan: Scan, source: Source) -> BoxStream<'static, Result<(Source, Step),
     let next = move |mut scan: Scan| async move {
         let position = scan.position();
         let start = if scan.next_at_ms().is_none() { scan.poll().await?.start } else { 0 };
-        let step = match start > position {
-            true => Step::Expired(start),
-            false => Step::Advanced(scan.pop().map(|(_, event)| Box::new(event)), scan.position()),
+        let step = if start > position {
+            Step::Expired(start)
+        } else {
+            Step::Advanced(scan.pop().map(|(_, event)| Box::new(event)), scan.position())
         };
         Ok(Some(((source, step), scan)))
     };

@@ -114,9 +114,10 @@ impl Replicas {
             let index = Arc::clone(index);
             let filter = Arc::clone(&filter);
             let offsets = rest.clone();
-            let found = match is_verified {
-                true => tiebeam_world::blocking_io(move || index.candidates(&filter, offsets, order)).await,
-                false => Ok(Candidates::unindexed(offsets, order)),
+            let found = if is_verified {
+                tiebeam_world::blocking_io(move || index.candidates(&filter, offsets, order)).await
+            } else {
+                Ok(Candidates::unindexed(offsets, order))
             };
             let Candidates { ranges, rest: later } = found.map_err(|error| format!("index can't be read: {error}"))?;
             for range in ranges {

@@ -101,9 +101,10 @@ impl Spool {
         for (end, event) in (first + 1..).zip(taken.events) {
             queue.taken = end;
             let bytes_max = if event.is_audit { SPOOL_BYTES_MAX } else { SPOOL_BYTES_MAX - AUDIT_RESERVE_BYTES };
-            match queue.bytes + FRAME_BYTES + event.json.len() <= bytes_max {
-                true => queue.push_new(event).is_counted = true,
-                false => dropped += 1,
+            if queue.bytes + FRAME_BYTES + event.json.len() <= bytes_max {
+                queue.push_new(event).is_counted = true
+            } else {
+                dropped += 1
             }
         }
         if dropped > 0 && queue.unreported == 0 {

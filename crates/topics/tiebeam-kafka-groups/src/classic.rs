@@ -269,9 +269,10 @@ impl ClassicGroup {
                 found
             }
         };
-        match self.members.contains_key(&id) {
-            true => self.remove(now, &id),
-            false => return Err(ResponseError::UnknownMemberId),
+        if self.members.contains_key(&id) {
+            self.remove(now, &id)
+        } else {
+            return Err(ResponseError::UnknownMemberId);
         }
         Ok(())
     }
@@ -331,17 +332,15 @@ impl ClassicGroup {
         if !self.members.contains_key(caller.member) {
             return Err(ResponseError::UnknownMemberId);
         }
-        match caller.generation == self.generation {
-            true => Ok(()),
-            false => Err(ResponseError::IllegalGeneration),
-        }
+        if caller.generation == self.generation { Ok(()) } else { Err(ResponseError::IllegalGeneration) }
     }
 
     fn check_protocol(&self, (protocol_type, protocol): (Option<&str>, Option<&str>)) -> Result<(), ResponseError> {
         let differs = |given: Option<&str>, known: &str| given.is_some_and(|given| given != known);
-        match differs(protocol_type, &self.protocol_type) || differs(protocol, &self.protocol) {
-            true => Err(ResponseError::InconsistentGroupProtocol),
-            false => Ok(()),
+        if differs(protocol_type, &self.protocol_type) || differs(protocol, &self.protocol) {
+            Err(ResponseError::InconsistentGroupProtocol)
+        } else {
+            Ok(())
         }
     }
 

@@ -172,9 +172,10 @@ impl ConsumerGroup {
 
     fn leave_by_heartbeat(&mut self, beat: &Heartbeat) -> Result<HeartbeatAnswer, HeartbeatError> {
         let member = self.member(&beat.member, beat.instance.as_deref())?;
-        match beat.epoch == STATIC_LEAVE_EPOCH && member.instance.is_some() {
-            true => member.stop(),
-            false => self.remove(&beat.member),
+        if beat.epoch == STATIC_LEAVE_EPOCH && member.instance.is_some() {
+            member.stop()
+        } else {
+            self.remove(&beat.member)
         }
         self.is_changed = true;
         Ok(HeartbeatAnswer { epoch: beat.epoch, assignment: None, is_waiting: false })

@@ -129,9 +129,10 @@ impl Broker {
     ) -> Result<Option<Bytes>, ApiError> {
         let entries = request.entries;
         // A long poll would keep the memory from others while it waits.
-        let _memory = match entries > FREE_ENTRIES_MAX && !request.is_long_poll() {
-            true => Some(self.entry_memory.acquire(entries * ENTRY_BYTES).await),
-            false => None,
+        let _memory = if entries > FREE_ENTRIES_MAX && !request.is_long_poll() {
+            Some(self.entry_memory.acquire(entries * ENTRY_BYTES).await)
+        } else {
+            None
         };
         match request.subject {
             Subject::Records => self.answer_records(request).await,

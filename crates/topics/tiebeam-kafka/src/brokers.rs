@@ -41,18 +41,20 @@ impl FromStr for Advertised {
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         // An IPv6 address needs brackets, since its port would be ambiguous otherwise.
         let is_valid = port > 0 && !host.is_empty() && (bare.is_some() || !host.contains(':'));
-        match is_valid && !host.contains(char::is_whitespace) {
-            true => Ok(Self { host: bare.unwrap_or(host).to_owned(), port }),
-            false => Err(InvalidAdvertised(text.to_owned())),
+        if is_valid && !host.contains(char::is_whitespace) {
+            Ok(Self { host: bare.unwrap_or(host).to_owned(), port })
+        } else {
+            Err(InvalidAdvertised(text.to_owned()))
         }
     }
 }
 
 impl fmt::Display for Advertised {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.host.contains(':') {
-            true => write!(f, "[{}]:{}", self.host, self.port),
-            false => write!(f, "{}:{}", self.host, self.port),
+        if self.host.contains(':') {
+            write!(f, "[{}]:{}", self.host, self.port)
+        } else {
+            write!(f, "{}:{}", self.host, self.port)
         }
     }
 }

@@ -78,9 +78,10 @@ impl Broker {
                 let FetchPartition { partition: index, fetch_offset: offset, partition_max_bytes, .. } = *partition;
                 let bytes_max = usize::try_from(partition_max_bytes).unwrap_or(0).clamp(1, bytes_max);
                 // Repeating a partition must not multiply the reads that wait at the same time.
-                let partition = match seen.insert((topic.clone(), index)) {
-                    true => self.partition(&topic, index).await,
-                    false => Err(ResponseError::InvalidRequest),
+                let partition = if seen.insert((topic.clone(), index)) {
+                    self.partition(&topic, index).await
+                } else {
+                    Err(ResponseError::InvalidRequest)
                 };
                 wanted.push(PartitionFetch { partition, offset, bytes_max, isolation, found: Fetched::default() });
             }

@@ -114,9 +114,10 @@ impl<R: AsyncRead + Unpin> Frames<R> {
                 Some(_) => tiebeam_world::timeout(PAUSE_MAX, read).await.map_err(|_| FrameError::Pause)??,
             };
             if read == 0 {
-                return match self.buffer.is_empty() && self.begun.is_none() {
-                    true => Ok(None),
-                    false => Err(FrameError::Truncated),
+                return if self.buffer.is_empty() && self.begun.is_none() {
+                    Ok(None)
+                } else {
+                    Err(FrameError::Truncated)
                 };
             }
         }

@@ -71,9 +71,10 @@ const LEAVE_MANY: i16 = 3;
 impl Broker {
     /// Refuses groups with an invalid name, or with another broker as coordinator.
     pub(crate) fn check_group(&self, group: &str) -> Result<(), ResponseError> {
-        match (1..=NAME_BYTES_MAX).contains(&group.len()) {
-            true => self.check_coordinator(group),
-            false => Err(ResponseError::InvalidGroupId),
+        if (1..=NAME_BYTES_MAX).contains(&group.len()) {
+            self.check_coordinator(group)
+        } else {
+            Err(ResponseError::InvalidGroupId)
         }
     }
 
@@ -133,9 +134,10 @@ impl Broker {
         hosted: &HostedGroup,
         age_max: Duration,
     ) -> Result<Option<Arc<TopicList>>, ResponseError> {
-        match hosted.view(|group| matches!(group, Group::Consumer(_)) && group.has_members())? {
-            true => self.topic_lists.get(&self.topics, age_max).await.map(Some),
-            false => Ok(None),
+        if hosted.view(|group| matches!(group, Group::Consumer(_)) && group.has_members())? {
+            self.topic_lists.get(&self.topics, age_max).await.map(Some)
+        } else {
+            Ok(None)
         }
     }
 
@@ -155,9 +157,10 @@ impl Broker {
             return Err(ResponseError::InvalidRequest);
         }
         let session = milliseconds(request.session_timeout_ms);
-        match (SESSION_TIMEOUT_MIN..=SESSION_TIMEOUT_MAX).contains(&session) {
-            true => Ok(()),
-            false => Err(ResponseError::InvalidSessionTimeout),
+        if (SESSION_TIMEOUT_MIN..=SESSION_TIMEOUT_MAX).contains(&session) {
+            Ok(())
+        } else {
+            Err(ResponseError::InvalidSessionTimeout)
         }
     }
 

@@ -47,9 +47,10 @@ impl Broker {
     ///
     /// Unlike Kafka, this accepts a later epoch: the answer comes from the present leader, whichever this broker knows.
     pub(crate) async fn check_leader_epoch(&self, partition: &PartitionMeta, known: i32) -> Result<(), ResponseError> {
-        match known > NO_EPOCH && known < self.leader_epoch(partition).await {
-            true => Err(ResponseError::FencedLeaderEpoch),
-            false => Ok(()),
+        if known > NO_EPOCH && known < self.leader_epoch(partition).await {
+            Err(ResponseError::FencedLeaderEpoch)
+        } else {
+            Ok(())
         }
     }
 

@@ -239,10 +239,7 @@ impl Broker {
 
     /// Refuses requests for groups that another broker coordinates.
     pub(crate) fn check_coordinator(&self, group: &str) -> Result<(), ResponseError> {
-        match self.coordinator_of(group) == self.brokers.me() {
-            true => Ok(()),
-            false => Err(ResponseError::NotCoordinator),
-        }
+        if self.coordinator_of(group) == self.brokers.me() { Ok(()) } else { Err(ResponseError::NotCoordinator) }
     }
 
     pub(crate) fn find_coordinator(&self, request: FindCoordinatorRequest, version: i16) -> FindCoordinatorResponse {

@@ -49,9 +49,10 @@ impl Broker {
                     self.check_leader_epoch(&partition, asked.current_leader_epoch).await?;
                     let found = self.offset_at(&name, &partition, asked.timestamp, isolation).await?;
                     let Some((offset, timestamp)) = found else { return Ok((-1, -1, NO_EPOCH)) };
-                    let epoch = match version >= WITH_EPOCHS {
-                        true => self.leader_epoch_at(&partition, offset, asked.timestamp == LATEST).await?,
-                        false => NO_EPOCH,
+                    let epoch = if version >= WITH_EPOCHS {
+                        self.leader_epoch_at(&partition, offset, asked.timestamp == LATEST).await?
+                    } else {
+                        NO_EPOCH
                     };
                     Ok::<_, ResponseError>((offset.get() as i64, timestamp, epoch))
                 };

@@ -213,9 +213,10 @@ impl Broker {
             }
         }
         let kind = if produce.transaction > 0 { Kind::Transaction } else { Kind::Plain };
-        let command = match kind == Kind::Transaction || self.is_upgraded(timeout).await? {
-            true => Command::Produce(produce),
-            false => Command::Append,
+        let command = if kind == Kind::Transaction || self.is_upgraded(timeout).await? {
+            Command::Produce(produce)
+        } else {
+            Command::Append
         };
         let (mut batches, _memory) = self.unpack(records, kind, (at.0, &settings), timeout).await?;
         let producer_of = |stamp: ProducerStamp| (stamp.id, stamp.epoch);
@@ -386,9 +387,10 @@ impl Broker {
             }
             Ok::<_, Failure>((batches, to_validate, memory))
         };
-        let (batches, to_validate, mut memory) = match is_quick {
-            true => read()?,
-            false => tiebeam_world::blocking(read).await.map_err(|_| ResponseError::UnknownServerError)??,
+        let (batches, to_validate, mut memory) = if is_quick {
+            read()?
+        } else {
+            tiebeam_world::blocking(read).await.map_err(|_| ResponseError::UnknownServerError)??
         };
         if validates {
             Box::pin(check_schemas(to_validate, &self.topics.schemas(), topic, settings)).await?;
@@ -415,12 +417,8 @@ impl Broker {
             self.topics.count_appendable(batches, timeout).await.map_err(|_| ResponseError::RequestTimedOut)
         };
         let is_single = count_appendable(&batches).await? == batches.len();
-        let guards = async {
-            match is_single {
-                true => (Some(lock.read().await), None),
-                false => (None, Some(lock.write().await)),
-            }
-        };
+        let guards =
+            async { if is_single { (Some(lock.read().await), None) } else { (None, Some(lock.write().await)) } };
         let _guards = tiebeam_world::timeout(timeout, guards).await.map_err(|_| ResponseError::RequestTimedOut)?;
         let mut appended = Vec::new();
         let mut rest = &batches[..];

@@ -196,9 +196,10 @@ pub(crate) fn read_batches(mut records: Bytes, format: Format) -> Result<Vec<Rec
             None => repack(&header, &batch, sent, format, &mut room, &mut batches)?,
         }
     }
-    match batches.is_empty() {
-        true => Err(InvalidRecords::new(ResponseError::InvalidRecord, "there are no records")),
-        false => Ok(batches),
+    if batches.is_empty() {
+        Err(InvalidRecords::new(ResponseError::InvalidRecord, "there are no records"))
+    } else {
+        Ok(batches)
     }
 }
 

@@ -166,9 +166,10 @@ async fn check_password(users: &Users, policy: &Policy, message: &str) -> Result
     let (identity, credential) = users.find(policy, name, None);
     let password = password.to_owned();
     let is_right = tiebeam_world::blocking(move || credential.accepts_password(&password)).await.unwrap_or(false);
-    match is_right && (acts_as.is_empty() || acts_as == name) {
-        true => Ok(identity),
-        false => Err(Failed { user: Some(name.to_owned()) }),
+    if is_right && (acts_as.is_empty() || acts_as == name) {
+        Ok(identity)
+    } else {
+        Err(Failed { user: Some(name.to_owned()) })
     }
 }
 

@@ -140,9 +140,10 @@ where
 
 /// Returns the address for clients. A listener on all addresses uses the one at which other nodes reach this node.
 fn reachable(address: SocketAddr, cluster: &Cluster) -> Advertised {
-    let host = match address.ip().is_unspecified() {
-        true => cluster.address_of(cluster.node()).map_or_else(|| address.ip(), |node| node.ip()),
-        false => address.ip(),
+    let host = if address.ip().is_unspecified() {
+        cluster.address_of(cluster.node()).map_or_else(|| address.ip(), |node| node.ip())
+    } else {
+        address.ip()
     };
     Advertised { host: host.to_string(), port: address.port() }
 }

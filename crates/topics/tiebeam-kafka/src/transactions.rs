@@ -40,9 +40,10 @@ pub(crate) enum OpenTransaction {
 
 impl Broker {
     fn check_transaction(&self, id: &str) -> Result<(), ResponseError> {
-        match (1..=NAME_BYTES_MAX).contains(&id.len()) {
-            true => self.check_coordinator(id),
-            false => Err(ResponseError::InvalidRequest),
+        if (1..=NAME_BYTES_MAX).contains(&id.len()) {
+            self.check_coordinator(id)
+        } else {
+            Err(ResponseError::InvalidRequest)
         }
     }
 
@@ -123,9 +124,10 @@ impl Broker {
         version: i16,
     ) -> AddOffsetsToTxnResponse {
         let producer = ProducerEpoch { id: request.producer_id.0, epoch: request.producer_epoch };
-        let added = match (1..=NAME_BYTES_MAX).contains(&request.group_id.len()) {
-            true => self.extend(&request.transactional_id, producer, &[], Some(&request.group_id)).await,
-            false => Err(ResponseError::InvalidGroupId),
+        let added = if (1..=NAME_BYTES_MAX).contains(&request.group_id.len()) {
+            self.extend(&request.transactional_id, producer, &[], Some(&request.group_id)).await
+        } else {
+            Err(ResponseError::InvalidGroupId)
         };
         AddOffsetsToTxnResponse::default().with_error_code(code_since(added, version, KNOWS_FENCED))
     }

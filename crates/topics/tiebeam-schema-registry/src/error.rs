@@ -77,9 +77,10 @@ impl Error {
 
 impl From<KvError> for Error {
     fn from(error: KvError) -> Self {
-        match error.is_retryable() {
-            true => Self::Unavailable(error_chain(&error)),
-            false => Self::NotPermitted(error_chain(&error)),
+        if error.is_retryable() {
+            Self::Unavailable(error_chain(&error))
+        } else {
+            Self::NotPermitted(error_chain(&error))
         }
     }
 }

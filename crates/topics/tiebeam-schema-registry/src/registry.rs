@@ -242,19 +242,19 @@ impl Registry {
             versions.iter_mut().filter(|of| is_meant(of)).for_each(|of| of.deleted = true);
         }
         let key = Key::Subject(subject);
-        let mut then: Vec<Op> = match versions.is_empty() {
-            true => {
-                [key, Key::Compatibility(subject), Key::Mode(subject)].map(|key| Op::Delete(key.path().into())).into()
-            }
-            false => vec![key.put(&versions)],
+        let mut then: Vec<Op> = if versions.is_empty() {
+            [key, Key::Compatibility(subject), Key::Mode(subject)].map(|key| Op::Delete(key.path().into())).into()
+        } else {
+            vec![key.put(&versions)]
         };
         if versions.iter().all(|version| version.deleted) {
             // No application may prune a later subject of this name.
             then.push(Op::Delete(owner_key("schemas", subject).into()));
         }
-        match self.commit(&Txn { compare: vec![Compare::changed(key.path(), revision)], ..Txn::of(then) }).await? {
-            true => Ok(meant.iter().map(|of| of.version).collect()),
-            false => Err(Error::Unavailable("the subject was changed at the same time; hint: try again".to_owned())),
+        if self.commit(&Txn { compare: vec![Compare::changed(key.path(), revision)], ..Txn::of(then) }).await? {
+            Ok(meant.iter().map(|of| of.version).collect())
+        } else {
+            Err(Error::Unavailable("the subject was changed at the same time; hint: try again".to_owned()))
         }
     }
 

@@ -91,9 +91,10 @@ impl Progress {
             _ => Offset::ZERO,
         };
         let bounds = Bounds { end, replicated };
-        match is_in_log {
-            true => self.log.run_within(group, bounds, now_ms).await.map(Some).map_err(io::Error::other),
-            false => self.segments.run_if_due(group, settings, bounds, now_ms).await,
+        if is_in_log {
+            self.log.run_within(group, bounds, now_ms).await.map(Some).map_err(io::Error::other)
+        } else {
+            self.segments.run_if_due(group, settings, bounds, now_ms).await
         }
     }
 }

@@ -22,13 +22,12 @@ pub(crate) async fn partitions(
     layout: &LayoutManager,
     meta: Option<Group<KvState>>,
 ) -> Vec<ExpectedGroup> {
-    let (listed, stored) = match meta.as_ref().is_some_and(Group::has_caught_up) {
-        true => (None, None),
-        false => {
-            let listed = tiebeam_world::timeout(LIST_TIMEOUT, topics.admin().list());
-            let (listed, wanted) = join(listed, tiebeam_world::timeout(LIST_TIMEOUT, catalog.read_wanted())).await;
-            (listed.ok().and_then(Result::ok), wanted.ok().flatten())
-        }
+    let (listed, stored) = if meta.as_ref().is_some_and(Group::has_caught_up) {
+        (None, None)
+    } else {
+        let listed = tiebeam_world::timeout(LIST_TIMEOUT, topics.admin().list());
+        let (listed, wanted) = join(listed, tiebeam_world::timeout(LIST_TIMEOUT, catalog.read_wanted())).await;
+        (listed.ok().and_then(Result::ok), wanted.ok().flatten())
     };
     let all = listed.or_else(|| Some(meta.as_ref()?.read(catalog::topics).topics)).unwrap_or_default();
     let layout = layout.layout();

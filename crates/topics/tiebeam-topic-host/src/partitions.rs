@@ -104,9 +104,10 @@ impl Partitions {
             let changed = async {
                 select(pin!(self.layout.changed_from(Some(&layout))), pin!(until_topics_change(&meta, revision))).await;
             };
-            match is_complete && has_opened {
-                true => changed.await,
-                false => drop(tiebeam_world::timeout(RETRY_PAUSE, changed).await),
+            if is_complete && has_opened {
+                changed.await
+            } else {
+                drop(tiebeam_world::timeout(RETRY_PAUSE, changed).await)
             }
         }
     }

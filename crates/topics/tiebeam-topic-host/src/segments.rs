@@ -168,9 +168,10 @@ pub(crate) async fn repair(copier: Copier, node: NodeId, groups: Groups, replica
     // The replicas whose last repair has failed, which was logged.
     let mut failed = Vec::new();
     loop {
-        match failed.is_empty() {
-            true => tiebeam_world::tick(paced(2 * CHECK_INTERVAL, &replicas)).await,
-            false => tiebeam_world::sleep(RETRY_PAUSE).await,
+        if failed.is_empty() {
+            tiebeam_world::tick(paced(2 * CHECK_INTERVAL, &replicas)).await
+        } else {
+            tiebeam_world::sleep(RETRY_PAUSE).await
         }
         let mut damaged = replicas.groups();
         // A replica that starts may not have applied the deletion of segments yet.

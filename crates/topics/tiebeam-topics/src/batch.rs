@@ -318,12 +318,11 @@ impl RecordBatch {
     /// codec keeps its bytes. Compressing can take long, so it should not run on an async worker.
     #[must_use]
     pub fn with_compression(&self, compression: Compression, bytes_max: usize) -> Option<Self> {
-        let batch = match compression == self.compression() {
-            true => self.clone(),
-            false => {
-                let (bytes, start) = self.uncompressed();
-                Self::from_records(EncodedBatch { compression, ..self.encoded.clone() }, bytes.slice(start..))
-            }
+        let batch = if compression == self.compression() {
+            self.clone()
+        } else {
+            let (bytes, start) = self.uncompressed();
+            Self::from_records(EncodedBatch { compression, ..self.encoded.clone() }, bytes.slice(start..))
         };
         (batch.bytes().len() <= bytes_max.min(STORED_BATCH_BYTES_MAX)).then_some(batch)
     }

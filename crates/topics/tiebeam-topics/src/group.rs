@@ -266,8 +266,9 @@ impl Topics {
 /// group's.
 pub(crate) fn check_name(group: &str) -> Result<(), ConsumeError> {
     let legal = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_');
-    match (1..=GROUP_NAME_BYTES_MAX).contains(&group.len()) && group.bytes().all(legal) {
-        true => Ok(()),
-        false => Err(ConsumeError::Name(group.to_owned())),
+    if (1..=GROUP_NAME_BYTES_MAX).contains(&group.len()) && group.bytes().all(legal) {
+        Ok(())
+    } else {
+        Err(ConsumeError::Name(group.to_owned()))
     }
 }

@@ -175,11 +175,12 @@ fn contains_words(name: &str, part: &str) -> bool {
 
 fn check_topic_name(name: &str) -> Result<(), String> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    match (1..=TOPIC_NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed) {
-        true => Ok(()),
-        false => Err(format!(
+    if (1..=TOPIC_NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed) {
+        Ok(())
+    } else {
+        Err(format!(
             "{name:?} is no name of a topic: 1 to {TOPIC_NAME_BYTES_MAX} letters, digits, dots, hyphens or underscores"
-        )),
+        ))
     }
 }
 

@@ -302,9 +302,10 @@ impl Partitions {
             let release = |group: GroupId| self.engines.remove(&(group.0 - first.0).to_string());
             let moved = self.replicas.remove_moved(manager, is_own, release).await?;
             let changed = manager.changed_from(Some(&layout));
-            match is_outdated || moved.is_pending {
-                true => drop(tiebeam_world::timeout(RETRY_PAUSE, changed).await),
-                false => drop(changed.await),
+            if is_outdated || moved.is_pending {
+                drop(tiebeam_world::timeout(RETRY_PAUSE, changed).await)
+            } else {
+                drop(changed.await)
             }
         }
     }

@@ -90,9 +90,10 @@ impl System {
         }
         let tag = message.tag;
         let body = message.body.into();
-        let reply = match self.is_local(to) {
-            true => self.forward_call(to, tag, body, timeout)?.await,
-            false => remote::call_encoded(self, to, (tag, body), tiebeam_world::now() + timeout).await,
+        let reply = if self.is_local(to) {
+            self.forward_call(to, tag, body, timeout)?.await
+        } else {
+            remote::call_encoded(self, to, (tag, body), tiebeam_world::now() + timeout).await
         };
         reply.map(Vec::from)
     }

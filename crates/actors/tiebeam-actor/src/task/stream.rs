@@ -92,9 +92,10 @@ impl<T: Send + 'static> TaskStream<T> {
             }
         });
         let concurrency = concurrency_max.max(1) as usize;
-        let results = match is_ordered {
-            true => results.buffered(concurrency).boxed(),
-            false => results.buffer_unordered(concurrency).boxed(),
+        let results = if is_ordered {
+            results.buffered(concurrency).boxed()
+        } else {
+            results.buffer_unordered(concurrency).boxed()
         };
         Self { results: Some(results), on_timeout }
     }

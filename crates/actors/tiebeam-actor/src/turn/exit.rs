@@ -95,10 +95,7 @@ impl<A: Actor> Turn<'_, A> {
         let state = self.state();
         let pending = std::mem::take(&mut state.pending);
         let received = std::mem::take(&mut state.received);
-        let late_call_error = match state.ended_by_signal {
-            true => CallError::NoProc,
-            false => CallError::Exit(reason.clone()),
-        };
+        let late_call_error = if state.ended_by_signal { CallError::NoProc } else { CallError::Exit(reason.clone()) };
         let (system, priority) = state.extras.take().map(|extras| (extras.system, extras.priority)).unwrap_or_default();
         for envelope in system.chain(priority).chain(pending) {
             self.refuse(envelope, CallError::Exit(reason.clone()), reason);

@@ -137,12 +137,11 @@ async fn malformed_frame_or_forged_sender_closes_the_connection() {
     for (incarnation, frame, is_good) in [(1, vec![1, 9], false), (2, publish(8), false), (3, publish(9), true)] {
         let raw = Endpoint::bind(net(9, incarnation, Role::Core)).unwrap();
         let mut candidate = raw.dial(one.address(), Some(one.node())).await.unwrap();
-        let peer = match candidate.decides() {
-            true => {
-                candidate.wait_for_offer().await.unwrap();
-                candidate.keep().await.unwrap()
-            }
-            false => candidate.offer().await.unwrap(),
+        let peer = if candidate.decides() {
+            candidate.wait_for_offer().await.unwrap();
+            candidate.keep().await.unwrap()
+        } else {
+            candidate.offer().await.unwrap()
         };
         peer.lane(Lane { service: Service::SHARE, index: 5 }).send(frame.into()).unwrap();
         if is_good {

@@ -20,9 +20,10 @@ pub(super) async fn request(peer: &Inner, service: Service, body: Bytes) -> Resu
         return Err(RequestError::TooLarge { size: body.len() });
     }
     let _slot = RequestSlot::take(&peer.requests, peer.requests_max)?;
-    let response = match peer.short_requests.accepts(&body) {
-        true => peer.short_requests.send(service, body).await,
-        false => on_stream(peer, service, &[body]).await,
+    let response = if peer.short_requests.accepts(&body) {
+        peer.short_requests.send(service, body).await
+    } else {
+        on_stream(peer, service, &[body]).await
     };
     if response == Err(RequestError::Forbidden) {
         tracing::warn!(peer = %peer.identity, %service, "refused by a peer: role forbids the service");

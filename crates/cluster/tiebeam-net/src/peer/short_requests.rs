@@ -144,9 +144,10 @@ impl ShortRequests {
         let inbound = Arc::clone(inbound);
         drop(tiebeam_world::spawn("net.short_request", async move {
             let response = async {
-                match inbound.admits(service) {
-                    true => inbound.handler.request(service, body).await.map_err(Some),
-                    false => Err(None),
+                if inbound.admits(service) {
+                    inbound.handler.request(service, body).await.map_err(Some)
+                } else {
+                    Err(None)
                 }
             };
             // Catch the panic, because the peer would otherwise wait for ever.

@@ -174,9 +174,10 @@ impl<P: PendingMessage> ActivationManager<P> {
                 if waiting.len() >= limit {
                     waiting.retain(|(_, message)| message.is_awaited(now));
                 }
-                match waiting.len() < limit {
-                    true => waiting.push_back((key.to_owned(), message)),
-                    false => self.refuse(message, RejectReason::Overloaded),
+                if waiting.len() < limit {
+                    waiting.push_back((key.to_owned(), message))
+                } else {
+                    self.refuse(message, RejectReason::Overloaded)
                 }
             }
             None if owner == Some(self.me) && !self.is_closing => {

@@ -15,9 +15,10 @@ pub(super) async fn grant(call: Call, request: GrantLease) -> Result<LeaseView, 
 }
 
 pub(super) async fn renew(call: Call, RenewLease { lease, .. }: RenewLease) -> Result<LeaseView, Problem> {
-    match call.source().keys().kv.keep_lease_alive(LeaseId(lease)).await? {
-        true => Ok(LeaseView { lease }),
-        false => Err(Problem::not_found(format!("lease {lease} has ended or never existed"))),
+    if call.source().keys().kv.keep_lease_alive(LeaseId(lease)).await? {
+        Ok(LeaseView { lease })
+    } else {
+        Err(Problem::not_found(format!("lease {lease} has ended or never existed")))
     }
 }
 

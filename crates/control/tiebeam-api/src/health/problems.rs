@@ -88,9 +88,10 @@ fn of_node(member: &MemberView) -> Vec<HealthProblem> {
         problems.push(HealthProblem { node: Some(member.id), ..problem(kind, object, what, hint) });
     };
     if member.ready == Some(false) {
-        let hint = match member.is_starting() {
-            true => "it has just started, so ask again in a moment; if this lasts, look at its log",
-            false => "look at its log",
+        let hint = if member.is_starting() {
+            "it has just started, so ask again in a moment; if this lasts, look at its log"
+        } else {
+            "look at its log"
         };
         add(ProblemKind::NodeNotReady, name, format!("{name} isn't ready: {}", member.unready_why), hint);
     }
@@ -114,9 +115,10 @@ fn of_node(member: &MemberView) -> Vec<HealthProblem> {
                 _ => (ProblemKind::ResourceLow, "give it more, or move work to other nodes"),
             };
             let object = format!("{name}/{resource}");
-            match refuses_work {
-                true => add(ProblemKind::Overloaded, &object, format!("{name} refuses new work: {what}"), hint),
-                false => add(kind, &object, format!("{name} is low on resources: {what}"), hint),
+            if refuses_work {
+                add(ProblemKind::Overloaded, &object, format!("{name} refuses new work: {what}"), hint)
+            } else {
+                add(kind, &object, format!("{name} is low on resources: {what}"), hint)
             }
         }
     } else if member.role == "core" {

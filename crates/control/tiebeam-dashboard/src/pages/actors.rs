@@ -79,9 +79,10 @@ fn render(
         let line = TreeLine { depth: 0, actor: Some(actor), child };
         texts.any(|text| text.to_lowercase().contains(&search)).then_some(Row::Line(line))
     };
-    let rows: Vec<Row<'_>> = match is_tree && search.is_empty() {
-        true => tree(actors, children),
-        false => (0..actors.len()).filter_map(wanted).collect(),
+    let rows: Vec<Row<'_>> = if is_tree && search.is_empty() {
+        tree(actors, children)
+    } else {
+        (0..actors.len()).filter_map(wanted).collect()
     };
     // A full page isn't the last one.
     let is_full = is_tree && actors.len() >= tiebeam_cluster::inspect::ACTORS_MAX as usize;

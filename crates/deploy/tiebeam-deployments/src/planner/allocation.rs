@@ -103,9 +103,10 @@ impl Allocation {
             || self.failed_since.is_some_and(|since| now.since(since) >= FAILED_MAX)
             || now.since(*self.unhealthy_since.get_or_insert(now)) >= timeout.duration();
         if is_failing && self.reason.is_empty() {
-            self.reason = match restarts >= RESTARTS_MAX {
-                true => format!("it was restarted {restarts} times"),
-                false => format!("it wasn't healthy within {timeout}"),
+            self.reason = if restarts >= RESTARTS_MAX {
+                format!("it was restarted {restarts} times")
+            } else {
+                format!("it wasn't healthy within {timeout}")
             };
         }
         self.health = if is_failing {

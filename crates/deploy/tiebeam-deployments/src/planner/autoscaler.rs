@@ -101,9 +101,10 @@ impl Autoscaler {
             self.too_low_since = None;
             return highest.min(count);
         }
-        match count == 0 || now.since(*self.too_low_since.get_or_insert(now)) >= SCALE_UP_AFTER {
-            true => needed.min(count + count.max(GROWTH_MIN)),
-            false => count,
+        if count == 0 || now.since(*self.too_low_since.get_or_insert(now)) >= SCALE_UP_AFTER {
+            needed.min(count + count.max(GROWTH_MIN))
+        } else {
+            count
         }
     }
 

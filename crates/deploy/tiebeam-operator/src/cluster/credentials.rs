@@ -72,9 +72,10 @@ impl Signer {
         let checked = credentials.map_err(|error| invalid(&unusable, &error))?.check_authority();
         checked.map_err(|_| Error::Invalid(format!("{unusable}: tls.key isn't the key of tls.crt")))?;
         let now_ms = tiebeam_world::wall_clock_ms();
-        match Validity::of_pem(signer.certificate.as_bytes()).is_some_and(|validity| validity.contains(now_ms)) {
-            true => Ok(signer),
-            false => Err(Error::Invalid(format!("{unusable}: it has expired, or isn't valid yet"))),
+        if Validity::of_pem(signer.certificate.as_bytes()).is_some_and(|validity| validity.contains(now_ms)) {
+            Ok(signer)
+        } else {
+            Err(Error::Invalid(format!("{unusable}: it has expired, or isn't valid yet")))
         }
     }
 

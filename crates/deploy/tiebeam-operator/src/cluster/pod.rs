@@ -149,9 +149,10 @@ impl Pods {
     fn volumes(&self, node: &Node) -> Vec<Value> {
         let own = node.object_name(&self.name);
         let secret = |name: &str, secret: &str| json!({ "name": name, "secret": { "secretName": secret, "defaultMode": 0o440 } });
-        let data = match node.location.has_volume {
-            true => json!({ "name": "data", "persistentVolumeClaim": { "claimName": own } }),
-            false => json!({ "name": "data", "emptyDir": {} }),
+        let data = if node.location.has_volume {
+            json!({ "name": "data", "persistentVolumeClaim": { "claimName": own } })
+        } else {
+            json!({ "name": "data", "emptyDir": {} })
         };
         let file = json!({ "path": "node.toml", "fieldRef": { "fieldPath": format!("metadata.annotations['{CONFIGURATION}']") } });
         let mut volumes =

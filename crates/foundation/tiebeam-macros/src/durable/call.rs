@@ -116,16 +116,17 @@ impl Call {
         let call = quote!(Self::#name(self, #(#given),*));
         let message =
             format!("`{text}` returns a `Result` under another name, so its error would be committed; write `Result`");
-        let reply = match self.is_fallible() {
-            true => quote_spanned!(output.span()=> #private::try_reply(#call)),
-            false => quote_spanned! {output.span()=>
+        let reply = if self.is_fallible() {
+            quote_spanned!(output.span()=> #private::try_reply(#call))
+        } else {
+            quote_spanned! {output.span()=>
                 const {
                     #[allow(unused_imports, reason = "a `Result` doesn't need it")]
                     use #private::NotResult as _;
                     ::core::assert!(!#private::IsResult::<#output>::VALUE, #message);
                 }
                 #private::reply(#call)
-            },
+            }
         };
         quote! {
             #(#cfgs)*
@@ -143,9 +144,10 @@ impl Call {
         let text = self.text();
         let (parameters, arguments) = self.signature();
         let fallible = quote!(<#output as ::tiebeam::durable::__private::Fallible>);
-        let (types, call) = match self.is_fallible() {
-            true => (quote!(#fallible::Value, #fallible::Error), quote!(try_call)),
-            false => (quote!(#output), quote!(call)),
+        let (types, call) = if self.is_fallible() {
+            (quote!(#fallible::Value, #fallible::Error), quote!(try_call))
+        } else {
+            (quote!(#output), quote!(call))
         };
         let summary = format!(" Calls `{text}`.\n");
         quote! {
@@ -175,9 +177,10 @@ impl Call {
     fn signature(&self) -> (TokenStream, TokenStream) {
         let generate = |(name, ty): &(Ident, Type)| {
             let text = stored_name(name);
-            match is_named(ty, "String") {
-                true => (quote!(#name: impl ::core::convert::Into<#ty>,), quote!(.with::<#ty>(#text, &#name.into()))),
-                false => (quote!(#name: #ty,), quote_spanned!(ty.span()=> .with(#text, &#name))),
+            if is_named(ty, "String") {
+                (quote!(#name: impl ::core::convert::Into<#ty>,), quote!(.with::<#ty>(#text, &#name.into())))
+            } else {
+                (quote!(#name: #ty,), quote_spanned!(ty.span()=> .with(#text, &#name)))
             }
         };
         let (parameters, writes): (TokenStream, TokenStream) = self.arguments().map(generate).unzip();

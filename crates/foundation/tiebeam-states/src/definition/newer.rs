@@ -57,9 +57,10 @@ fn is_newer(value: &Value, field: &str) -> bool {
             text.starts_with("durable:") || Resource::new(text).name() != &**text
         }
         Value::String(text) if field.ends_with(".$") || field.ends_with("Path") || field == "Variable" => {
-            match Call::is_call(text) {
-                true => Call::parse(text).is_ok_and(|call| call.paths().into_iter().any(Path::has_newer_syntax)),
-                false => Path::parse(text).is_ok_and(|path| path.has_newer_syntax()),
+            if Call::is_call(text) {
+                Call::parse(text).is_ok_and(|call| call.paths().into_iter().any(Path::has_newer_syntax))
+            } else {
+                Path::parse(text).is_ok_and(|path| path.has_newer_syntax())
             }
         }
         Value::Object(_) if value.get("Type").and_then(Value::as_str) == Some("Map") => {

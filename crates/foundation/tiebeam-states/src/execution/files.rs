@@ -308,9 +308,10 @@ impl ResultFolder {
 }
 
 pub(super) fn file_text(entries: &[Value], writer: &Writer) -> String {
-    match writer.writes_lines {
-        true => entries.iter().map(|entry| format!("{entry}\n")).collect(),
-        false => Value::from(entries.to_vec()).to_string(),
+    if writer.writes_lines {
+        entries.iter().map(|entry| format!("{entry}\n")).collect()
+    } else {
+        Value::from(entries.to_vec()).to_string()
     }
 }
 

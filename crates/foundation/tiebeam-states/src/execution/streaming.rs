@@ -220,9 +220,10 @@ impl Execution {
             let entries: Vec<Value> = entries.into_iter().map(|(_, entry)| entry).collect();
             let text = file_text(&entries, writer);
             let folder = ResultFolder::new(&run.arn, writer, destination);
-            let (status, sizes) = match has_succeeded {
-                true => ("SUCCEEDED", &mut run.stream.succeeded_files),
-                false => ("FAILED", &mut run.stream.failed_files),
+            let (status, sizes) = if has_succeeded {
+                ("SUCCEEDED", &mut run.stream.succeeded_files)
+            } else {
+                ("FAILED", &mut run.stream.failed_files)
             };
             let key = folder.key(status, sizes.len());
             sizes.push(text.len());

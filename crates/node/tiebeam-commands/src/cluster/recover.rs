@@ -76,9 +76,10 @@ fn summary(view: &RecoveryView, args: &Args) -> Vec<String> {
         lines.push(format!("The latest writes may be lost in: {}.", by_topic(&with)));
     }
     if !without.is_empty() {
-        let outcome = match args.accept_empty {
-            true => "They begin again, empty.",
-            false => "They stay offline; with --accept-empty they begin again, empty.",
+        let outcome = if args.accept_empty {
+            "They begin again, empty."
+        } else {
+            "They stay offline; with --accept-empty they begin again, empty."
         };
         lines.push(format!("No replica has survived of: {}. {outcome}", by_topic(&without)));
     }

@@ -187,9 +187,10 @@ fn progress(view: DeploymentView, version: u64) -> Result<ControlFlow<Deployment
     // A first version stays after it has failed, and may recover.
     let recovers = view.version == version && view.state == DeploymentState::Updating;
     if let Some(failed) = view.rolled_back.as_ref().filter(|failed| failed.version == version && !recovers) {
-        let outcome = match view.version == version {
-            true => "has failed, and there is no earlier one to return to".to_owned(),
-            false => format!("was rolled back to version {}", view.version),
+        let outcome = if view.version == version {
+            "has failed, and there is no earlier one to return to".to_owned()
+        } else {
+            format!("was rolled back to version {}", view.version)
         };
         let hint = if failed.reason.contains("hint: ") {
             String::new()

@@ -89,9 +89,10 @@ async fn rebook(wf: Wf, input: Bytes, inventory: inventory::Client) -> Result<By
         .await?;
 
     let notify = |_| async {
-        match fails_permanently(line) {
-            true => Err(StepError::Permanent("passenger can't be reached".to_owned())),
-            false => Ok(()),
+        if fails_permanently(line) {
+            Err(StepError::Permanent("passenger can't be reached".to_owned()))
+        } else {
+            Ok(())
         }
     };
     wf.run("notify", RETRY, notify).await?;

@@ -78,9 +78,10 @@ impl Probes {
         // These probes carry the new version, which each node adopts before it answers.
         let after = self.status().await.nodes;
         let behind: Vec<u64> = after.iter().filter(|node| node.version < Some(newest.0)).map(|node| node.id).collect();
-        match behind.is_empty() {
-            true => Ok(()),
-            false => Err(format!("nodes {behind:?} have not confirmed version {newest}; hint: run the command again")),
+        if behind.is_empty() {
+            Ok(())
+        } else {
+            Err(format!("nodes {behind:?} have not confirmed version {newest}; hint: run the command again"))
         }
     }
 }

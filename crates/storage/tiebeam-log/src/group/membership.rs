@@ -717,10 +717,8 @@ impl Replica {
     /// Returns whether `node` is available, is willing to lead, and has almost all entries.
     async fn could_lead(&self, node: NodeId) -> bool {
         let (has, last) = self.progress(node);
-        let has_entries = match self.is_quiesced() {
-            true => !self.is_absent(node),
-            false => has.is_some_and(|has| has + LAG_MAX >= last),
-        };
+        let has_entries =
+            if self.is_quiesced() { !self.is_absent(node) } else { has.is_some_and(|has| has + LAG_MAX >= last) };
         has_entries && self.confirms_availability(node, crate::message::TO_LEAD).await
     }
 

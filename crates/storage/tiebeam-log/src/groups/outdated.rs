@@ -66,9 +66,10 @@ impl Inner {
         let store = Store::new(wal.group(group), 1);
 
         // A disk that hangs would not return the last entry.
-        let ends = match wal.is_hung() {
-            true => store.committed().map(|committed| (committed, committed)),
-            false => store.last_and_committed(),
+        let ends = if wal.is_hung() {
+            store.committed().map(|committed| (committed, committed))
+        } else {
+            store.last_and_committed()
         };
         let (last, committed) = ends.map_err(|error| format!("log of group {group} can't be read: {error}"))?;
 

@@ -237,9 +237,10 @@ impl WriteError {
         if is_full(&source) {
             return Self::DiskFull { operation, path, source };
         }
-        match is_shortage(&source) {
-            true => Self::Shortage { operation, path, source },
-            false => Self::Failed { operation, path, source },
+        if is_shortage(&source) {
+            Self::Shortage { operation, path, source }
+        } else {
+            Self::Failed { operation, path, source }
         }
     }
 

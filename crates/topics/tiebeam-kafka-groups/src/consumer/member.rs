@@ -100,9 +100,10 @@ impl Member {
         let holds_all = |owned: &Partitions| owned.iter().all(|partition| self.holds(partition));
         let has_missed_answers =
             || beat.epoch == self.sent_epoch && !self.has_stopped() && beat.owned.as_ref().is_some_and(holds_all);
-        match beat.epoch == self.epoch || has_missed_answers() {
-            true => Ok(()),
-            false => Err(HeartbeatError::FencedEpoch { sent: beat.epoch, known: self.epoch }),
+        if beat.epoch == self.epoch || has_missed_answers() {
+            Ok(())
+        } else {
+            Err(HeartbeatError::FencedEpoch { sent: beat.epoch, known: self.epoch })
         }
     }
 

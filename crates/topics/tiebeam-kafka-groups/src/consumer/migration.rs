@@ -22,9 +22,10 @@ impl ConsumerGroup {
     pub(crate) fn from_classic(now: Instant, classic: &ClassicGroup, catalog: &impl Catalog) -> Option<Self> {
         let mut group = Self::empty(classic.generation());
         for view in classic.members() {
-            let assigned = match view.assignment.is_empty() {
-                true => Vec::new(),
-                false => Assignment::decode(&view.assignment).filter(|found| !found.has_user_data())?.topics,
+            let assigned = if view.assignment.is_empty() {
+                Vec::new()
+            } else {
+                Assignment::decode(&view.assignment).filter(|found| !found.has_user_data())?.topics
             };
             let beat = as_heartbeat(&view, classic.protocol_type(), classic.protocol(), catalog)?;
             let member = Member::with_partitions(now, &beat, group.epoch, resolve(assigned, catalog));
@@ -59,10 +60,7 @@ impl ConsumerGroup {
         };
         let beat = as_heartbeat(&view, &join.protocol_type, protocol, catalog);
         let beat = beat.ok_or(ResponseError::InconsistentGroupProtocol)?;
-        match is_new && join.must_know_id && instance.is_none() {
-            true => Err(ResponseError::MemberIdRequired),
-            false => Ok(beat),
-        }
+        if is_new && join.must_know_id && instance.is_none() { Err(ResponseError::MemberIdRequired) } else { Ok(beat) }
     }
 
     /// Handles the result of [`ConsumerGroup::translate_join`].

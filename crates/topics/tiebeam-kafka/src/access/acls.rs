@@ -128,11 +128,10 @@ macro_rules! filter_of {
 
 impl Filter<'_> {
     fn check(self) -> Result<Self, Failure> {
-        match self.codes.iter().all(|code| *code >= ANY) {
-            true => Ok(self),
-            false => {
-                Err(Failure::invalid("filter has an unknown resource type, pattern type, operation or permission"))
-            }
+        if self.codes.iter().all(|code| *code >= ANY) {
+            Ok(self)
+        } else {
+            Err(Failure::invalid("filter has an unknown resource type, pattern type, operation or permission"))
         }
     }
 

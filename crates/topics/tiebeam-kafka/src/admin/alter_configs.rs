@@ -128,9 +128,10 @@ impl Broker {
         }
         let allowed = self.brokers.cluster_version().require(ClusterVersion::V3, "changing the settings of groups");
         allowed.map_err(|needed| invalid(needed.to_string()))?;
-        match alteration.mode == Mode::Validate {
-            true => Ok(()),
-            false => settings.write(&self.kv, group).await.map_err(|error| unavailable(&error)),
+        if alteration.mode == Mode::Validate {
+            Ok(())
+        } else {
+            settings.write(&self.kv, group).await.map_err(|error| unavailable(&error))
         }
     }
 
@@ -149,9 +150,12 @@ impl Broker {
                 None => stored.at(level).filter(|_| alteration.others == Others::Stay),
             };
             if value != stored.at(level) {
-                self.settings.set(level, stored.setting, value).await.map_err(|error| match error.is_retryable() {
-                    true => unavailable(&error),
-                    false => (ResponseError::InvalidConfig, error.to_string()),
+                self.settings.set(level, stored.setting, value).await.map_err(|error| {
+                    if error.is_retryable() {
+                        unavailable(&error)
+                    } else {
+                        (ResponseError::InvalidConfig, error.to_string())
+                    }
                 })?;
             }
         }

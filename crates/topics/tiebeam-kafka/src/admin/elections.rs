@@ -73,12 +73,13 @@ impl Broker {
     /// Elects nobody: a majority elects a leader by itself, and a minority may lack acknowledged records.
     async fn elect_unclean(&self, groups: &[GroupId]) -> Results {
         let health = self.topics.replica_sets().await;
-        let refusal = |group: &GroupId| match health.get(group).is_some_and(|set| set.is_offline) {
-            true => {
+        let refusal = |group: &GroupId| {
+            if health.get(group).is_some_and(|set| set.is_offline) {
                 let reason = "most replicas are down; hint: start them, or give them up by `tiebeam cluster recover`";
                 (ResponseError::EligibleLeadersNotAvailable, reason.to_owned())
+            } else {
+                (ResponseError::ElectionNotNeeded, "most replicas are up, so they elect a leader".to_owned())
             }
-            false => (ResponseError::ElectionNotNeeded, "most replicas are up, so they elect a leader".to_owned()),
         };
         groups.iter().map(|group| (*group, Err(refusal(group)))).collect()
     }

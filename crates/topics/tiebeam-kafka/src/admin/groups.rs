@@ -61,9 +61,10 @@ impl Broker {
         let names = self.topics_of_groups().await?.into_keys();
         let mut groups: BTreeMap<String, ListedGroup> = names.map(|name| (name, with_offsets.clone())).collect();
         for (name, head) in self.stored_groups().await? {
-            let group = match head.has_members {
-                true => self.with_group(&name, |group| Ok(listed(group))).await,
-                false => head.empty_group().map(|group| listed(&group)).map_err(|_| ResponseError::UnknownServerError),
+            let group = if head.has_members {
+                self.with_group(&name, |group| Ok(listed(group))).await
+            } else {
+                head.empty_group().map(|group| listed(&group)).map_err(|_| ResponseError::UnknownServerError)
             };
             // The client asks again, since a list without the group would be wrong.
             groups.insert(name, group.map_err(|_| ResponseError::CoordinatorLoadInProgress)?);
@@ -99,9 +100,10 @@ impl Broker {
                 Group::Consumer(_) => in_state(DEAD),
             });
         }
-        Ok(match self.topics_of_groups().await?.contains_key(id) {
-            true => in_state(EMPTY).with_protocol_type(StrBytes::from_static_str(CONSUMER)),
-            false => in_state(DEAD),
+        Ok(if self.topics_of_groups().await?.contains_key(id) {
+            in_state(EMPTY).with_protocol_type(StrBytes::from_static_str(CONSUMER))
+        } else {
+            in_state(DEAD)
         })
     }
 
@@ -121,9 +123,10 @@ impl Broker {
         let delete_offsets = async {
             self.announce_now().await?;
             let topics = self.topics_with_offsets(id).await?;
-            match topics.is_empty() && !hosted.exists() {
-                true => Err(ResponseError::GroupIdNotFound),
-                false => self.delete_offsets_in(id, topics).await,
+            if topics.is_empty() && !hosted.exists() {
+                Err(ResponseError::GroupIdNotFound)
+            } else {
+                self.delete_offsets_in(id, topics).await
             }
         };
         self.delete_stored_group(&hosted, Box::pin(delete_offsets)).await

@@ -24,10 +24,8 @@ impl Broker {
         };
         let mut topics = Vec::with_capacity(request.topics.len());
         for OffsetDeleteRequestTopic { name, partitions, .. } in request.topics {
-            let is_read = match subscribed.contains(&**name) {
-                true => Ok(true),
-                false => self.has_announced_members(&name, group).await,
-            };
+            let is_read =
+                if subscribed.contains(&**name) { Ok(true) } else { self.has_announced_members(&name, group).await };
             let partitions = partitions.iter().map(async |asked| {
                 let deleted = self.delete_unread(group, (&name, asked.partition_index), is_read).await;
                 let answer = OffsetDeleteResponsePartition::default().with_partition_index(asked.partition_index);
@@ -48,9 +46,12 @@ impl Broker {
             return Err(ResponseError::GroupIdNotFound);
         }
         self.announce_now().await?;
-        hosted.view(|group: &Group| match group.has_members() && group.protocol_type() != CONSUMER {
-            true => Err(ResponseError::NonEmptyGroup),
-            false => Ok(subscriptions(group).into_iter().flat_map(|(_, topics)| topics).collect()),
+        hosted.view(|group: &Group| {
+            if group.has_members() && group.protocol_type() != CONSUMER {
+                Err(ResponseError::NonEmptyGroup)
+            } else {
+                Ok(subscriptions(group).into_iter().flat_map(|(_, topics)| topics).collect())
+            }
         })?
     }
 

@@ -236,9 +236,10 @@ impl Broker {
     /// Refuses a member of the consumer protocol with an outdated epoch. Other clients name no member.
     async fn check_fetcher(&self, group: &str, member: Option<&str>, epoch: i32) -> Result<(), ResponseError> {
         let caller = Caller { member: member.unwrap_or_default(), instance: None, generation: epoch };
-        match caller.member.is_empty() && epoch < 0 {
-            true => Ok(()),
-            false => self.with_group(group, |group| group.check_fetch(caller)).await,
+        if caller.member.is_empty() && epoch < 0 {
+            Ok(())
+        } else {
+            self.with_group(group, |group| group.check_fetch(caller)).await
         }
     }
 
@@ -287,10 +288,7 @@ impl Broker {
         };
         let found = topics.into_iter().map(async |(topic, partitions): (TopicName, Vec<i32>)| {
             let offsets = partitions.into_iter().map(async |partition| {
-                let offset = match requires_stable {
-                    true => self.check_stable(group, (&topic, partition)).await,
-                    false => Ok(()),
-                };
+                let offset = if requires_stable { self.check_stable(group, (&topic, partition)).await } else { Ok(()) };
                 let offset = match offset {
                     Ok(()) => self.committed_offset(group, &topic, partition).await,
                     Err(code) => Err(code),

@@ -76,9 +76,10 @@ impl GroupSettings {
     }
 
     pub(crate) async fn write(&self, kv: &Kv, group: &str) -> Result<(), KvError> {
-        match self.0.is_empty() {
-            true => kv.delete(key(group)).await.map(drop),
-            false => kv.put(&key(group), codec::encode(VERSION, self)).await.map(drop),
+        if self.0.is_empty() {
+            kv.delete(key(group)).await.map(drop)
+        } else {
+            kv.put(&key(group), codec::encode(VERSION, self)).await.map(drop)
         }
     }
 

@@ -44,9 +44,10 @@ impl Example {
     }
 
     fn two(&mut self, width: usize, entry: impl Fn(&mut Self)) {
-        match self.is_flexible {
-            true => self.bytes.push(3),
-            false => self.bytes.put_uint(2, width),
+        if self.is_flexible {
+            self.bytes.push(3)
+        } else {
+            self.bytes.put_uint(2, width)
         }
         entry(self);
         entry(self);

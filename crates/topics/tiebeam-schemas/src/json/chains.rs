@@ -57,9 +57,10 @@ impl<'a> Chains<'a> {
         self.lengths.insert(value, 0);
         let mut next = Vec::new();
         for (keyword, inner) in IN_PLACE.into_iter().filter_map(|keyword| Some((keyword, value.get(keyword)?))) {
-            match inner.is_array() || keyword.starts_with("dependen") {
-                true => next.extend(children(inner).map(|inner| (inner, document))),
-                false => next.push((inner, document)),
+            if inner.is_array() || keyword.starts_with("dependen") {
+                next.extend(children(inner).map(|inner| (inner, document)))
+            } else {
+                next.push((inner, document))
             }
         }
         for reference in ["$ref", "$dynamicRef"].into_iter().filter_map(|keyword| value.get(keyword)?.as_str()) {

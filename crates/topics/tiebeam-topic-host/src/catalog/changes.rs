@@ -99,9 +99,10 @@ impl Catalog {
             loop {
                 if let Some(found) = self.read(&name).await? {
                     // A program that creates its topics at each start must go on after their replicas have changed.
-                    let has = match founders(&found.entry.meta).len() == asked {
-                        true => replicas,
-                        false => self.wanted_replicas(&layout, &found.entry.meta).await?.min(cores),
+                    let has = if founders(&found.entry.meta).len() == asked {
+                        replicas
+                    } else {
+                        self.wanted_replicas(&layout, &found.entry.meta).await?.min(cores)
                     };
                     if let Creation::Exclusive(_) = creation {
                         let partitions = found.entry.meta.partitions.len();

@@ -153,9 +153,10 @@ pub enum CreateTopicError {
 }
 
 fn how_to_change(topic: &str, setting: &str) -> String {
-    match Setting::named(setting).is_ok_and(Setting::is_fixed) {
-        true => "it can't be changed, so choose another name or delete the topic".to_owned(),
-        false => format!("tiebeam topic alter {topic} --set {setting}=VALUE"),
+    if Setting::named(setting).is_ok_and(Setting::is_fixed) {
+        "it can't be changed, so choose another name or delete the topic".to_owned()
+    } else {
+        format!("tiebeam topic alter {topic} --set {setting}=VALUE")
     }
 }
 

@@ -43,9 +43,10 @@ pub(super) async fn detail(topics: Topics, context: &Context, address: &Address)
     let has_committed = partitions.iter().any(|partition| partition.offset_of(name).is_some());
     if !has_committed && members.as_ref().is_none_or(Vec::is_empty) {
         let is_certain = members.is_some() && partitions.iter().all(|partition| partition.status.is_some());
-        return Err(match is_certain {
-            true => PageError::NotFound(format!("topic {topic} has no group {name:?}")),
-            false => PageError::Unavailable(format!("the parts of topic {topic} that answer know no group {name:?}")),
+        return Err(if is_certain {
+            PageError::NotFound(format!("topic {topic} has no group {name:?}"))
+        } else {
+            PageError::Unavailable(format!("the parts of topic {topic} that answer know no group {name:?}"))
         });
     }
     Ok(View::of("topics", name)

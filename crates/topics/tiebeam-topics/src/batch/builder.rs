@@ -56,9 +56,10 @@ pub enum PushError {
 pub(crate) fn check(record: &Record, bytes_max: usize) -> Result<usize, PushError> {
     check_fields(record)?;
     let (_, size) = record_size(record, 0, 0);
-    match size > bytes_max.saturating_sub(BATCH_HEADER_BYTES) {
-        true => Err(PushError::TooLarge { size, limit: bytes_max }),
-        false => Ok(size),
+    if size > bytes_max.saturating_sub(BATCH_HEADER_BYTES) {
+        Err(PushError::TooLarge { size, limit: bytes_max })
+    } else {
+        Ok(size)
     }
 }
 

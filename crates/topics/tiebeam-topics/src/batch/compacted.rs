@@ -36,9 +36,10 @@ impl RecordBatch {
     /// Returns whether there is a record at or after `offset`.
     #[must_use]
     pub fn reaches(&self, offset: crate::Offset) -> bool {
-        match self.records_count() == self.offsets_count() {
-            true => offset < self.end_offset(),
-            false => self.records().any(|record| record.offset >= offset),
+        if self.records_count() == self.offsets_count() {
+            offset < self.end_offset()
+        } else {
+            self.records().any(|record| record.offset >= offset)
         }
     }
 
@@ -72,9 +73,10 @@ impl RecordBatch {
         };
         let rest = Self::from_records(header, kept.into());
         // A codec enlarges records that don't compress. Without one they always fit.
-        match rest.bytes().len() <= STORED_BATCH_BYTES_MAX {
-            true => Some(rest),
-            false => rest.with_compression(Compression::None, STORED_BATCH_BYTES_MAX),
+        if rest.bytes().len() <= STORED_BATCH_BYTES_MAX {
+            Some(rest)
+        } else {
+            rest.with_compression(Compression::None, STORED_BATCH_BYTES_MAX)
         }
     }
 }

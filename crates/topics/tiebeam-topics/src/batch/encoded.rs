@@ -224,9 +224,10 @@ impl EncodedBatch {
     /// A message for the producer.
     #[doc(hidden)]
     pub fn check_plain_headers(&self) -> Result<(), String> {
-        match self.has_many_headers {
-            true => Err(format!("record has more than {PLAIN_HEADERS_MAX} headers, which needs cluster version 3")),
-            false => Ok(()),
+        if self.has_many_headers {
+            Err(format!("record has more than {PLAIN_HEADERS_MAX} headers, which needs cluster version 3"))
+        } else {
+            Ok(())
         }
     }
 

@@ -245,9 +245,10 @@ impl Topics {
 
     async fn require_inactive(&self, topic: &str, group: &str) -> Result<(), GroupError> {
         let found = self.group(topic, group).await?;
-        match found.members.is_empty() {
-            true => Ok(()),
-            false => Err(GroupError::Active { group: found.group, members: found.members }),
+        if found.members.is_empty() {
+            Ok(())
+        } else {
+            Err(GroupError::Active { group: found.group, members: found.members })
         }
     }
 

@@ -149,12 +149,13 @@ impl Topics {
             let reason = format!("{} batches can't be appended at once, only {count}", batches.len());
             return Ok(AppendReply::Invalid { reason });
         }
-        let command = match self.cluster_version(timeout).await? >= ClusterVersion::V3 {
-            true => encode(batches),
-            false => match batches.iter().try_for_each(EncodedBatch::check_plain_headers) {
+        let command = if self.cluster_version(timeout).await? >= ClusterVersion::V3 {
+            encode(batches)
+        } else {
+            match batches.iter().try_for_each(EncodedBatch::check_plain_headers) {
                 Ok(()) => append_all(batches),
                 Err(reason) => return Ok(AppendReply::Invalid { reason }),
-            },
+            }
         };
         self.propose(partition, command, timeout).await
     }

@@ -254,9 +254,10 @@ impl Topics {
                 }
                 partition = (partition + 1) % partitions.len() as u32;
             };
-            match is_offline {
-                true => postponed.push((number, partition, record)),
-                false => receipts.push((number, producer.send_checked(Some(partition), record).await?)),
+            if is_offline {
+                postponed.push((number, partition, record))
+            } else {
+                receipts.push((number, producer.send_checked(Some(partition), record).await?))
             }
         }
         for (number, partition, record) in postponed {

@@ -160,9 +160,10 @@ impl FetchClient {
         let bytes_max = self.decoded_bytes_max;
         let is_quick = batches.iter().all(|batch| batch.compression() == Compression::None);
         let decode = move || RecordBatch::decode_within(batches, bytes_max).map_err(|error| error_chain(&error));
-        let decoded = match is_quick {
-            true => decode(),
-            false => tiebeam_world::blocking(decode).await.unwrap_or_else(|error| Err(error.to_string())),
+        let decoded = if is_quick {
+            decode()
+        } else {
+            tiebeam_world::blocking(decode).await.unwrap_or_else(|error| Err(error.to_string()))
         };
         decoded.map_err(|last| FetchFailed { group: self.route.group, offset, last })
     }

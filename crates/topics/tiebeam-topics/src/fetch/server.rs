@@ -128,9 +128,10 @@ impl FetchServer {
                 Ok((bytes, status)) => {
                     let start = status.watermarks.start;
                     let leader = group.leader();
-                    let reply = match request.offset < start {
-                        true => FetchReply::Trimmed { start, leader, bytes },
-                        false => FetchReply::Batches { end, leader, bytes },
+                    let reply = if request.offset < start {
+                        FetchReply::Trimmed { start, leader, bytes }
+                    } else {
+                        FetchReply::Batches { end, leader, bytes }
                     };
                     return Ok(reply.encode_with((view != View::Records).then_some(&status)));
                 }

@@ -64,9 +64,10 @@ pub(super) fn prepare(
     let is_checked = checked.is_some();
     let is_committed = is_checked && command.first() == Some(&command::COMMITTED);
     let command = checked.unwrap_or(command);
-    match is_committed {
-        true => full::check_storage(partition, &command)?,
-        false => check(partition, &command, version)?,
+    if is_committed {
+        full::check_storage(partition, &command)?
+    } else {
+        check(partition, &command, version)?
     }
     let settings = partition.settings().get();
     let timestamps = TimestampLimits::of(&settings, || clock.now_ms());

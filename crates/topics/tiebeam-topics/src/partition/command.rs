@@ -203,18 +203,22 @@ pub(super) fn decode_append(command: &Bytes) -> Option<Result<Vec<EncodedBatch>,
     let invalid = |error: BatchError| tiebeam_world::error_chain(&error);
     let Some(batch) = appended_batch(command) else {
         let batches = (command.first() == Some(&APPEND_ALL)).then(|| decode_batches(command))?;
-        return Some(batches.and_then(|batches| match batches.iter().any(EncodedBatch::is_transactional) {
-            true => Err("batch belongs to a transaction, which this command doesn't allow".to_owned()),
-            false => Ok(batches),
+        return Some(batches.and_then(|batches| {
+            if batches.iter().any(EncodedBatch::is_transactional) {
+                Err("batch belongs to a transaction, which this command doesn't allow".to_owned())
+            } else {
+                Ok(batches)
+            }
         }));
     };
     // This command takes only batches that replicas of earlier releases take too.
-    Some(EncodedBatch::new(batch).map_err(invalid).and_then(|batch| match batch.is_plain() {
-        true => {
+    Some(EncodedBatch::new(batch).map_err(invalid).and_then(|batch| {
+        if batch.is_plain() {
             let batch = EncodedBatch::from(RecordBatch::try_from(batch).map_err(invalid)?);
             batch.check_plain_headers().map(|()| vec![batch])
+        } else {
+            Err("batch has attributes or more than 1 MiB, which this command doesn't allow".to_owned())
         }
-        false => Err("batch has attributes or more than 1 MiB, which this command doesn't allow".to_owned()),
     }))
 }
 

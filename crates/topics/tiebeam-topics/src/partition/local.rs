@@ -97,9 +97,10 @@ impl Partition {
     /// `batches_max`. Batches that were appended at once count as one.
     #[must_use]
     pub fn locations(&self, from: Offset, batches_max: usize) -> Vec<BatchLocation> {
-        match self.uses_segments() {
-            true => lock(&self.local.tail).locations(from, self.end(), batches_max),
-            false => self.index.locations(from, batches_max),
+        if self.uses_segments() {
+            lock(&self.local.tail).locations(from, self.end(), batches_max)
+        } else {
+            self.index.locations(from, batches_max)
         }
     }
 

@@ -80,9 +80,10 @@ impl ProducerStates {
         }
         let expected = recent.back().map_or(0, next_sequence);
         let may_begin_anywhere = state.last_timestamp_ms.is_none() && produce.first_sequence == FirstSequence::Any;
-        match stamp.base_sequence == expected || may_begin_anywhere {
-            true => Ok(()),
-            false => Err(Refusal::Reply(AppendReply::OutOfOrder { expected })),
+        if stamp.base_sequence == expected || may_begin_anywhere {
+            Ok(())
+        } else {
+            Err(Refusal::Reply(AppendReply::OutOfOrder { expected }))
         }
     }
 

@@ -143,9 +143,10 @@ impl Producers {
         let Some(producer) = self.by_id.get_mut(&id) else {
             // Ids are assigned in ascending order, so a lower one is this producer's own from before a recovery, or
             // from before its epochs ran out.
-            return Err(match id < self.next_id {
-                true => AppendReply::Fenced { epoch: i16::MAX },
-                false => AppendReply::Invalid { reason: format!("producer id {id} was never given out") },
+            return Err(if id < self.next_id {
+                AppendReply::Fenced { epoch: i16::MAX }
+            } else {
+                AppendReply::Invalid { reason: format!("producer id {id} was never given out") }
             });
         };
         if epoch < producer.epoch {

@@ -182,9 +182,10 @@ fn count_offsets(produce: Produce, batches: &[EncodedBatch]) -> Result<u32, Stri
         _ if batch.is_control() => batches.len() == 1 && batch.producer().is_some() && batch.outcome().is_some(),
         _ => batch.is_transactional() && batch.producer().is_some(),
     };
-    match batches.iter().all(fits) {
-        true => Ok(offsets),
-        false => Err("batches of a transaction need its producer, and can't be mixed with others".to_owned()),
+    if batches.iter().all(fits) {
+        Ok(offsets)
+    } else {
+        Err("batches of a transaction need its producer, and can't be mixed with others".to_owned())
     }
 }
 

@@ -277,12 +277,13 @@ impl Worker {
     ) -> Result<Option<Offset>, ProducerError> {
         let records = u64::from(batch.records_count());
         loop {
-            let command = match version.is_v3(&self.context).await {
-                true => self.encode(batch.clone()).await,
-                false => match batch.as_ref().check_plain_headers() {
+            let command = if version.is_v3(&self.context).await {
+                self.encode(batch.clone()).await
+            } else {
+                match batch.as_ref().check_plain_headers() {
                     Err(reason) if version.is_known() => return Err(self.refused(reason)),
                     _ => append(&batch),
-                },
+                }
             };
             let may_continue = self.context.outlasts_recovery.load(Ordering::Relaxed);
             let expired = match self.append_when_room(&command, next_stamp(*opened), records, publish).await {
@@ -391,9 +392,12 @@ impl Worker {
         let mut attempt = 0;
         loop {
             let reply = self.context.client.propose(&self.route, command.clone(), attempt_timeout).await;
-            let reply = reply.map_err(|error| error.to_string()).and_then(|reply| match reply.is_empty() {
-                true => Err("leader doesn't know yet that the cluster's version was raised".to_owned()),
-                false => Ok(reply),
+            let reply = reply.map_err(|error| error.to_string()).and_then(|reply| {
+                if reply.is_empty() {
+                    Err("leader doesn't know yet that the cluster's version was raised".to_owned())
+                } else {
+                    Ok(reply)
+                }
             });
             match reply {
                 Ok(reply) => {

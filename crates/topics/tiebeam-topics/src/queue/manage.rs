@@ -138,9 +138,10 @@ impl Queue {
 
     /// Copies `definition` to `source`. A dead-letter partition that lacks the queue begins at `letters`.
     async fn adopt(&self, source: &Source, definition: Definition, letters: GroupStart) -> Result<(), QueueError> {
-        let at_end = match source.has_letters() {
-            true => letters == GroupStart::End,
-            false => source.partition < definition.partitions_at_end,
+        let at_end = if source.has_letters() {
+            letters == GroupStart::End
+        } else {
+            source.partition < definition.partitions_at_end
         };
         self.propose(source, Change::Adopt { definition, at_end }).await.map(drop)
     }

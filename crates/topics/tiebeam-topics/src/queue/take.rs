@@ -113,9 +113,10 @@ impl Queue {
         let mut online = Vec::new();
         let mut error = None;
         for source in self.sources().await? {
-            match self.topics.is_offline(&source.meta).await {
-                true => error = Some(source.offline()),
-                false => online.push(source),
+            if self.topics.is_offline(&source.meta).await {
+                error = Some(source.offline())
+            } else {
+                online.push(source)
             }
         }
         let inner = &self.topics.inner;

@@ -167,9 +167,10 @@ impl TransactionalProducer {
                 .map_err(|error| TransactionError::Unavailable(error.to_string()))?,
             None => batch,
         };
-        Ok(match settings.timestamp_type == TimestampType::Broker {
-            true => EncodedBatch::from(batch).with_append_time(self.coordinator.now_ms()),
-            false => batch.into(),
+        Ok(if settings.timestamp_type == TimestampType::Broker {
+            EncodedBatch::from(batch).with_append_time(self.coordinator.now_ms())
+        } else {
+            batch.into()
         })
     }
 }

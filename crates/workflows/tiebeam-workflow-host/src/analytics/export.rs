@@ -113,9 +113,12 @@ fn csv_row(instance: &InstanceDetails, text: &mut String) {
         as_text(&view.error),
         as_text(instance.resolution.as_deref().unwrap_or_default()),
     ];
-    let quoted = fields.map(|field| match field.contains([',', ';', '\t', '"', '\n', '\r']) {
-        true => format!("\"{}\"", field.replace('"', "\"\"")),
-        false => field,
+    let quoted = fields.map(|field| {
+        if field.contains([',', ';', '\t', '"', '\n', '\r']) {
+            format!("\"{}\"", field.replace('"', "\"\""))
+        } else {
+            field
+        }
     });
     text.push_str(&quoted.join(","));
     text.push_str("\r\n");

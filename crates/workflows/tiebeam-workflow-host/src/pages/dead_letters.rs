@@ -58,10 +58,7 @@ pub(super) async fn change(workflows: Workflows, address: &Address, fields: &Fie
         return Err(PageError::Invalid("no workflow is selected".to_owned()));
     }
     for id in fields.all("id") {
-        let done = match is_retry {
-            true => workflows.retry(id).await,
-            false => workflows.resolve(id, fields.get("note")).await,
-        };
+        let done = if is_retry { workflows.retry(id).await } else { workflows.resolve(id, fields.get("note")).await };
         done.map_err(|error| workflow::page_error(&error))?;
     }
     Ok(Done::new("dead-letters".to_owned(), if is_retry { "retried-all" } else { "resolved-all" }))

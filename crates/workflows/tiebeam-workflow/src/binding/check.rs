@@ -102,10 +102,8 @@ pub fn used_bindings<'a>(machine: &StateMachine, bindings: &'a Bindings) -> Vec<
 /// Returns each task that can't run with `bindings`, with the reason.
 pub(crate) fn binding_problems(machine: &StateMachine, bindings: &Bindings) -> Vec<(Location, String)> {
     let problem = |site: TaskSite<'_>| {
-        let found = match is_http_invoke(&site.resource) {
-            true => http_problem(&site, bindings),
-            false => task_problem(&site, bindings),
-        };
+        let found =
+            if is_http_invoke(&site.resource) { http_problem(&site, bindings) } else { task_problem(&site, bindings) };
         Some((site.location, found?))
     };
     task_sites(machine).into_iter().filter_map(problem).collect()
@@ -152,9 +150,10 @@ fn task_problem(site: &TaskSite<'_>, bindings: &Bindings) -> Option<String> {
         })
     };
     // A name that only the running task knows may match any binding of the action.
-    let found = match is_computed {
-        true => task.matching(bindings, 2).map(|(_, binding)| problem(&binding.to)).min(),
-        false => task.find(bindings).map(|(_, binding)| problem(&binding.to)),
+    let found = if is_computed {
+        task.matching(bindings, 2).map(|(_, binding)| problem(&binding.to)).min()
+    } else {
+        task.find(bindings).map(|(_, binding)| problem(&binding.to))
     };
     found.unwrap_or_else(|| {
         if step_functions_action(&site.resource).is_some() {

@@ -63,9 +63,10 @@ impl Workflows {
         let source = substitute(source, &bindings.substitutions);
         let is_mocked = self.bindings.as_ref().is_some_and(|store| store.is_mocked());
         let resolved = resolve_references(&source, &bindings.substitutions);
-        let machine = match is_mocked {
-            true => parse_definition(resolved.as_ref().unwrap_or(&source)),
-            false => check_definition(&source, &bindings),
+        let machine = if is_mocked {
+            parse_definition(resolved.as_ref().unwrap_or(&source))
+        } else {
+            check_definition(&source, &bindings)
         }
         .map_err(invalid)?;
         let source = resolved.unwrap_or(source);

@@ -291,9 +291,10 @@ impl Workflows {
             let version = definition.version;
             let at_ms = self.timestamp_ms(partition).await?.max(earliest_ms);
             let start = StartInstance { id: id.to_owned(), definition: name.to_owned(), version, input, at_ms };
-            let start = match attributes.is_empty() {
-                true => Operation::Command(Command::StartInstance(start)),
-                false => Operation::Start { start, attributes },
+            let start = if attributes.is_empty() {
+                Operation::Command(Command::StartInstance(start))
+            } else {
+                Operation::Start { start, attributes }
             };
             let mut reply = self.operate(partition, start.clone()).await?;
             if reply == Reply::NotDeployed {

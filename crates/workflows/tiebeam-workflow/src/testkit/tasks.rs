@@ -75,9 +75,10 @@ impl MockedTasks {
 
 impl TaskRunner for MockedTasks {
     fn run(&self, task: TaskCall) -> BoxFuture<'static, Result<Value, TaskError>> {
-        let (purpose, method) = match task.key.ends_with("/undo") {
-            true => (Purpose::Compensation, "mock_compensation"),
-            false => (Purpose::Task, "mock_task"),
+        let (purpose, method) = if task.key.ends_with("/undo") {
+            (Purpose::Compensation, "mock_compensation")
+        } else {
+            (Purpose::Task, "mock_task")
         };
         let outcome = match lock(&self.mocks).get_mut(&(task.state.to_string(), purpose)) {
             Some(mock) => mock(&task.input),

@@ -41,9 +41,12 @@ async fn kit_with_trial() -> TestKit {
 async fn definition_runs_with_mocks_through_a_month_and_a_restart() {
     let mut kit = kit_with_trial().await;
     let mut is_busy = true;
-    kit.mock_task("Reserve", move |input: Value| match std::mem::take(&mut is_busy) {
-        true => Err(TaskError::new("Busy", "try tomorrow")),
-        false => Ok(json!({"seat": input["wish"]})),
+    kit.mock_task("Reserve", move |input: Value| {
+        if std::mem::take(&mut is_busy) {
+            Err(TaskError::new("Busy", "try tomorrow"))
+        } else {
+            Ok(json!({"seat": input["wish"]}))
+        }
     });
     let trial = kit.workflows().start(&TRIAL, "t", &json!({"wish": 7})).await.unwrap();
     kit.skip(15 * DAY).await;

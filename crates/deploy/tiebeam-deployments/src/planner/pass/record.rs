@@ -163,11 +163,10 @@ impl Pass<'_> {
                     .of(instance)
                     .iter()
                     .any(|it| it.health == Health::Healthy && self.which(it) == Some(Which::Target));
-            let may_move = match self.is_proven {
-                true => {
-                    failures.iter().filter(|failure| failure.instance == instance).count() < FAILURES_OF_INSTANCE_MAX
-                }
-                false => failures.len() < FAILURES_WITHOUT_PROOF_MAX,
+            let may_move = if self.is_proven {
+                failures.iter().filter(|failure| failure.instance == instance).count() < FAILURES_OF_INSTANCE_MAX
+            } else {
+                failures.len() < FAILURES_WITHOUT_PROOF_MAX
             };
             if (has_worked_elsewhere || may_move) && failures.iter().all(|failure| failure.node != host.id) {
                 failures.push(NodeFailure { node: host.id, incarnation: host.report.incarnation, instance });

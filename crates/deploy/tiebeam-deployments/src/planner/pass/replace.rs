@@ -103,12 +103,13 @@ impl Pass<'_> {
         if prefers_own && (fits_beside || stops_first && fits_instead) {
             return self.assign(number, Which::Target, own, cause);
         }
-        let (refusal, is_room_coming) = match is_pinned {
-            true => (placement.explain_host(own), placement.obstacle(own, host.future_room()).is_none()),
-            false => match self.choose(Which::Target, number) {
+        let (refusal, is_room_coming) = if is_pinned {
+            (placement.explain_host(own), placement.obstacle(own, host.future_room()).is_none())
+        } else {
+            match self.choose(Which::Target, number) {
                 Ok(host) => return self.assign(number, Which::Target, host, cause),
                 Err(refusal) => (refusal, self.will_have_room()),
-            },
+            }
         };
         match fits_instead {
             _ if self.in_flight > 0 => {}

@@ -66,9 +66,10 @@ async fn attempt(client: &Client, step: &'static str, call: StepCall) -> Result<
     client.check(&call.key, |instance| instance.check_unrecorded(step, client.node_ctx.process()));
     let value = client.new_value(&call.key, step);
     sleep_ms_in(0..200).await;
-    match call.attempt == 1 && random_in(0..5) == 0 {
-        true => Err(StepError::Transient("intended failure".to_owned())),
-        false => Ok(value),
+    if call.attempt == 1 && random_in(0..5) == 0 {
+        Err(StepError::Transient("intended failure".to_owned()))
+    } else {
+        Ok(value)
     }
 }
 

@@ -49,9 +49,10 @@ impl TaskRunner for Service {
         let value = self.0.new_value(&task.key, "notify");
         async move {
             sleep_ms_in(0..300).await;
-            match task.attempt == 1 && random_in(0..5) == 0 {
-                true => Err(TaskError::new("Intended", "")),
-                false => Ok(value.into()),
+            if task.attempt == 1 && random_in(0..5) == 0 {
+                Err(TaskError::new("Intended", ""))
+            } else {
+                Ok(value.into())
             }
         }
         .boxed()

@@ -77,9 +77,10 @@ impl Instance {
 
     /// Checks that `process` may run `step`. A deposed leader may run a step that it doesn't know to be recorded.
     pub(super) fn check_unrecorded(&self, step: &str, process: Process) -> Result<(), String> {
-        match self.recorded.get(step).is_some_and(|(_, known_to)| known_to.contains(&process)) {
-            true => Err(format!("step {step} runs again after it was recorded")),
-            false => Ok(()),
+        if self.recorded.get(step).is_some_and(|(_, known_to)| known_to.contains(&process)) {
+            Err(format!("step {step} runs again after it was recorded"))
+        } else {
+            Ok(())
         }
     }
 
