@@ -102,7 +102,9 @@ impl Demo {
         if self.progress(system).is_some_and(|progress| !progress.is_over) {
             return Err(DemoError::Running);
         }
+
         workflows.deploy(DEFINITION, SOURCE).await?;
+
         // Names the run, so that its workflows differ from those of others.
         let run = tiebeam_world::wall_clock_ms() / 1000;
         let mut pipeline = Pipeline::new("demo-orders");
@@ -111,10 +113,12 @@ impl Demo {
         let orders =
             Stage::processor("write order", move || WriteOrder { run }).subscribe(&numbers, Subscription::demand(20));
         let orders = pipeline.add(orders);
+
         let start =
             Stage::consumer("start workflow", move || StartWorkflow { workflows: workflows.clone() }).workers(WORKERS);
         let start = start.attempts_max(ATTEMPTS_MAX).retry_pause(Duration::from_millis(100));
         pipeline.add(start.subscribe(&orders, Subscription::demand(10)));
+
         let pipeline = pipeline.start(system).await?;
         *self.run() = Some(Run { count, pipeline });
         Ok(())

@@ -55,7 +55,7 @@ pub enum NoEvent {}
 /// A method that can be called.
 #[derive(Clone, Copy, Debug)]
 pub struct Method {
-    /// Its name.
+    /// The name by which calls, messages and timers select the method.
     pub name: &'static str,
     /// Whether it can change nothing.
     pub is_read: bool,

@@ -16,6 +16,7 @@ impl Outcome {
     /// The first rule that it breaks.
     pub fn check(&self, job: &Job) -> Result<usize, String> {
         require(self.steps.len() <= job.inputs.len(), "it has more results than calls")?;
+
         let mut bytes = 0;
         let mut events = job.event_count;
         let mut has_ended = false;
@@ -26,7 +27,7 @@ impl Outcome {
                 Step::Done { reply, effects } => {
                     bytes += json(reply)? + effects.check(&job.actor)?;
                     require(effects.destinations().all(|to| !job.full.contains(&to)), "it adds to a full outbox")?;
-                    events = events + effects.events.len() as u64;
+                    events += effects.events.len() as u64;
                     has_ended = effects.deletes;
                     has_changed = true;
                 }
@@ -35,11 +36,12 @@ impl Outcome {
                 Step::Read(reply) | Step::Rejected(reply) => {
                     let (Reply::Value(text) | Reply::Refused(text) | Reply::Failed(text)) = reply;
                     check_size("an error", text)?;
-                    bytes = bytes + text.len();
+                    bytes += text.len();
                     has_ended = true;
                 }
             }
         }
+
         match (&self.snapshot, &job.snapshot) {
             (Some(new), _) if has_changed => require(new.event_count == events, "its state lacks events")?,
             // A state that is rebuilt must get further, or its jobs would never end.
@@ -52,7 +54,10 @@ impl Outcome {
             }
             (Some(_), _) => return Err("it stores a state without a change".to_owned()),
         }
-        self.obstacle.iter().try_for_each(|obstacle| check_obstacle(obstacle, job))?;
+
+        if let Some(obstacle) = &self.obstacle {
+            check_obstacle(obstacle, job)?;
+        }
         Ok(bytes + self.snapshot.as_ref().map_or(Ok(0), |snapshot| json(&snapshot.json))?)
     }
 }
@@ -73,44 +78,50 @@ fn check_obstacle(obstacle: &Obstacle, job: &Job) -> Result<(), String> {
 
 impl Effects {
     /// Returns how much the effects count.
-    fn check(&self, of: &ActorId) -> Result<usize, String> {
+    fn check(&self, actor: &ActorId) -> Result<usize, String> {
         let name = |name| check_length("a name", name, NAME_BYTES_MAX);
         let mut bytes = 0;
+
         for message in &self.messages {
             message.to.check().and_then(|()| name(&message.method))?;
-            bytes += of.effect_bytes(&[&message.to.kind, &message.to.key, &message.method], json(&message.arguments)?);
+            bytes +=
+                actor.effect_bytes(&[&message.to.kind, &message.to.key, &message.method], json(&message.arguments)?);
         }
         for record in &self.records {
             record.check()?;
-            bytes += of.effect_bytes(&[&record.topic, &record.key], json(&record.value)?);
+            bytes += actor.effect_bytes(&[&record.topic, &record.key], json(&record.value)?);
         }
         for start in &self.workflows {
             name(&start.name).and_then(|()| check_length("the id of a workflow", &start.id, WORKFLOW_ID_BYTES_MAX))?;
-            bytes += of.effect_bytes(&[&start.name, &start.id], json(&start.input)?);
+            bytes += actor.effect_bytes(&[&start.name, &start.id], json(&start.input)?);
         }
         for signal in &self.signals {
             signal.check()?;
-            bytes += of.effect_bytes(&[&signal.workflow, &signal.id, &signal.name], json(&signal.payload)?);
+            bytes += actor.effect_bytes(&[&signal.workflow, &signal.id, &signal.name], json(&signal.payload)?);
         }
+
         for (id, timer) in &self.timers {
             name(id)?;
             bytes += match timer {
                 Some(timer) => {
                     name(&timer.method)?;
                     require(timer.period_ms.is_none_or(|ms| ms > 0) && timer.due_ms >= 0, "a timer has no time")?;
-                    of.effect_bytes(&[id, &timer.method], json(&timer.arguments)?)
+                    actor.effect_bytes(&[id, &timer.method], json(&timer.arguments)?)
                 }
-                None => of.effect_bytes(&[id], 0),
+                None => actor.effect_bytes(&[id], 0),
             };
         }
+
         for (key, value) in &self.rows {
             check_length("the key of a row", key, KEY_BYTES_MAX)?;
-            bytes += of.effect_bytes(&[key], value.as_deref().map_or(Ok(0), json)?);
+            bytes += actor.effect_bytes(&[key], value.as_deref().map_or(Ok(0), json)?);
         }
         for event in &self.events {
-            bytes += of.effect_bytes(&[], json(event)?);
+            bytes += actor.effect_bytes(&[], json(event)?);
         }
-        require(bytes <= EFFECTS_BYTES_MAX, "its effects exceed their limit").map(|()| bytes)
+
+        require(bytes <= EFFECTS_BYTES_MAX, "its effects exceed their limit")?;
+        Ok(bytes)
     }
 }
 

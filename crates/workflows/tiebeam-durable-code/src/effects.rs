@@ -48,7 +48,7 @@ pub struct Effects {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Message {
-    /// The receiver.
+    /// The actor in whose mailbox the message waits.
     pub to: ActorId,
     /// The method that handles it.
     pub method: String,
@@ -60,7 +60,7 @@ pub struct Message {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Publication {
-    /// The topic.
+    /// The name of the topic to which the record is appended after the commit.
     pub topic: String,
     /// The key of the record.
     pub key: String,
@@ -80,7 +80,7 @@ pub struct WorkflowStart {
     pub is_deployed: bool,
     /// The id of the instance.
     pub id: String,
-    /// The input.
+    /// The input of the workflow, as JSON.
     pub input: String,
 }
 

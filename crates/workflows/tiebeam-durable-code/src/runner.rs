@@ -71,9 +71,11 @@ fn run<A: Durable>(job: Job, source: Option<RowSource>) -> (Outcome, usize) {
         }
         Err(mismatch) => return (Outcome { obstacle: Some(Obstacle::Mismatch(mismatch)), ..outcome }, 0),
     }
+
     let Job { actor, now_ms, snapshot, inputs, pages, full, .. } = job;
     let rows = if snapshot.is_some() { StoredRows::new(pages, source) } else { StoredRows::empty() };
     let mut runner = Runner::<A> { tx: Tx::new(actor, now_ms, rows), snapshot, loaded: None, full, bytes: 0 };
+
     let mut has_changed = false;
     for (index, input) in (0..).zip(&inputs) {
         report(|| Progress::Loading(index));
@@ -84,6 +86,7 @@ fn run<A: Durable>(job: Job, source: Option<RowSource>) -> (Outcome, usize) {
                 break;
             }
         };
+
         // A message that fails must not be overtaken, and the rows of a deleted actor are gone.
         let ends = match &step {
             Step::Read(reply) => !matches!(reply, Reply::Value(_)),
@@ -96,6 +99,7 @@ fn run<A: Durable>(job: Job, source: Option<RowSource>) -> (Outcome, usize) {
             break;
         }
     }
+
     outcome.snapshot = runner.snapshot.filter(|_| has_changed);
     let bytes = runner.bytes + outcome.snapshot.as_ref().map_or(0, |snapshot| snapshot.json.len());
     (outcome, bytes)
@@ -108,10 +112,12 @@ fn rebuild<A: Durable>(job: &Job) -> Result<Option<Snapshot>, Mismatch> {
         let reason = format!("its state has version {}, and the code only {}", snapshot.version, A::VERSION);
         return Err(Mismatch::Newer(reason));
     }
+
     let begins = snapshot.version < A::VERSION && snapshot.is_folded && A::FOLD.is_some() && A::MIGRATE.is_none();
     if !begins && snapshot.event_count == job.event_count {
         return Ok(None);
     }
+
     let fold = A::FOLD.ok_or_else(|| Mismatch::Data("it has events, but the code has no #[fold]".to_owned()))?;
     let (mut actor, mut event_count) = if begins { (A::default(), 0) } else { (load(snapshot)?, snapshot.event_count) };
     for event in job.events.iter().filter(|_| !begins) {
@@ -119,6 +125,7 @@ fn rebuild<A: Durable>(job: &Job) -> Result<Option<Snapshot>, Mismatch> {
         let unreadable = |error| Mismatch::Data(format!("its event {event_count} can't be read: {error}"));
         fold(&mut actor, json::decode(event).map_err(unreadable)?);
     }
+
     let (json, _) = json::encode_checked("its rebuilt state", &actor).map_err(Mismatch::Data)?;
     Ok(Some(Snapshot { version: A::VERSION, json, event_count, is_folded: snapshot.is_folded }))
 }
@@ -143,6 +150,7 @@ impl<A: Durable> Runner<A> {
         };
         let actor = actor.unwrap_or_else(|stop| Err(stop.into_mismatch("its state can't be loaded")));
         let actor = actor.map_err(Obstacle::Mismatch)?;
+
         self.tx.inner.missed_ticks = if let Origin::Timer { missed_ticks } = input.origin { missed_ticks } else { 0 };
         report(|| Progress::Calling);
         let reply = match catch(|| self.call(actor, method, &input.arguments)) {
@@ -152,6 +160,7 @@ impl<A: Durable> Runner<A> {
             Ok(Err(Rejection::Refused(error))) => Reply::Refused(error),
             Ok(Err(Rejection::Failed(reason))) | Err(Stop::Panicked(reason)) => Reply::Failed(json::shortened(reason)),
         };
+
         let (Reply::Value(text) | Reply::Refused(text) | Reply::Failed(text)) = &reply;
         self.bytes += text.len();
         Ok(if method.is_read { Step::Read(reply) } else { Step::Rejected(reply) })
@@ -166,8 +175,9 @@ impl<A: Durable> Runner<A> {
             self.tx.inner.take_effects();
             return Ok(Ok(Step::Read(Reply::Value(reply))));
         }
+
         let (mut event_count, is_folded) =
-            self.snapshot.as_ref().map_or((0, true), |of| (of.event_count, of.is_folded));
+            self.snapshot.as_ref().map_or((0, true), |snapshot| (snapshot.event_count, snapshot.is_folded));
         for (event, fold) in self.tx.effects().events.clone().into_iter().zip(A::FOLD.into_iter().cycle()) {
             event_count += 1;
             fold(&mut actor, json::decode(&event).map_err(Rejection::Failed)?);
@@ -177,11 +187,13 @@ impl<A: Durable> Runner<A> {
                 self.tx.inner.publish(Publication { topic, key, value: event, event: Some(event_count) });
             }
         }
+
         if !self.full.is_empty()
             && let Some(full) = self.tx.effects().destinations().find(|to| self.full.contains(to))
         {
             return Ok(Err(Obstacle::OutboxFull(full)));
         }
+
         // The next method gets the state as it would be loaded, so that nothing depends on where a job ends.
         let (json, actor) = json::encode_checked("the state", &actor).map_err(Rejection::Failed)?;
         let is_folded = is_folded && A::FOLD.is_some();

@@ -46,6 +46,7 @@ fn problems(overview: Overview, may_be_restarting: impl Fn(&str) -> bool) -> Vec
             let remedy = format!("tiebeam durable dead-letters {kind}; then retry or discard them");
             problems.push(DEAD_LETTERS.of(&kind, what, remedy));
         }
+
         if !nodes.is_empty() || may_be_restarting(&kind) {
             continue;
         }
@@ -61,6 +62,7 @@ fn problems(overview: Overview, may_be_restarting: impl Fn(&str) -> bool) -> Vec
             problems.push(ORPHANED.of(kind, what, remedy));
         }
     }
+
     for OutboxView { to, problem, .. } in overview.outboxes {
         if let Some(error) = problem {
             let what = format!("effects of durable actors wait for {to}");

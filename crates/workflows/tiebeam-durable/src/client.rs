@@ -82,6 +82,7 @@ impl DurableActors {
         let mut was_repeated = false;
         let mut attempt = 0;
         let no_answer = |reason| DurableError::NoAnswer(format!("partition {partition} of durable actors {reason}"));
+
         loop {
             let left = timeout.saturating_sub(tiebeam_world::now().since(began));
             let reply = match self.0.transport.send(partition as usize, command.clone(), left).await {
@@ -91,6 +92,7 @@ impl DurableActors {
                 }
                 Err(error) => return (Err(no_answer(format!("gave no answer: {error}"))), true),
             };
+
             let reason = match codec::decode::<Response>(protocol::VERSION, &reply) {
                 Ok(Err(DurableError::Unavailable(reason))) => reason,
                 // A node that has just started may not know the cluster's version yet.
@@ -100,6 +102,7 @@ impl DurableActors {
                 },
                 Ok(response) => return (response, was_repeated),
             };
+
             let pause = RETRY.delay(attempt, tiebeam_world::random());
             if tiebeam_world::now().since(began) + pause + RETRY.max >= timeout {
                 let unknown = || no_answer(format!("left an attempt unanswered, and now: {reason}"));

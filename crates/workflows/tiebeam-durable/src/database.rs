@@ -70,6 +70,7 @@ impl Database {
             (name, Kind { counts, cursor, due_ms: 0 })
         };
         let outbox = |(key, outbox): (Key, Outbox)| Some((codec::decode(ROW_VERSION, &key.0[1..]).ok()?, outbox));
+
         Self {
             partition,
             now_ms: 0,
@@ -96,8 +97,12 @@ impl Database {
         if counter {
             self.rows.put(Key::of(COUNTER), &self.last_number);
         }
-        kinds.iter().for_each(|kind| self.rows.put(Key::of(KINDS).rest(kind), &self.kinds[kind].counts));
-        outboxes.iter().for_each(|to| self.rows.put(Key::destination(OUTBOXES, to), &self.outboxes[to]));
+        for kind in &kinds {
+            self.rows.put(Key::of(KINDS).rest(kind), &self.kinds[kind].counts);
+        }
+        for to in &outboxes {
+            self.rows.put(Key::destination(OUTBOXES, to), &self.outboxes[to]);
+        }
         outboxes
     }
 
@@ -155,19 +160,26 @@ impl Database {
     /// Carries out the effects of a method of the actor with `number`, which had `event_count` events before.
     pub(crate) fn apply(&mut self, actor: &ActorId, (number, event_count): (u64, u64), effects: Effects) {
         let Effects { messages, records, workflows, signals, timers, rows, events, .. } = effects;
-        messages.into_iter().for_each(|message| self.send(Outgoing::Message(message)));
+
+        for message in messages {
+            self.send(Outgoing::Message(message));
+        }
         for record in records {
             self.send(Outgoing::Record { kind: actor.kind.clone(), at_ms: self.now_ms, record });
         }
-        workflows.into_iter().for_each(|start| self.send(Outgoing::Workflow { from: actor.clone(), start }));
+        for start in workflows {
+            self.send(Outgoing::Workflow { from: actor.clone(), start });
+        }
         for signal in signals {
             let key = [tiebeam_world::random(), tiebeam_world::random()];
             self.send(Outgoing::Signal { from: actor.clone(), key, signal });
         }
+
         for (name, timer) in timers {
             let row = timer.map(|timer| TimerRow { attempts: Attempts::first_at(timer.due_ms), timer });
             self.set_timer(actor, number, &name, row);
         }
+
         for (key, json) in rows {
             let key = Key::of(ROWS).number(number).rest(&key);
             match json {
@@ -178,6 +190,7 @@ impl Database {
                 }
             }
         }
+
         for (event, json) in (event_count + 1..).zip(events) {
             self.rows.insert(Key::of(EVENTS).number(number).number(event), &EventRow { at_ms: self.now_ms, json });
         }
@@ -208,7 +221,9 @@ impl Database {
         outbox.first = first;
         outbox.written = written;
         self.changed.outboxes.insert(to);
-        rejected.into_iter().for_each(|(content, error)| self.add_dead_letter(content, None, error));
+        for (content, error) in rejected {
+            self.add_dead_letter(content, None, error);
+        }
     }
 
     /// Takes those messages of another partition that haven't arrived before.
@@ -261,6 +276,7 @@ impl Database {
                 if let Some(next) = mailbox.attempts.after(&failure, self.now_ms) {
                     return self.set_mailbox(actor, mailbox, next);
                 }
+
                 let key = Key::of(MESSAGES).number(mailbox.number).number(mailbox.first);
                 let Some(invocation) = self.rows.get(&key) else { return };
                 self.consume(actor, 1);
@@ -272,10 +288,12 @@ impl Database {
                 if let Some(attempts) = attempts.after(&failure, self.now_ms) {
                     return self.set_timer(actor, number, name, Some(TimerRow { timer, attempts }));
                 }
+
                 self.tick(actor, number, name, self.now_ms);
                 (Invocation { method: timer.method, arguments: timer.arguments }, Some(name.clone()))
             }
         };
+
         self.add_dead_letter(Outgoing::Message(Message::new(actor.clone(), method, arguments)), timer, failure.error);
     }
 

@@ -161,6 +161,7 @@ impl Engine {
     /// Runs until a commit fails, and returns why.
     async fn run(shared: &Arc<Shared>, partition: u32, group: &Replica, term: Term) -> String {
         let Some(last_batch) = group.read(Partition::last_actor_batch) else { return "a restore runs".to_owned() };
+
         let (progress, reports) = mpsc::unbounded_channel();
         let mut engine = Self {
             shared: Arc::clone(shared),
@@ -182,6 +183,7 @@ impl Engine {
             held_replies: FuturesUnordered::new(),
             progress,
         };
+
         engine.start_senders();
         engine.serve(reports).await
     }
@@ -194,6 +196,7 @@ impl Engine {
             Ok(hosts) => hosts,
             Err(error) => return error.to_string(),
         };
+
         let mut commit_step: Option<BoxFuture<'static, Result<CommitStep, String>>> = None;
         let mut woke = None;
         loop {
@@ -203,15 +206,18 @@ impl Engine {
                 continue;
             };
             self.database.now_ms = now_ms;
+
             for _ in 0..ROUND_MAX {
                 let next = woke.take().or_else(|| self.has_room(BATCH_BYTES).then(|| requests.try_recv().ok())?);
                 let Some(request) = next else { break };
                 self.accept(request);
             }
+
             let pause = self.round();
             if commit_step.is_none() {
                 commit_step = self.next_commit_step();
             }
+
             let has_room = self.has_room(BATCH_BYTES);
             tokio::select! {
                 biased;
@@ -232,6 +238,7 @@ impl Engine {
                 () = tiebeam_world::sleep(pause), if !pause.is_zero() => {}
                 () = std::future::ready(()), if pause.is_zero() => {}
             }
+
             // Other tasks run first, so that the requests which arrive together share a batch.
             tokio::task::yield_now().await;
         }
@@ -245,12 +252,15 @@ impl Engine {
             self.queue_due();
         }
         self.start_jobs();
+
         if self.has_room(BACKGROUND_BYTES) && self.last_batch != 0 {
             due_ms = self.cleaner.step(&mut self.database);
         }
+
         if !self.ready.is_empty() && self.has_room(BATCH_BYTES) || !self.database.woken.is_empty() {
             return Duration::ZERO;
         }
+
         // Without room, the end of a commit or of a job leads to the next round.
         if self.has_room(BACKGROUND_BYTES) && self.active.len() < ACTIVE_MAX {
             let kinds = self.database.kinds.iter().filter(|(name, kind)| kind.due_ms < i64::MAX && self.has_code(name));
@@ -279,7 +289,9 @@ impl Engine {
         // Each kind gets a share, so that a backlog of one delays no other.
         let share = ACTIVE_MAX.saturating_sub(self.active.len()).min(ROUND_MAX / 2).div_ceil(due.len().max(1));
         for kind in due.iter().filter(|_| share > 0) {
-            self.database.take_due(kind, share).into_iter().for_each(|(actor, what)| self.queue_stored(actor, what));
+            for (actor, what) in self.database.take_due(kind, share) {
+                self.queue_stored(actor, what);
+            }
         }
     }
 

@@ -56,6 +56,7 @@ fn rows_match_golden_bytes() {
     let attempts = Attempts { due_ms: 4, failed: 5, errors: 2, mismatches: 3, error: Some("e".into()) };
     let record: Publication = of(json!({ "topic": "t", "key": "k", "value": "v", "event": 2 }));
     let start: WorkflowStart = of(json!({ "name": "w", "is_deployed": true, "id": "i", "input": "x" }));
+
     let lines = [
         text(&Key::actor(ACTORS, &actor()).0),
         text(&Key::due("kind", 2, 3, "name").0),
@@ -74,6 +75,7 @@ fn rows_match_golden_bytes() {
         row(&DeadLetterRow { at_ms: 2, error: "e".into(), timer: None, content: Outgoing::Message(message()) }),
         row(&EventRow { at_ms: 2, json: "e".into() }),
     ];
+
     expect![[r#"
         35 0 4 kindkey
         160 0 4 kind 0 0 0 0 0 0 0 2 0 0 0 0 0 0 0 3 name
@@ -104,6 +106,7 @@ fn messages_match_golden_bytes() {
     let full = vec![Destination::Partition(5)];
     let job =
         Job { actor: actor(), now_ms: 2, snapshot: Some(snapshot()), event_count: 4, events, inputs, pages, full };
+
     let mut effects = Effects::default();
     effects.messages = vec![message()];
     effects.timers = [("t".into(), Some(timer()))].into();
@@ -113,6 +116,7 @@ fn messages_match_golden_bytes() {
         Obstacle::NeedsRows(RowRange { prefix: "p".into(), from: "f".into(), count: 2 }),
         Obstacle::Mismatch(Mismatch::Data("d".into())),
     ];
+
     let requests = [
         Request::Actor { actor: actor(), id: RequestId::Key("id".into()), action: Action::Call(input) },
         Request::Deliver { source: 2, first: 3, messages: vec![message()] },
@@ -120,9 +124,11 @@ fn messages_match_golden_bytes() {
         Request::Query(Query::DeadLetters { kind: "kind".into(), first: 2, limit: 3 }),
     ];
     let response: Response = Err(DurableError::Unavailable("u".into()));
+
     let mut lines = vec![row(&job), row(&Outcome { steps, snapshot: None, obstacle: None }), row(&obstacles)];
     lines.extend(requests.iter().map(|request| text(&protocol::encode(request))));
     lines.push(text(&protocol::encode(&response)));
+
     expect![[r#"
         1 4 kind 3 key 4 1 2 1 s 3 1 4 1 1 e 1 1 m 1 a 2 4 1 1 p 1 f 1 1 k 1 v 1 1 0 5
         1 2 1 1 r 1 4 kind 3 key 1 m 1 a 0 0 1 1 t 1 4 1 6 1 m 1 a 0 0 0 2 2 1 f 0 0

@@ -115,6 +115,7 @@ impl Task {
             if failures == 0 {
                 since = tiebeam_world::now();
             }
+
             let attempt = tiebeam_world::timeout(ATTEMPT_TIMEOUT, Box::pin(self.send_chunk())).await;
             let error = attempt.unwrap_or_else(|_| Err(format!("it gave no answer within {ATTEMPT_TIMEOUT:?}"))).err();
             let Some(error) = error else {
@@ -123,12 +124,14 @@ impl Task {
                 }
                 continue;
             };
+
             let blockage = Blockage { since, error: error.clone() };
             lock(&self.shared.problems).insert((self.partition, self.to.clone()), blockage);
             // A change of a leader is over before that.
             if failures == 8 {
                 tracing::warn!(partition = self.partition, to = %self.to, error, "effects of durable actors wait");
             }
+
             self.writer = None;
             tiebeam_world::sleep(RETRY.delay(failures, tiebeam_world::random())).await;
             failures = failures.saturating_add(1);
@@ -138,13 +141,16 @@ impl Task {
     async fn send_chunk(&mut self) -> Result<(), String> {
         let rows = self.read(self.outbox.first..self.outbox.end)?;
         let first = self.outbox.first + rows.len() as u64;
+
         let mut rejected = Vec::new();
         match self.to.clone() {
             Destination::Partition(partition) => {
-                let each =
-                    rows.into_iter().filter_map(|row| if let Outgoing::Message(of) = row { Some(of) } else { None });
+                let messages = rows.into_iter().filter_map(|row| match row {
+                    Outgoing::Message(message) => Some(message),
+                    _ => None,
+                });
                 let request =
-                    Request::Deliver { source: self.partition, first: self.outbox.first, messages: each.collect() };
+                    Request::Deliver { source: self.partition, first: self.outbox.first, messages: messages.collect() };
                 self.shared.client.deliver(partition, &request).await.map_err(|error| error.to_string())?;
             }
             Destination::Topic(topic) => match &Arc::clone(&self.shared).topics {
@@ -153,6 +159,7 @@ impl Task {
             },
             Destination::Workflow(_) => rejected = self.send_to_workflows(rows).await?,
         }
+
         self.report(first, Vec::new(), rejected).await;
         Ok(())
     }

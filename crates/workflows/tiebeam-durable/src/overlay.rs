@@ -25,7 +25,7 @@ pub(crate) struct Overlay {
 
 #[derive(Default)]
 struct Changes {
-    /// The next batch.
+    /// The changes that no commit has taken yet. They make up the next batch.
     pending: BTreeMap<Vec<u8>, Change>,
     pending_bytes: usize,
     /// The batch that is being committed.
@@ -103,14 +103,18 @@ impl Overlay {
                 rows.take_while(|(key, _)| key.starts_with(&prefix.0)).peekable()
             });
             let mut stored = store.scan_from(&prefix.0, from).peekable();
+
             loop {
                 // Of equal keys, `min_by_key` returns the first, which is the newest.
                 let first_change =
                     changed.iter_mut().filter_map(|rows| rows.peek().copied()).min_by_key(|(key, _)| *key);
-                if let Some((key, value)) = stored.next_if(|(key, _)| first_change.is_none_or(|of| **key < **of.0)) {
+                if let Some((key, value)) =
+                    stored.next_if(|(key, _)| first_change.is_none_or(|(changed_key, _)| **key < **changed_key))
+                {
                     visit(store, &key, &value)?;
                     continue;
                 }
+
                 let Some((key, change)) = first_change else { return ControlFlow::Continue(()) };
                 stored.next_if(|(other, _)| **other == **key);
                 changed.iter_mut().for_each(|rows| _ = rows.next_if(|(other, _)| *other == key));

@@ -92,6 +92,7 @@ pub(crate) fn decode(headers: &HeaderMap, body: &[u8]) -> Result<String, Content
     if body.is_empty() {
         return Ok(String::new());
     }
+
     let mut bytes = body.to_vec();
     for encoding in encodings(headers)?.into_iter().rev() {
         bytes = match &*encoding {
@@ -104,6 +105,7 @@ pub(crate) fn decode(headers: &HeaderMap, body: &[u8]) -> Result<String, Content
             _ => return Err(ContentError::UnknownEncoding(encoding)),
         };
     }
+
     // A byte-order mark overrides the header, and isn't part of the text.
     let (name, bytes) = match &*bytes {
         [0xEF, 0xBB, 0xBF, rest @ ..] => ("utf-8".to_owned(), rest),
@@ -111,6 +113,7 @@ pub(crate) fn decode(headers: &HeaderMap, body: &[u8]) -> Result<String, Content
         [0xFF, 0xFE, rest @ ..] => ("utf-16le".to_owned(), rest),
         all => (charset_name(headers), all),
     };
+
     let is_json = media_type(headers).is_some_and(|media_type| media_type.ends_with("json"));
     let text = match Charset::named(&name)? {
         // JSON is UTF-8 (RFC 8259, 8.1), whatever default the server's framework has added to the header.
@@ -156,6 +159,7 @@ pub(crate) fn encode(headers: &HeaderMap, text: &str) -> Result<Vec<u8>, Content
         Charset::Windows1252 => text.chars().map(to_windows_1252).collect(),
     };
     let mut bytes = bytes.ok_or(ContentError::Unrepresentable(name))?;
+
     for encoding in encodings(headers)? {
         let compressed = match &*encoding {
             "gzip" | "x-gzip" => {

@@ -59,6 +59,7 @@ fn http_invoke(input: &Value) -> Result<Request<Full<Bytes>>, String> {
     if let Some(unknown) = fields.keys().find(|key| !FIELDS.contains(&&***key)) {
         return Err(format!("http:invoke has no field {unknown:?} here; it has {}", FIELDS.join(", ")));
     }
+
     let text = |name: &str| {
         let value = input.get(name).ok_or_else(|| format!("http:invoke needs the field {name:?}"))?;
         value.as_str().ok_or_else(|| format!("{name} of http:invoke must be a string, but is of type {}", value.kind()))
@@ -69,9 +70,11 @@ fn http_invoke(input: &Value) -> Result<Request<Full<Bytes>>, String> {
     if method == Method::CONNECT {
         return Err("http:invoke can't open a tunnel with CONNECT".to_owned());
     }
+
     let mut headers = headers(input.get("Headers"))?;
     let format = input.get("Transform").map(ArrayFormat::of_transform).transpose()?.flatten();
     let body = input.get("RequestBody").map(|value| body(value, format, &mut headers)).transpose()?;
+
     let mut request = Request::new(Full::new(body.unwrap_or_default()));
     *request.method_mut() = method;
     *request.uri_mut() = with_query(endpoint, input.get("QueryParameters"))?;

@@ -75,6 +75,7 @@ fn convert(
             return Err(TaskError::new(name, format!("the response of {endpoint} {error}")));
         }
     };
+
     // A body that isn't JSON becomes a text, and an empty one becomes null.
     let body = if text.is_empty() { Value::Null } else { Value::parse(&text).unwrap_or_else(|_| Value::from(&*text)) };
     if !head.status.is_success() {

@@ -17,7 +17,7 @@ pub enum ScheduleError {
     Invalid {
         /// The key or the argument.
         key: String,
-        /// The problem.
+        /// What is wrong with the value, in words for the author of the spec.
         reason: String,
     },
     /// There is no schedule with this name.
@@ -30,7 +30,7 @@ pub enum ScheduleError {
         version.map(|version| format!(" of version {version}")).unwrap_or_default()
     )]
     NotDeployed {
-        /// The definition.
+        /// The name of the definition that the schedule would start.
         definition: String,
         /// The version, if the schedule names one.
         version: Option<u32>,
@@ -38,7 +38,7 @@ pub enum ScheduleError {
     /// The schedule's overlap policy would skip the run.
     #[error("schedule {name} isn't triggered: {reason}; hint: wait, or change its overlap policy")]
     Overlap {
-        /// The schedule.
+        /// The name of the schedule whose overlap policy refuses the run.
         name: String,
         /// The runs that are in the way.
         reason: String,

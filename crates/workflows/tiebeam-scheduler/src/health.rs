@@ -43,12 +43,14 @@ async fn problems(records: Vec<Pair>, healthy: Arc<Mutex<Healthy>>, now_ms: i64)
         let index = records.binary_search_by(|record| record.key.cmp(key));
         times.contains(&now_ms) && index.is_ok_and(|index| records[index].revision == *revision)
     });
+
     let mut problems = Vec::new();
     for Pair { key, value, revision, .. } in records {
         if lock(&healthy).contains_key(&key) {
             continue;
         }
         tiebeam_world::consume_budget().await;
+
         let name = store::name_of(&key);
         let schedule = match StoredSchedule::decode(&key, &value) {
             Ok(schedule) => schedule,
@@ -57,6 +59,7 @@ async fn problems(records: Vec<Pair>, healthy: Arc<Mutex<Healthy>>, now_ms: i64)
                 continue;
             }
         };
+
         let due_ms = Timetable::new(&schedule.spec).ok().and_then(|timetable| schedule.next_due_ms(&timetable));
         let skipping = due_ms.and_then(|_| skipping(&schedule));
         let view = view::summary(schedule, now_ms);

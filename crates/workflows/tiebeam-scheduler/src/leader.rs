@@ -30,6 +30,7 @@ pub(crate) async fn run(schedules: Schedules, replicas: Replicas) {
     schedules.reporter.clear();
     let meta = replicas.wait_for::<KvState>(GroupId::META).await;
     let has_schedules = || meta.read(|state| state.list(RECORDS).next().is_some());
+
     loop {
         if !meta.is_leader() {
             meta.wait_until_leader().await;
@@ -39,6 +40,7 @@ pub(crate) async fn run(schedules: Schedules, replicas: Replicas) {
             meta.applied_past(applied).await;
         }
         tiebeam_world::tick(STANDBY_PAUSE).await;
+
         let mut agenda = Agenda::default();
         let mut rounds = FuturesUnordered::new();
         while meta.is_leader() && has_schedules() {
@@ -46,6 +48,7 @@ pub(crate) async fn run(schedules: Schedules, replicas: Replicas) {
             let now_ms = clock.now_ms();
             agenda.read_changes(&schedules, &meta, now_ms);
             schedules.reporter.set_lag(agenda.lag_ms(now_ms));
+
             while rounds.len() < ROUNDS_MAX
                 && let Some(name) = clock.verified_now_ms().and_then(|now_ms| agenda.take_due(now_ms))
             {
@@ -57,6 +60,7 @@ pub(crate) async fn run(schedules: Schedules, replicas: Replicas) {
                 () = tiebeam_world::sleep(agenda.pause(now_ms)) => {}
             }
         }
+
         schedules.reporter.clear();
     }
 }
@@ -97,12 +101,14 @@ impl Agenda {
         let (revision, changes): (_, Vec<_>) = meta.read(|state| {
             match self.seen.and_then(|seen| state.changes(&Keys::Prefix(RECORDS.to_owned()), seen).ok()) {
                 Some((upto, all)) => {
-                    (upto, all.into_iter().flat_map(|of| of.changes).map(|of| (of.key, of.value)).collect())
+                    let changes = all.into_iter().flat_map(|commit| commit.changes);
+                    (upto, changes.map(|change| (change.key, change.value)).collect())
                 }
                 None => (state.revision(), state.list(RECORDS).map(|pair| (pair.key, Some(pair.value))).collect()),
             }
         });
         self.seen = Some(revision);
+
         for (key, value) in changes {
             let name = store::name_of(&key);
             match value.map(|value| StoredSchedule::decode(&key, &value)) {

@@ -83,6 +83,7 @@ async fn change(schedules: Schedules, address: &Address, fields: &Fields) -> Res
         let applied = schedules.apply(ScheduleSpec::from_json(&json).map_err(ScheduleError::from)?).await?;
         return Ok(Done::new(schedule_link(&applied.schedule.spec.name), "schedule-applied"));
     }
+
     let name = address.require("name")?;
     let notice = match action {
         "pause" => schedules.pause(name, fields.get("note")).await.map(|_| "schedule-paused")?,
@@ -185,6 +186,7 @@ fn actions(schedule: &ScheduleView) -> Markup {
         let to = link("schedule", &[("name", &schedule.spec.name), ("do", action)]);
         html! { details data-key=(action) { summary { (title) } form method="post" action=(to) { (content) } } }
     };
+
     html! {
         div.actions {
             (form("trigger", "Trigger…", html! {

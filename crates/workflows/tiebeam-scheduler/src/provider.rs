@@ -53,6 +53,7 @@ impl Provider for ScheduleProvider {
             if spec.alias.is_some() {
                 crate::alias::select_version(&self.0.context.kv, &spec).await?;
             }
+
             let Some((name, version)) = spec.workflow.as_deref().zip(spec.version) else { return Ok(()) };
             let workflows = &self.0.workflows;
             let planned = draft.planned.of("definitions").get(name).and_then(|spec| spec["source"].as_str());
@@ -60,6 +61,7 @@ impl Provider for ScheduleProvider {
                 Some(latest) => latest.version + u32::from(planned != Some(latest.source.as_str())),
                 None => 1,
             };
+
             let stored = workflows.definition(name, Some(version)).await.map_err(Problem::unavailable)?;
             if stored.is_none() && version != planned_version {
                 return Err(Problem::invalid(format!("version: definition {name} would have no version {version}")));

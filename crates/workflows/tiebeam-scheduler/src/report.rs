@@ -47,7 +47,8 @@ impl Reporter {
         };
         let mut details = json!({ "instance": run.id });
         if let Some(reason) = &run.reason {
-            (details["reason"], details["runs"]) = (json!(reason), json!(run.count));
+            details["reason"] = json!(reason);
+            details["runs"] = json!(run.count);
         }
         if run.outcome == RunOutcome::Failed {
             tracing::warn!(schedule, instance = run.id, reason = run.reason, "run of a schedule can't be started");

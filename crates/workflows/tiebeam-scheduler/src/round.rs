@@ -56,6 +56,7 @@ pub(crate) async fn run(
         return Ok(());
     }
     let timetable = Timetable::new(&schedule.spec)?;
+
     if let Some(run) = &schedule.runs.starting {
         let spec = &schedule.spec;
         let outcome = match select_version(kv, spec).await {
@@ -69,6 +70,7 @@ pub(crate) async fn run(
             Err(StartFailure::Retryable(reason)) => schedule.runs.start_error = Some(shortened(&reason)),
         }
     }
+
     // Runs that are left to decide on may replace those that are waiting.
     if decide(workflows, schedule, &timetable, now_ms).await? {
         choose_next(workflows, schedule, &timetable, now_ms).await?;
@@ -175,6 +177,7 @@ async fn start(
     let id = run.id(spec);
     let input = input.replace(TIME_PLACEHOLDER, &timetable.format(run.due_ms));
     attributes.insert(ATTRIBUTE.to_owned(), spec.name.clone());
+
     let failure = match &spec.workflow {
         Some(definition) => {
             let error = workflows.start_deployed_with(&id, definition, version, input, attributes).await.err();
@@ -189,6 +192,7 @@ async fn start(
             Err(error) => Some((error.is_retryable(), error_chain(&error))),
         },
     };
+
     match failure {
         None => Ok(()),
         Some((true, reason)) => Err(StartFailure::Retryable(reason)),

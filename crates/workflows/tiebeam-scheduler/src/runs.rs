@@ -128,10 +128,12 @@ impl Runs {
         let lateness = |due_ms: i64| Duration::from_millis(now_ms.abs_diff(due_ms));
         let mut count = 0;
         let mut is_outage = false;
+
         // The next call must begin with a missed run, to know of the outage.
         while let Some(due_ms) = due.next_if(|due_ms| count < DECIDED_MAX || lateness(*due_ms) <= MISSED_AFTER) {
             self.decided_ms = due_ms;
-            count = count + 1;
+            count += 1;
+
             let run = DueRun::at(due_ms);
             let late = lateness(due_ms);
             let is_last = due.peek().is_none();
@@ -139,6 +141,7 @@ impl Runs {
             // With a short interval, the last minute of an outage has many runs. Only the newest one is on time.
             let is_missed = late > MISSED_AFTER || (is_outage && !is_last);
             let would_displace_later = !is_last && spec.overlap == Overlap::Skip && self.overlap(spec).is_none();
+
             let missed = match (spec.missed, spec.missed_within) {
                 _ if !is_missed => would_displace_later.then(|| "a later run is due".to_owned()),
                 (MissedRuns::Skip, _) => Some("it was missed".to_owned()),
@@ -151,6 +154,7 @@ impl Runs {
                 None => self.admit(spec, run, now_ms),
             }
         }
+
         due.peek().is_none()
     }
 

@@ -74,6 +74,7 @@ impl Schedules {
                 self.require_version(ClusterVersion::V4, "this form of a cron expression").await?;
             }
             self.check_target(&spec).await?;
+
             let mut applied =
                 self.repeat(&spec.name, |now_ms| self.try_apply(&spec, &timetable, paused, now_ms).boxed()).await?;
             if let Some(warning) = spec.workflow_code.as_ref().and_then(|name| self.workflows.missing_code(name)) {
@@ -261,6 +262,7 @@ impl Schedules {
         let entry = self.store().read(&spec.name).await?;
         let former: Option<StoredSchedule> = entry.decode()?;
         let mut schedule = former.clone().unwrap_or_else(|| StoredSchedule::new(spec.clone(), now_ms));
+
         if schedule.spec != *spec || former.is_none() {
             // The runs that are due belong to the former spec. After a long outage, the scheduler catches up first.
             let former_times = Timetable::new(&schedule.spec).ok();
@@ -273,15 +275,18 @@ impl Schedules {
                 schedule.runs.continue_from(now_ms);
                 schedule.runs.end_backfill(spec, "the times were changed", now_ms);
             }
-            schedule.version = schedule.version + 1;
+
+            schedule.version += 1;
             schedule.by = self.by.to_string();
             schedule.at_ms = now_ms;
             schedule.spec = spec.clone();
             schedule.runs.fit_waiting(spec, now_ms);
         }
+
         if let Some(paused) = paused.filter(|paused| *paused != schedule.pause.is_some()) {
             self.set_pause(&mut schedule, paused.then_some(""), now_ms);
         }
+
         let mut applied = AppliedSchedule::default();
         applied.changed = former.as_ref() != Some(&schedule);
         if applied.changed {

@@ -35,6 +35,7 @@ pub(crate) fn details(schedule: StoredSchedule, now_ms: i64) -> ScheduleView {
         }
         Err(error) => view.problem = Some(format!("this node can't compute its times: {error}")),
     }
+
     let StoredSchedule { version, by, at_ms, spec, pause, is_restoring, runs } = schedule;
     view.waiting = (runs.waiting.len() + usize::from(runs.starting.is_some())) as u64;
     view.backfill_runs = runs.backfill.map_or(0, |backfill| backfill.runs);
@@ -45,6 +46,7 @@ pub(crate) fn details(schedule: StoredSchedule, now_ms: i64) -> ScheduleView {
         None if view.next_runs.is_empty() && view.waiting == 0 && view.backfill_runs == 0 => ScheduleState::Ended,
         None => ScheduleState::Active,
     };
+
     view.version = version;
     view.by = by;
     view.at_ms = at_ms;
@@ -91,18 +93,21 @@ fn problem(schedule: &StoredSchedule, timetable: &Timetable, now_ms: i64) -> Opt
     if let (Some(run), Some(error)) = (&runs.starting, &runs.start_error) {
         return Some(format!("the start of {} is being repeated: {error}", run.id(&schedule.spec)));
     }
+
     if let Some(due_ms) = schedule.next_due_ms(timetable).filter(|due_ms| *due_ms < now_ms - missed_ms) {
         return Some(format!(
             "the run of {} is overdue: the cores disagree on the time, or a partition is offline",
             timetable.format(due_ms)
         ));
     }
+
     if runs.decided_ms > now_ms + missed_ms {
         let until = timetable.format(runs.decided_ms);
         return Some(format!(
             "the cluster's clock was set back, so no run is due until {until}; hint: pause and resume"
         ));
     }
+
     let last = runs.recent.iter().find(|run| run.outcome != RunOutcome::Skipped);
     let failed = last.filter(|run| run.outcome == RunOutcome::Failed && run.at_ms >= schedule.at_ms)?;
     Some(format!("{} couldn't be started: {}", failed.id, failed.reason.as_deref().unwrap_or_default()))

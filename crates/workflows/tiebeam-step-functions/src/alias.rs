@@ -59,6 +59,7 @@ pub(crate) async fn create(api: &Api, request: Create) -> Answer {
         let message = format!("Invalid Name: '{alias}' may have letters, digits and _-. but must not be a number");
         return Err(Fault::new("InvalidName", message));
     }
+
     let (name, routes) = read_routes(&request.routing_configuration)?;
     let new = Alias::new(routes, request.description.map(|text| text.0), wall_clock_ms());
     let create = |machine: &mut Machine| {
@@ -68,6 +69,7 @@ pub(crate) async fn create(api: &Api, request: Create) -> Answer {
             let message = format!("alias {alias} of {name} exists with other routes or another description");
             return Err(Fault::new("ConflictException", message));
         }
+
         let created = summary(name, alias, stored);
         if machine.aliases.len() > ALIASES_MAX {
             return Err(Fault::new("ServiceQuotaExceededException", format!("{name} has {ALIASES_MAX} aliases")));
@@ -100,6 +102,7 @@ pub(crate) async fn update(api: &Api, request: Update) -> Answer {
         }
         routes => routes.map(|(_, routes)| routes),
     };
+
     let update = |machine: &mut Machine| {
         check_published(machine, name, routes.as_deref().unwrap_or_default())?;
         let stored = machine.aliases.get_mut(alias).ok_or_else(|| Fault::no_resource(&arn::qualified(name, alias)))?;

@@ -99,10 +99,12 @@ pub(crate) async fn validate(api: &Api, request: Validate) -> Answer {
         limit @ ..=DIAGNOSTICS_MAX => limit,
         limit => return Err(Fault::invalid(format!("maxResults is {limit}, but must be at most {DIAGNOSTICS_MAX}"))),
     };
+
     let (source, problems) = match api.workflows.check_definition("", &request.definition).await {
         Err(DeployError::Invalid { problems, .. }) => (request.definition, problems),
         filled => (filled?, Vec::new()),
     };
+
     blocking(move || {
         let document = Document::parse(&source).ok();
         let mut diagnostics = errors(document.as_ref(), &problems);
@@ -112,6 +114,7 @@ pub(crate) async fn validate(api: &Api, request: Validate) -> Answer {
             diagnostics.extend(express_problems(&source).iter().map(error));
         }
         diagnostics.extend(document.iter().flat_map(|document| aws_diagnostics(document, request.r#type)));
+
         let is_error = |diagnostic: &Value| diagnostic["severity"] == "ERROR";
         let result = if diagnostics.iter().any(is_error) { "FAIL" } else { "OK" };
         if request.severity == Level::Error {
@@ -125,6 +128,7 @@ pub(crate) async fn validate(api: &Api, request: Validate) -> Answer {
                 diagnostics.push(diagnostic("WARNING", &code, &warning.location, &warning.message));
             }
         }
+
         let truncated = diagnostics.len() > limit;
         diagnostics.truncate(limit);
         Ok(json!({ "result": result, "diagnostics": diagnostics, "truncated": truncated }))

@@ -212,12 +212,14 @@ pub(crate) async fn redrive(api: &Api, request: Redrive) -> Answer {
     let id = arn::parse_execution(&request.execution_arn)?;
     let details = api.instance(id).await?;
     let refused = |reason| Fault::new("ExecutionNotRedrivable", reason);
+
     // With any other status the request may be a repetition, which only the partition can tell by its token.
     if matches!(details.view.status, Status::Failed | Status::Cancelled | Status::Stuck)
         && let Some(obstacle) = redrive_obstacle(api, &details).await?
     {
         return Err(refused(obstacle));
     }
+
     let done =
         if details.version == 0 || details.view.status == Status::Stuck || !api.workflows.is_finalized(id).await? {
             api.workflows.retry(id).await
@@ -229,6 +231,7 @@ pub(crate) async fn redrive(api: &Api, request: Redrive) -> Answer {
         Err(error @ OperateError::Status { .. }) => return Err(refused(error.to_string())),
         done => done?,
     }
+
     let redriven_ms = api.workflows.redrive_times(id, &attributes(api, id).await?).await?.pop();
     Ok(json!({ "redriveDate": time(redriven_ms.unwrap_or_else(wall_clock_ms)) }))
 }

@@ -36,6 +36,7 @@ pub(crate) async fn get(api: &Api, request: Get) -> Answer {
     if request.reverse_order {
         events.reverse();
     }
+
     let show = |event: &HistoryEvent| {
         let mut shown = json!(event.to_value());
         shown["timestamp"] = time(event.at_ms).into();
@@ -48,6 +49,7 @@ pub(crate) async fn get(api: &Api, request: Get) -> Answer {
         }
         shown
     };
+
     let key = |event: &HistoryEvent| event.id.cast_signed() * if request.reverse_order { -1 } else { 1 };
     let page = Page { max_results: request.max_results, next_token: request.next_token.clone() };
     page.of("events", events.iter().map(|event| (key(event), event)), show)

@@ -51,6 +51,7 @@ pub(crate) async fn executions(api: &Api, request: List) -> Answer {
     if let Some(unknown) = wanted.filter(|wanted| !STATUSES.contains(wanted)) {
         return Err(Fault::invalid(format!("statusFilter is {unknown:?}, but must be one of {}", STATUSES.join(", "))));
     }
+
     match (state_machine_arn, map_run_arn) {
         (Some(_), None) if redrive_filter.is_some() || wanted == Some("PENDING_REDRIVE") => {
             Err(Fault::invalid("redriveFilter and the status PENDING_REDRIVE need a mapRunArn"))
@@ -65,6 +66,7 @@ pub(crate) async fn executions(api: &Api, request: List) -> Answer {
                     && redrive_filter
                         .is_none_or(|filter| (filter == RedriveFilter::Redriven) == (state.redrive_count > 0))
             };
+
             let listed = run.iterations.iter().map(|iteration| (iteration.index, iteration)).rev().filter(is_listed);
             let listed = listed.map(|(index, iteration)| (Reverse(index), (index, iteration)));
             page.of("executions", listed, |(index, iteration)| {
@@ -78,6 +80,7 @@ pub(crate) async fn executions(api: &Api, request: List) -> Answer {
 async fn of_machine(api: &Api, machine: &str, wanted: Option<&str>, page: &Page) -> Answer {
     let (name, qualifier) = arn::parse_machine(machine)?;
     api.definition(name).await?;
+
     let mut search = Search::default().definition(name);
     // Without a published version, a number is that of a deployment, which is no attribute.
     let mut deployed = None;
@@ -88,6 +91,7 @@ async fn of_machine(api: &Api, machine: &str, wanted: Option<&str>, page: &Page)
             (_, selected) => deployed = selected.deployed,
         }
     }
+
     // The token has the start time and the id of the last execution on the page before.
     if let Some(token) = &page.next_token {
         let position = token.split_once(' ').and_then(|(at_ms, id)| Some((at_ms.parse().ok()?, id.to_owned())));
@@ -97,6 +101,7 @@ async fn of_machine(api: &Api, machine: &str, wanted: Option<&str>, page: &Page)
         wanted.is_none_or(|wanted| wanted == status(&details.view))
             && deployed.is_none_or(|version| version == details.version)
     };
+
     let limit = page.limit()?;
     let mut shown = Vec::new();
     let mut scanned = 0;
@@ -104,17 +109,19 @@ async fn of_machine(api: &Api, machine: &str, wanted: Option<&str>, page: &Page)
         // After a search that didn't fill the page, many of the next executions may be unwanted, too.
         let size = if scanned == 0 { limit } else { SCANNED_AT_ONCE };
         search.limit = u32::try_from(size).unwrap_or(u32::MAX);
+
         let mut last = None;
         let found = search_statuses(api, &search, wanted).await?;
-        for (at, of) in found.iter().enumerate() {
-            if is_wanted(&of) {
-                shown.push(summary(api, &of.details, &of.attributes).await?);
+        for (index, execution) in found.iter().enumerate() {
+            if is_wanted(&execution) {
+                shown.push(summary(api, &execution.details, &execution.attributes).await?);
             }
-            if shown.len() == limit || at + 1 == size {
-                last = Some(of);
+            if shown.len() == limit || index + 1 == size {
+                last = Some(execution);
                 break;
             }
         }
+
         scanned += size;
         let Some(last) = last else { return Ok(json!({ "executions": shown })) };
         if shown.len() == limit || scanned >= SCANNED_MAX {

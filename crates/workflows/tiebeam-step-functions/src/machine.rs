@@ -64,6 +64,7 @@ pub(crate) async fn create(api: &Api, request: Create) -> Answer {
     let description = request.version_description.as_deref();
     check_publishing(api, name, request.publish, description).await?;
     tags::extend(&mut Tags::new(), &request.tags)?;
+
     let exists =
         || Fault::new("StateMachineAlreadyExists", format!("State Machine Already Exists: '{}'", arn::machine(name)));
     match api.workflows.definition(name, None).await? {
@@ -73,6 +74,7 @@ pub(crate) async fn create(api: &Api, request: Create) -> Answer {
         None if api.machine(name).await? != Machine::default() => api.forget_machine(name).await?,
         None => {}
     }
+
     let deployed = deploy(api, name, &request.definition, request.r#type).await?;
     let create = |machine: &mut Machine| {
         if machine.created_ms.is_none() {
@@ -83,6 +85,7 @@ pub(crate) async fn create(api: &Api, request: Create) -> Answer {
         } else if machine.r#type != request.r#type {
             return Err(exists());
         }
+
         let created_ms = *machine.created_ms.get_or_insert_with(wall_clock_ms);
         let version = request.publish.then(|| machine.publish(deployed, description, wall_clock_ms())).transpose()?;
         Ok(compact(json!({
@@ -115,6 +118,7 @@ pub(crate) async fn update(api: &Api, request: Update) -> Answer {
     let tracing = request.tracing_configuration.as_ref();
     let encryption = request.encryption_configuration.as_ref();
     let description = request.version_description.as_deref();
+
     let has_setting = logging.is_some() || tracing.is_some() || encryption.is_some();
     if request.definition.is_none() && request.role_arn.is_none() && !has_setting {
         let message = "Either the definition, the role ARN, the LoggingConfiguration, or the TracingConfiguration must be specified";
@@ -122,6 +126,7 @@ pub(crate) async fn update(api: &Api, request: Update) -> Answer {
     }
     settings::check(logging, tracing, encryption)?;
     check_publishing(api, name, request.publish, description).await?;
+
     let deployed = match &request.definition {
         Some(source) => deploy(api, name, source, api.machine(name).await?.r#type).await?,
         None => existing.version,
@@ -131,6 +136,7 @@ pub(crate) async fn update(api: &Api, request: Update) -> Answer {
             role_arn.clone_into(&mut machine.role_arn);
             machine.role_changes += 1;
         }
+
         let now_ms = wall_clock_ms();
         let version = request.publish.then(|| machine.publish(deployed, description, now_ms)).transpose()?;
         Ok(compact(json!({
@@ -177,6 +183,7 @@ pub(crate) async fn describe(api: &Api, request: Describe) -> Answer {
             request.state_machine_arn
         )));
     }
+
     let mut definition = api.definition(name).await?;
     let machine = api.machine(name).await?;
     let selected = machine.select(name, qualifier, 0)?;
@@ -184,6 +191,7 @@ pub(crate) async fn describe(api: &Api, request: Describe) -> Answer {
         let older = api.workflows.definition(name, selected.deployed).await?;
         definition = older.ok_or_else(|| Fault::no_machine(&request.state_machine_arn))?;
     }
+
     let version = selected.published.and_then(|number| machine.versions.get(&number));
     let created_ms = version.map(|version| version.created_ms).or(machine.created_ms);
     Ok(with_settings(compact(json!({

@@ -45,10 +45,12 @@ pub(crate) fn check(
                        hint: GetExecutionHistory has all events, also those of express executions";
         return Err(Fault::new("InvalidLoggingConfiguration", message));
     }
+
     if tracing.is_some_and(|tracing| tracing.enabled) {
         let message = "tracingConfiguration can't be enabled, since nothing is sent to X-Ray";
         return Err(Fault::new("InvalidTracingConfiguration", message));
     }
+
     if let Some(Encryption { r#type, kms_key_id, kms_data_key_reuse_period_seconds }) = encryption
         && (r#type != DEFAULT_KEY || kms_key_id.is_some() || kms_data_key_reuse_period_seconds.is_some())
     {

@@ -45,7 +45,10 @@ pub(crate) struct Start {
 /// Starts an execution of `machine`, unless the same one runs already.
 async fn begin(api: &Api, machine: &Machine, request: Start) -> Result<InstanceDetails, Fault> {
     let (name, qualifier) = arn::parse_machine(&request.state_machine_arn)?;
-    request.name.as_deref().map(check_name).transpose()?;
+    if let Some(own) = &request.name {
+        check_name(own)?;
+    }
+
     // An id with a random part can only have been started by an earlier attempt of this request.
     let may_be_taken = request.name.is_some() && machine.r#type == MachineType::Standard;
     let id = match (request.name, machine.r#type) {
@@ -54,11 +57,13 @@ async fn begin(api: &Api, machine: &Machine, request: Start) -> Result<InstanceD
         (Some(own), MachineType::Express) => format!("{name}:{}:{own}", api.request_id()),
         (Some(own), _) => format!("{name}:{own}"),
     };
+
     let selected = machine.select(name, qualifier, tiebeam_world::random())?;
     let mut attributes = selected.attributes(qualifier);
     let trace_header = request.trace_header.filter(|header| !header.is_empty());
     attributes.extend(trace_header.map(|header| (TRACE_HEADER.to_owned(), header.0)));
     attributes.extend(api.task_id.clone().filter(|_| may_be_taken).map(|task| (TASK_ID.to_owned(), task)));
+
     let input = request.input.unwrap_or_else(|| "{}".to_owned());
     let (started, version) =
         match api.workflows.start_deployed_with(&id, name, selected.deployed, input.clone(), attributes).await {
@@ -74,6 +79,7 @@ async fn begin(api: &Api, machine: &Machine, request: Start) -> Result<InstanceD
             }
             Err(error) => return Err(Fault::invalid(error)),
         };
+
     let details = match api.instance(&id).await {
         // After an error the SDK would start a second execution.
         Err(_) if !may_be_taken => return Ok(just_started(id, name, version, input)),
@@ -137,11 +143,13 @@ pub(crate) async fn start_and_wait(api: &Api, availability: &Availability, reque
         let message = format!("{name} has the type STANDARD, and only an EXPRESS state machine runs synchronously");
         return Err(Fault::new("StateMachineTypeNotSupported", message));
     }
+
     let included = request.included_data.unwrap_or_default();
     let details = begin(api, &machine, request).await?;
     let id = details.view.id.clone();
     let wait = Box::pin(wait_for_end(api, details));
     let details = outage::or_unknown(availability, &arn::execution(&id), wait).await?;
+
     let unfinished = |status: &str, error: &str, cause: &str| json!({ "status": status, "error": error, "cause": cause, "stopDate": time(tiebeam_world::wall_clock_ms()) });
     let end = match details.view.status {
         Status::Completed => json!({}),
@@ -154,6 +162,7 @@ pub(crate) async fn start_and_wait(api: &Api, availability: &Availability, reque
             unfinished("TIMED_OUT", names::TIMEOUT, &cause)
         }
     };
+
     let mut shown = execution::merged(execution::with_outcome(api, &details, included).await?, end);
     if let Some(members) = shown.as_object_mut() {
         members.retain(|name, _| !DESCRIPTION_ONLY.contains(&name.as_str()));

@@ -113,6 +113,7 @@ impl Test {
             Some(Ok(value @ Value::Object(_))) => Ok(Some(value)),
             Some(_) => Err(Fault::invalid(format!("{name} must be a JSON object"))),
         };
+
         Ok(given([
             ("definition", Some(definition.value)),
             ("stateName", text(self.state_name.as_deref())),
@@ -164,6 +165,7 @@ pub(crate) async fn test(api: &Api, mut request: Test) -> Answer {
         region: "local".into(),
         seed,
     };
+
     let is_traced = request.inspection_level == Inspection::Trace || request.reveal_secrets;
     let now_ms = tiebeam_world::wall_clock_ms();
     let folder = api.aws_models.clone();
@@ -174,6 +176,7 @@ pub(crate) async fn test(api: &Api, mut request: Test) -> Answer {
     };
     let mut test = blocking(begin).await?;
     run_task(api, &mut test, &id, is_traced).await?;
+
     let tested = test.answer();
     let mut answer = json!(tested);
     if let Some(output) = tested.get("output") {

@@ -30,12 +30,14 @@ async fn summary(analytics: Analytics, _: Call, _: GetWorkflowSummary) -> Result
 
 fn summary_of(sample: &Sample) -> WorkflowSummary {
     let Counts { started: total, running, stuck, completed, compensated, retries, .. } = sample.counts;
-    let durations = sample.statistics.durations();
     let success_rate = sample.success_rate();
     let failed = sample.failed();
     let cancelled = sample.statistics.cancelled;
+
+    let durations = sample.statistics.durations();
     let [p50, p90, p95, p99] = [50, 90, 95, 99].map(|percent| durations.percentile(percent));
     let duration_ms = DurationPercentiles { p50, p90, p95, p99, instances: durations.count() as usize };
+
     WorkflowSummary {
         total,
         running,

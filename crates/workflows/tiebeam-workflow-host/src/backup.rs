@@ -91,6 +91,7 @@ impl BackupSource for WorkflowBackup {
                 let token = tiebeam_world::random();
                 let result = self.export_once(token, to).await;
                 self.0.release(token).await;
+
                 match result {
                     Ok(()) => return Ok(()),
                     Err(Failure::Cluster(error @ TransferError::Lost(_))) if attempt < ATTEMPTS => {
@@ -99,6 +100,7 @@ impl BackupSource for WorkflowBackup {
                     Err(Failure::Cluster(error)) => return Err(failed(error)),
                     Err(Failure::Repository(error)) => return Err(error),
                 }
+
                 attempt += 1;
                 tiebeam_world::sleep(RETRY_PAUSE).await;
             }

@@ -194,9 +194,9 @@ impl Alias {
 
     /// Returns the version for a random number.
     fn route(&self, random: u64) -> Option<u32> {
-        let first = self.routes.first()?;
-        let last = self.routes.last()?;
-        Some(if random % 100 < first.1.into() { first.0 } else { last.0 })
+        let &(first, percent) = self.routes.first()?;
+        let &(last, _) = self.routes.last()?;
+        Some(if random % 100 < percent.into() { first } else { last })
     }
 }
 

@@ -42,6 +42,7 @@ const NOTICES: &[(&str, &str)] = &[
 
 pub(crate) fn pages(client: &Workflows, analytics: &Analytics, system: &System) -> Pages {
     let demo = DemoState::new(system.clone(), client.clone());
+
     Pages::from_iter([
         Page::with_state("workflows", Access::VIEWER, client, |client, context, at| {
             workflows::list(client, context, at).boxed()

@@ -138,7 +138,11 @@ fn add_arns(name: &str, part: &Value, references: &mut Vec<Reference>) {
         references.push(Reference::new("source", Relation::Uses, "connections", connection_name(arn)).optional());
     }
     match part {
-        Value::Array(items) => items.iter().for_each(|item| add_arns(name, item, references)),
+        Value::Array(items) => {
+            for item in items {
+                add_arns(name, item, references);
+            }
+        }
         Value::Object(fields) => fields.values().for_each(|field| add_arns(name, field, references)),
         _ => {}
     }

@@ -33,6 +33,7 @@ impl PublishedVersions for StoredVersions {
                 }
                 tiebeam_world::sleep(RETRY_DELAY).await;
             };
+
             let qualifier = Qualifier::new(qualifier);
             let machine: Machine = match &stored {
                 Some(pair) => catalog::decode(pair).map_err(|error| error.to_string())?,

@@ -54,6 +54,7 @@ fn rules(settings: Vec<Setting>) -> RetentionRules {
     for Setting { path, node, value, .. } in settings {
         let Some(definition) = path.strip_prefix(PATH).filter(|_| node.is_none()) else { continue };
         let Some(value) = value else { continue };
+
         let rule = match serde_json::from_value::<Rule>(value) {
             Ok(Rule { max_age_ms, max_count }) => {
                 Retention { max_age: max_age_ms.map(Duration::from_millis), max_count }
@@ -64,6 +65,7 @@ fn rules(settings: Vec<Setting>) -> RetentionRules {
                 Retention::default()
             }
         };
+
         match definition.strip_prefix('/') {
             Some(definition) => drop(rules.definitions.insert(definition.to_owned(), rule)),
             None if definition.is_empty() => rules.others = rule,

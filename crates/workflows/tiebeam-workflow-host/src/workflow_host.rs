@@ -98,6 +98,7 @@ impl WorkflowHost {
         let dispatcher = Dispatcher::new(context.cluster.clone());
         limits::add_checks(&context.settings);
         retention::add_check(&context.settings);
+
         let mut registry = Registry::new();
         let http = Arc::new(HttpTasks::new(AllowedHosts::new(&section.hosts)?));
         registry.set_task_runner(dispatcher.limit_endpoints(http));
@@ -107,6 +108,7 @@ impl WorkflowHost {
         registry.set_published_versions(Arc::new(StoredVersions(context.kv.clone())));
         registry.set_failure_sink(Arc::new(FailureEvents(context.events.clone())));
         register(&mut registry);
+
         let registry = Arc::new(registry);
         Ok(Self {
             context: context.clone(),
@@ -276,6 +278,7 @@ impl Partitions {
         // A spare core has no replicas until it has one of the key store.
         self.replicas.wait_for::<KvState>(GroupId::META).await;
         drop(self.context.layout.changed_from(None).await);
+
         loop {
             let manager = &self.context.layout;
             let first = workflow_group(0);
@@ -288,6 +291,7 @@ impl Partitions {
                     None => is_outdated = true,
                 }
             }
+
             for number in 0..PARTITIONS {
                 if is_outdated && may_found(&layout, number) {
                     continue;
@@ -298,9 +302,11 @@ impl Partitions {
                     Err(error) => return Err(RunError::Engine(number, error)),
                 }
             }
+
             let is_own = |group: GroupId| (first..workflow_group(PARTITIONS)).contains(&group);
             let release = |group: GroupId| self.engines.remove(&(group.0 - first.0).to_string());
             let moved = self.replicas.remove_moved(manager, is_own, release).await?;
+
             let changed = manager.changed_from(Some(&layout));
             if is_outdated || moved.is_pending {
                 drop(tiebeam_world::timeout(RETRY_PAUSE, changed).await)

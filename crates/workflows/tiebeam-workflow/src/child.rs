@@ -85,6 +85,7 @@ impl ChildWorkflow {
                     }
                 }
             };
+
             tracing::debug!(child = id, error = reason, "start of a child has no outcome, trying again");
             tiebeam_world::sleep(RETRY_DELAY).await;
         }
@@ -144,6 +145,7 @@ pub(crate) async fn wait_for_end(
         tracing::debug!(child = id, %error, "retry of a child has no outcome, trying again");
         tiebeam_world::sleep(RETRY_DELAY).await;
     }
+
     loop {
         match workflows.wait(id, WAIT_TIMEOUT).await {
             Ok(Some(child)) if child.view.status.is_finished() => return Some(child),

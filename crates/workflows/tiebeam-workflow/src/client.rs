@@ -133,7 +133,7 @@ pub enum WorkflowsError {
     /// The partition gave no answer in time.
     #[error("workflow partition {partition} gave no answer")]
     Client {
-        /// The partition.
+        /// The number of the partition that was asked, below `limits::PARTITIONS`.
         partition: u32,
         /// The error of its client.
         #[source]
@@ -145,16 +145,16 @@ pub enum WorkflowsError {
     /// The partition's answer can't be read.
     #[error("answer of workflow partition {partition} can't be decoded")]
     Decode {
-        /// The partition.
+        /// The number of the partition that has sent the answer.
         partition: u32,
-        /// The error.
+        /// Why this release can't read the answer.
         #[source]
         source: DecodeError,
     },
     /// The partition's answer doesn't match the query.
     #[error("workflow partition {partition} gave an unexpected answer: {answer}")]
     Unexpected {
-        /// The partition.
+        /// The number of the partition that has sent the answer.
         partition: u32,
         /// The answer as text.
         answer: String,
@@ -338,7 +338,10 @@ impl Workflows {
         items: Vec<(usize, NewInstance)>,
         earliest_ms: i64,
     ) -> Vec<(usize, Result<Started, StartError>)> {
-        items.iter().for_each(|(_, new)| self.log_missing_code(&new.definition));
+        for (_, new) in &items {
+            self.log_missing_code(&new.definition);
+        }
+
         let mut results = Vec::with_capacity(items.len());
         for chunk in chunks(items) {
             let ids: Vec<(usize, String)> = chunk.iter().map(|(at, new)| (*at, new.id.clone())).collect();
@@ -350,6 +353,7 @@ impl Workflows {
                 });
                 self.propose(partition, &Command::Batch(commands.collect())).await
             };
+
             match reply.await {
                 Ok(Reply::Batch(replies)) if replies.len() == ids.len() => {
                     let each = ids.into_iter().zip(definitions).zip(replies);

@@ -72,7 +72,7 @@ pub enum Command {
         id: String,
         /// A random id that the sender chooses.
         message_id: u64,
-        /// The message.
+        /// The signal, request or report that waits in the inbox until the instance handles it.
         message: Message,
     },
     /// Resumes a stuck instance, or a failed one from before the event that made it fail.
@@ -134,7 +134,7 @@ pub enum Message {
         token: String,
         /// When the worker reported it, in milliseconds since 1970.
         at_ms: i64,
-        /// Its status.
+        /// A heartbeat, or the outcome of the task.
         report: TaskReport,
     },
 }
@@ -176,7 +176,7 @@ pub struct StartInstance {
 /// Starts an instance with a history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fork {
-    /// The instance.
+    /// The start of the new instance.
     pub start: StartInstance,
     /// What happened to it so far, at least one event.
     pub events: Vec<RecordedEvent>,
@@ -273,33 +273,30 @@ impl Command {
     /// Returns the approximate size of the command in the log, in bytes.
     pub(crate) fn approximate_bytes(&self) -> usize {
         const OVERHEAD: usize = 32;
-        OVERHEAD
-            + match self {
-                Self::Start { id, definition, input } => id.len() + definition.len() + input.len(),
-                Self::Record { id, events, .. } => {
-                    id.len() + events.iter().map(Event::approximate_bytes).sum::<usize>()
-                }
-                Self::Resume { id } => id.len(),
-                Self::Batch(commands) => commands.iter().map(Self::approximate_bytes).sum(),
-                Self::StartInstance(start) => start.id.len() + start.definition.len() + start.input.len(),
-                Self::Append(append) => {
-                    append.id.len() + append.events.iter().map(Event::approximate_bytes).sum::<usize>()
-                }
-                Self::Fork(Fork { start, events }) => {
-                    let events =
-                        events.iter().map(|recorded| recorded.event.approximate_bytes() + OVERHEAD).sum::<usize>();
-                    start.id.len() + start.definition.len() + start.input.len() + events
-                }
-                Self::Forget { ids } => ids.iter().map(String::len).sum(),
-                Self::Wake { .. } => 0,
-                Self::Send { id, message, .. } => id.len() + message.approximate_bytes(),
-                Self::Retry { id, .. } => id.len(),
-                Self::Resolve { id, note } => id.len() + note.len(),
-                Self::RemoveDefinition { name, .. } => name.len(),
-                Self::Deploy { name, source, .. } | Self::CopyDefinition(Definition { name, source, .. }) => {
-                    name.len() + source.len()
-                }
+        let events_bytes = |events: &[Event]| events.iter().map(Event::approximate_bytes).sum::<usize>();
+
+        let body = match self {
+            Self::Start { id, definition, input } => id.len() + definition.len() + input.len(),
+            Self::Record { id, events, .. } => id.len() + events_bytes(events),
+            Self::Resume { id } => id.len(),
+            Self::Batch(commands) => commands.iter().map(Self::approximate_bytes).sum(),
+            Self::StartInstance(start) => start.id.len() + start.definition.len() + start.input.len(),
+            Self::Append(append) => append.id.len() + events_bytes(&append.events),
+            Self::Fork(Fork { start, events }) => {
+                let events = events.iter().map(|recorded| recorded.event.approximate_bytes() + OVERHEAD).sum::<usize>();
+                start.id.len() + start.definition.len() + start.input.len() + events
             }
+            Self::Forget { ids } => ids.iter().map(String::len).sum(),
+            Self::Wake { .. } => 0,
+            Self::Send { id, message, .. } => id.len() + message.approximate_bytes(),
+            Self::Retry { id, .. } => id.len(),
+            Self::Resolve { id, note } => id.len() + note.len(),
+            Self::RemoveDefinition { name, .. } => name.len(),
+            Self::Deploy { name, source, .. } | Self::CopyDefinition(Definition { name, source, .. }) => {
+                name.len() + source.len()
+            }
+        };
+        OVERHEAD + body
     }
 }
 
@@ -329,7 +326,7 @@ pub enum Reply {
     Started,
     /// An instance of that id exists; nothing changed.
     AlreadyStarted {
-        /// Its status.
+        /// The status of the existing instance.
         status: Status,
     },
     /// The events are in the journal, because of this command or an equal earlier one.
@@ -349,14 +346,14 @@ pub enum Reply {
     },
     /// The instance is finished or stuck and takes no events; nothing changed.
     Ended {
-        /// Its status.
+        /// How the instance has ended, or [`Status::Stuck`].
         status: Status,
     },
     /// The stuck instance continues.
     Resumed,
     /// The instance isn't stuck; nothing changed.
     NotStuck {
-        /// Its status.
+        /// The status that the instance has instead.
         status: Status,
     },
     /// There is no such instance, or it was removed.
@@ -369,7 +366,7 @@ pub enum Reply {
     NotDeployed,
     /// The definition is deployed.
     Deployed {
-        /// Its newest version.
+        /// The number of the definition's newest version, from 1.
         version: u32,
         /// Whether this command added the version.
         is_new: bool,
@@ -422,23 +419,23 @@ pub enum Refusal {
     Size {
         /// Which part.
         what: String,
-        /// Its size.
+        /// The size of the value, in bytes.
         size: u64,
-        /// The minimum size.
+        /// The smallest size that is accepted, in bytes.
         min: u64,
-        /// The maximum size.
+        /// The largest size that is accepted, in bytes.
         max: u64,
     },
     /// Too many instances are unfinished.
     #[error("partition has reached its limit of {limit} unfinished instances")]
     Full {
-        /// The limit.
+        /// The most unfinished instances that a partition takes.
         limit: u64,
     },
     /// The journal would grow too large.
     #[error("journal would have more than {limit} bytes")]
     JournalFull {
-        /// The limit.
+        /// The largest size of a journal, in bytes.
         limit: u64,
     },
     /// A record without events, or with one after the end.
@@ -452,7 +449,7 @@ pub enum Refusal {
     BatchTooLarge {
         /// How many it has.
         count: u64,
-        /// The limit.
+        /// The most commands that a batch may have.
         limit: u64,
     },
     /// Too many messages wait for the instance.
@@ -469,7 +466,7 @@ pub enum Refusal {
     /// The partition has no room for another definition.
     #[error("definitions would have more than {limit} bytes, even after removing all unused versions")]
     DefinitionsFull {
-        /// The limit.
+        /// The most bytes that the definitions of a partition may have together.
         limit: u64,
     },
     /// The reason for ending an instance is too long for the cluster's version.
@@ -484,7 +481,7 @@ pub enum Refusal {
     /// The instance would have too many attributes. From cluster version 3 on.
     #[error("an instance has at most {limit} attributes")]
     TooManyAttributes {
-        /// The limit.
+        /// The most attributes that an instance may have.
         limit: u64,
     },
     /// The operation is too new for the cluster's version.

@@ -121,7 +121,9 @@ impl Dispatcher {
     pub fn backlogs(&self) -> Backlogs {
         let mut sums = Backlogs::new();
         for partition in lock(&self.0.backlogs).iter().filter_map(Weak::upgrade) {
-            lock(&partition).iter().for_each(|(key, count)| *sums.entry(key.clone()).or_default() += count);
+            for (key, count) in lock(&partition).iter() {
+                *sums.entry(key.clone()).or_default() += count;
+            }
         }
         sums
     }

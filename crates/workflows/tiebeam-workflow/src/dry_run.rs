@@ -17,7 +17,7 @@ const ADDED_EVENTS_MAX: usize = 1_000;
 /// How a task ends in a dry run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TaskOutcome {
-    /// The task succeeds.
+    /// The task succeeds, and the execution continues with its output.
     Succeeded {
         /// The result, as JSON text; empty for an empty object.
         output: Bytes,
@@ -200,6 +200,7 @@ impl Continuation {
             if self.execution.outcome().is_some() {
                 return Ok(());
             }
+
             let requests: Vec<TaskRequest> = self.execution.tasks().values().cloned().collect();
             let answered = requests.iter().find_map(|request| {
                 if (&request.state, request.entry, request.is_compensation) == (&task.state, task.entry, false) {
@@ -207,6 +208,7 @@ impl Continuation {
                 }
                 self.recorded_outcome(request, &mut recorded)
             });
+
             let (at_ms, event) = match (answered, self.execution.next_wait()) {
                 (Some(event), _) => (self.now_ms, event),
                 (None, Some((due_ms, timer))) => (due_ms, Event::TimerFired { timer: timer.0 }),

@@ -51,13 +51,13 @@ pub enum Event {
         /// Whether no further attempt follows.
         last: bool,
     },
-    /// A step succeeded.
+    /// A step succeeded. A replay returns its result without running it.
     StepCompleted {
         /// Which step.
         step: StepId,
         /// Which attempt, from 1.
         attempt: u32,
-        /// The encoded result.
+        /// The value that the step has returned, encoded in at most `limits::STEP_BYTES_MAX` bytes.
         result: Bytes,
     },
     /// A compensation is about to run. This is recorded again after a takeover, when the effect may happen twice.
@@ -72,7 +72,7 @@ pub enum Event {
         /// The step that was compensated.
         step: StepId,
     },
-    /// The instance succeeded.
+    /// The instance succeeded. This is the last event of its journal.
     Completed {
         /// What the code returned.
         result: Bytes,

@@ -154,16 +154,15 @@ impl ExecutionState {
             region: "".into(),
             seed: [0; 2],
         };
-        let tasks = BTreeMap::new();
-        let timers = BTreeMap::new();
+
         Ok(Self {
             machine,
             identity,
             input,
             started_ms: start.at_ms,
             execution: None,
-            tasks,
-            timers,
+            tasks: BTreeMap::new(),
+            timers: BTreeMap::new(),
             timeout: None,
             outcome: None,
             last_ms: 0,
@@ -229,6 +228,7 @@ impl ExecutionState {
         self.note_offer(event);
         let had_failed = self.has_failed;
         self.has_failed = matches!(event, Event::Failed { .. } | Event::Cancelled { .. });
+
         let input = match event {
             Event::ExecutionStarted { seed } => {
                 self.execution = Some(self.new_execution(*seed));
@@ -286,6 +286,7 @@ impl ExecutionState {
             // Except for a checkpoint, these events only record what the engine did.
             _ => return self.read_checkpoint(event).map(|()| None),
         };
+
         let execution =
             self.execution.take().ok_or_else(|| Mismatch { what: "an event before the start".to_owned() })?;
         self.last_ms = self.last_ms.max(at_ms);

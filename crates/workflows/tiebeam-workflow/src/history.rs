@@ -63,7 +63,7 @@ pub enum HistoryError {
     /// The version that the instance ran was removed.
     #[error("the history can't be shown, because version {version} of definition {name:?} was removed")]
     NoDefinition {
-        /// Its name.
+        /// The name of the definition that the instance has run.
         name: String,
         /// Which version.
         version: u32,
@@ -73,7 +73,7 @@ pub enum HistoryError {
     Replay {
         /// Which instance.
         id: String,
-        /// The mismatch.
+        /// How the journal differs from what the definition does.
         reason: String,
     },
     /// A partition gave no answer.
@@ -215,6 +215,7 @@ pub(crate) fn failure(
         replay.collect(&mut work);
         replay.finish(work);
     }
+
     let outcome = match replay.outcome() {
         Some(Outcome::Compensated(outcome)) => Some(&**outcome),
         outcome => outcome,
@@ -264,6 +265,7 @@ fn of_history_event(recorded: &RecordedEvent, event: &HistoryEvent, states: &mut
     let details = fields.filter(|(key, _)| key.ends_with("EventDetails")).find_map(|(_, details)| details.as_object());
     let text = |name: &str| Some(Arc::from(details?.get(name)?.as_str()?));
     let kind = json.get("type").and_then(Value::as_str).unwrap_or_default();
+
     let previous = states.get(&event.previous);
     let mut parent = previous.and_then(|state| state.parent.clone());
     let name = match kind {
@@ -274,6 +276,7 @@ fn of_history_event(recorded: &RecordedEvent, event: &HistoryEvent, states: &mut
         _ if kind.ends_with("StateAborted") || kind == "MapRunAborted" => event.kind.aborted_state(),
         _ => text("name").or_else(|| text("state")).or_else(|| Some(Arc::clone(&previous?.name))),
     };
+
     if let Some(name) = name.clone() {
         if matches!(kind, "ParallelStateStarted" | "MapStateStarted") {
             parent = Some(Arc::new(NestedState { name: Arc::clone(&name), parent }));
@@ -282,6 +285,7 @@ fn of_history_event(recorded: &RecordedEvent, event: &HistoryEvent, states: &mut
         }
         states.insert(event.id, NestedState { name, parent });
     }
+
     let is_archived = compaction::part(compaction::HISTORY, &recorded.event).is_some();
     HistoryEntry {
         at_ms: if is_archived { event.at_ms } else { recorded.at_ms },
@@ -323,6 +327,7 @@ fn of_event(recorded: &RecordedEvent) -> HistoryEntry {
     let text = |text: &str| Value::from(text);
     let number = |number: u32| Value::from(u64::from(number));
     let bytes = |bytes: &[u8]| Value::from(&*String::from_utf8_lossy(bytes));
+
     let (event, name, details): (_, String, Vec<(&str, Value)>) = match &recorded.event {
         Event::StepStarted { step, compensable, .. } => {
             ("StepStarted", step.to_string(), vec![("compensable", Value::from(*compensable))])
@@ -368,9 +373,8 @@ fn of_event(recorded: &RecordedEvent) -> HistoryEntry {
         Event::Cancelled { reason } => ("Cancelled", String::new(), vec![("reason", text(reason))]),
         Event::Retried { from } => ("Retried", String::new(), vec![("undone_from", number(from.saturating_add(1)))]),
     };
+
     let details = Value::object(details);
-    let at_ms = recorded.at_ms;
-    let node = recorded.node;
-    let term = recorded.term;
+    let RecordedEvent { at_ms, node, term, .. } = *recorded;
     HistoryEntry { at_ms, node, term, event: event.to_owned(), name, details }
 }

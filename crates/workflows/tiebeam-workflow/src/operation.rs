@@ -70,7 +70,7 @@ pub(crate) struct SendSignal {
     pub(crate) message_id: u64,
     pub(crate) name: String,
     pub(crate) payload: Bytes,
-    /// The idempotency key.
+    /// The idempotency key: an instance gets a signal with the same name and key only once.
     pub(crate) key: Option<String>,
     /// The time by the cluster's clock, which decides whether the signal has come before a timeout.
     pub(crate) sent_ms: i64,
@@ -146,14 +146,17 @@ impl Operation {
 
     /// Returns the approximate size of the operation in the log, in bytes.
     pub(crate) fn approximate_bytes(&self) -> usize {
-        let of =
+        let bytes_of =
             |attributes: &Attributes| attributes.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
+
         match self {
             Self::Command(command) => command.approximate_bytes(),
-            Self::Start { start, attributes } => start.id.len() + start.input.len() + of(attributes),
-            Self::SetAttributes { id, attributes } => id.len() + of(attributes),
+            Self::Start { start, attributes } => start.id.len() + start.input.len() + bytes_of(attributes),
+            Self::SetAttributes { id, attributes } => id.len() + bytes_of(attributes),
             Self::Fork { fork: Fork { start, events }, attributes } => {
-                start.input.len() + events.iter().map(|of| of.event.approximate_bytes()).sum::<usize>() + of(attributes)
+                start.input.len()
+                    + events.iter().map(|recorded| recorded.event.approximate_bytes()).sum::<usize>()
+                    + bytes_of(attributes)
             }
             Self::Redrive { id, token, .. } => id.len() + token.len(),
             Self::Signal(SendSignal { id, name, payload, key, .. }) => {
@@ -168,7 +171,7 @@ impl Operation {
             Self::SignalWithStart(signal) => {
                 let SignalWithStart { start, attributes, name, payload, key, .. } = &**signal;
                 let key_bytes = key.as_ref().map_or(0, String::len);
-                start.id.len() + start.input.len() + of(attributes) + name.len() + payload.len() + key_bytes
+                start.id.len() + start.input.len() + bytes_of(attributes) + name.len() + payload.len() + key_bytes
             }
         }
     }

@@ -120,11 +120,11 @@ impl Counts {
 /// The status and the outcome of an instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstanceView {
-    /// Its id.
+    /// The id with which the instance was started, unique in the cluster.
     pub id: String,
     /// The name of its code or its deployed definition; empty if it finished under version 0.1.0.
     pub definition: String,
-    /// Its status.
+    /// Whether the instance runs, is stuck, or how it has ended.
     pub status: Status,
     /// Events in its journal, also after the journal is gone.
     pub position: u32,
@@ -196,9 +196,9 @@ pub struct InstanceFilter {
 /// A name under which definitions are deployed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DefinitionSummary {
-    /// The name.
+    /// The name under which the definition is deployed.
     pub name: String,
-    /// The newest version.
+    /// The number of its newest version, from 1.
     pub version: u32,
     /// When that was deployed, in milliseconds since 1970.
     pub deployed_ms: i64,
@@ -238,7 +238,7 @@ pub enum Query {
     Journal {
         /// Which instance.
         id: String,
-        /// The first position.
+        /// The position of the first event to return, from 0.
         from: u32,
         /// The maximum number of events, capped at [`crate::limits::PAGE_MAX`].
         limit: u32,
@@ -259,14 +259,14 @@ pub enum Query {
     History {
         /// Which instance.
         id: String,
-        /// The first position.
+        /// The position of the first event to return, from 0.
         from: u32,
         /// The maximum number of events, capped at [`crate::limits::PAGE_MAX`].
         limit: u32,
     },
     /// A deployed definition.
     Definition {
-        /// Its name.
+        /// The name under which the definition is deployed.
         name: String,
         /// Which version; none for the newest.
         version: Option<u32>,

@@ -64,12 +64,14 @@ impl Registry {
                     self.replay_page(workflows, page, &mut report).await?;
                 }
             }
+
             // Pages don't say whether an instance runs code or a definition.
             for (name, count) in std::mem::take(&mut report.without_code) {
                 if workflows.definition(&name, None).await?.is_none() {
                     report.without_code.insert(name, count);
                 }
             }
+
             report.would_get_stuck.sort();
             report.stuck_already.sort();
             Ok(report)
@@ -157,6 +159,7 @@ impl Replayer {
                 }
             }
         }
+
         for length in lengths {
             tiebeam_world::consume_budget().await;
             if let Some(mismatch) = self.find_mismatch(&journal[..length], Purpose::Check).await {

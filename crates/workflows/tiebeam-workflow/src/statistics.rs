@@ -209,7 +209,9 @@ impl Durations {
     }
 
     fn add_all(&mut self, other: &Self) {
-        other.0.iter().for_each(|(duration, count)| *self.0.entry(*duration).or_default() += count);
+        for (duration, count) in &other.0 {
+            *self.0.entry(*duration).or_default() += count;
+        }
     }
 }
 

@@ -133,6 +133,7 @@ fn unsupported(resource: &Resource) -> Option<String> {
         return (!is_valid)
             .then(|| format!("the name of an activity has 1 to {ACTIVITY_NAME_BYTES_MAX} bytes, not {}", name.len()));
     }
+
     let parsed = resource;
     let resource = resource.name();
     if let Some(name) = signal_name(resource) {
@@ -140,6 +141,7 @@ fn unsupported(resource: &Resource) -> Option<String> {
         return (!is_valid)
             .then(|| format!("the name of a signal has 1 to {NAME_BYTES_MAX} bytes, not {}", name.len()));
     }
+
     let is_url = resource.starts_with("http://") || resource.starts_with("https://");
     let shown = tiebeam_states::definition::redacted_url(resource);
     match parsed {
@@ -197,6 +199,7 @@ pub(crate) fn task_sites(machine: &StateMachine) -> Vec<TaskSite<'_>> {
         let mut add = |field: &str, resource: Resource, parameters| {
             sites.push(TaskSite { location: location.field(field), resource, parameters });
         };
+
         match &state.kind {
             StateKind::Task(task) => {
                 add("Resource", task.resource.clone(), state.parameters.as_ref());

@@ -88,10 +88,12 @@ impl Transaction {
                 Some((key.clone(), json.clone()))
             };
             let stored = self.rows.first_from(prefix, &from, limit - rows.len()).map(|(key, json)| (key, Some(json)));
+
             // Of equal keys, `min_by` returns the first, which is the newest.
             let firsts = [first_written(&self.effects.rows), first_written(&self.rows.written), stored];
             let first = firsts.into_iter().flatten().min_by(|a, b| a.0.cmp(&b.0));
             let Some((key, json)) = first.filter(|(key, _)| key.starts_with(prefix)) else { break };
+
             from = successor(&key);
             if let Some(json) = json {
                 self.rows.count_read(&key, &json);

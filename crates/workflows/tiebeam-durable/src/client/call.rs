@@ -174,7 +174,9 @@ impl Untyped {
         Box::pin(async move {
             tiebeam_world::consume_budget().await;
             let checked = check_length("the name of a method", &method, NAME_BYTES_MAX).and_then(|()| {
-                idempotency_key.iter().try_for_each(|key| check_length("the idempotency key", key, KEY_BYTES_MAX))?;
+                if let Some(key) = &idempotency_key {
+                    check_length("the idempotency key", key, KEY_BYTES_MAX)?;
+                }
                 if timeout > CALL_TIMEOUT_MAX {
                     return Err(format!("the timeout is {timeout:?}, more than the limit of {CALL_TIMEOUT_MAX:?}"));
                 }

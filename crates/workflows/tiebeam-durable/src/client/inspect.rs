@@ -18,7 +18,9 @@ impl DurableActors {
     pub fn overview(&self) -> Answer<'_, Overview> {
         Box::pin(async move {
             let mut sum = Overview::default();
-            self.query_all(Query::Overview).await?.into_iter().for_each(|part| sum.add(part));
+            for part in self.query_all(Query::Overview).await? {
+                sum.add(part);
+            }
             Ok(sum)
         })
     }

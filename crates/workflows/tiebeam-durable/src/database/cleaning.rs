@@ -54,18 +54,20 @@ impl Cleaner {
             database.has_garbage = from.is_some();
             return false;
         };
+
         let number = key.number_after(&table);
         let mut removed = 0;
         self.garbage_from = Some(key.clone());
         for prefix in OWNED.map(|table| Key::of(table).number(number)) {
             let from = self.owned_from.as_ref().unwrap_or(&prefix);
             for (row, bytes) in database.rows.keys(&prefix, from, STEP_ROWS) {
-                if let Some(TimerRow { attempts, .. }) =
-                    (prefix.0[0] == TIMERS).then(|| database.rows.get(&row)).flatten()
+                if prefix.0[0] == TIMERS
+                    && let Some(TimerRow { attempts, .. }) = database.rows.get(&row)
                 {
                     database.rows.delete(Key::due(&kind, attempts.due_ms, number, &row.text_after(&prefix, 0)));
                     database.counts(&kind).timers -= 1;
                 }
+
                 database.garbage_bytes += bytes as u64;
                 database.rows.delete(row.clone());
                 removed += 1;
@@ -75,6 +77,7 @@ impl Cleaner {
                 }
             }
         }
+
         self.owned_from = None;
         database.rows.delete(key);
         removed < 8

@@ -92,12 +92,13 @@ impl Database {
         let partitions = u64::from(PARTITIONS);
         let from = prefix.clone().number(first.saturating_sub(self.partition.into()).div_ceil(partitions));
         let (rows, is_last) = self.rows.scan(&prefix, &from, (limit as usize, JOB_BYTES));
+
         let letter = |(key, DeadLetterRow { at_ms, error, timer, content })| {
             let id = Key::number_after(&key, &prefix) * partitions + u64::from(self.partition);
             let (key, what, json) = match content {
-                Outgoing::Message(of) => {
+                Outgoing::Message(message) => {
                     let cause = timer.map(|name| format!(" of the timer {name}")).unwrap_or_default();
-                    (of.to.key, format!("{}{cause}", of.method), of.arguments)
+                    (message.to.key, format!("{}{cause}", message.method), message.arguments)
                 }
                 Outgoing::Record { record, .. } => (record.key, format!("record for {}", record.topic), record.value),
                 Outgoing::Workflow { from, start } => (from.key, format!("start of {}", start.name), start.input),

@@ -87,6 +87,7 @@ impl Engine {
         if tiebeam_world::mutation("reply-before-commit") {
             committed.answers.send();
         }
+
         let rows = self.database.rows.take_batch();
         let garbage_bytes = std::mem::take(&mut self.database.garbage_bytes);
         let after = self.last_batch;
@@ -94,6 +95,7 @@ impl Engine {
             self.last_batch = tiebeam_world::random().max(1);
         }
         let batch = ActorBatch { term: self.term.0, after, id: self.last_batch, garbage_bytes, rows };
+
         let group = self.group.clone();
         Box::pin(
             async move { permit.hold_during(commit(&group, batch)).await.map(|()| CommitStep::Committed(committed)) },
@@ -142,6 +144,7 @@ async fn commit(group: &Replica, mut batch: ActorBatch) -> Result<(), String> {
         drop(group.propose(batch.encode()).await);
         return Err(failure);
     }
+
     if batch.rows.is_empty() {
         group.linearize().await?;
     } else {
@@ -151,6 +154,10 @@ async fn commit(group: &Replica, mut batch: ActorBatch) -> Result<(), String> {
         }
         group.propose(batch.encode()).await?;
     }
+
     let is_last = group.read(Partition::last_actor_batch) == Some(batch.id);
-    is_last.then_some(()).ok_or_else(|| "the partition has rows of another run".to_owned())
+    if !is_last {
+        return Err("the partition has rows of another run".to_owned());
+    }
+    Ok(())
 }

@@ -123,7 +123,11 @@ impl Engine {
     pub(super) fn start_jobs(&mut self) {
         let mut batches: BTreeMap<Pid, Batch> = BTreeMap::new();
         for _ in 0..ROUND_MAX {
-            let Some(actor) = self.has_room(BATCH_BYTES).then(|| self.ready.pop_front()).flatten() else { break };
+            if !self.has_room(BATCH_BYTES) {
+                break;
+            }
+            let Some(actor) = self.ready.pop_front() else { break };
+
             let placement = self.place(&actor);
             if let Some(Placement::Host(host)) = &placement
                 && let Some(busy) = self.busy_hosts.get_mut(&host.pid()).filter(|busy| busy.requests >= REMOTE_MAX)
@@ -131,6 +135,7 @@ impl Engine {
                 busy.waiting.push(actor);
                 continue;
             }
+
             let Some((job, mut started)) = self.next_job(actor) else { continue };
             match placement {
                 None => self.give_up(started.actor),
@@ -148,6 +153,7 @@ impl Engine {
                 }
             }
         }
+
         for Batch { host, started, jobs, .. } in batches.into_values() {
             self.busy_hosts.entry(host.pid()).or_default().requests += 1;
             let run = async move {
@@ -197,6 +203,7 @@ impl Engine {
         if let Some((row, rebuilt)) = row.as_mut().zip(attempt.rebuilt.clone()) {
             row.snapshot = rebuilt;
         }
+
         let allowed_inputs = attempt.allowed_inputs.unwrap_or(INPUTS_MAX);
         let mut inputs = match queue.front()? {
             Work::Call(..) => limited(queue.iter().map_while(|work| match work {
@@ -210,6 +217,7 @@ impl Engine {
             }
             Work::Delete(_) => Vec::new(),
         };
+
         if inputs.is_empty() {
             if let Some(Work::Delete(ticket)) = self.pop(&actor) {
                 let existed = self.database.delete_with_mailbox(&actor);
@@ -218,10 +226,12 @@ impl Engine {
             self.release(actor);
             return None;
         }
+
         inputs.truncate(allowed_inputs);
         for input in &mut inputs {
             remove_null_arguments(&mut input.arguments);
         }
+
         let (number, event_count) = row.as_ref().map_or((None, 0), |row| (Some(row.number), row.event_count));
         let started = Started { actor: actor.clone(), host: None, at_ms: self.database.now_ms, number, event_count };
         let job = Job {

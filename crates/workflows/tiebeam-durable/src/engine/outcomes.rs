@@ -15,8 +15,11 @@ use crate::json::shortened;
 use crate::limits::{OUTBOX_MAX, READ_BYTES_MAX, millis};
 use crate::tables::{DUE, Key};
 
-/// A host that asks for one row gets this many, or this many bytes of them, since methods often read neighbours.
-const PREFETCHED: (u32, usize) = (32, 16 * 1024);
+/// A host that asks for one row gets up to this many, since methods often read neighbours.
+const PREFETCHED_ROWS: u32 = 32;
+
+/// The prefetched rows end at about this size.
+const PREFETCHED_BYTES: usize = 16 * 1024;
 
 impl Engine {
     pub(super) fn returned(&mut self, Returned(host, jobs, outcomes): Returned) {
@@ -42,11 +45,13 @@ impl Engine {
         if !self.admit_signals(&actor, &steps) {
             return self.release(actor);
         }
+
         let number = number.or_else(|| snapshot.as_ref().map(|_| self.database.create(&actor)));
         let stored = match self.active[&actor].queue.front() {
             Some(Work::Stored(what)) => Some(what.clone()),
             _ => None,
         };
+
         let has_steps = !steps.is_empty();
         let mut handled = 0;
         let mut failure = None;
@@ -58,6 +63,7 @@ impl Engine {
                 Step::Read(reply) | Step::Rejected(reply) => (reply, None),
             };
             self.shared.counters.of(&reply).fetch_add(1, Ordering::Relaxed);
+
             if let (Some(Stored::Timer(name)), Some(number), Reply::Value(_)) = (&stored, number, &reply) {
                 // This comes first, since the method may replace its timer.
                 self.database.tick(&actor, number, name, at_ms);
@@ -71,6 +77,7 @@ impl Engine {
                 self.hold_current_call(&actor, outboxes);
                 event_count += events;
             }
+
             match (&stored, reply) {
                 (None, reply) => self.answer_call(&actor, reply, is_read),
                 (Some(_), Reply::Value(_)) => handled += 1,
@@ -78,11 +85,13 @@ impl Engine {
                 (Some(_), Reply::Failed(error)) => failure = Some(error),
             }
         }
+
         match (number, snapshot) {
             (Some(number), _) if deletes => self.database.delete(&actor, number),
             (Some(number), Some(snapshot)) => self.keep(&actor, number, event_count, snapshot),
             _ => {}
         }
+
         if let Some(what) = stored.filter(|_| has_steps) {
             // The rest of a mailbox is due again, and so waits behind the calls that have come meanwhile.
             self.pop(&actor);
@@ -141,9 +150,12 @@ impl Engine {
                     let error = format!("a method of {actor} needs more than {READ_BYTES_MAX} bytes of rows");
                     return self.fail_first(actor, DurableError::Failed(error), Cause::Error);
                 }
+
                 let mut bytes = JOB_BYTES;
                 if range.count == 1 && sent < READ_BYTES_MAX / 2 {
-                    ((range.count, bytes), range.prefix) = (PREFETCHED, String::new());
+                    range.count = PREFETCHED_ROWS;
+                    range.prefix = String::new();
+                    bytes = PREFETCHED_BYTES;
                 }
                 attempt.pages.push(page(&self.database.rows, number.unwrap_or(0), &range, bytes));
             }
@@ -161,6 +173,7 @@ impl Engine {
             Some(Work::Call(_, input)) => &input.method,
             _ => "the message",
         };
+
         let mismatch = activation.attempt.mismatch.take().filter(|_| !activation.attempt.has_silent_host);
         if let Some(Mismatch::Data(reason) | Mismatch::Newer(reason)) = &mismatch {
             self.shared.unreadable.fetch_add(1, Ordering::Relaxed);
@@ -169,6 +182,7 @@ impl Engine {
                 tracing::warn!(%actor, reason, "message waits, since no code can read its durable actor");
             }
         }
+
         let (error, cause) = match mismatch {
             Some(Mismatch::Data(why)) => {
                 (DurableError::Unreadable(format!("{actor} can't be used: {why}")), Cause::Wait)
@@ -191,6 +205,7 @@ impl Engine {
             }
             None => (DurableError::Unavailable(format!("no node that answers has the code of {actor}")), Cause::Wait),
         };
+
         self.fail_first(&actor, error, cause);
         self.release(actor);
     }

@@ -48,6 +48,7 @@ impl Engine {
         if let Err(error) = self.group.cluster_version().require(ClusterVersion::V3, "a durable actor") {
             return drop(reply.send(Err(DurableError::NeedsUpgrade(error.to_string()))));
         }
+
         let response = match request {
             Request::Actor { actor, id, action } => return self.queue_request(actor, &id, action, reply),
             Request::Deliver { source, first, messages } => {
@@ -76,10 +77,12 @@ impl Engine {
         let is_repetition =
             |first: u64| first == tag || (sequence.is_none() && fingerprint::is_repetition(&action, first));
         let reused = || DurableError::KeyReused(format!("{actor} has had another call with this idempotency key"));
+
         if let Some((open, attempts)) = self.open_requests.get_mut(&ticket) {
             attempts.retain(|attempt| !attempt.is_closed());
             return if is_repetition(*open) { attempts.push(reply) } else { drop(reply.send(Err(reused()))) };
         }
+
         let recorded =
             self.database.rows.get::<ReplyRow>(&ticket.0).filter(|_| !tiebeam_world::mutation("forget-reply"));
         match recorded.filter(|row| ticket.keeps(&row.reply)) {
@@ -92,12 +95,14 @@ impl Engine {
             Some(row) if row.tag > tag => return,
             _ => {}
         }
+
         let is_full = self.open_requests.len() >= WAITING_CALLS_MAX;
         let overload = is_full.then(|| format!("{WAITING_CALLS_MAX} calls wait in the partition of {actor}"));
         // A deletion may be what ends an overload.
         if let Some(reason) = overload.or_else(|| (self.shared.overload)().filter(|_| action != Action::Delete)) {
             return drop(reply.send(Err(DurableError::Unavailable(reason))));
         }
+
         self.open_requests.insert(ticket.clone(), (tag, vec![reply]));
         match action {
             Action::Call(input) => self.queue(actor, Work::Call(ticket, input)),
@@ -120,7 +125,9 @@ impl Engine {
         let Some((_, mut attempts)) = self.open_requests.remove(ticket) else { return };
         self.waiting.calls += 1;
         let last = attempts.pop();
-        attempts.into_iter().for_each(|attempt| self.waiting.push(attempt, response.clone()));
+        for attempt in attempts {
+            self.waiting.push(attempt, response.clone());
+        }
         if let Some(last) = last {
             self.waiting.push(last, response);
         }

@@ -50,6 +50,7 @@ impl Engine {
                 drop(progress.wait_for(|first| *first >= end).await);
             }
         };
+
         let (substitute, committed) = oneshot::channel::<Response>();
         self.held_replies.push(Box::pin(async move {
             let Ok(response) = committed.await else { return };

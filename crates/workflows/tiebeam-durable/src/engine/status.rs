@@ -50,30 +50,37 @@ impl Engines {
     pub fn measure(&self, scrape: &mut Scrape) {
         let sum = self.overview(Duration::ZERO);
         let mut by_kind = |name, help, count: fn(&KindView) -> u64| {
-            scrape.gauges(name, help, ["kind"], sum.kinds.iter().map(|of| ([&*of.kind], count(of))));
+            scrape.gauges(name, help, ["kind"], sum.kinds.iter().map(|view| ([&*view.kind], count(view))));
         };
-        by_kind("tiebeam_durable_actors", "Durable actors that have stored something.", |of| of.actors);
-        by_kind("tiebeam_durable_messages", "Messages that wait in the mailboxes of durable actors.", |of| of.messages);
-        by_kind("tiebeam_durable_timers", "Timers of durable actors.", |of| of.timers);
-        by_kind("tiebeam_durable_dead_letters", "Messages of durable actors that wait for an operator.", |of| {
-            of.dead_letters
+        by_kind("tiebeam_durable_actors", "Durable actors that have stored something.", |kind| kind.actors);
+        by_kind("tiebeam_durable_messages", "Messages that wait in the mailboxes of durable actors.", |kind| {
+            kind.messages
         });
+        by_kind("tiebeam_durable_timers", "Timers of durable actors.", |kind| kind.timers);
+        by_kind("tiebeam_durable_dead_letters", "Messages of durable actors that wait for an operator.", |kind| {
+            kind.dead_letters
+        });
+
         let help = "Committed effects of durable actors that wait to be sent.";
-        let outboxes = sum.outboxes.iter();
-        scrape.gauges("tiebeam_durable_outbox_rows", help, ["to"], outboxes.map(|of| ([&*of.to], of.waiting)));
-        let blocked = sum.outboxes.iter().map(|of| ([&*of.to], u64::from(of.problem.is_some())));
+        let waiting = sum.outboxes.iter().map(|outbox| ([&*outbox.to], outbox.waiting));
+        scrape.gauges("tiebeam_durable_outbox_rows", help, ["to"], waiting);
+        let blocked = sum.outboxes.iter().map(|outbox| ([&*outbox.to], u64::from(outbox.problem.is_some())));
         scrape.gauges(
             "tiebeam_durable_outbox_blocked",
             "1 if the last attempt to send them has failed.",
             ["to"],
             blocked,
         );
+
         let help = "Calls, and attempts of messages, for which no code could read the durable actor.";
         scrape.counter("tiebeam_durable_unreadable_total", help, self.0.unreadable.load(Ordering::Relaxed));
         let help = "Commits of durable actors that have waited for others, because the node was saturated.";
         scrape.counter("tiebeam_durable_commit_waits_total", help, self.0.commit_limit.waits());
-        let counted =
-            OUTCOMES.into_iter().zip(&self.0.counters.0).map(|(of, count)| ([of], count.load(Ordering::Relaxed)));
+
+        let counted = OUTCOMES
+            .into_iter()
+            .zip(&self.0.counters.0)
+            .map(|(outcome, count)| ([outcome], count.load(Ordering::Relaxed)));
         scrape.counters(
             "tiebeam_durable_calls_total",
             "Methods of durable actors that have run.",

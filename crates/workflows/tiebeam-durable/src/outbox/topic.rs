@@ -47,6 +47,7 @@ impl Task {
                 Err(error) => return Err(error_chain(&error)),
             },
         };
+
         self.attempted_end = self.attempted_end.max(self.outbox.first + rows.len() as u64);
         let mut written = self.outbox.written.clone();
         let mut first = self.outbox.first;
@@ -55,6 +56,7 @@ impl Task {
             first += 1;
             let to = partition(&row, written.len());
             let Some(record) = to_record(&row) else { continue };
+
             if writer.surplus[to] > 0 && !tiebeam_world::mutation("publish-twice") {
                 writer.surplus[to] -= 1;
             } else if let Err(error) = writer.producer.send_or_restamp(to as u32, record).await {
@@ -66,6 +68,7 @@ impl Task {
             }
             written[to] += 1;
         }
+
         writer.producer.flush().await.map_err(|error| error_chain(&error))?;
         self.writer = Some(writer);
         self.report(first, written, rejected).await;

@@ -113,6 +113,7 @@ fn csv_row(instance: &InstanceDetails, text: &mut String) {
         as_text(&view.error),
         as_text(instance.resolution.as_deref().unwrap_or_default()),
     ];
+
     let quoted = fields.map(|field| {
         if field.contains([',', ';', '\t', '"', '\n', '\r']) {
             format!("\"{}\"", field.replace('"', "\"\""))

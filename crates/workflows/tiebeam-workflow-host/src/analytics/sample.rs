@@ -22,7 +22,7 @@ const CACHE_FACTOR: u32 = 20;
 /// The statistics of all partitions at one time.
 #[derive(Debug)]
 pub(crate) struct Sample {
-    /// The totals.
+    /// The counts of the partitions, added up.
     pub(crate) counts: Counts,
     /// Counts by definition and by hour, and durations.
     pub(crate) statistics: Statistics,

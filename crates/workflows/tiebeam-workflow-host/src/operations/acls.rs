@@ -33,6 +33,7 @@ pub(super) fn allow(operations: Operations, workflows: &Workflows) -> Operations
         ResolveWorkflow::DECLARATION,
         SkipCompensation::DECLARATION,
     ];
+
     operations
         .allow_by_acls(&[ListDefinitions::DECLARATION], &[Need::any(Describe, Definition)])
         .allow_by_acls(&[GetDefinition::DECLARATION], &[Need::named(Read, Definition, "name")])

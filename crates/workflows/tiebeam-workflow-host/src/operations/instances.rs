@@ -115,6 +115,7 @@ async fn start(workflows: Workflows, call: Call, request: StartWorkflow) -> Resu
     if let Some(warning) = code.as_ref().and_then(|name| workflows.missing_code(name)) {
         call.warn(&warning);
     }
+
     let mut view = match (definition, version, code) {
         (Some(name), version, None) => {
             let outcome = workflows.start_deployed(&id, &name, version, input).await;
@@ -127,6 +128,7 @@ async fn start(workflows: Workflows, call: Call, request: StartWorkflow) -> Resu
         }
         _ => return Err(Problem::invalid("name what to start: ?definition=NAME or ?code=NAME")),
     };
+
     let wait = wait(wait_ms);
     if !wait.is_zero()
         && let Some(instance) = workflows.wait_existing(&view.id, wait).await.map_err(Problem::unavailable)?

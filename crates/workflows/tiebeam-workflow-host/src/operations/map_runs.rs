@@ -36,16 +36,19 @@ async fn items(workflows: Workflows, _: Call, request: ListMapItems) -> Result<V
     if let Some(unknown) = status.as_deref().filter(|status| !RunStatus::NAMES.contains(status)) {
         return Err(unknown_status(unknown, &RunStatus::NAMES));
     }
+
     let runs = workflows.execution_report(&id).await.map_err(history_problem)?.map_runs;
     if let Some(run) = run.filter(|run| !(1..=runs.len()).contains(run)) {
         return Err(Problem::not_found(format!("workflow {id:?} has no map run {run}; it has {}", runs.len())));
     }
+
     let is_selected = |numbered: &NumberedItem<'_>| {
         let is_of_run = run.is_none_or(|run| run == numbered.run);
         is_of_run && status.as_deref().is_none_or(|status| status == numbered.item.state.status.as_str())
     };
     let selected =
         number_items(&runs).into_iter().skip_while(|item| item.number <= after.unwrap_or(0)).filter(is_selected);
+
     let mut page = Vec::new();
     let mut bytes = 0;
     for numbered in selected.take(limit.unwrap_or(PAGE as usize)) {

@@ -31,6 +31,7 @@ fn render(sample: &Sample) -> View {
             ),
         );
     }
+
     let hours = trend(&sample.statistics, sample.read_ms, HOUR_MS, HOURS);
     let days = trend(&sample.statistics, sample.read_ms, DAY_MS, DAYS);
     let trends = html! {
@@ -42,6 +43,7 @@ fn render(sample: &Sample) -> View {
         p { "Export the newest instances as " a href="api/analytics/export?format=csv" { "CSV" } " or "
             a href="api/analytics/export?format=json" { "JSON" } "." }
     };
+
     page.part("totals", totals(sample))
         .part("trends", trends)
         .part("definitions", definitions(sample))
@@ -78,6 +80,7 @@ fn chart(title: &str, buckets: &[Bucket], label: std::ops::Range<usize>) -> Mark
     #[expect(clippy::cast_precision_loss, reason = "there are few buckets")]
     let step = WIDTH / buckets.len().max(1) as f64;
     let every = buckets.len().div_ceil(8).max(1);
+
     html! {
         h2 { (title) }
         div.scroll { svg.chart width=(LEFT_MARGIN + WIDTH) height=(HEIGHT + FOOTER_HEIGHT + 8.0) role="img" aria-label={ "Ended workflows, " (title) "; the table below has the same data" } {
@@ -112,7 +115,8 @@ fn round(value: f64) -> f64 {
 
 fn definitions(sample: &Sample) -> Markup {
     let mut definitions: Vec<_> = sample.statistics.definitions.iter().collect();
-    definitions.sort_by_key(|(_, of)| std::cmp::Reverse(of.total()));
+    definitions.sort_by_key(|(_, statistics)| std::cmp::Reverse(statistics.total()));
+
     html! {
         h2 { "By definition" }
         p.soft { "Of the " (grouped(definitions.iter().map(|(_, of)| of.total()).sum())) @if sample.complete_since_ms.is_some() { " newest" } " instances that are kept." }

@@ -72,6 +72,7 @@ fn topics(view: &ClusterView) -> Markup {
             None => topics.push((&partition.topic, partition.end_offset)),
         }
     }
+
     html! {
         h2 { "Records" }
         p.soft { "Consumer groups put a record here when its last attempt has failed." }

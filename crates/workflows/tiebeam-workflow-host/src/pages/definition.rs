@@ -79,6 +79,7 @@ pub(super) async fn change(workflows: Workflows, address: &Address, fields: &Fie
     if id.is_empty() {
         return Err(PageError::Invalid("the instance has no id".to_owned()));
     }
+
     let started = workflows.start_deployed(id, name, version, fields.get("input").to_owned()).await;
     match started {
         Ok((tiebeam_workflow::Started::Now, _)) => Ok(Done::new(instance_link(id), "started")),

@@ -80,6 +80,7 @@ fn table(definitions: &[DefinitionSummary], counts: Option<&Counts>) -> Markup {
             html! { code { "tiebeam workflow deploy" } " adds one in the States Language." },
         );
     }
+
     html! {
         div.scroll { table {
             thead { tr { th { "Name" } th.n { "Version" } th { "Deployed" } @for (_, title) in COLUMNS { th.n { (title) } } } }

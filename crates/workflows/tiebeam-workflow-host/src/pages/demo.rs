@@ -48,6 +48,7 @@ fn render(progress: Option<Progress>, newest: &[InstanceDetails]) -> View {
                 a href="chaos" { "inject faults while they run" } }
         }
     };
+
     View::new("demo", "Demo")
         .part("intro", intro)
         .part("progress", progress.map_or_else(|| html! {}, progress_tiles))
@@ -93,6 +94,7 @@ pub(super) async fn change(state: DemoState, address: &Address, fields: &Fields)
                     return Err(PageError::Invalid(format!("{name} is {value}, expected 1 to {max}")));
                 }
             }
+
             match state.demo.start(&state.system, state.workflows, count, per_second).await {
                 Ok(()) => done("demo-started"),
                 Err(error @ DemoError::Running) => Err(PageError::Conflict(error.to_string())),

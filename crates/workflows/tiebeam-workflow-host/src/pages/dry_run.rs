@@ -42,6 +42,7 @@ pub(super) fn render(
             && (kind.starts_with("Task") || kind.starts_with("Activity"))
             && ["Succeeded", "Failed", "TimedOut", "Scheduled"].iter().any(|end| kind.ends_with(end))
     };
+
     // A task that still runs can be given an outcome, too.
     let is_open = |at: usize, name: &str| !events[at + 1..].iter().any(|later| later.name == name && is_end(later));
     let ends = events
@@ -53,6 +54,7 @@ pub(super) fn render(
     if ends.is_empty() {
         return html! {};
     }
+
     let chosen = address.get("event");
     html! {
         h2 #what-if { "What if…" }

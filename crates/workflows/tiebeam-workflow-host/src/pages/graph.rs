@@ -59,12 +59,14 @@ fn arrange(flow: &Flow) -> Drawing<'_> {
             .filter_map(|(field, target)| Some((from, number(target)?, field.to_string().starts_with("/Catch"))))
             .collect();
         edges.sort_unstable();
-        edges.dedup_by_key(|edge| edge.1);
+        edges.dedup_by_key(|(_, to, _)| *to);
         edges
     });
     let edges: Vec<_> = edges.collect();
+
     let sizes: Vec<Size> = boxes.iter().map(|(size, _)| *size).collect();
     let layout = compute_layout(&sizes, &edges, number(&flow.start_at).unwrap_or(0));
+
     let steps = flow.states.values().zip(boxes).zip(&layout.positions);
     let steps = steps.map(|((state, (size, flows)), (x, y))| Step { state, x: *x, y: *y, size, flows }).collect();
     let ends = edges.iter().map(|(from, to, _)| (&*flow.states[*from].name, &*flow.states[*to].name));
@@ -117,6 +119,7 @@ fn step(step: &Step<'_>, progress: &Progress<'_>) -> Markup {
         inner_x += flow.size.width + 2.0 * PADDING + GAP;
         (at, flow)
     });
+
     html! {
         g.step.compound[!flows.is_empty()] data-step=(state.name) data-mark=(mark) transform={ "translate(" (round(*x)) " " (round(*y)) ")" } {
             title { (state.name) @if let Some(comment) = &state.comment { ": " (comment) } }

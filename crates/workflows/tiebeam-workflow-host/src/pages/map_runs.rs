@@ -16,6 +16,7 @@ pub(super) fn render(runs: &[MapRunReport]) -> Markup {
     };
     let all = (1_usize..).zip(runs).flat_map(|(number, run)| run.iterations.iter().map(move |item| (number, item)));
     let failed: Vec<_> = all.filter(|(_, item)| item.state.status == RunStatus::Failed).collect();
+
     html! {
         @if !runs.is_empty() {
             h2 { "Map runs" }

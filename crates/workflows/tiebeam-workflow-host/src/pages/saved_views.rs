@@ -67,6 +67,7 @@ pub(super) fn render(address: &Address, views: &[SavedView]) -> Markup {
     let is_filtered = FILTERS.iter().any(|filter| address.get(filter).is_some());
     let shown = views.iter().find(|view| view.is_shown(address));
     let action = |what| address.with(&[("do", what), ("before", ""), ("before_ms", "")]);
+
     html! {
         @if is_filtered || !views.is_empty() {
             nav.tabs aria-label="Saved views" {
@@ -104,6 +105,7 @@ pub(super) async fn change(context: &Context, address: &Address, fields: &Fields
     let table = context.source().keys().kv.table::<SavedView>();
     let unavailable = |error: TableError| PageError::unavailable(&error);
     let name = fields.get("name").trim();
+
     match address.require("do")? {
         "save" => {
             if name.is_empty() || name.chars().count() > NAME_CHARS_MAX {
@@ -113,6 +115,7 @@ pub(super) async fn change(context: &Context, address: &Address, fields: &Fields
             if views.len() >= VIEWS_MAX && views.iter().all(|view| view.name != name) {
                 return Err(PageError::Conflict(format!("there are {VIEWS_MAX} views, the limit; delete one first")));
             }
+
             let view = SavedView::new(name, address, fields.by());
             table.write(&view).await.map_err(unavailable)?;
             Ok(Done::new(link("workflows", &view.filters()), "view-saved"))

@@ -24,7 +24,7 @@ pub(super) fn attempts<'a>(events: &'a [HistoryEntry], effects: &[Effect<'_>]) -
         let Some(mark) = Mark::of(event) else {
             for (name, mark) in effect.marks.iter().filter(|(_, mark)| *mark != Mark::Running) {
                 let Some(index) = indexes.get(name) else { continue };
-                let running = steps[*index].1.iter_mut().filter(|one| one.end_ms.is_none());
+                let running = steps[*index].1.iter_mut().filter(|attempt| attempt.end_ms.is_none());
                 for attempt in running {
                     attempt.end_ms = Some(event.at_ms);
                     attempt.mark = *mark;
@@ -32,12 +32,14 @@ pub(super) fn attempts<'a>(events: &'a [HistoryEntry], effects: &[Effect<'_>]) -
             }
             continue;
         };
+
         let index = *indexes.entry(&event.name).or_insert_with(|| {
             steps.push((&event.name, Vec::new()));
             steps.len() - 1
         });
         let attempts = &mut steps[index].1;
-        let open = attempts.iter_mut().find(|one| one.end_ms.is_none());
+        let open = attempts.iter_mut().find(|attempt| attempt.end_ms.is_none());
+
         // Items of a map run the same step at once, so entering it again begins another attempt.
         let begins = event.event.ends_with("Entered") || event.event.ends_with("StepStarted");
         match (mark, open) {
@@ -82,6 +84,7 @@ impl Step<'_> {
 /// Returns a summary of each step, in the order in which the steps began.
 pub(super) fn steps<'a>(events: &'a [HistoryEntry], effects: &[Effect<'_>]) -> Vec<Step<'a>> {
     let marks = Progress::after(effects).marks;
+
     let mut resources = HashMap::new();
     let mut errors = HashMap::new();
     for event in events {
@@ -95,6 +98,7 @@ pub(super) fn steps<'a>(events: &'a [HistoryEntry], effects: &[Effect<'_>]) -> V
             }
         }
     }
+
     let step = |(name, attempts)| {
         let mark = marks.get(name).copied().unwrap_or(Mark::Running);
         Step { name, mark, attempts, resource: resources.get(name).copied(), error: errors.remove(name) }

@@ -28,12 +28,14 @@ pub(super) fn draw(events: &[HistoryEntry], effects: &[Effect<'_>]) -> Markup {
     if steps.is_empty() {
         return html! {};
     }
+
     let shown = &steps[..steps.len().min(STEPS_MAX)];
     #[expect(clippy::cast_precision_loss, reason = "milliseconds of an instance fit into 53 bits")]
     let x = |at: i64| LABEL_WIDTH + WIDTH * (at - start).max(0) as f64 / (end - start).max(1) as f64;
     #[expect(clippy::cast_precision_loss, reason = "there are at most STEPS_MAX rows")]
     let y = |row: usize| HEADER_HEIGHT + ROW_HEIGHT * row as f64;
     let height = y(shown.len()) + 4.0;
+
     html! {
         div.scroll {
             svg.chart width=(LABEL_WIDTH + WIDTH + 10.0) height=(height) role="img" aria-label="When each step ran; the table of events has the same data" {

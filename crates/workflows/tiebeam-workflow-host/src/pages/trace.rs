@@ -119,7 +119,11 @@ impl<'a> Tracer<'a> {
         for (name, state) in &flow.states {
             self.steps.insert(name, Step { kind: state.kind.name(), flow: &flow.start_at, parent, ..Step::default() });
             match &state.kind {
-                StateKind::Parallel { branches } => branches.iter().for_each(|inner| self.add_flow(inner, Some(name))),
+                StateKind::Parallel { branches } => {
+                    for inner in branches {
+                        self.add_flow(inner, Some(name));
+                    }
+                }
                 StateKind::Map(map) => self.add_flow(&map.processor, Some(name)),
                 _ => {}
             }
@@ -142,6 +146,7 @@ impl<'a> Tracer<'a> {
         let name = entry.name.as_str();
         let mut mark = Mark::of(entry);
         let step = self.steps.entry(name).or_default();
+
         if event.starts_with("Compensation") {
             // Undoing the step that has failed must not hide its failure.
             mark = mark.filter(|mark| !step.has_failed || *mark == Mark::Failed);
@@ -149,7 +154,9 @@ impl<'a> Tracer<'a> {
             if event.ends_with("StateEntered") {
                 step.open += 1;
                 self.effect.edge = self.left.remove(step.flow).map(|from| (from, name));
-                self.outermost = if step.parent.is_none() { Some(name) } else { self.outermost };
+                if step.parent.is_none() {
+                    self.outermost = Some(name);
+                }
             } else if event.ends_with("StateExited") {
                 step.open = step.open.saturating_sub(1);
                 self.left.insert(step.flow, name);
@@ -158,6 +165,7 @@ impl<'a> Tracer<'a> {
             }
             step.has_failed = mark == Some(Mark::Failed);
         }
+
         if let Some(mark) = mark {
             self.set(name, mark);
         }
@@ -167,15 +175,17 @@ impl<'a> Tracer<'a> {
     fn follow_compound(&mut self, kind: &str, verb: &str, name: &'a str) {
         let chain: Vec<_> = self.chain(name).collect();
         let is_meant = |name: &&str| self.steps.get(name).is_some_and(|step| step.kind == kind && step.open > 0);
-        let Some(at) = chain.iter().position(is_meant) else { return };
-        let causes = &chain[..at];
-        let compound = chain[at];
+        let Some(depth) = chain.iter().position(is_meant) else { return };
+        let causes = &chain[..depth];
+        let compound = chain[depth];
+
         if verb == "Started" && causes.is_empty() {
             return self.set(compound, Mark::Running);
         }
         if verb == "Succeeded" && self.steps[compound].open > 1 {
             return;
         }
+
         let mut inner = self.inside(compound, |step| step.open > 0);
         inner.sort_by_key(|name| causes.iter().position(|cause| cause == name).unwrap_or(usize::MAX));
         for name in inner {
@@ -183,6 +193,7 @@ impl<'a> Tracer<'a> {
             let is_tolerated = verb == "Succeeded" || causes.is_empty() && self.steps[name].has_failed;
             self.close(name, if causes.contains(&name) || is_tolerated { Mark::Failed } else { Mark::Aborted });
         }
+
         let step = self.steps.entry(compound).or_default();
         step.has_failed = verb == "Failed";
         step.open -= usize::from(step.has_failed);
@@ -199,6 +210,7 @@ impl<'a> Tracer<'a> {
             "Retried" | "ExecutionRedriven" | "Resumed" => return self.resume(),
             _ => return,
         };
+
         let ends = |step: &Step<'_>| match step.mark {
             Some(Mark::Running) => true,
             // It waits for its next attempt.

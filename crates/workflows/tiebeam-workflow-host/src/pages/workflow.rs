@@ -53,12 +53,14 @@ async fn read(workflows: &Workflows, id: &str) -> Result<Instance, PageError> {
         Err(HistoryError::Workflows(error)) => return Err(PageError::unavailable(&error)),
         history => history,
     };
+
     let mut machine = None;
     if details.version > 0 {
         let found = workflows.definition(&details.view.definition, Some(details.version)).await;
         let found = found.map_err(|error| PageError::unavailable(&error))?;
         machine = found.and_then(|found| parse_definition(&found.source).ok());
     }
+
     let attributes = workflows.attributes(id).await.map_err(|error| PageError::unavailable(&error))?;
     let waiting = workflows.waiting(&details.view).await.map_err(|error| PageError::unavailable(&error))?;
     let mut map_runs = Vec::new();
@@ -77,6 +79,7 @@ fn render(
     let Instance { details, attributes, waiting, map_runs, history, machine } = instance;
     let nothing = Vec::new();
     let events = history.as_ref().unwrap_or(&nothing);
+
     // Without the script, the address says how many events a replay has shown.
     let at = address.number("at")?.unwrap_or(events.len()).min(events.len());
     let effects = effects(machine.as_ref(), events);
@@ -88,10 +91,12 @@ fn render(
             None => {}
         }
     };
+
     // Only a running instance has steps that wait. Its failed steps will be retried.
     let is_running = details.view.status == Status::Running;
     let mut pending = if is_running { steps(events, &effects) } else { Vec::new() };
     pending.retain(|step| matches!(step.mark, Mark::Running | Mark::Failed));
+
     Ok(View::of("workflows", &details.view.id)
         .part("facts", facts(details, attributes, waiting))
         .part("pending", html! { @if !pending.is_empty() { h2 { "Pending steps" } (steps_table(&pending)) } })
@@ -148,6 +153,7 @@ fn actions(details: &InstanceDetails, pending: &[Step<'_>]) -> Markup {
     let status = details.view.status;
     let to = |action: &str| link("workflow", &[("id", &details.view.id), ("do", action)]);
     let is_dead_letter = matches!(status, Status::Stuck | Status::Failed);
+
     html! {
         @if status == Status::Running || is_dead_letter { div.actions {
             @if status == Status::Running {
@@ -252,6 +258,7 @@ fn events_table(
         Some("steps") => true,
         Some(other) => return Err(PageError::Invalid(format!("events is {other:?}, expected all or steps"))),
     };
+
     let tabs = html! {
         h2 #history { "History" }
         nav.tabs aria-label="History" {
@@ -263,12 +270,14 @@ fn events_table(
     if is_compact {
         return Ok(html! { (tabs) (steps_table(&steps(events, effects))) });
     }
+
     let after = address.number("after")?.unwrap_or(0);
     let start_ms = events.first().map_or(0, |event| event.at_ms);
     let end = EVENTS_MAX.saturating_add(after);
     let next = (end < events.len()).then(|| address.with(&[("after", &end.to_string())]));
     let first = (after > 0).then(|| address.with(&[("after", "")]));
     let nodes = Nodes(members);
+
     Ok(html! {
         (tabs)
         div.scroll { table {
@@ -303,6 +312,7 @@ fn steps_table(steps: &[Step<'_>]) -> Markup {
         let last = step.attempts.last()?;
         last.end_ms.map(|end| duration(end - first.start_ms))
     };
+
     html! {
         div.scroll { table {
             thead { tr { th { "Step" } th { "State" } th.n { "Attempts" } th { "Started" } th.n { "Duration" } th { "Task" } th { "Last error" } } }

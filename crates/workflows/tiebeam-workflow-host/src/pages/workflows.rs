@@ -110,12 +110,14 @@ async fn search(workflows: &Workflows, mut conditions: Search, text: &str) -> Re
     if is_first_page {
         result.found.extend(workflows.details(text).await?);
     }
+
     for _ in 0..SEARCHES_MAX {
         let page = page(workflows, conditions.clone(), SEARCH_STEP).await?;
         let is_last = page.len() < SEARCH_STEP as usize;
         result.searched_to = page.last().map(sort_key).filter(|_| !is_last);
         let matching = page.into_iter().filter(|found| found.view.id != text || !is_first_page);
         result.found.extend(matching.filter(|found| found.view.id.contains(text) || found.view.error.contains(text)));
+
         if is_last || result.found.len() > ROWS_MAX as usize {
             break;
         }
@@ -139,6 +141,7 @@ fn render(
     let is_filtered = ["search", "status", "definition", "started", "attributes", "before_ms"]
         .iter()
         .any(|name| address.get(name).is_some());
+
     let content = html! {
         @if !found.found.is_empty() && address.get("status") == Some(Status::Running.as_str()) {
             form method="post" { (cancel_selected(address)) (table(address, &found.found, true)) }
@@ -151,6 +154,7 @@ fn render(
                 a href=(address.with(&[("before_ms", &at.to_string()), ("before", id)])) { "Search older ones" } }
         }
     };
+
     View::new("workflows", "Workflows")
         .part("counts", counts(address, &view.workflows()))
         .part("views", saved_views::render(address, views))
@@ -205,6 +209,7 @@ fn filter_form(address: &Address, definitions: &[DefinitionSummary]) -> Markup {
     let definition = address.get("definition");
     // Code isn't deployed, so a filter may name what isn't in the list.
     let is_known = definition.is_none_or(|name| definitions.iter().any(|known| known.name == name));
+
     html! {
         form.filter {
             label { "Id or error contains" input type="search" name="search" value=(address.get("search").unwrap_or_default()); }
@@ -326,6 +331,7 @@ pub(super) mod tests {
     fn ten_thousand_instances_come_in_pages_that_follow_each_other() {
         let all: Vec<_> =
             (0..10_000_i64).rev().map(|n| instance(&format!("order-{n}"), Status::Running, 1_000 + n / 7)).collect();
+
         let mut query = String::new();
         let mut seen = 0;
         loop {
@@ -336,11 +342,13 @@ pub(super) mod tests {
                 before.map_or(0, |before| all.iter().position(|one| sort_key(one) == before).expect("it is there") + 1);
             let found: Vec<_> = all[from..].iter().take(ROWS_MAX as usize + 1).cloned().collect();
             let page = page(&query, found);
+
             assert!(page.len() < 40_000, "a page has {} bytes", page.len());
             for one in &all[from..from + ROWS_MAX as usize] {
                 assert!(page.contains(&format!(">{}<", one.view.id)), "{} is missing", one.view.id);
             }
             seen += page.matches("<tr data-key").count();
+
             let Some((before, _)) = page.split_once("\" rel=\"next\"") else { break };
             let (_, next) = before.rsplit_once("workflows?").expect("the link has parameters");
             query = next.replace("&amp;", "&");

@@ -140,6 +140,7 @@ fn task_problem(site: &TaskSite<'_>, bindings: &Bindings) -> Option<String> {
         Some(Template::Literal(Value::String(qualifier))) => task.qualify(&qualifier),
         computed => is_computed |= computed.is_some(),
     }
+
     let parameters = site.parameters.map(Template::field_names).unwrap_or_default();
     let problem = |target: &BindingTarget| {
         unserved(target, &task, &parameters).or_else(|| {
@@ -149,6 +150,7 @@ fn task_problem(site: &TaskSite<'_>, bindings: &Bindings) -> Option<String> {
             expression_problem(parameters).or_else(|| incomplete_key(key, &parameters.part("Key")?.field_names()))
         })
     };
+
     // A name that only the running task knows may match any binding of the action.
     let found = if is_computed {
         task.matching(bindings, 2).map(|(_, binding)| problem(&binding.to)).min()
@@ -199,6 +201,7 @@ fn http_problem(site: &TaskSite<'_>, bindings: &Bindings) -> Option<String> {
     if let Some(unknown) = site.parameters?.field_names().into_iter().find(|name| !is_known(name)) {
         return Some(format!("http:invoke has no field {unknown:?}; it has {}", HTTP_INVOKE_FIELDS.join(", ")));
     }
+
     let arn = match connection(site)? {
         Template::Literal(Value::String(arn)) => arn,
         Template::Literal(_) => return Some("the connection of http:invoke needs the text ConnectionArn".to_owned()),
@@ -209,6 +212,7 @@ fn http_problem(site: &TaskSite<'_>, bindings: &Bindings) -> Option<String> {
         }
         _ => return None,
     };
+
     let name = connection_name(&arn);
     unfilled(&arn).or_else(|| match bindings.connections.get(name) {
         None => Some(format!(

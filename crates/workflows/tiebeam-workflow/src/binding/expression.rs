@@ -280,6 +280,7 @@ impl<'a> Parser<'a> {
         use Ordering::{Equal, Greater, Less};
         let left = Arc::new(self.operand()?);
         let compare = |orders, right| Condition::Compare(Arc::clone(&left), orders, right);
+
         if self.take("BETWEEN") {
             return Ok(Condition::Between(left, [self.operand()?, self.operand_after("AND")?]));
         }
@@ -288,6 +289,7 @@ impl<'a> Parser<'a> {
             let equals = self.list(",", |parser| Ok(compare(&[Equal], parser.operand()?)))?;
             return self.require(")").map(|()| Condition::Any(equals));
         }
+
         let operator: String = std::iter::from_fn(|| self.rest.pop_if(|next| "<=>".contains(*next))).collect();
         let orders: &[Ordering] = match &*operator {
             "<>" => return Ok(Condition::Not(Box::new(compare(&[Equal], self.operand()?)))),

@@ -75,6 +75,7 @@ fn of_code(details: &InstanceDetails, journal: &[RecordedEvent]) -> BTreeSet<Awa
             _ => {}
         }
     }
+
     let signals_since = |first: usize| -> BTreeSet<Awaited> {
         let steps = open.iter().filter(|(_, began)| **began >= first);
         steps.filter_map(|(step, _)| Some(Awaited::new("signal", step.name.strip_prefix(SIGNAL_PREFIX)?))).collect()

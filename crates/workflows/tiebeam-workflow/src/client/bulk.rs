@@ -51,6 +51,7 @@ impl Workflows {
     ) -> Result<BulkOutcome, WorkflowsError> {
         let page = self.list(filter, limit).await?;
         let next = page.last().map(|last| (last.started_ms, last.view.id.clone()));
+
         let each = page.into_iter().map(|instance| async move {
             let id = instance.view.id;
             let done = match action {
@@ -60,6 +61,7 @@ impl Workflows {
             };
             (id, done)
         });
+
         let mut outcome = BulkOutcome { next, ..BulkOutcome::default() };
         let mut each = stream::iter(each).buffer_unordered(CONCURRENCY);
         while let Some((id, done)) = each.next().await {

@@ -50,6 +50,7 @@ impl Workflows {
     pub async fn check_definition(&self, name: &str, source: &str) -> Result<String, DeployError> {
         tiebeam_world::consume_budget().await;
         let invalid = |problems| DeployError::Invalid { name: name.to_owned(), problems };
+
         let needed = self.bindings.as_ref().filter(|_| uses_bindings(source));
         if let Some(reason) = needed.and_then(|store| store.unsupported()) {
             let problem =
@@ -60,6 +61,7 @@ impl Workflows {
             Some(store) => store.bindings().await.map_err(DeployError::Unchecked)?,
             None => Arc::<Bindings>::default(),
         };
+
         let source = substitute(source, &bindings.substitutions);
         let is_mocked = self.bindings.as_ref().is_some_and(|store| store.is_mocked());
         let resolved = resolve_references(&source, &bindings.substitutions);
@@ -70,6 +72,7 @@ impl Workflows {
         }
         .map_err(invalid)?;
         let source = resolved.unwrap_or(source);
+
         let api_tasks = unbound_api_tasks(&machine, &bindings);
         if !self.allows_operator_tasks
             && let Some((location, action)) = api_tasks.iter().find(|(_, action)| needs_operator(action))
@@ -77,6 +80,7 @@ impl Workflows {
             let message = format!("sfn:{action} reaches all workflows, so its deployment needs the role operator");
             return Err(invalid(vec![DefinitionProblem { position: None, location: location.clone(), message }]));
         }
+
         // Any core may have to run an instance, and those of an older release would leave it stuck.
         let api_task = api_tasks.into_iter().next().map(|(location, _)| location);
         let newer = match api_task.or_else(|| find_immediate_retry(&machine)) {

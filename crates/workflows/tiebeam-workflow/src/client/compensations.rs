@@ -32,10 +32,12 @@ impl Workflows {
             if self.cluster_version(partition_of(id)).await? < ClusterVersion::V4 {
                 return Err(reply_error(id, SKIPPED, Reply::Refused(Refusal::NeedsVersion4)));
             }
+
             let view = self.status(id).await?.ok_or_else(|| OperateError::Unknown(id.to_owned()))?;
             if !matches!(view.status, Status::Compensating | Status::Stuck) {
                 return Err(OperateError::Status { id: view.id, status: view.status, what: SKIPPED });
             }
+
             match self.open_compensation(id).await? {
                 Some(current) if current.name == step || current.to_string() == step => {
                     let request =

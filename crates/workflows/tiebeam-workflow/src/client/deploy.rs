@@ -34,7 +34,7 @@ pub enum DeployError {
     /// The definition is invalid.
     #[error("definition {name} is refused: {}", join_problems(problems))]
     Invalid {
-        /// The name.
+        /// The name under which the definition was to be deployed.
         name: String,
         /// The problems, at least one.
         problems: Vec<DefinitionProblem>,
@@ -42,7 +42,7 @@ pub enum DeployError {
     /// The partition refused the request. Nothing was changed.
     #[error("definition {name} is refused: {refusal}")]
     Refused {
-        /// The name.
+        /// The name of the definition that the partition has refused.
         name: String,
         /// The rule that the request violates.
         refusal: Refusal,
@@ -86,7 +86,7 @@ pub enum StartDeployedError {
         version.map(|version| format!(" of version {version}")).unwrap_or_default()
     )]
     NotDeployed {
-        /// The name.
+        /// The name of the definition that was to be started.
         name: String,
         /// The version, if one was asked for.
         version: Option<u32>,
@@ -278,15 +278,18 @@ impl Workflows {
             tiebeam_world::consume_budget().await;
             let bad_input = |reason| StartDeployedError::Input { id: id.to_owned(), reason };
             let parsed = crate::execution::parse(&input).map_err(bad_input)?;
+
             let not_deployed = || StartDeployedError::NotDeployed { name: name.to_owned(), version };
             let mut definition = self.definition(name, None).await?.ok_or_else(not_deployed)?;
             if let Some(older) = version.filter(|version| *version != definition.version) {
                 definition = self.definition(name, Some(older)).await?.ok_or_else(not_deployed)?;
             }
+
             if let Some(document) = with_attributes(&definition.source) {
                 let bad_attribute = |reason| StartDeployedError::Attribute { id: id.to_owned(), reason };
                 attributes.extend(search_attributes(&document.value, &parsed).map_err(bad_attribute)?);
             }
+
             let partition = partition_of(id);
             let version = definition.version;
             let at_ms = self.timestamp_ms(partition).await?.max(earliest_ms);
@@ -296,6 +299,7 @@ impl Workflows {
             } else {
                 Operation::Start { start, attributes }
             };
+
             let mut reply = self.operate(partition, start.clone()).await?;
             if reply == Reply::NotDeployed {
                 let copied = self
@@ -310,6 +314,7 @@ impl Workflows {
                     other => other,
                 };
             }
+
             match self.check_existing(id, name, version, reply).await? {
                 Reply::Started => Ok((Started::Now, version)),
                 Reply::AlreadyStarted { status } => Ok((Started::Before(status), version)),

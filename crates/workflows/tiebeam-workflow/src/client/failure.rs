@@ -30,6 +30,7 @@ impl Workflows {
             if reason.len() > ERROR_BYTES_MAX && !self.is_upgraded(partition_of(id)).await? {
                 reason = why.to_reason(ERROR_BYTES_MAX);
             }
+
             let status = match self.cancel_unless_stuck(id, &reason).await {
                 // The instance may become stuck before it handles the request.
                 Ok(()) => self.wait_existing(id, STOP_WAIT).await?.map(|details| details.view.status),
@@ -39,6 +40,7 @@ impl Workflows {
             if status != Some(Status::Stuck) {
                 return Ok(());
             }
+
             if self.may_need_compensation(id).await? {
                 let what = "stopped without leaving its compensations undone; cancel, retry or resolve it";
                 return Err(OperateError::Status { id: id.to_owned(), status: Status::Stuck, what });

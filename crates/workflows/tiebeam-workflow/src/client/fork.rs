@@ -57,7 +57,7 @@ pub enum ForkError {
     /// The partition refused the request. Nothing was changed.
     #[error("start of instance {id} is refused: {refusal}")]
     Refused {
-        /// The new instance.
+        /// The id that the new instance was to have.
         id: String,
         /// The rule that the request violates.
         refusal: Refusal,
@@ -120,6 +120,7 @@ impl Workflows {
             if event > 1 && has_new_input {
                 return Err(ForkError::Input);
             }
+
             let (details, journal) = self.details_and_journal(id).await?;
             let kept = if event <= 1 { Vec::new() } else { self.events_before(&details, &journal, event).await? };
             let start = StartInstance {
@@ -129,6 +130,7 @@ impl Workflows {
                 input: input.unwrap_or(details.input),
                 at_ms: self.timestamp_ms(partition_of(new_id)).await?,
             };
+
             let partition = partition_of(new_id);
             let mut attributes = self.attributes_of_fork(id, &start, kept.is_empty()).await?;
             if has_new_input && self.cluster_version(partition).await? >= ClusterVersion::V3 {
@@ -140,6 +142,7 @@ impl Workflows {
                 (false, true) => Operation::Command(Command::Fork(Fork { start, events: kept })),
                 (false, false) => Operation::Fork { fork: Fork { start, events: kept }, attributes },
             };
+
             let mut reply = self.operate(partition, operation.clone()).await?;
             if reply == Reply::NotDeployed {
                 let definition = self.definition(&details.view.definition, Some(details.version)).await?;
@@ -147,6 +150,7 @@ impl Workflows {
                 self.propose(partition, &Command::CopyDefinition(definition)).await?;
                 reply = self.operate(partition, operation).await?;
             }
+
             match self.check_existing(new_id, &details.view.definition, details.version, reply).await? {
                 Reply::Started => Ok(Started::Now),
                 Reply::AlreadyStarted { status } => Ok(Started::Before(status)),
@@ -183,22 +187,25 @@ impl Workflows {
         if is_compacted(journal) {
             return Err(ForkError::Compacted(id.clone()));
         }
+
         let positions = if details.version == 0 {
             (0..journal.len()).collect()
         } else {
             self.replay(details.clone(), journal.to_vec(), history::positions).await?
         };
         let count = positions.len() as u64;
-        let at = usize::try_from(event - 1).ok().and_then(|at| positions.get(at).copied());
-        let position = at.ok_or_else(|| ForkError::NoEvent { id: id.clone(), event, count })?;
+        let position = usize::try_from(event - 1).ok().and_then(|index| positions.get(index).copied());
+        let position = position.ok_or_else(|| ForkError::NoEvent { id: id.clone(), event, count })?;
         if details.version > 0 && redrives(&journal[..=position]).next().is_some() {
             return Err(ForkError::Redriven(id.clone()));
         }
+
         let before = effective(&journal[..position]).into_iter();
         let is_kept = |recorded: &&RecordedEvent| {
             !recorded.event.is_end() && !matches!(recorded.event, Event::Resumed | Event::Retried { .. })
         };
         let kept: Vec<RecordedEvent> = before.filter(is_kept).cloned().collect();
+
         let has_effects = if details.version == 0 {
             kept.iter().any(|recorded| matches!(recorded.event, Event::StepStarted { compensable: true, .. }))
         } else {

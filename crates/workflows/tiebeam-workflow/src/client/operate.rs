@@ -22,7 +22,7 @@ pub enum OperateError {
     Status {
         /// Which instance.
         id: String,
-        /// Its status.
+        /// The status of the instance, which doesn't allow the operation.
         status: Status,
         /// The requested operation, as in "cancelled".
         what: &'static str,
@@ -32,7 +32,7 @@ pub enum OperateError {
     Refused {
         /// Which instance.
         id: String,
-        /// The requested operation.
+        /// The operation that was refused, as a participle for the message, such as "signalled".
         what: &'static str,
         /// The rule that the request violates.
         refusal: Refusal,
@@ -152,6 +152,7 @@ impl Workflows {
         let what = RETRIED;
         let partition = partition_of(id);
         let retry = Command::Retry { id: id.to_owned(), at_ms: self.timestamp_ms(partition).await? };
+
         let mut reply = self.propose(partition, &retry).await?;
         if reply == Reply::NotDeployed {
             let no_definition = || OperateError::NoDefinition(id.to_owned());
@@ -163,6 +164,7 @@ impl Workflows {
                 other => return Err(reply_error(id, what, other)),
             }
         }
+
         match reply {
             Reply::Resumed => Ok(()),
             Reply::NotStuck { status: Status::Compensating } => self.retry_compensation(id).await,

@@ -61,6 +61,7 @@ impl Workflows {
                     (Some(definition), attributes)
                 }
             };
+
             let partition = partition_of(&new.id);
             let version = definition.as_ref().map_or(0, |definition| definition.version);
             let at_ms = self.timestamp_ms(partition).await?;
@@ -78,6 +79,7 @@ impl Workflows {
                 payload: signal.payload,
                 key: signal.idempotency_key,
             }));
+
             let mut reply = self.operate(partition, operation.clone()).await?;
             if reply == Reply::NotDeployed
                 && let Some(definition) = definition
@@ -87,6 +89,7 @@ impl Workflows {
                     reply = self.operate(partition, operation).await?;
                 }
             }
+
             match reply {
                 Reply::Started => Ok((Started::Now, version)),
                 Reply::AlreadyStarted { status } => Ok((Started::Before(status), version)),

@@ -68,11 +68,13 @@ impl Workflows {
             key: key.map(str::to_owned),
             sent_ms,
         });
+
         let mut reply = self.operate(partition, signal).await?;
         if reply == Reply::Refused(Refusal::NeedsVersion4) {
             let message = Message::Signal { name: name.to_owned(), payload };
             reply = self.propose(partition, &Command::Send { id: id.to_owned(), message_id, message }).await?;
         }
+
         match reply {
             Reply::Sent => Ok(()),
             other => Err(reply_error(id, "signalled", other)),

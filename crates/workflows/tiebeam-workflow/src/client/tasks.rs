@@ -83,15 +83,17 @@ impl Workflows {
                 if left.is_zero() {
                     return Ok(None);
                 }
+
                 let mut open = tokio::select! {
                     biased;
                     _ = stopping.wait_for(|is_stopping| *is_stopping) => return Ok(None),
                     open = self.wait_for_open_tasks(activity, left) => open?,
                 };
+
                 // Choose a random task, so that concurrent workers don't all try to take the same one.
                 for _ in 0..open.len().min(ATTEMPTS_MAX) {
-                    let at = usize::try_from(tiebeam_world::random() % open.len() as u64).unwrap_or(0);
-                    if let Some(claimed) = claim(self, open.swap_remove(at), worker, stopping.clone()).await? {
+                    let index = usize::try_from(tiebeam_world::random() % open.len() as u64).unwrap_or(0);
+                    if let Some(claimed) = claim(self, open.swap_remove(index), worker, stopping.clone()).await? {
                         return Ok(Some(claimed));
                     }
                 }
@@ -120,6 +122,7 @@ impl Workflows {
             }
         };
         let mut answers: FuturesUnordered<_> = (0..PARTITIONS).map(query_one).collect();
+
         let mut failed = 0;
         let mut error = None;
         while let Some((partition, answer)) = answers.next().await {
@@ -146,8 +149,12 @@ impl Workflows {
                 }
             }
         }
+
         // A partition without a leader may have tasks once it has one.
-        error.filter(|_| failed == PARTITIONS).map_or_else(|| Ok(Vec::new()), Err)
+        match error {
+            Some(error) if failed == PARTITIONS => Err(error),
+            _ => Ok(Vec::new()),
+        }
     }
 
     /// Reports the progress or the outcome of the task with `token`, and waits until that is durable.

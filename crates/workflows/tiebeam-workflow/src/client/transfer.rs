@@ -177,14 +177,13 @@ impl PartitionExport<'_> {
                 let Some(value) = self.buffer.get(size..).and_then(first_value_bytes) else { break };
                 size += value;
                 self.fill(size.min(PIECE_BYTES_MAX)).await?;
-                if self
-                    .buffer
-                    .get(size - value..size)
-                    .is_some_and(|value| crc32c(value).is_multiple_of(PIECE_INSTANCES))
-                {
+
+                let encoded = self.buffer.get(size - value..size);
+                if encoded.is_some_and(|value| crc32c(value).is_multiple_of(PIECE_INSTANCES)) {
                     break;
                 }
             }
+
             self.value_left = size.saturating_sub(PIECE_BYTES_MAX);
             size -= self.value_left;
             self.fill(size).await?;

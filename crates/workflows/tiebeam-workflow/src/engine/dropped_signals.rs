@@ -46,11 +46,13 @@ async fn offer<R: Replica>(
         // A record that drops a signal may be in flight. This command has no effect, and is applied after it.
         proposer.propose(Command::Forget { ids: Vec::new() }).await?;
     }
+
     let mut after = String::new();
     loop {
         let ids = replica.read(|partition| partition.ids_with_dropped_signals(&after, PAGE_MAX));
         let Some(last) = ids.last() else { return Ok(()) };
         after.clone_from(last);
+
         let mut offers = Vec::new();
         for id in ids {
             let instance = replica.read(|partition| partition.queued_instance(&id));

@@ -96,7 +96,7 @@ struct Runner {
     /// The numbers of the handled messages, and of those whose events aren't written yet.
     handled_messages: BTreeSet<u64>,
     received: Vec<u64>,
-    /// The running tasks.
+    /// The tasks that this run has started, until they end or the execution no longer waits for them.
     running: BTreeMap<TaskId, RunningTask>,
     /// The children that an earlier run may have started, until this one has started their tasks.
     inherited_children: BTreeMap<TaskId, String>,
@@ -132,6 +132,7 @@ pub(super) async fn run(mut args: InstanceArgs, source: String) -> Exit {
     let position = position(&args);
     let clock = args.clock.clone();
     let parking = args.parking.take();
+
     match Runner::load(args, source).await {
         Ok(mut runner) => {
             let exit = runner.run().await;
@@ -191,6 +192,7 @@ impl Runner {
         let version = (args.version)();
         let InstanceArgs { id, term, node, load, inbox, registry, proposer, waiting, clock, is_reload, parked, .. } =
             args;
+
         // Any event but its end could lead into the work again at which the last run was interrupted or got stuck.
         let is_resumed = matches!(load.journal.events().last(), Some(Event::Resumed));
         let ends_first = is_reload || is_resumed || full_journal::is_reported(&load.inbox);
@@ -203,6 +205,7 @@ impl Runner {
                 (execution.with_events_max(events_max), compensating_step(load.journal.events()), deadline_ms)
             }
         };
+
         let mut runner = Self {
             id,
             definition: load.start.definition.clone(),
@@ -236,6 +239,7 @@ impl Runner {
             outcomes: mpsc::channel(OUTCOMES_MAX),
             held_outcomes: VecDeque::new(),
         };
+
         runner.replay(&load.journal).await?;
         runner.must_warn = version >= ClusterVersion::V3 && !runner.execution.is_half_full();
         if ends_first {
@@ -244,6 +248,7 @@ impl Runner {
                 return Ok(runner);
             }
         }
+
         if !runner.execution.has_started() {
             runner.apply_event(0, execution_started(version)).await?;
         }
@@ -304,6 +309,7 @@ impl Runner {
                 }
                 self.pacer.renew();
             }
+
             self.reconcile_tasks().await;
             match self.wait().await {
                 Ok(()) => {}
@@ -346,6 +352,7 @@ impl Runner {
                 break;
             }
         }
+
         self.discard_obsolete_heartbeats();
         while let Some((number, event)) = self.next_message() {
             self.apply_message(number, event).await?;
@@ -483,6 +490,7 @@ impl Runner {
                 self.proposer.propose_operation(Operation::SetAttributes { id, attributes }).await.is_err();
         }
         self.report_truncated_rows().await;
+
         let succeeded_once = std::mem::take(&mut self.succeeded_once);
         let recorded_compensation = self.compensating_step.clone();
         if !self.unwritten.last().is_some_and(Event::is_end) {
@@ -491,6 +499,7 @@ impl Runner {
         if self.unwritten.iter().map(Event::approximate_bytes).sum::<usize>() > RECORD_BYTES_MAX {
             return self.end_as_full(recorded_compensation).await;
         }
+
         let mut events = std::mem::take(&mut self.unwritten);
         if !events.last().is_some_and(Event::is_end) {
             events.extend(self.end_event());
@@ -498,6 +507,7 @@ impl Runner {
         let is_stuck = matches!(events.last(), Some(Event::Stuck { .. }));
         let ends = events.last().is_some_and(Event::is_end);
         let may_be_retried = is_stuck || matches!(events.last(), Some(Event::Failed { .. }));
+
         if tiebeam_world::mutation("sleep-on-report") {
             self.seen = self.inbox.borrow().last_number();
         }
@@ -505,6 +515,7 @@ impl Runner {
             until_ms: self.execution.next_timer().map_or(i64::MAX, |(at_ms, _)| at_ms),
             seen: self.seen,
         });
+
         let after = self.position + u32::try_from(events.len()).expect("few events happen at once");
         let append = Append {
             id: self.id.clone(),
@@ -516,6 +527,7 @@ impl Runner {
             received: std::mem::take(&mut self.received),
             sleep,
         };
+
         match self.proposer.propose(Command::Append(append)).await {
             Ok(Reply::Recorded { position }) if position == after => {
                 self.position = position;
@@ -557,6 +569,7 @@ impl Runner {
                 None => std::future::pending().await,
             }
         };
+
         let (outcome, is_due) = tokio::select! {
             () = std::future::ready(()), if has_held_outcomes => (None, false),
             outcome = self.outcomes.1.recv() => (outcome, false),
@@ -566,10 +579,12 @@ impl Runner {
         if let Some((at_ms, _)) = timer.filter(|_| is_due) {
             self.clock.advance_to(at_ms);
         }
+
         self.held_outcomes.extend(outcome);
         while let Ok(outcome) = self.outcomes.1.try_recv() {
             self.held_outcomes.push_back(outcome);
         }
+
         // Many large outcomes at once would not fit into a record.
         let full_bytes = self.execution.uncompacted.bytes + BATCH_BYTES_MAX;
         while let Some(next) = self.next_held_outcome().filter(|_| self.execution.uncompacted.bytes < full_bytes) {

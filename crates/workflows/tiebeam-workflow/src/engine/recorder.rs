@@ -54,6 +54,7 @@ impl Recorder {
             let reason = "another node may be able to read the input or the signal".to_owned();
             return Box::pin(std::future::ready(Err(OutcomeUnknown(reason))));
         }
+
         let Self { term, node, .. } = *self;
         let id = self.id.clone();
         let at_ms = self.clock.now_ms();

@@ -27,6 +27,7 @@ pub(super) async fn resume_overdue<R: Replica>(replica: R, proposer: Proposer) {
             applied = replica.applied_past(applied).await;
         }
         tiebeam_world::sleep(CHECK_INTERVAL).await;
+
         let mut known = std::mem::take(&mut deadlines_ms);
         for stuck in replica.read(Partition::stuck) {
             let deadline_ms = match known.remove(&stuck) {
@@ -36,7 +37,9 @@ pub(super) async fn resume_overdue<R: Replica>(replica: R, proposer: Proposer) {
                     tiebeam_world::blocking(move || deadline_ms(&load)).await.ok().flatten()
                 }
             };
-            let is_overdue = deadline_ms.zip(replica.clock().verified_now_ms()).is_some_and(|(at, now)| at <= now);
+
+            let now_ms = replica.clock().verified_now_ms();
+            let is_overdue = deadline_ms.zip(now_ms).is_some_and(|(deadline_ms, now_ms)| deadline_ms <= now_ms);
             if !is_overdue {
                 deadlines_ms.insert(stuck, deadline_ms);
             } else if proposer.propose(Command::Resume { id: stuck.0 }).await.is_err() {

@@ -128,25 +128,27 @@ impl<R: Replica> Actor for InstanceSupervisor<R> {
         ctx: &mut Ctx<Self>,
     ) -> Result<Self, ExitReason> {
         ctx.trap_exit();
+
         let (proposer, work) = Proposer::new(shared.replica.clone(), term);
         let batching = shared.replica.batch_proposals(proposer.clone());
         ctx.spawn_task(async move {
             let _batching = batching;
             work.await;
         });
+
         ctx.spawn_task(resume_overdue(shared.replica.clone(), proposer.clone()));
         if let Some(sink) = shared.registry.failure_sink() {
             ctx.spawn_task(send_failures(shared.replica.clone(), proposer.clone(), Arc::clone(sink)));
         }
+
         tracing::info!(term, "this node leads a partition of workflows and runs its instances");
-        let running = BTreeMap::new();
-        let reloading = BTreeMap::new();
-        let recheck = Arc::new(Notify::new());
         let dispatcher = shared.registry.dispatcher();
         if let Some(hosts) = dispatcher.hosts() {
             let changes = hosts.events().map_err(ExitReason::other)?;
             ctx.spawn_task(offer_to_new_hosts(shared.replica.clone(), proposer.clone(), changes));
         }
+
+        let recheck = Arc::new(Notify::new());
         let view = shared.replica.read(|partition| partition.engine.attach(dispatcher.permits().clone()));
         let mut supervisor = Self {
             backlog: Backlog::new(shared.config.running_max, Arc::clone(&recheck)),
@@ -157,12 +159,13 @@ impl<R: Replica> Actor for InstanceSupervisor<R> {
             term,
             proposer,
             next_queue_number: 0,
-            running,
-            reloading,
+            running: BTreeMap::new(),
+            reloading: BTreeMap::new(),
             alarm_ms: None,
             alarm: None,
             messages: 0,
         };
+
         supervisor.watch(ctx);
         supervisor.start_queued(ctx).await;
         supervisor.remove_expired(ctx);
@@ -224,6 +227,7 @@ impl<R: Replica> InstanceSupervisor<R> {
                     }
                     is_new
                 });
+
                 if cancel_request(&now).is_some() {
                     slot.permit.waive();
                 }
@@ -240,6 +244,7 @@ impl<R: Replica> InstanceSupervisor<R> {
         if self.alarm_ms.is_some_and(|alarm_ms| alarm_ms <= next_ms) {
             return;
         }
+
         let Some(now_ms) = self.shared.replica.clock().verified_now_ms() else {
             // No instance is woken by this node's clock alone. The timer only leads here again.
             if self.alarm.is_none() {
@@ -247,6 +252,7 @@ impl<R: Replica> InstanceSupervisor<R> {
             }
             return;
         };
+
         let pause = time_between(now_ms, next_ms).min(R::ALARM_PAUSE_MAX);
         let pause_ms = i64::try_from(pause.as_millis()).unwrap_or(i64::MAX);
         self.alarm_ms = Some(next_ms.min(now_ms.saturating_add(pause_ms)));
@@ -285,11 +291,13 @@ impl<R: Replica> InstanceSupervisor<R> {
             ctx.send_after(UNVERIFIED_PAUSE, RETENTION);
             return;
         }
+
         ctx.send_after(RETENTION_INTERVAL, RETENTION);
         if !self.shared.replica.read(Partition::has_finished) {
             // The rules are read only if there are finished instances, because reading them would wake an idle cluster.
             return;
         }
+
         let replica = self.shared.replica.clone();
         let proposer = self.proposer.clone();
         ctx.spawn_task(async move {
@@ -319,6 +327,7 @@ impl<R: Replica> InstanceSupervisor<R> {
             drop(slot);
             return self.start_queued(ctx).await;
         }
+
         let delay = self.shared.config.reload.delay(slot.reloads, tiebeam_world::random());
         tracing::debug!(instance = id, %reason, ?delay, "instance stopped, loading it again");
         slot.reloads = slot.reloads.saturating_add(1);
@@ -342,11 +351,13 @@ impl<R: Replica> InstanceSupervisor<R> {
                     () = recheck.notified() => agenda = None,
                     applied = replica.applied_past(seen) => seen = applied,
                 }
+
                 let current = Some(replica.read(Partition::agenda));
                 if agenda == current {
                     continue;
                 }
                 agenda = current;
+
                 // This is a call and not a cast, so that all entries that are applied while this actor is busy lead to
                 // a single message.
                 match addr.call(EntriesApplied).await {
@@ -362,6 +373,7 @@ impl<R: Replica> InstanceSupervisor<R> {
                 }
             }
         });
+
         let hosts = self.shared.registry.dispatcher().hosts();
         let addr = ctx.addr();
         match hosts.map(|scope| scope.events()) {

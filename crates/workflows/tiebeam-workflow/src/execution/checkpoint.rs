@@ -56,6 +56,7 @@ impl ExecutionState {
         let open = execution.open_entries();
         self.attempts.retain(|(entry, _), _| open.contains(entry));
         self.offers.retain(|task, _| self.tasks.contains_key(&TaskId(*task)));
+
         let tasks: Vec<TaskRequest> = self.tasks.values().cloned().collect();
         let archive = std::mem::take(&mut self.uncompacted.history);
         let machine = Arc::clone(&self.machine);
@@ -64,6 +65,7 @@ impl ExecutionState {
         let (history, interpreter, archive, execution) = encoded.map_err(|error| error.to_string())?;
         self.execution = Some(execution);
         self.uncompacted.history = archive;
+
         let checkpoint = Checkpoint {
             interpreter: interpreter.into(),
             timers: self.timers.clone(),

@@ -17,6 +17,7 @@ impl Partition {
     #[must_use]
     pub fn answer(&self, query: Query) -> Answer {
         let page = |limit: u32| limit.min(PAGE_MAX) as usize;
+
         match query {
             Query::Counts => Answer::Counts(self.counts),
             Query::Instance { id } => Answer::Instance(self.view(&id)),

@@ -39,11 +39,12 @@ pub(super) fn size_refusal(what: &str, size: usize, min: usize, max: usize) -> R
 }
 
 pub(super) fn check_events(events: &[Event], step_error_bytes_max: usize) -> Result<(), Refusal> {
-    let last_at = events.len().checked_sub(1).ok_or(Refusal::Shape)?;
-    for (at, event) in events.iter().enumerate() {
-        if (event.is_end() && at != last_at) || matches!(event, Event::Resumed | Event::Retried { .. }) {
+    let last_index = events.len().checked_sub(1).ok_or(Refusal::Shape)?;
+    for (index, event) in events.iter().enumerate() {
+        if (event.is_end() && index != last_index) || matches!(event, Event::Resumed | Event::Retried { .. }) {
             return Err(Refusal::Shape);
         }
+
         match event {
             Event::StepStarted { step, args, .. } => check_size("step name", step.name.len(), 1, NAME_BYTES_MAX)
                 .and_then(|()| check_size("step arguments", args.len(), 0, STEP_BYTES_MAX))?,

@@ -16,10 +16,12 @@ impl Partition {
             return Reply::Fenced { term: self.term };
         }
         self.term = term;
+
         let Some(instance) = self.instances.get(id) else { return Reply::Unknown };
         if position != instance.position() || instance.status != Status::Running || instance.start.version == 0 {
             return Reply::Conflict { position: instance.position() };
         }
+
         let history = self.instances.history(id, &instance);
         let journal: Vec<RecordedEvent> = history.journal.recorded(0).collect();
         let events = compaction.events(&journal);
@@ -27,11 +29,13 @@ impl Partition {
         if let Err(refusal) = check_size("compacted journal", bytes, 1, COMPACTED_BYTES_MAX) {
             return Reply::Refused(refusal);
         }
+
         let old_chunks = instance.chunks;
         let old_bytes = instance.bytes;
         drop(instance);
         rows::delete_history(&mut self.instances.store, id, old_chunks);
         self.instances.store.count_garbage(old_bytes as u64);
+
         let instance = self.instances.get_mut(id).expect("the instance was read above");
         instance.clear_journal(history.input);
         // A reader of pages notices the compaction by the time of the first event.

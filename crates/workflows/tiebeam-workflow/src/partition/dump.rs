@@ -41,6 +41,7 @@ impl Dump {
             Self::Rows(first) => first,
             Self::Done => return out,
         };
+
         for (key, value) in partition.instances.store.scan_from(&[], &first) {
             if out.len() >= bytes {
                 *self = Self::Rows(key.into());

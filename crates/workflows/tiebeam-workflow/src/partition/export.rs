@@ -150,6 +150,7 @@ impl Partition {
         let query = codec::decode(VERSION, request).ok()?;
         self.export.expire();
         let mut slot = lock(&self.export.0);
+
         let answer = match query {
             ExportQuery::Contents => Some(ExportAnswer::Contents(self.contents())),
             ExportQuery::Hold { token } => {
@@ -159,9 +160,11 @@ impl Partition {
                 Some(ExportAnswer::Done)
             }
             ExportQuery::Freeze { token } => {
-                slot.as_mut().filter(|of| of.token == token).and_then(|of| of.freeze(self))
+                slot.as_mut().filter(|export| export.token == token).and_then(|export| export.freeze(self))
             }
-            ExportQuery::Read { token, at } => slot.as_mut().filter(|of| of.token == token).and_then(|of| of.read(at)),
+            ExportQuery::Read { token, at } => {
+                slot.as_mut().filter(|export| export.token == token).and_then(|export| export.read(at))
+            }
             ExportQuery::Release { token } => {
                 slot.take_if(|export| export.token == token);
                 Some(ExportAnswer::Done)

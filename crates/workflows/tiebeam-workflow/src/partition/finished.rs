@@ -50,6 +50,7 @@ impl Outcome {
             }
             _ => (Bytes::new(), ""),
         };
+
         Self {
             definition: instance.start.definition.clone(),
             version: instance.start.version,

@@ -25,12 +25,14 @@ impl Partition {
         if let Some(refusal) = refusal {
             return Reply::Refused(refusal);
         }
+
         let id = start.id.clone();
         let at_ms = start.at_ms;
         match self.start(start, attributes.clone()) {
             Reply::Started => {}
             other => return other,
         }
+
         let instance = self.instances.get_mut(&id).expect("the instance was started above");
         let journal = Journal::new(events);
         let from = journal.position();

@@ -42,10 +42,12 @@ impl Inbox {
         if self.contains_id(id) {
             return Ok(());
         }
+
         match &message {
             Message::Signal { name, .. } => {
                 if let Err(full) = self.check_room(&message, |other| matches!(other, Message::Signal { .. })) {
-                    let has_name = self.has(|other| matches!(other, Message::Signal { name: of, .. } if of == name));
+                    let has_name =
+                        self.has(|other| matches!(other, Message::Signal { name: waiting, .. } if waiting == name));
                     if has_name || !expects_signal(name) {
                         return Err(full);
                     }
@@ -63,6 +65,7 @@ impl Inbox {
             Message::ReportTask { token, .. } => self.retain(|other| !is_heartbeat(other, token)),
             Message::TakeTask { .. } => {}
         }
+
         self.push(id, message, sent_ms);
         Ok(())
     }

@@ -151,6 +151,7 @@ impl Instance {
         self.bytes += event.approximate_bytes();
         self.awaited.apply(self.last_ms, &event);
         self.stuck_reason = if let Event::Stuck { reason } = &event { reason.clone() } else { String::new() };
+
         match &event {
             _ if compensation::is_failure_or_request(&event) => {
                 if Request::from_event(&event).is_some_and(|request| request.action == Action::Skip) {
@@ -202,6 +203,7 @@ impl Instance {
             Event::Stuck { .. } => self.set_end_status(Status::Stuck, counts),
             Event::Resumed => self.resume(counts),
         }
+
         self.tail.events.push(event);
     }
 
@@ -287,7 +289,9 @@ impl Instance {
         if self.tail_bytes() == 0 {
             return None;
         }
-        (self.chunks, self.chunk_events, self.chunk_bytes) = (self.chunks + 1, self.position(), self.bytes);
+        self.chunks += 1;
+        self.chunk_events = self.position();
+        self.chunk_bytes = self.bytes;
         Some((self.chunks - 1, std::mem::take(&mut self.start.input), std::mem::take(&mut self.tail)))
     }
 

@@ -62,18 +62,16 @@ impl Default for Instances {
 impl Instances {
     /// Makes an empty set whose rows may go to files.
     pub(super) fn stored() -> Self {
-        let (store, indexes, active, in_use, changed) = Default::default();
-        let memory_limits = None;
         Self {
-            store,
-            indexes,
-            active,
+            store: Store::default(),
+            indexes: Indexes::default(),
+            active: BTreeMap::new(),
             unfinished_count: 0,
             finished_count: 0,
             next_end: 0,
-            in_use,
-            memory_limits,
-            changed,
+            in_use: InUse::default(),
+            memory_limits: None,
+            changed: Vec::new(),
         }
     }
 
@@ -148,13 +146,15 @@ impl Instances {
             if is_idle || is_crowded || instance.tail_bytes() > TAIL_BYTES_MAX {
                 write_tail(&mut self.store, &id, instance);
             }
-            if let Some(Active { instance, listed }) =
-                (is_idle || is_crowded).then(|| self.active.remove(&id)).flatten()
+
+            if (is_idle || is_crowded)
+                && let Some(Active { instance, listed }) = self.active.remove(&id)
             {
                 self.indexes.update(&mut self.store, &id, listed.as_ref(), Some(&instance.listing()));
                 rows::put(&mut self.store, Key::of(keys::UNFINISHED, &id), &instance);
             }
         }
+
         if !self.is_stored() {
             // Without files there are no deleted rows, so this is cheap.
             self.indexes.timers.advance(&self.store, i64::MAX);

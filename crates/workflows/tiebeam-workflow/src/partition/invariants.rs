@@ -21,6 +21,7 @@ impl Partition {
         if self.is_loading() {
             return;
         }
+
         let mut queued = 0;
         let mut stuck = 0;
         let mut count = 0;
@@ -40,6 +41,7 @@ impl Partition {
                 assert!(instance.queue_number < self.next_queue_number, "queue number of {id} was never assigned");
             }
         }
+
         assert_eq!((c.stuck, c.running + c.stuck, self.instances.unfinished_count()), (stuck, count, count));
         assert_eq!((self.run_queue.len(), self.open_tasks.len()), (queued, open_tasks));
         self.check_indexes();
@@ -53,14 +55,15 @@ impl Partition {
         let mut indexes = Indexes::default();
         let mut rebuilt = tiebeam_state_store::Store::default();
         let mut list = |id: &str, listing: Option<&Listing>| indexes.update(&mut rebuilt, id, None, listing);
+
         let mut chunks = 0;
         let mut finished_count = 0;
         for (key, value) in store.scan(&[keys::UNFINISHED]).chain(store.scan(&[keys::FINISHED])) {
             let id = String::from_utf8_lossy(&key[1..]);
             if key[0] == keys::FINISHED {
                 let finished: Finished = rows::decode(store, &value).expect("the row can be decoded");
-                chunks = chunks + finished.chunks;
-                finished_count = finished_count + 1;
+                chunks += finished.chunks;
+                finished_count += 1;
                 list(&id, Some(&finished.listing()));
             } else if !instances.is_active(&id) {
                 let instance: Instance = rows::decode(store, &value).expect("the row can be decoded");
@@ -73,6 +76,7 @@ impl Partition {
             chunks += instance.chunks;
             list(id, listed);
         }
+
         assert_eq!(
             (store.scan(&[keys::HISTORIES]).count(), instances.finished_count()),
             (chunks as usize, finished_count)
@@ -83,6 +87,7 @@ impl Partition {
             instances.indexes.timers.due(store, i64::MAX).eq(indexes.timers.due(&rebuilt, i64::MAX)),
             "a timer is lost"
         );
+
         let definitions: BTreeSet<_> = indexes.removable.keys().chain(instances.indexes.removable.keys()).collect();
         for name in definitions {
             assert!(
@@ -90,9 +95,11 @@ impl Partition {
                 "retention of {name}"
             );
         }
+
         let counts = |indexes: &Indexes| {
             let each = indexes.statistics.definitions.iter();
-            each.map(|(name, of)| (name.clone(), Status::ALL.map(|status| of.count(status)))).collect::<Vec<_>>()
+            each.map(|(name, counts)| (name.clone(), Status::ALL.map(|status| counts.count(status))))
+                .collect::<Vec<_>>()
         };
         assert_eq!(counts(&instances.indexes), counts(&indexes));
     }

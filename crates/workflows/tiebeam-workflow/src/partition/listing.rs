@@ -76,22 +76,36 @@ impl Indexes {
         if old == new {
             return;
         }
-        let [mut old_rows, new_rows] = [old, new].map(|listing| listing.map(|of| of.rows(id)).unwrap_or_default());
+
+        let [mut old_rows, new_rows] =
+            [old, new].map(|listing| listing.map(|listing| listing.rows(id)).unwrap_or_default());
         for (key, value) in new_rows {
             match old_rows.iter().position(|(old, _)| *old == key) {
-                Some(at) => drop(old_rows.swap_remove(at)),
+                Some(index) => drop(old_rows.swap_remove(index)),
                 None => store.put(key, value),
             }
         }
-        old_rows.into_iter().for_each(|(key, _)| store.delete(key));
-        let [old_ms, new_ms] = [old, new].map(|listing| listing.and_then(|of| of.sleeps_until_ms));
-        if old_ms != new_ms {
-            old_ms.into_iter().for_each(|due_ms| self.timers.remove(store, due_ms, id));
-            new_ms.into_iter().for_each(|due_ms| self.timers.add(store, due_ms, id));
+        for (key, _) in old_rows {
+            store.delete(key);
         }
+
+        let [old_ms, new_ms] = [old, new].map(|listing| listing?.sleeps_until_ms);
+        if old_ms != new_ms {
+            if let Some(due_ms) = old_ms {
+                self.timers.remove(store, due_ms, id);
+            }
+            if let Some(due_ms) = new_ms {
+                self.timers.add(store, due_ms, id);
+            }
+        }
+
         // The new one first, because a definition without instances loses its statistics.
-        new.into_iter().for_each(|listing| self.count(listing));
-        old.into_iter().for_each(|listing| self.discount(listing));
+        if let Some(listing) = new {
+            self.count(listing);
+        }
+        if let Some(listing) = old {
+            self.discount(listing);
+        }
     }
 
     /// Returns the instances of `definition` that may be removed, in the order in which they finished: the number of

@@ -44,7 +44,10 @@ impl MemoryLimits {
             self.without_history += 1;
             return Some(Excess::History(id.clone()));
         }
-        let (id, bytes) = (self.order.len() > FINISHED_MAX).then(|| self.order.pop_front())??;
+        if self.order.len() <= FINISHED_MAX {
+            return None;
+        }
+        let (id, bytes) = self.order.pop_front()?;
         self.discount(bytes);
         Some(Excess::Instance(id))
     }

@@ -130,6 +130,8 @@ impl OpenTasks {
 
     /// Removes all tasks of an instance that doesn't run any more.
     pub(super) fn remove_all(&mut self, id: &str, instance: &Instance) {
-        instance.awaited.iter().for_each(|(task, awaited)| self.remove(id, task, awaited));
+        for (task, awaited) in instance.awaited.iter() {
+            self.remove(id, task, awaited);
+        }
     }
 }

@@ -29,6 +29,7 @@ impl Partition {
             // No leader runs a stuck instance, so clients resume it in the same batch.
             return Reply::Ended { status: Status::Stuck };
         }
+
         let (taken, is_awaited) = match &message {
             Message::Cancel { .. } | Message::Signal { .. } => (None, true),
             _ if instance.inbox.contains_id(message_id) => return Reply::Sent,
@@ -38,6 +39,7 @@ impl Partition {
         if !is_awaited {
             return Reply::NoTask;
         }
+
         // A heartbeat matters only when the task's time is up, and then the instance wakes by itself.
         let wakes = !matches!(message, Message::ReportTask { report: TaskReport::Alive, .. });
         let added = if self.has_version_4 {
@@ -50,6 +52,7 @@ impl Partition {
             return Reply::Refused(refusal);
         }
         self.messages += 1;
+
         if let Some((task, awaited)) = taken.and_then(|task| Some((task, instance.awaited.get(task)?))) {
             self.open_tasks.remove(id, task, awaited);
         }
@@ -104,6 +107,7 @@ impl Partition {
             // It would repeat a task, and fail to record the result again.
             return Reply::Refused(Refusal::JournalFull { limit: JOURNAL_BYTES_MAX as u64 });
         }
+
         let Finished { outcome: Outcome { definition, version, status, started_ms, attempts, .. }, attributes, .. } =
             finished;
         if version > 0 && !self.definitions.has(&definition, version) {
@@ -115,9 +119,11 @@ impl Partition {
         if let Err(refusal) = self.check_room() {
             return Reply::Refused(refusal);
         }
+
         self.instances.forget(&[id].into(), |_| true);
         let cancelled = &mut self.instances.indexes.statistics.cancelled;
         *cancelled = cancelled.saturating_sub((status == Status::Cancelled).into());
+
         let start = Start { definition, version, input: history.input, at_ms: started_ms };
         let from = undone_from(&history.journal);
         let mut instance = Instance::restore(self.enqueue(id), start, history.journal);
@@ -126,6 +132,7 @@ impl Partition {
             // A compacted journal no longer has all of them.
             instance.attempts = attempts;
         }
+
         self.return_signals(id, &mut instance, from);
         instance.stamp(at_ms, 0, self.term);
         instance.push(Event::Retried { from }, &mut self.counts);

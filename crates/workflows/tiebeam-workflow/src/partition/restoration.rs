@@ -95,7 +95,8 @@ impl Partition {
     }
 
     pub(super) fn apply_restore(&mut self, RestoreCommand { id, step }: RestoreCommand) -> RestoreReply {
-        if matches!(self.restoration, Restoration::Paused { id: of } | Restoration::Started { id: of } if of == id) {
+        if matches!(self.restoration, Restoration::Paused { id: known } | Restoration::Started { id: known } if known == id)
+        {
             if step == RestoreStep::Start {
                 self.restoration = Restoration::Started { id };
             }
@@ -104,9 +105,12 @@ impl Partition {
         if self.contents() != Contents::default() {
             return RestoreReply::NotEmpty;
         }
+
         let received = match &self.restoration {
-            Restoration::Receiving { id: of, parts } if *of == id => parts.iter().map(|part| part.len() as u64).sum(),
-            Restoration::Loading { id: of, received, .. } if *of == id => *received,
+            Restoration::Receiving { id: known, parts } if *known == id => {
+                parts.iter().map(|part| part.len() as u64).sum()
+            }
+            Restoration::Loading { id: known, received, .. } if *known == id => *received,
             _ => 0,
         };
         let done = match step {
@@ -117,6 +121,7 @@ impl Partition {
             RestoreStep::Install { bytes } if bytes == received && received > 0 => self.read_received().map(Some),
             _ => return RestoreReply::Invalid(format!("step doesn't follow the {received} bytes that have arrived")),
         };
+
         match done {
             Ok(None) => RestoreReply::Received,
             Ok(Some(restored)) => self.install(id, restored),
@@ -146,6 +151,7 @@ impl Partition {
             self.abandon_restore();
             self.restoration = Restoration::Receiving { id, parts: Vec::new() };
         }
+
         match &mut self.restoration {
             Restoration::Loading { received, reader, .. } => {
                 *received += part.len() as u64;
@@ -160,6 +166,7 @@ impl Partition {
                 if snapshot::first_version(&beginning) != Some(dump::VERSION) {
                     return Ok(());
                 }
+
                 let all = parts.concat();
                 let mut reader = DumpReader::default();
                 self.instances = Instances::stored();

@@ -73,6 +73,7 @@ fn last_answers(events: Vec<Event>) -> Vec<(String, Bytes)> {
             answers.push((step.name, result));
         }
     }
+
     answers.reverse();
     answers
 }

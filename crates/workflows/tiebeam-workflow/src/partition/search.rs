@@ -41,16 +41,24 @@ impl Partition {
         let newest = std::iter::from_fn(|| {
             // Of equal ranks the listed one comes first, since a search that gives up continues below its last rank.
             let newest = sources.iter_mut().filter_map(|source| Some((source.peek()?.clone(), source)));
-            newest.max_by(|(a, _), (b, _)| a.cmp(b))?.1.next()
+            let (_, source) = newest.max_by(|(a, _), (b, _)| a.cmp(b))?;
+            source.next()
         });
+
         let mut work = 0;
         for (rank, is_listed) in newest.take_while(|((ms, _), _)| search.started_from_ms.is_none_or(|from| *ms >= from))
         {
             if found.len() >= search.limit.min(PAGE_MAX) as usize {
                 break;
             }
-            let candidate = is_listed.then(|| self.find(&rank.1)).flatten();
-            found.extend(candidate.filter(|(_, listing)| matches(search, listing)).map(|(found, _)| found));
+            let (_, id) = &rank;
+            if is_listed
+                && let Some((candidate, listing)) = self.find(id)
+                && matches(search, &listing)
+            {
+                found.push(candidate);
+            }
+
             work += if is_listed { DELETED_PER_EXAMINED } else { 1 };
             if work >= EXAMINED_MAX * DELETED_PER_EXAMINED {
                 return (found, Some(rank));
@@ -145,7 +153,9 @@ impl Partition {
         let mut statistics = self.instances.indexes.statistics.clone();
         for (_, instance, listed) in self.instances.active() {
             statistics.add(&instance.start.definition, instance.status);
-            listed.into_iter().for_each(|listed| statistics.remove(&listed.definition, listed.status));
+            if let Some(listed) = listed {
+                statistics.remove(&listed.definition, listed.status);
+            }
         }
         statistics
     }

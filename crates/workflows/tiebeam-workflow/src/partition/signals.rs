@@ -60,6 +60,7 @@ impl Partition {
         if let Err(refusal) = check_size("idempotency key", key.len(), 1, SIGNAL_KEY_BYTES_MAX) {
             return Reply::Refused(refusal);
         }
+
         let row = Key::signal_key(&id, &name, &key);
         // A sender may write the same value in another way, as it does with a hash map.
         let checksum = match str::from_utf8(&payload) {
@@ -71,6 +72,7 @@ impl Partition {
             Some(_) => return Reply::Refused(Refusal::KeyReused),
             None => {}
         }
+
         let reply = self.send_at(&id, message_id, Message::Signal { name, payload }, Some(sent_ms));
         if reply == Reply::Sent {
             // This row spares the removal of all other instances a scan.
@@ -89,6 +91,7 @@ impl Partition {
         let store = &mut self.instances.store;
         let prefix = Key::signal_keys(id);
         let Some(last) = rows::get::<Bytes>(store, &prefix) else { return };
+
         let Key(first) = Key([&prefix.0[..], &last[..]].concat()).next();
         let page: Vec<(Bytes, Bytes)> = store.scan_from(&prefix.0, &first).take(limit).collect();
         let cursor = match page.last() {
@@ -96,6 +99,7 @@ impl Partition {
             _ => Bytes::new(),
         };
         rows::put(store, prefix, &cursor);
+
         for (key, value) in page {
             let Some(row) = rows::decode::<KeyRow>(store, &value) else { return };
             match row.visited_ms {
@@ -117,6 +121,7 @@ impl Partition {
         if let Err(refusal) = check_message(&message).and_then(|()| key.as_deref().map_or(Ok(()), check_key)) {
             return Reply::Refused(refusal);
         }
+
         let id = start.id.clone();
         let sent_ms = start.at_ms;
         let started = if let Some((found, _)) = self.find(&id) {
@@ -132,6 +137,7 @@ impl Partition {
                 refused => return refused,
             }
         };
+
         match self.signal(SendSignal { id, message_id, name, payload, key, sent_ms }) {
             Reply::Sent => started,
             Reply::Ended { status } => Reply::Refused(Refusal::Finished(status)),
@@ -199,9 +205,11 @@ impl Partition {
         if !self.has_version_4 || !events.iter().any(signal::is_dropped_by) {
             return;
         }
+
         let mut dropped = self.dropped_signals(id).unwrap_or_default();
         let Some(instance) = self.instances.get_mut(id) else { return };
         instance.attributes.insert(DROPPED_ATTRIBUTE.to_owned(), true.to_string());
+
         let messages = instance.inbox.messages();
         // Both lists of a record have the order in which the code has taken the messages.
         let mut taken: Vec<&Received> =
@@ -216,6 +224,7 @@ impl Partition {
                 self.unread.dropped += 1;
             }
         }
+
         rows::put(&mut self.instances.store, Key::of(keys::DROPPED, id), &dropped);
     }
 
@@ -258,6 +267,7 @@ impl Partition {
         if !self.has_version_4 || self.status(id).is_some() {
             return;
         }
+
         let store = &mut self.instances.store;
         let Key(prefix) = Key::signal_keys(id);
         let mut found = Vec::new();
@@ -270,6 +280,7 @@ impl Partition {
         if store.get(&prefix).is_some() {
             found.extend(store.scan(&prefix));
         }
+
         for (key, value) in found {
             store.count_garbage((key.len() + value.len()) as u64);
             store.delete(key);

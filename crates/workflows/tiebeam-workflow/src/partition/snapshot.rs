@@ -98,9 +98,11 @@ pub(super) fn write(partition: &Partition) -> Vec<u8> {
         messages: partition.messages,
     };
     put(&mut out, &head);
+
     for definition in partition.definitions.names() {
         put(&mut out, &definition);
     }
+
     for (id, instance) in instances.after(None) {
         let history = instances.history(&id, &instance);
         let value = Unfinished {
@@ -114,10 +116,12 @@ pub(super) fn write(partition: &Partition) -> Vec<u8> {
         };
         put(&mut out, &value);
     }
+
     for (id, finished) in instances.finished_in_memory().filter_map(|id| Some((id, instances.finished(id)?))) {
         let history = instances.finished_history(id, &finished).map(|history| codec::encode(ROW_VERSION, &history));
         put::<Finished>(&mut out, &(id.to_owned(), finished.outcome, history.map(Bytes::from)));
     }
+
     if partition.restoration != Restoration::None {
         put_as(restoration::VERSION, &mut out, &partition.restoration);
     }
@@ -147,10 +151,12 @@ pub(super) fn read(mut bytes: &[u8], instances: Instances) -> Result<Partition, 
 fn read_version_2(bytes: &mut &[u8], empty: Partition) -> Result<Partition, DecodeError> {
     let Head { next_turn, term, counts, unfinished, finished, definitions, messages } = take(VERSION, bytes)?;
     let mut partition = Partition { next_queue_number: next_turn, term, counts, messages, ..empty };
+
     for _ in 0..definitions {
         let (name, versions): (String, Versions) = take(VERSION, bytes)?;
         partition.definitions.restore(name, versions);
     }
+
     for _ in 0..unfinished {
         let Unfinished { id, turn, start, sleeps_until_ms, woken_ms, journal, inbox } = take(VERSION, bytes)?;
         let mut instance = Instance::restore(turn, start, journal);
@@ -159,11 +165,13 @@ fn read_version_2(bytes: &mut &[u8], empty: Partition) -> Result<Partition, Deco
         instance.inbox = inbox.into_owned();
         partition.restore_instance(id, instance);
     }
+
     for _ in 0..finished {
         let (id, outcome, history): Finished = take(VERSION, bytes)?;
         let history = history.map(|history| codec::decode_any_size(ROW_VERSION, &history)).transpose()?;
         partition.instances.restore_finished(&id, outcome, history);
     }
+
     if first_version(bytes) == Some(restoration::VERSION) {
         partition.restoration = take(restoration::VERSION, bytes)?;
     }
@@ -173,25 +181,26 @@ fn read_version_2(bytes: &mut &[u8], empty: Partition) -> Result<Partition, Deco
 fn read_version_1(bytes: &mut &[u8], empty: Partition) -> Result<Partition, DecodeError> {
     let head: HeadV1 = take(VERSION_1, bytes)?;
     let mut partition = Partition { next_queue_number: head.next_turn, term: head.term, counts: head.counts, ..empty };
+
     for _ in 0..head.unfinished {
         let UnfinishedV1 { id, turn, definition, input, journal } = take(VERSION_1, bytes)?;
         let start = Start { definition, version: 0, input, at_ms: 0 };
         partition.restore_instance(id, Instance::restore(turn, start, Journal::without_times(journal)));
     }
+
     for _ in 0..head.finished {
         let FinishedV1 { id, status, position, attempts, result, error } = take(VERSION_1, bytes)?;
-        let (definition, version, started_ms, finished_ms, resolution) = Default::default();
         let outcome = Outcome {
-            definition,
-            version,
+            definition: String::new(),
+            version: 0,
             status,
             position,
             attempts,
             result,
             error,
-            started_ms,
-            finished_ms,
-            resolution,
+            started_ms: 0,
+            finished_ms: 0,
+            resolution: None,
         };
         partition.instances.restore_finished(&id, outcome, None);
     }

@@ -52,6 +52,7 @@ impl StateMachine for Partition {
             // They can't decode that of an overloaded node either.
             return Ok(());
         }
+
         let refuse = |started: Vec<Option<&str>>| self.overload.refuse(&started, |id| self.status(id));
         let refused = if RestoreCommand::decode(command).is_some() {
             None

@@ -66,6 +66,7 @@ impl Partition {
                 *resumed.entry(&listed.definition).or_default() += 1;
             }
         }
+
         let mut found = BTreeMap::new();
         for (name, counts) in &indexes.statistics.definitions {
             let ended = counts.total() - counts.count(Status::Running) - counts.count(Status::Compensating);
@@ -119,6 +120,7 @@ impl Partition {
         let chunks = (0..instance.chunks).rev().map(|number| rows::chunk(&self.instances.store, id, number));
         let older = chunks.flat_map(|chunk| chunk.journal.events.into_iter().rev()).map(Cow::Owned);
         let newest_first = instance.tail.events().iter().rev().map(Cow::Borrowed).chain(older);
+
         if instance.start.version == 0 {
             let is_overdue = now_ms.saturating_sub(instance.last_ms) >= COMPENSATION_MS_MAX;
             let mut recent = newest_first.take(EVENTS_MAX);
@@ -130,6 +132,7 @@ impl Partition {
                 _ => is_overdue.then(|| "no attempt has succeeded for a minute, and the log has the errors".to_owned()),
             };
         }
+
         let mut errors = Vec::new();
         for event in newest_first.take(EVENTS_MAX) {
             match &*event {

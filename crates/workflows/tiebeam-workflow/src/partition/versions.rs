@@ -50,7 +50,9 @@ impl Partition {
     pub(super) fn store_versions(&mut self) {
         let all: Vec<(String, u32)> =
             self.definitions.versions().map(|(name, version)| (name.to_owned(), version)).collect();
-        all.iter().for_each(|(name, version)| self.store_version(name, *version));
+        for (name, version) in &all {
+            self.store_version(name, *version);
+        }
     }
 
     fn store_version(&mut self, name: &str, version: u32) {

@@ -45,6 +45,7 @@ impl Handler<PermitsReserved> for LimitAgent {
 async fn report(agent: Pid, singletons: Singletons, permits: Permits) {
     let limiter = singletons.actor_ref(&LIMITER);
     singletons.withdraw(&LIMITER).await;
+
     let mut is_hosted = false;
     let mut is_known = false;
     for number in 1.. {
@@ -58,11 +59,13 @@ async fn report(agent: Pid, singletons: Singletons, permits: Permits) {
             is_hosted = false;
             is_known = false;
         }
+
         let demands = permits.demands();
         if demands.is_empty() && !is_known {
             permits.report_due().notified().await;
             continue;
         }
+
         is_known = !demands.is_empty();
         match limiter.call(Report { agent, number, demands }).timeout(REPORT_TIMEOUT).await {
             Ok(granted) => {

@@ -118,6 +118,7 @@ impl Account {
         let used = |share: &Share| u64::from(share.held) + u64::from(share.reserved[0]) + u64::from(share.reserved[1]);
         let used: u64 = self.shares.values().map(used).sum();
         let free = self.limit.concurrency().map_or(u64::MAX, |most| u64::from(most).saturating_sub(used));
+
         let mut turns = &Turn::ALL[..];
         let mut next_token = None;
         let mut count = 0;
@@ -131,6 +132,7 @@ impl Account {
                 next_token = lack.ready_in;
                 continue;
             }
+
             self.shares.entry(node).or_default().reserved[turn as usize] += 1;
             self.last_served = Some(node);
             count += 1;

@@ -115,7 +115,9 @@ impl Permits {
         if table.limits != limits {
             table.limits = limits;
             let subjects: Vec<Subject> = table.entries.keys().cloned().collect();
-            subjects.iter().for_each(|subject| self.update(&mut table, subject));
+            for subject in &subjects {
+                self.update(&mut table, subject);
+            }
             self.0.report_due.notify_one();
         }
     }
@@ -233,6 +235,7 @@ impl Permits {
             }
             _ => usize::MAX,
         };
+
         let Some(entry) = table.entries.get_mut(subject) else { return };
         for turn in Turn::ALL.into_iter().filter(|turn| !limit.applies_to(*turn)) {
             entry.grant(turn, held_max.saturating_sub(entry.held));
@@ -240,6 +243,7 @@ impl Permits {
         if entry.held == 0 && entry.waiting.iter().all(BTreeMap::is_empty) {
             table.entries.remove(subject);
         }
+
         if limit.applies_to(Turn::Begin) {
             self.0.report_due.notify_one();
         }

@@ -102,22 +102,25 @@ impl MemoryLogs {
     /// Returns for how long nothing has happened and the likely cause, if a further wait seems to be in vain.
     fn standstill(&self) -> Option<(Duration, String)> {
         let idle = tiebeam_world::now().since(self.logs.iter().map(|log| log.applied.borrow().1).max()?);
-        let has_timer = |log: &Arc<Log>| lock(&log.partition).next_wake_ms().is_some_and(|at_ms| at_ms < i64::MAX);
         if idle < STUCK_IDLE_MAX {
             return None;
         }
+
         if let Some(cause) = self.missing_code() {
             return Some((idle, cause));
         }
+        let has_timer = |log: &Arc<Log>| lock(&log.partition).next_wake_ms().is_some_and(|at_ms| at_ms < i64::MAX);
         if self.logs.iter().any(has_timer) {
             return None;
         }
+
         let failing = |log: &Arc<Log>| lock(&log.partition).failing_compensations(self.now_ms()).pop_first();
         if idle >= COMPENSATING_IDLE_MAX
             && let Some((_, found)) = self.logs.iter().find_map(failing)
         {
             return Some((idle, format!("a compensation of workflow {:?} keeps failing: {}", found.id, found.error)));
         }
+
         let stuck = self.logs.iter().find_map(|log| {
             let partition = lock(&log.partition);
             partition.view(&partition.stuck().first()?.0)

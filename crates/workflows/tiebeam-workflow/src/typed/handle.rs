@@ -34,7 +34,7 @@ pub enum ResultError {
     NotCompleted {
         /// Which instance.
         id: String,
-        /// Its status.
+        /// How the instance has ended, or [`Status::Stuck`].
         status: Status,
         /// Why it has that status.
         error: String,
@@ -104,6 +104,7 @@ impl<O> WorkflowHandle<O> {
                 break details;
             }
         };
+
         match view.status {
             Status::Completed if view.result.is_empty() && !has_history => {
                 Err(self.unreadable("it was removed with the history".to_owned()))

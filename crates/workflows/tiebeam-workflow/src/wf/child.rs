@@ -85,9 +85,11 @@ impl Wf {
             let failed = |why: String| StepError::Permanent(why);
             let none = || failed("this node has nothing that starts workflows".to_owned());
             let workflows = run.workflows().ok_or_else(none)?;
+
             let _waits = run.begin_waiting_for_child(child.name());
             let started = child.start(workflows, &call.key, run.instance_started_ms).await;
             let started = started.map_err(|error| failed(error.to_string()))?;
+
             // An instance with this id may have existed before, and have been removed earlier than its child. The two
             // times come from two clocks, each of which may be off.
             if matches!(started, Started::Before(_))
@@ -96,6 +98,7 @@ impl Wf {
             {
                 return Err(failed(format!("workflow {} exists already, and is older than its parent", call.key)));
             }
+
             let ended = child::wait_for_end(workflows, &call.key, started, run.retried_ms).await;
             let view = ended.ok_or_else(|| failed(format!("workflow {} was forgotten", call.key)))?.view;
             match view.status {
@@ -103,6 +106,7 @@ impl Wf {
                 status => Err(failed(format!("workflow {} is {}: {}", view.id, status.as_str(), view.error))),
             }
         };
+
         self.step(name).args(args).retry(retry).run(work).await
     }
 }

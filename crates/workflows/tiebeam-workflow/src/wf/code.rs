@@ -114,6 +114,7 @@ pub(crate) async fn replay(run: Arc<Run>, code: RunFuture) -> Option<String> {
         }
     });
     let stuck = tiebeam_world::timeout(REPLAY_TIMEOUT, replayed).await.ok().flatten();
+
     let state = run.state();
     // Such an instance would become stuck only at its next step.
     let skips_a_step = state.unclaimed > 0 && !state.has_code_ended;

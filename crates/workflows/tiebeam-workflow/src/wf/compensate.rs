@@ -27,10 +27,12 @@ impl Run {
             state.end_code(true);
             state.to_compensate()
         };
+
         for (step, undo) in &due {
             let Some(undo) = undo else { continue };
             let ticket = self.state().push(Event::CompensationStarted { step: step.clone(), term: self.term });
             self.wait_until_durable(ticket).await;
+
             let skipped = pin!(self.take_request(step, Action::Skip));
             let undone = pin!(self.undo(step, undo));
             let Either::Right((outcome, _)) = select(skipped, undone).await else { continue };
@@ -47,11 +49,13 @@ impl Run {
         let is_endless = retry.is_none();
         let retry = retry.unwrap_or_default();
         let key = self.key(step);
+
         let (result, failures) = self.recorded_for_undo(step);
         let mut failed = failures.count;
         if failed > 0 {
             self.pause_undo(step, self.remaining_pause(&retry, &key, failures)).await;
         }
+
         loop {
             let attempt = || tiebeam_world::timeout(retry.attempt_timeout, undo(key.clone(), result.as_deref()));
             let error = match self.attempt(attempt).await {
@@ -59,12 +63,14 @@ impl Run {
                 Ok(Err(error)) => error,
                 Err(_) => StepError::Transient(format!("no outcome within {:?}", retry.attempt_timeout)),
             };
+
             failed = failed.saturating_add(1);
             let last = !is_endless && (matches!(error, StepError::Permanent(_)) || failed >= retry.attempts);
             let is_recorded = last || failed <= FIRST_FAILURES || failed.is_power_of_two();
             if is_recorded && self.cluster_version() >= ClusterVersion::V4 {
                 self.state().push(compensation::failure(step, failed, &error, last));
             }
+
             if last {
                 return Err(format!("compensation of {step} failed at attempt {failed}: {error}"));
             }

@@ -73,6 +73,7 @@ impl Driver<'_> {
                 tracing::warn!(instance = self.run.id(), reason, "workflow is stuck");
                 self.run.set_stuck(reason);
             }
+
             if self.pending_write.is_none() {
                 let Some(record) = self.run.next_record(RECORD_BYTES_MAX) else {
                     return if self.code.is_running() { Poll::Pending } else { Poll::Ready(Exit::Ended) };
@@ -82,6 +83,7 @@ impl Driver<'_> {
                 let sent = SentRecord { position: record.position, count, sleeps: record.sleep.is_some() };
                 self.pending_write = Some(PendingWrite { sent, reply: (self.write)(record) });
             }
+
             let Some(pending_write) = self.pending_write.as_mut() else { return Poll::Pending };
             let Poll::Ready(reply) = pending_write.reply.as_mut().poll(cx) else { return Poll::Pending };
             let sent = pending_write.sent;

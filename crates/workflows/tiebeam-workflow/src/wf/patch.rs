@@ -52,6 +52,7 @@ impl Wf {
             marker
         };
         let Some(marker) = marker else { return false };
+
         let declared = StepDeclaration { kind: StepKind::Wait, compensation: None, args: Bytes::new() };
         if let (step, Claim::Started { .. }) = self.run.claim(marker, declared) {
             self.run.record_completion(step, 1, codec::encode(RESULT_VERSION, &Bytes::new()).into());

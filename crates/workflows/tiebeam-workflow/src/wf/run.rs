@@ -113,10 +113,12 @@ impl Run {
             }
             state.replay(&recorded);
         }
+
         state.unclaimed = state.steps.len();
         state.durable = load.journal.position();
         state.pushed = state.durable;
         state.handle_cancel_request();
+
         let instance_started_ms = load.start.at_ms;
         let clock = InstanceClock::new(clock, load.woken_ms);
         Self {
@@ -137,7 +139,9 @@ impl Run {
     /// Makes a run that only returns the outcomes in `journal`. Steps and waits without one never begin.
     pub(crate) fn for_replay(id: String, journal: &[RecordedEvent], purpose: Purpose) -> Self {
         let mut state = State { purpose, ..State::default() };
-        effective(journal).into_iter().for_each(|recorded| state.replay(recorded));
+        for recorded in effective(journal) {
+            state.replay(recorded);
+        }
         state.unclaimed = state.steps.len();
         Self {
             id,
@@ -349,6 +353,7 @@ impl Run {
     pub(super) async fn finish(&self, outcome: Result<Bytes, WorkflowError>) {
         let cancelled = self.state().cancelled.clone();
         let outcome = outcome.and_then(|result| cancelled.map_or(Ok(result), |why| Err(WorkflowError::Cancelled(why))));
+
         let end = match outcome {
             Ok(result) if result.len() > RESULT_BYTES_MAX => {
                 let size = result.len();
@@ -369,6 +374,7 @@ impl Run {
                 }
             }
         };
+
         if self.state().halted.is_none() {
             self.state().push(end);
         }
@@ -401,6 +407,7 @@ impl Run {
     pub(super) fn next_record(&self, bytes_max: usize) -> Option<Record> {
         let now_ms = self.clock.now_ms();
         let mut state = self.state();
+
         let mut bytes = 0;
         let fits = |event: &&Event| {
             let first = bytes == 0;
@@ -410,14 +417,17 @@ impl Run {
         let count = state.buffer.iter().take_while(fits).count();
         let position = state.durable;
         let events: Vec<Event> = state.buffer.drain(..count).collect();
+
         let after = position.saturating_add(u32::try_from(count).unwrap_or(u32::MAX));
         let (written, later) = std::mem::take(&mut state.received).into_iter().partition(|(with, _)| *with <= after);
         state.received = later;
         let received: Vec<u64> = written.into_iter().map(|(_, number): (u32, u64)| number).collect();
+
         let seen = state.inbox.last_number();
         let is_long = |until_ms: &i64| until_ms.saturating_sub(now_ms) >= SLEEP_MIN_MS;
         let sleep = state.idle_until_ms().filter(|_| state.buffer.is_empty()).filter(is_long);
         let sleep = sleep.map(|until_ms| Sleep { until_ms, seen });
+
         let is_needed = !events.is_empty() || !received.is_empty() || sleep.is_some();
         is_needed.then_some(Record { position, events, received, sleep })
     }

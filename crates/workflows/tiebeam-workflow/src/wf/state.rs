@@ -332,10 +332,12 @@ impl State {
             self.order.started(step);
             self.steps.insert(step.clone(), StepState::new(self.steps.len(), compensable, declared.args.clone()));
         }
+
         let start = Event::StepStarted { step: step.clone(), term, compensable, args: declared.args };
         let step_state = self.steps.get_mut(step).expect("the step was inserted above if it was missing");
         step_state.claimed = true;
         step_state.compensation = declared.compensation;
+
         match &mut step_state.outcome {
             Some(Outcome::Completed(result)) if compensable => Claim::Completed(result.clone()),
             // The result is moved out, because a run asks for each step only once.
@@ -393,6 +395,7 @@ impl State {
         if self.cancelled.is_some() || self.has_code_ended {
             return;
         }
+
         match &self.first_new_step {
             // A step that the code asked for as it failed isn't in the journal, but then the code has ended by now.
             Some(new) if self.compensating => {
@@ -507,6 +510,7 @@ impl State {
             // Setting a query result takes no time, so such a step has an outcome already.
             step_state.outcome.is_some() || step_state.begins_after.is_some_and(|events| events <= durable)
         };
+
         self.buffer.retain(|event| match event {
             Event::StepStarted { step, .. } if steps.get(step).is_some_and(has_begun) => true,
             Event::StepStarted { step, .. } => {
@@ -518,10 +522,13 @@ impl State {
             }
             _ => true,
         });
+
         self.pushed -=
             u32::try_from(before - self.buffer.len()).expect("a buffer is no larger than the count of pushes");
         self.settled = self.settled.min(self.pushed);
-        self.received.iter_mut().for_each(|(events, _)| *events = self.pushed.min(*events));
+        for (events, _) in &mut self.received {
+            *events = self.pushed.min(*events);
+        }
     }
 
     /// Returns whether the code has asked for a recorded step, but not for an earlier one.

@@ -172,6 +172,7 @@ impl Wf {
                 return self.or_halt(read).await;
             }
         };
+
         let _waiting = Waiting::new(run, step.clone(), Wait::Signal(name.to_owned()));
         run.wait_until_caught_up(ticket).await;
         loop {
@@ -184,10 +185,12 @@ impl Wf {
                 Poll::Pending
             })
             .await;
+
             run.wait_for_turn(&step, Origin::ThisRun).await;
             self.yield_to_earlier_timers(&step, name).await;
             // Another wait for this name may have had its turn first.
             let Some((number, payload)) = run.state().find_signal(name) else { continue };
+
             let attempt = run.state().steps.get(&step).map_or(0, |wait| wait.failures.count).saturating_add(1);
             let value = read(&payload);
             match &value {
@@ -197,6 +200,7 @@ impl Wf {
                     run.record_failure(&step, attempt, &error, false);
                 }
             }
+
             run.state().take_message(number);
             if let Ok(value) = value {
                 return value;

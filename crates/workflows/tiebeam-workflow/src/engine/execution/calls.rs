@@ -52,13 +52,16 @@ impl Runner {
         {
             guard.release_permit();
         }
+
         let tasks = self.execution.tasks();
         self.running.retain(|task, _| tasks.contains_key(task));
+
         self.waiting.regain_permit().await;
         if self.cancel_request().is_some() {
             // It has arrived meanwhile, and is handled next.
             return;
         }
+
         let new = self.calls().filter(|(id, _)| !self.running.contains_key(*id));
         let started: Vec<_> = new.map(|(id, request)| (*id, self.start(request))).collect();
         self.running.extend(started);
@@ -145,6 +148,7 @@ impl Runner {
         let running = self.running.remove(&id);
         // The execution may have ended in the meantime, or may no longer wait for the task.
         let Some(request) = self.execution.tasks().get(&id) else { return Ok(()) };
+
         let outcome = match outcome {
             Ok(Dispatched::Offered { activity, input }) => {
                 let token = request.token.to_string();
@@ -160,6 +164,7 @@ impl Runner {
             }
             Err(error) => Err(error),
         };
+
         let event = match task_outcome_event(id, outcome) {
             Event::TaskSucceeded { task, output } if request.resource.waits_for_token() => {
                 Event::TaskSubmitted { task, output }

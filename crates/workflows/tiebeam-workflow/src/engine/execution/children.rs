@@ -62,6 +62,7 @@ impl Child {
         let machine = machine.split_once(":stateMachine:").map_or(machine, |(_, machine)| machine);
         let qualified = machine.split_once(':');
         let machine = qualified.map_or(machine, |(machine, _)| machine);
+
         let input = match field("Input") {
             Some(Value::String(text)) => text.to_string(),
             Some(value) => value.to_string(),
@@ -70,6 +71,7 @@ impl Child {
         let name = field("Name").and_then(Value::as_str);
         // The name is the same whichever node makes this attempt.
         let generated_name = || request.token.rsplit('/').next().unwrap_or_default();
+
         Ok(Self {
             id: format!("{machine}:{}", name.unwrap_or_else(generated_name)),
             workflow: ChildWorkflow::deployed(machine, input),
@@ -116,12 +118,14 @@ impl Child {
         if self.is_handler {
             selection.attributes.insert(HANDLER_ATTRIBUTE.to_owned(), true.to_string());
         }
+
         let started = self.workflow.clone().select(selection).start(&workflows, &self.id, attempts.first_ms).await;
         let started = started.map_err(|error| match error {
             ChildError::NotDeployed(why) => aws_error("StateMachineDoesNotExist", why),
             ChildError::IdTaken(why) => aws_error("ExecutionAlreadyExists", why),
             ChildError::Refused(why) => aws_error("Validation", why),
         })?;
+
         let forgotten = || TaskError::new(names::TASK_FAILED, format!("execution {} was forgotten", self.id));
         if self.is_named
             && let Started::Before(status) = started
@@ -137,6 +141,7 @@ impl Child {
                 return Err(exists("has ended already; each run needs a Name of its own"));
             }
         }
+
         if !self.is_awaited() {
             let started = child::details(&workflows, &self.id).await.ok_or_else(forgotten)?;
             return Ok(Value::object([
@@ -144,11 +149,13 @@ impl Child {
                 ("StartDate", format_timestamp(started.started_ms).into()),
             ]));
         }
+
         let ended = child::wait_for_end(&workflows, &self.id, started, attempts.last_ms).await.ok_or_else(forgotten)?;
         let mut description = describe(&ended, self.end);
         if ended.view.status == Status::Completed {
             return Ok(description.into());
         }
+
         let Failure { error, cause } = child::failure(&workflows, &ended).await;
         for (name, text) in [("Error", error), ("Cause", cause)] {
             description.insert(name.into(), text.unwrap_or_default().into());
@@ -180,6 +187,7 @@ fn describe(ended: &InstanceDetails, end: Completion) -> Fields {
         (Completion::Value, Ok(value)) => value,
         _ => Value::from(&*String::from_utf8_lossy(bytes)),
     };
+
     let mut description = Fields::new();
     let mut add = |name: &str, value: Value| drop(description.insert(name.into(), value));
     add("ExecutionArn", arn("execution", &view.id));
@@ -188,6 +196,7 @@ fn describe(ended: &InstanceDetails, end: Completion) -> Fields {
     add("Input", payload(&ended.input));
     add("StartDate", format_timestamp(ended.started_ms).into());
     add("StopDate", format_timestamp(ended.finished_ms).into());
+
     match view.status {
         Status::Completed => {
             add("Output", payload(&view.result));

@@ -25,6 +25,7 @@ impl Runner {
             self.postpone_compaction(&format!("its {state} has {bytes} bytes, more than {CHECKPOINT_BYTES_MAX}"));
             return Ok(());
         }
+
         let Self { position, term, node, .. } = *self;
         let at_ms = self.clock.now_ms();
         let compaction = Compaction { id: self.id.clone(), position, term, node, at_ms, history, checkpoint };

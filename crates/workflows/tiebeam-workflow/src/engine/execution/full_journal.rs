@@ -35,6 +35,7 @@ impl Runner {
             self.set_stuck(format!("{full} with its compensations; hint: undo the rest by hand, then resolve it"));
             return None;
         }
+
         // This comes first, so that the next leader repeats it if this node dies.
         self.save_maps().await;
         let message = Message::Cancel { reason: JOURNAL_FULL.to_owned() };

@@ -76,6 +76,7 @@ impl Runner {
                 Some(ReportAction::Defer) | None => {}
             }
         }
+
         let (number, event) = found.unzip();
         for number in obsolete.into_iter().chain(number) {
             self.handled_messages.insert(number);
@@ -119,24 +120,22 @@ impl Runner {
                 if due_ms.is_some_and(|due_ms| *at_ms > due_ms) {
                     return Some(ReportAction::Defer);
                 }
+
                 let task = self.awaited.find(token);
                 let number = task.unwrap_or_default();
-                (
-                    task,
-                    match report {
-                        TaskReport::Alive => Event::TaskHeartbeat { task: number, at_ms: *at_ms },
-                        TaskReport::Succeeded { output } => self.reported_success(TaskId(number), output),
-                        // The execution still needs the task, so it is offered again like a new one.
-                        TaskReport::Failed { error, .. } if error == TASK_NOT_SENT => {
-                            Event::TaskDropped { task: number }
-                        }
-                        TaskReport::Failed { error, cause } => {
-                            Event::TaskFailed { task: number, error: error.clone(), cause: cause.clone() }
-                        }
-                    },
-                )
+                let event = match report {
+                    TaskReport::Alive => Event::TaskHeartbeat { task: number, at_ms: *at_ms },
+                    TaskReport::Succeeded { output } => self.reported_success(TaskId(number), output),
+                    // The execution still needs the task, so it is offered again like a new one.
+                    TaskReport::Failed { error, .. } if error == TASK_NOT_SENT => Event::TaskDropped { task: number },
+                    TaskReport::Failed { error, cause } => {
+                        Event::TaskFailed { task: number, error: error.clone(), cause: cause.clone() }
+                    }
+                };
+                (task, event)
             }
         };
+
         // A task that the execution has abandoned stays in the journal until the next record.
         let is_awaited = task.is_some_and(|task| self.execution.tasks().contains_key(&TaskId(task)));
         Some(if is_awaited { ReportAction::Record(event) } else { ReportAction::Discard })

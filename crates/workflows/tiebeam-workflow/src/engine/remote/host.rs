@@ -36,6 +36,7 @@ impl Actor for CodeHost {
         ctx.trap_exit();
         let addr = ctx.addr();
         let mut stopping = registry.dispatcher().watch_stopping();
+
         let scope = registry.dispatcher().hosts().ok_or(ExitReason::Ignore)?;
         let groups: Vec<_> = registry.names().map(|name| scope.group::<Self>(name)).collect();
         for group in &groups {
@@ -43,12 +44,16 @@ impl Actor for CodeHost {
                 tracing::error!(workflow = group.name(), %error, "workflow can't be offered to other nodes");
             }
         }
+
         ctx.spawn_task(async move {
             // The sender lives as long as the registry.
             let _ = stopping.wait_for(|is_stopping| *is_stopping).await;
             // A leader that still hands over an instance is refused.
-            groups.iter().for_each(|group| _ = group.leave(&addr));
+            for group in &groups {
+                _ = group.leave(&addr);
+            }
         });
+
         Ok(Self { cluster, registry, parked: ParkedRuns::new(PARTITIONS as usize * PARTITION_BYTES_MAX), run_count: 0 })
     }
 

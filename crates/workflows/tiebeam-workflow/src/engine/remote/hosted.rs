@@ -50,10 +50,12 @@ impl Actor for HostedInstance {
         if *stopping.borrow() {
             return Err(ExitReason::Ignore);
         }
+
         let RunInstance { relay, id, term, start, journal, inbox, woken_ms, .. } = instance;
         let journal = journal.unwrap_or_default();
         ctx.monitor(relay);
         let relay = ctx.system().addr::<Relay>(relay);
+
         let (sender, messages) = watch::channel(inbox.clone());
         let awaited = AwaitedTasks::default();
         let load = LoadedInstance {
@@ -66,6 +68,7 @@ impl Actor for HostedInstance {
             woken_ms,
             source: None,
         };
+
         ctx.spawn_task(async move {
             let parents_changed = Arc::new(Notify::new());
             let parents = WaitingParents::new(Arc::clone(&parents_changed));
@@ -73,6 +76,7 @@ impl Actor for HostedInstance {
             let clock = cluster.clock();
             let version = Arc::new(move || cluster.version());
             clock.wait_while_pending().await;
+
             let mut code = if let Some(code) = code {
                 code.run().wake(load.inbox, parents.clone());
                 code
@@ -80,6 +84,7 @@ impl Actor for HostedInstance {
                 let run = Run::new(id, term, &load, workflows, parents.clone(), clock.clone(), version);
                 begin_code(&registry, &load, &Arc::new(run))
             };
+
             let run = Arc::clone(code.run());
             let handed_back = async {
                 let _ = stopping.wait_for(|is_stopping| *is_stopping).await;
@@ -94,9 +99,11 @@ impl Actor for HostedInstance {
                 exit = run_code(&mut code, messages, write_through(relay.clone(), Arc::clone(&waits))) => exit,
                 exit = waits.report_changes(&parents_changed) => exit,
             };
+
             if let (Exit::Ended, Some((parking, position))) = (&exit, parking.zip(code.paused_at())) {
                 parking.park(Parked::Code(code), position, &clock);
             }
+
             // The relay ends with this message, and so this actor does.
             let end = match exit {
                 Exit::Ended => Progress::Ended,

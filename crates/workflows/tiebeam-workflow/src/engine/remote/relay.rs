@@ -71,11 +71,14 @@ impl Handler<HandOver> for Relay {
         let id = self.recorder.id.clone();
         let term = self.recorder.term;
         let LoadedInstance { start, journal, woken_ms, .. } = load;
+
         let events = journal.events().iter().map(Event::approximate_bytes);
         let messages = load.inbox.messages().iter().map(|received| received.message.approximate_bytes());
         let _turn = dispatcher.turn_to_hand_over(start.input.len() + events.chain(messages).sum::<usize>()).await;
+
         let journal = (!is_parked).then_some(journal);
-        let size = (size.0, size.1 as u64);
+        let (length, bytes) = size;
+        let size = (length, bytes as u64);
         let instance = RunInstance { relay: ctx.pid(), id, term, start, journal, size, inbox: load.inbox, woken_ms };
         let hosted = match host.call(instance).timeout(HAND_OVER_TIMEOUT).await {
             Ok(Some(hosted)) => ctx.system().addr::<HostedInstance>(hosted),
@@ -87,6 +90,7 @@ impl Handler<HandOver> for Relay {
                 return self.reload(&error.to_string(), ctx);
             }
         };
+
         ctx.monitor(hosted.pid());
         ctx.spawn_task(async move {
             while inbox.changed().await.is_ok() {

@@ -156,10 +156,12 @@ impl<R: Replica> InstanceSupervisor<R> {
         let unreadable = |placement: &Placement| slot.unreadable.count(placement.id(ctx.pid()));
         let fewest = placements.iter().map(unreadable).min();
         placements.retain(|placement| Some(unreadable(placement)) == fewest);
+
         let Some(Loaded { id, load, parked, size }) = self.load(slot.queue_number, &placements).await else {
             return self.backlog.release(&slot.key, slot.queue_number);
         };
         let Some(placement) = choose(placements, parked.as_ref()) else { return self.wait_for_code(&slot, &id) };
+
         let host = placement.id(ctx.pid());
         let has_other_hosts = self.watch_other_hosts(&slot.key, host);
         let mismatch = Arc::new(Mismatch::new(has_alternative, host, slot.unreadable.clone(), has_other_hosts));
@@ -182,6 +184,7 @@ impl<R: Replica> InstanceSupervisor<R> {
             is_reload: slot.reloads > 0,
             mismatch: Arc::clone(&mismatch),
         });
+
         let started: Result<Pid, ExitReason> = match placement {
             Placement::Here => ctx.spawn_link::<InstanceActor>(args).await.map(|addr| addr.pid()),
             Placement::Host(host) => ctx.spawn_link::<Relay>((args, host)).await.map(|addr| addr.pid()),

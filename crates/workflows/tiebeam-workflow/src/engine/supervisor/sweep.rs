@@ -107,17 +107,20 @@ impl<R: Replica> InstanceSupervisor<R> {
         if self.backlog.trim() {
             self.schedule_sweep(ctx);
         }
+
         if self.sweep.from == 0 && std::mem::replace(&mut self.sweep.messages, self.messages) == self.messages {
             return;
         }
         let page = self.backlog.page(self.sweep.from, PAGE_MAX);
         self.sweep.from = page.get(PAGE_MAX - 1).map_or(0, |last| last + 1);
+
         let term = self.term;
         let node = ctx.pid().node.0;
         let at_ms = self.shared.replica.clock().now_ms();
         let cancelled: Vec<_> = self.shared.replica.read(|partition| {
             page.into_iter().filter_map(|number| Some((number, cancellation(partition, number)?))).collect()
         });
+
         let mut proposals = Vec::new();
         for (queue_number, cancellation) in cancelled {
             let Cancellation::Record { run_number, append } = cancellation else {

@@ -69,7 +69,9 @@ impl Instances {
 
     /// Adds a finished instance of a snapshot of version 1 or 2.
     pub(in crate::partition) fn restore_finished(&mut self, id: &str, outcome: Outcome, history: Option<History>) {
-        history.iter().for_each(|history| rows::put(&mut self.store, rows::chunk_key(id, 0), history));
+        if let Some(history) = &history {
+            rows::put(&mut self.store, rows::chunk_key(id, 0), history);
+        }
         self.indexes.statistics.count_start(outcome.started_ms);
         let bytes = history.as_ref().map_or(0, |history| codec::encode(ROW_VERSION, history).len() as u64);
         let attributes = Attributes::new();
@@ -97,22 +99,29 @@ impl Instances {
                 definitions.insert(finished.outcome.definition);
             }
         }
-        definitions.iter().for_each(|definition| self.indexes.skip_removed(&self.store, definition));
+        for definition in &definitions {
+            self.indexes.skip_removed(&self.store, definition);
+        }
         self.memory_limits.iter_mut().for_each(|limits| limits.remove(&removed));
         removed.len() as u32
     }
 
     fn add_finished(&mut self, id: &str, finished: Finished, listed: Option<&Listing>) {
         self.put_finished(id, &finished, listed);
-        self.next_end = self.next_end + 1;
-        self.finished_count = self.finished_count + 1;
+        self.next_end += 1;
+        self.finished_count += 1;
         let Outcome { definition, status, error, started_ms, finished_ms, .. } = &finished.outcome;
         self.indexes.statistics.count_end(definition, *status, error, *started_ms, *finished_ms);
         if self.is_stored() {
             return;
         }
-        let history_bytes = self.finished_history(id, &finished).map_or(0, |of| codec::encode(ROW_VERSION, &of).len());
-        self.memory_limits.iter_mut().for_each(|limits| limits.add(id.to_owned(), history_bytes));
+
+        let history_bytes =
+            self.finished_history(id, &finished).map_or(0, |history| codec::encode(ROW_VERSION, &history).len());
+        if let Some(limits) = &mut self.memory_limits {
+            limits.add(id.to_owned(), history_bytes);
+        }
+
         while let Some(excess) = self.memory_limits.as_mut().and_then(|limits| limits.take_excess()) {
             let (Excess::History(id) | Excess::Instance(id)) = &excess;
             let Some(finished) = self.finished(id) else { continue };
