@@ -10,8 +10,8 @@ use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -27,8 +27,8 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use nix::sys::socket::{setsockopt, sockopt};
+use tiebeam_listener::{ConnectionId, ConnectionLimit, Eviction, Refusals, Slot};
 use tiebeam_metrics::Scrape;
-use tiebeam_world::lock;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
@@ -68,20 +68,15 @@ const LINGER: Duration = Duration::from_secs(30);
 /// The number of excess connections that get 503 at the same time. Further ones are closed without an answer.
 const REFUSALS_MAX: usize = 8;
 
-/// The pause after a connection could not be accepted, mostly because no file descriptor was free.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
 /// The HTTP connections of a server. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Connections(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    /// The largest number of connections.
-    max: usize,
-    open: Mutex<OpenConnections>,
+    limit: ConnectionLimit<LongestIdle>,
     refused: AtomicU64,
-    refusals: Arc<Semaphore>,
+    refusals: Refusals,
     /// The share of the connections for calls of services, whose streams would otherwise keep administrators out.
     service_calls: Arc<Semaphore>,
     /// The certificate, if the server speaks HTTPS.
@@ -91,11 +86,11 @@ struct Inner {
     drain: Drain,
 }
 
+/// Makes room by closing the connection that has been idle for longest.
 #[derive(Debug, Default)]
-struct OpenConnections {
-    /// A counter that numbers connections, and orders the moments at which they became idle.
-    last: u64,
-    connections: BTreeMap<u64, Connection>,
+struct LongestIdle {
+    /// A counter that orders the moments at which connections became idle.
+    last_moment: u64,
 }
 
 #[derive(Debug)]
@@ -120,11 +115,18 @@ enum Transport {
 
 impl Connections {
     pub(crate) fn new(max: usize, tls: Option<Tls>) -> Self {
-        let refusals = Arc::new(Semaphore::new(REFUSALS_MAX));
-        let (open, refused, failed_handshakes, responses, drain) = Default::default();
         let max = max.max(1);
-        let service_calls = Arc::new(Semaphore::new((max - max / 4).min(Semaphore::MAX_PERMITS)));
-        Self(Arc::new(Inner { max, open, refused, refusals, service_calls, tls, failed_handshakes, responses, drain }))
+        let service_calls_max = (max - max / 4).min(Semaphore::MAX_PERMITS);
+        Self(Arc::new(Inner {
+            limit: ConnectionLimit::new(max, LongestIdle::default()),
+            refused: AtomicU64::new(0),
+            refusals: Refusals::new(REFUSALS_MAX),
+            service_calls: Arc::new(Semaphore::new(service_calls_max)),
+            tls,
+            failed_handshakes: AtomicU64::new(0),
+            responses: ResponseCounts::default(),
+            drain: Drain::default(),
+        }))
     }
 
     pub(crate) fn responses(&self) -> &ResponseCounts {
@@ -142,14 +144,18 @@ impl Connections {
 
     pub(crate) fn measure(&self, scrape: &mut Scrape) {
         self.0.responses.measure(scrape);
-        let open = self.open().connections.len();
+
+        let open = self.0.limit.count();
         scrape.gauge("tiebeam_admin_connections", "HTTP connections that are open.", open);
-        scrape.gauge("tiebeam_admin_connections_max", "HTTP connections that may be open at once.", self.0.max);
+        scrape.gauge("tiebeam_admin_connections_max", "HTTP connections that may be open at once.", self.0.limit.max());
+
         let refused = self.0.refused.load(Ordering::Relaxed);
         let help = "HTTP connections refused since all others were busy with requests.";
         scrape.counter("tiebeam_admin_refused_connections_total", help, refused);
+
         let failed = self.0.failed_handshakes.load(Ordering::Relaxed);
         scrape.counter("tiebeam_admin_failed_handshakes_total", "TLS handshakes that failed or took too long.", failed);
+
         let left = self.0.tls.iter().map(|tls| tls.certificate().validity().left(tiebeam_world::wall_clock_ms()));
         let help = "Time until the certificate for HTTPS expires.";
         scrape.gauges(
@@ -162,24 +168,12 @@ impl Connections {
 
     /// Accepts connections and serves them with `router`. Never returns.
     pub(crate) async fn serve(self, listener: Arc<TcpListener>, router: Router) {
-        let mut is_failing = false;
+        let free_descriptor = || {
+            self.0.limit.lock().evict();
+        };
         loop {
-            match listener.accept().await {
-                Ok((stream, from)) => {
-                    is_failing = false;
-                    self.handle(stream, from, &router);
-                }
-                // The client disconnected before the connection was accepted.
-                Err(error)
-                    if matches!(error.kind(), io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset) => {}
-                Err(error) => {
-                    if !std::mem::replace(&mut is_failing, true) {
-                        tracing::error!(%error, "HTTP connections can't be accepted; trying again until they can");
-                    }
-                    self.open().close_idle();
-                    tiebeam_world::sleep(ACCEPT_PAUSE).await;
-                }
-            }
+            let (stream, from) = tiebeam_listener::accept(&listener, "HTTP connections", free_descriptor).await;
+            self.handle(stream, from, &router);
         }
     }
 
@@ -188,6 +182,7 @@ impl Connections {
         // The connection also works without these options.
         let _ = setsockopt(&stream, sockopt::TcpUserTimeout, &unacknowledged_ms);
         let _ = stream.set_nodelay(true);
+
         if self.drain().has_begun() {
             return self.turn_away(stream, from, STOPPING.to_owned());
         }
@@ -195,27 +190,24 @@ impl Connections {
             drop(tiebeam_world::spawn("admin.connection", serve(stream, from, router.clone(), slot)));
             return;
         }
+
+        let max = self.0.limit.max();
         if self.0.refused.fetch_add(1, Ordering::Relaxed) == 0 {
-            tracing::warn!(max = self.0.max, "HTTP connection refused: all others are busy with requests");
+            tracing::warn!(max, "HTTP connection refused: all others are busy with requests");
         }
-        let reason =
-            format!("all {} HTTP connections of this node are busy; hint: close some, or try again later", self.0.max);
+        let reason = format!("all {max} HTTP connections of this node are busy; hint: close some, or try again later");
         self.turn_away(stream, from, reason);
     }
 
     /// Answers a new connection with 503, or closes it if too many get that answer.
     fn turn_away(&self, stream: TcpStream, from: SocketAddr, reason: String) {
-        if let Ok(permit) = Arc::clone(&self.0.refusals).try_acquire_owned() {
-            let connections = self.clone();
-            drop(tiebeam_world::spawn("admin.refusal", async move {
-                let _permit = permit;
-                if let Ok(Some((stream, _))) =
-                    tiebeam_world::timeout(CLOSE_TIMEOUT, connections.handshake(stream, from)).await
-                {
-                    refuse(stream, &reason).await;
-                }
-            }));
-        }
+        let connections = self.clone();
+        self.0.refusals.spawn("admin.refusal", async move {
+            let opened = tiebeam_world::timeout(CLOSE_TIMEOUT, connections.handshake(stream, from)).await;
+            if let Ok(Some((stream, _))) = opened {
+                refuse(stream, &reason).await;
+            }
+        });
     }
 
     /// Completes the TLS handshake, if the server speaks HTTPS. Returns none if it fails.
@@ -236,63 +228,59 @@ impl Connections {
 
     /// Acquires a slot for a new connection, if necessary from an idle one. Returns none if all are busy.
     fn acquire_slot(&self) -> Option<ConnectionSlot> {
-        let mut open = self.open();
-        if open.connections.len() >= self.0.max && !open.close_idle() {
-            return None;
-        }
-        open.last += 1;
-        let number = open.last;
         let close = Arc::new(Notify::new());
-        open.connections.insert(number, Connection { idle: Some(number), close: Arc::clone(&close) });
-        Some(ConnectionSlot { connections: self.clone(), number, close, _tracked: self.drain().track() })
-    }
-
-    fn open(&self) -> MutexGuard<'_, OpenConnections> {
-        lock(&self.0.open)
+        let describe =
+            |eviction: &mut LongestIdle| Connection { idle: Some(eviction.next_moment()), close: Arc::clone(&close) };
+        let slot = self.0.limit.admit(describe)?;
+        Some(ConnectionSlot { slot, connections: self.clone(), close, _tracked: self.drain().track() })
     }
 }
 
-impl OpenConnections {
-    /// Closes the connection that has been idle for longest. Returns whether there was one.
-    fn close_idle(&mut self) -> bool {
-        let idle = self.connections.iter().filter_map(|(number, connection)| Some((connection.idle?, *number)));
-        let Some((_, number)) = idle.min() else { return false };
-        if let Some(connection) = self.connections.remove(&number) {
-            connection.close.notify_one();
-        }
-        true
+impl LongestIdle {
+    const fn next_moment(&mut self) -> u64 {
+        self.last_moment += 1;
+        self.last_moment
+    }
+}
+
+impl Eviction for LongestIdle {
+    type Connection = Connection;
+
+    fn choose(&mut self, open: &BTreeMap<ConnectionId, Connection>) -> Option<ConnectionId> {
+        let idle = open.iter().filter_map(|(id, connection)| Some((connection.idle?, *id)));
+        idle.min().map(|(_, id)| id)
+    }
+
+    fn close(connection: Connection) {
+        connection.close.notify_one();
     }
 }
 
 /// The slot of an open connection. Dropping it frees the slot.
 #[derive(Debug)]
 struct ConnectionSlot {
+    /// The first field, so that the slot is free when a server that stops sees the connection end.
+    slot: Slot<LongestIdle>,
     connections: Connections,
-    number: u64,
     close: Arc<Notify>,
     _tracked: watch::Receiver<bool>,
-}
-
-impl Drop for ConnectionSlot {
-    fn drop(&mut self) {
-        self.connections.open().connections.remove(&self.number);
-    }
 }
 
 /// Marks a connection as busy until this is dropped.
 #[derive(Debug)]
 struct ActiveRequest {
     connections: Connections,
-    number: u64,
+    id: ConnectionId,
     service_call: Option<Arc<OwnedSemaphorePermit>>,
 }
 
 impl ActiveRequest {
     fn new(slot: &ConnectionSlot) -> Self {
-        if let Some(connection) = slot.connections.open().connections.get_mut(&slot.number) {
+        let id = slot.slot.id();
+        if let Some(connection) = slot.connections.0.limit.lock().connection_mut(id) {
             connection.idle = None;
         }
-        Self { connections: slot.connections.clone(), number: slot.number, service_call: None }
+        Self { connections: slot.connections.clone(), id, service_call: None }
     }
 
     /// Returns whether the request may run. A call of a service counts until its answer or its upgrade has ended.
@@ -308,11 +296,10 @@ impl ActiveRequest {
 
 impl Drop for ActiveRequest {
     fn drop(&mut self) {
-        let mut open = self.connections.open();
-        open.last += 1;
-        let last = open.last;
-        if let Some(connection) = open.connections.get_mut(&self.number) {
-            connection.idle = Some(last);
+        let mut open = self.connections.0.limit.lock();
+        let now = open.eviction.next_moment();
+        if let Some(connection) = open.connection_mut(self.id) {
+            connection.idle = Some(now);
         }
     }
 }
@@ -571,14 +558,14 @@ mod tests {
             let mut next = connect().await;
             assert!(send_get(&mut next, "/").await.ends_with("here"));
             assert_eq!(idle.read(&mut [0]).await.expect("it is closed in order"), 0);
-            assert_eq!(connections.open().connections.len(), 2);
+            assert_eq!(connections.0.limit.count(), 2);
             idle = next;
         }
         assert!(send_get(&mut idle, "/slow").await.starts_with("HTTP/1.1 200"));
         let refused = send_get(&mut connect().await, "/").await;
         assert!(refused.starts_with("HTTP/1.1 503") && refused.contains("all 2 HTTP connections"), "{refused}");
         drop(busy);
-        while connections.open().connections.len() == 2 {
+        while connections.0.limit.count() == 2 {
             tokio::task::yield_now().await;
         }
         assert!(send_get(&mut connect().await, "/").await.ends_with("here"));
@@ -605,7 +592,7 @@ mod tests {
         assert!(futures::poll!(&mut stop).is_pending());
         busy.write_all(b"late").await.unwrap();
         stop.await;
-        assert!(connections.open().connections.is_empty());
+        assert_eq!(connections.0.limit.count(), 0);
         let mut answer = String::new();
         busy.read_to_string(&mut answer).await.unwrap();
         assert!(answer.ends_with("late"), "{answer}");

@@ -10,13 +10,14 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_cluster::Cluster;
 use tiebeam_kv_client::Kv;
+use tiebeam_listener::{ConnectionLimit, Slot};
 use tiebeam_metrics::Scrape;
 use tiebeam_rights::{RecentAudit, Rights};
 use tiebeam_topics::Topics;
 use tiebeam_topics::kafka::ReplicaAdmin;
 use tiebeam_world::TaskGuard;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
 
 use crate::broker::Broker;
 use crate::brokers::Advertised;
@@ -29,9 +30,6 @@ use crate::withdrawal::Withdrawal;
 /// The most connections of Kafka's clients at once. One more is closed at once.
 pub const CONNECTIONS_MAX: usize = 1_000;
 
-/// The pause after a connection could not be accepted, mostly because no file descriptor was free.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
 /// How long a listener that stops waits for the answers that it has begun.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -39,7 +37,7 @@ const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug, thiserror::Error)]
 #[error("address {address} for Kafka's clients can't be used")]
 pub struct ListenError {
-    /// The address.
+    /// The address that the listener tried to bind.
     pub address: SocketAddr,
     /// The error of the operating system.
     #[source]
@@ -57,7 +55,7 @@ pub struct Bound {
 pub struct Server {
     address: SocketAddr,
     broker: Arc<Broker>,
-    connections: Arc<Semaphore>,
+    connections: Arc<ConnectionLimit>,
     tasks: Vec<TaskGuard>,
 }
 
@@ -110,10 +108,12 @@ impl Bound {
         let Self { listener, address } = self;
         let advertised = config.advertised.clone().unwrap_or_else(|| reachable(address, &cluster));
         tracing::info!(%address, %advertised, "Kafka's clients can connect");
+
         let broker = Arc::new(Broker::new(topics, kv, cluster, advertised, config, access));
         let listener = Arc::new(listener);
-        let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-        let permits = Arc::clone(&connections);
+        let connections = Arc::new(ConnectionLimit::without_eviction(CONNECTIONS_MAX));
+        let limit = Arc::clone(&connections);
+
         let mut parts = vec![
             part("sessions", &broker, |broker| broker.coordinator.clone().expire_members()),
             part("groups", &broker, maintain_groups),
@@ -121,11 +121,12 @@ impl Bound {
             part("members", &broker, |broker| announce(broker.topics.clone(), broker.coordinator.clone())),
             part("transactions", &broker, end_abandoned),
             part("brokers", &broker, |broker| async move { broker.brokers.remember_others().await }),
-            part("listener", &broker, move |broker| accept(Arc::clone(&listener), broker, Arc::clone(&permits))),
+            part("listener", &broker, move |broker| accept(Arc::clone(&listener), broker, Arc::clone(&limit))),
         ];
         if let Some(tls) = broker.config.tls.clone() {
             parts.push(("certificates", Box::new(move || tls.clone().reload().boxed())));
         }
+
         (Server { address, broker, connections, tasks: Vec::new() }, parts)
     }
 }
@@ -187,7 +188,7 @@ impl Server {
 
     /// Writes the metrics of the listener.
     pub fn measure(&self, scrape: &mut Scrape) {
-        let connections = CONNECTIONS_MAX - self.connections.available_permits();
+        let connections = self.connections.count();
         scrape.gauge("tiebeam_kafka_connections", "Connections of Kafka's clients that are open.", connections);
         let groups = self.broker.coordinator.list(|_| ()).len();
         let help = "Groups of Kafka's clients with members, whose coordinator this node is.";
@@ -199,28 +200,13 @@ impl Server {
 }
 
 /// Accepts connections and never returns. Dropping the future closes open connections.
-async fn accept(listener: Arc<TcpListener>, broker: Arc<Broker>, connections: Arc<Semaphore>) {
+async fn accept(listener: Arc<TcpListener>, broker: Arc<Broker>, connections: Arc<ConnectionLimit>) {
     let (_open, closed) = watch::channel(());
-    let mut is_failing = false;
     loop {
-        let (stream, from) = match listener.accept().await {
-            Ok(accepted) => accepted,
-            // The client disconnected before it was accepted.
-            Err(error) if matches!(error.kind(), io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset) => {
-                continue;
-            }
-            Err(error) => {
-                if !std::mem::replace(&mut is_failing, true) {
-                    tracing::error!(%error, "Kafka's clients can't be accepted; trying again until they can");
-                }
-                tiebeam_world::sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
-        is_failing = false;
-        match Arc::clone(&connections).try_acquire_owned() {
-            Ok(permit) => serve(stream, from, Arc::clone(&broker), permit, closed.clone()),
-            Err(_) => {
+        let (stream, from) = tiebeam_listener::accept(&listener, "Kafka's clients", || ()).await;
+        match connections.admit(|_| ()) {
+            Some(slot) => serve(stream, from, Arc::clone(&broker), slot, closed.clone()),
+            None => {
                 broker.counters.count_refused_connection();
                 tracing::warn!(%from, max = CONNECTIONS_MAX, "connection of a Kafka client closed: there are too many");
             }
@@ -228,18 +214,12 @@ async fn accept(listener: Arc<TcpListener>, broker: Arc<Broker>, connections: Ar
     }
 }
 
-fn serve(
-    stream: TcpStream,
-    from: SocketAddr,
-    broker: Arc<Broker>,
-    permit: OwnedSemaphorePermit,
-    mut closed: watch::Receiver<()>,
-) {
+fn serve(stream: TcpStream, from: SocketAddr, broker: Arc<Broker>, slot: Slot, mut closed: watch::Receiver<()>) {
     // Answers are written whole, so Nagle's algorithm would only delay them.
     let _ = stream.set_nodelay(true);
     let mut disconnects = broker.disconnects.subscribe();
     drop(tiebeam_world::spawn("kafka.connection", async move {
-        let _permit = permit;
+        let _slot = slot;
         tokio::select! {
             () = connection::serve(stream, from, broker) => {}
             // The listener was dropped.

@@ -2,7 +2,7 @@
 //!
 //! A request only sets flags. One task reads those of all connections each second, so no request needs a timer here.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::task::AtomicWaker;
+use tiebeam_listener::{ConnectionId, ConnectionLimit, Eviction};
 use tiebeam_metrics::Scrape;
 use tiebeam_wire::Instant;
 use tiebeam_world::{TaskGuard, lock};
@@ -36,21 +37,20 @@ const PROBLEM_DURATION: Duration = Duration::from_secs(60);
 
 /// The connections of a listener.
 pub(super) struct Connections {
-    max: usize,
+    limit: ConnectionLimit<LongestUnused>,
     silence_max: Duration,
-    open: Mutex<Open>,
     calls: AtomicUsize,
     endless_calls: AtomicUsize,
     refused: AtomicU64,
+    refused_at: Mutex<Option<Instant>>,
 }
 
-struct Open {
-    last_number: u64,
-    entries: HashMap<u64, Entry>,
-    /// The connections that may make room for new ones, the one that was unused for longest at the end.
-    replaceable: Vec<u64>,
+/// Makes room by cutting the connection that was unused for longest.
+struct LongestUnused {
+    /// The connections that were unused at the last tick, the one that was unused for longest at the end.
+    replaceable: Vec<ConnectionId>,
+    /// How long an unused connection stays open if no new one needs its slot.
     keep_alive: Duration,
-    refused_at: Option<Instant>,
 }
 
 struct Entry {
@@ -84,8 +84,7 @@ pub(super) struct Connection {
 
 /// The place of a connection within the limit. Dropping it frees the place.
 pub(super) struct Slot {
-    all: Arc<Connections>,
-    number: u64,
+    _slot: tiebeam_listener::Slot<LongestUnused>,
     pub(super) connection: Arc<Connection>,
 }
 
@@ -103,46 +102,36 @@ pub(super) struct Call {
 
 impl Connections {
     pub(super) fn new(max: usize, silence_max: Duration) -> Arc<Self> {
-        let open = Open {
-            last_number: 0,
-            entries: HashMap::new(),
-            replaceable: Vec::new(),
-            keep_alive: KEEP_ALIVE_TIMEOUT,
-            refused_at: None,
-        };
+        let eviction = LongestUnused { replaceable: Vec::new(), keep_alive: KEEP_ALIVE_TIMEOUT };
         Arc::new(Self {
-            max,
+            limit: ConnectionLimit::new(max, eviction),
             silence_max,
-            open: Mutex::new(open),
             calls: AtomicUsize::new(0),
             endless_calls: AtomicUsize::new(0),
             refused: AtomicU64::new(0),
+            refused_at: Mutex::new(None),
         })
     }
 
     /// Returns a slot, at the limit that of an unused connection. Returns none if all are in use.
-    pub(super) fn admit(self: &Arc<Self>) -> Option<Slot> {
-        let mut open = lock(&self.open);
-        if open.entries.len() >= self.max && !open.make_room() {
-            self.count_refusal(&mut open);
-            return None;
-        }
-        open.last_number += 1;
-        let number = open.last_number;
+    pub(super) fn admit(&self) -> Option<Slot> {
         let connection = Arc::new(Connection { was_used: AtomicBool::new(true), ..Connection::default() });
         let entry = Entry { connection: Arc::clone(&connection), unused: Duration::ZERO, silent: Duration::ZERO };
-        open.entries.insert(number, entry);
-        Some(Slot { all: Arc::clone(self), number, connection })
+        let Some(slot) = self.limit.admit(|_| entry) else {
+            self.count_refusal();
+            return None;
+        };
+        Some(Slot { _slot: slot, connection })
     }
 
     /// Admits a call of a service that has `of_service` others. Calls have the same limit as connections, since with
     /// HTTP/2 a connection has many, and each may take a file descriptor.
     pub(super) fn begin_call(self: &Arc<Self>, of_service: &Arc<AtomicUsize>) -> Option<Call> {
-        let free = self.max.saturating_sub(self.calls.fetch_add(1, Relaxed));
+        let free = self.limit.max().saturating_sub(self.calls.fetch_add(1, Relaxed));
         let own = of_service.fetch_add(1, Relaxed);
         let call = Call { all: Arc::clone(self), of_service: Arc::clone(of_service), is_endless: false };
         if own >= free.saturating_mul(OWN_PER_FREE_MAX) {
-            self.count_refusal(&mut lock(&self.open));
+            self.count_refusal();
             return None;
         }
         Some(call)
@@ -154,28 +143,32 @@ impl Connections {
         calls > self.endless_calls.load(Relaxed)
     }
 
-    fn count_refusal(&self, open: &mut Open) {
+    fn count_refusal(&self) {
         self.refused.fetch_add(1, Relaxed);
-        open.refused_at = Some(tiebeam_world::now());
+        *lock(&self.refused_at) = Some(tiebeam_world::now());
     }
 
     pub(super) fn has_refused_recently(&self) -> bool {
-        lock(&self.open).refused_at.is_some_and(|at| tiebeam_world::now().since(at) < PROBLEM_DURATION)
+        lock(&self.refused_at).is_some_and(|at| tiebeam_world::now().since(at) < PROBLEM_DURATION)
     }
 
     pub(super) fn count(&self) -> usize {
-        lock(&self.open).entries.len()
+        self.limit.count()
     }
 
     /// Closes each connection from now on as soon as it is unused.
     pub(super) fn end_keep_alive(&self) {
-        let mut open = lock(&self.open);
-        open.keep_alive = UNUSED_MIN;
-        open.entries.values_mut().for_each(|entry| entry.unused = Duration::ZERO);
+        let mut open = self.limit.lock();
+        open.eviction.keep_alive = UNUSED_MIN;
+        for (_, entry) in open.connections_mut() {
+            entry.unused = Duration::ZERO;
+        }
     }
 
     pub(super) fn cut_all(&self) {
-        lock(&self.open).entries.values().for_each(|entry| entry.connection.cut());
+        for (_, entry) in self.limit.lock().connections_mut() {
+            entry.connection.cut();
+        }
     }
 
     /// Never returns.
@@ -187,10 +180,11 @@ impl Connections {
     }
 
     fn tick(&self) {
-        let mut open = lock(&self.open);
-        let keep_alive = open.keep_alive;
+        let mut open = self.limit.lock();
+        let keep_alive = open.eviction.keep_alive;
+
         let mut replaceable = Vec::new();
-        for (number, entry) in &mut open.entries {
+        for (id, entry) in open.connections_mut() {
             entry.advance();
             if entry.unused >= keep_alive + GRACE || entry.silent >= self.silence_max + GRACE {
                 entry.connection.cut();
@@ -198,16 +192,17 @@ impl Connections {
                 entry.connection.close();
             }
             if entry.unused >= UNUSED_MIN {
-                replaceable.push((entry.unused, *number));
+                replaceable.push((entry.unused, id));
             }
         }
+
         replaceable.sort_unstable();
-        open.replaceable = replaceable.into_iter().map(|(_, number)| number).collect();
+        open.eviction.replaceable = replaceable.into_iter().map(|(_, id)| id).collect();
     }
 
     pub(super) fn measure(&self, scrape: &mut Scrape) {
         scrape.gauge("tiebeam_gateway_connections", "Open connections of the listener for services.", self.count());
-        scrape.gauge("tiebeam_gateway_connections_max", "Connections that it may have, and calls.", self.max);
+        scrape.gauge("tiebeam_gateway_connections_max", "Connections that it may have, and calls.", self.limit.max());
         scrape.gauge(
             "tiebeam_gateway_calls",
             "Its requests, WebSockets and TCP connections.",
@@ -218,18 +213,22 @@ impl Connections {
     }
 }
 
-impl Open {
-    /// Cuts the connection that was unused for longest. Returns whether there was one.
-    fn make_room(&mut self) -> bool {
-        while let Some(number) = self.replaceable.pop() {
-            let Some(Entry { connection, .. }) = self.entries.get(&number) else { continue };
+impl Eviction for LongestUnused {
+    type Connection = Entry;
+
+    fn choose(&mut self, open: &BTreeMap<ConnectionId, Entry>) -> Option<ConnectionId> {
+        while let Some(id) = self.replaceable.pop() {
+            // It may have ended, or have been used, since the last tick.
+            let Some(Entry { connection, .. }) = open.get(&id) else { continue };
             if !connection.is_busy() && !connection.was_used.load(Relaxed) {
-                connection.cut();
-                self.entries.remove(&number);
-                return true;
+                return Some(id);
             }
         }
-        false
+        None
+    }
+
+    fn close(entry: Entry) {
+        entry.connection.cut();
     }
 }
 
@@ -320,12 +319,6 @@ impl Drop for Call {
         }
         self.all.calls.fetch_sub(1, Release);
         self.of_service.fetch_sub(1, Relaxed);
-    }
-}
-
-impl Drop for Slot {
-    fn drop(&mut self) {
-        lock(&self.all.open).entries.remove(&self.number);
     }
 }
 

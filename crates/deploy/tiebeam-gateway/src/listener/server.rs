@@ -16,8 +16,8 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use nix::sys::socket::{setsockopt, sockopt};
 use tiebeam_admin::{Accepted, Tls};
+use tiebeam_listener::Refusals;
 use tokio::net::TcpStream;
-use tokio::sync::Semaphore;
 
 use super::connections::Slot;
 use super::forwarded::{Peer, Transport};
@@ -62,16 +62,15 @@ pub(super) async fn serve(state: Arc<State>, socket: HttpSocket) {
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(4 * STREAM_WINDOW_BYTES);
     let server = Arc::new(Server { state, tls: socket.tls, http });
-    let refusals = Arc::new(Semaphore::new(REFUSALS_MAX));
+    let refusals = Refusals::new(REFUSALS_MAX);
     while let Some((stream, from)) = sockets::accept(&server.state, &socket.listener).await {
         let server = Arc::clone(&server);
         if let Some(slot) = server.state.connections.admit() {
             drop(tiebeam_world::spawn("listener.connection", server.serve(stream, from, slot).boxed()));
-        } else if let Ok(permit) = Arc::clone(&refusals).try_acquire_owned() {
-            drop(tiebeam_world::spawn("listener.refusal", async move {
-                let _permit = permit;
+        } else {
+            refusals.spawn("listener.refusal", async move {
                 let _ = tiebeam_world::timeout(REFUSAL_TIMEOUT, server.refuse(stream).boxed()).await;
-            }));
+            });
         }
     }
 }

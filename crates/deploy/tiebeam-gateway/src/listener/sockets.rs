@@ -20,9 +20,6 @@ use super::state::{Phase, State};
 /// How many connections may wait to be accepted. All clients of a node that has stopped come at once.
 const BACKLOG: u32 = 4096;
 
-/// The pause after a connection could not be accepted, mostly because no file descriptor was free.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
 /// A bound address for HTTP or HTTPS. Clones share the socket.
 #[derive(Clone, Debug)]
 pub struct HttpSocket {
@@ -58,25 +55,9 @@ pub(super) fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 /// Returns the next connection; none once the listener is closed and no client waits.
 pub(super) async fn accept(state: &State, listener: &TcpListener) -> Option<(TcpStream, SocketAddr)> {
     let mut phase = state.phase.subscribe();
-    let mut is_failing = false;
-    loop {
-        let accepted = tokio::select! {
-            biased;
-            accepted = listener.accept() => accepted,
-            _ = async { phase.wait_for(|phase| *phase == Phase::Closed).await.is_ok() } => return None,
-        };
-        match accepted {
-            Ok(accepted) => return Some(accepted),
-            Err(error) if matches!(error.kind(), io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset) => {
-            }
-            Err(error) => {
-                if !std::mem::replace(&mut is_failing, true) {
-                    tracing::error!(%error, "clients of services can't be accepted; trying again until they can");
-                }
-                tiebeam_world::sleep(ACCEPT_PAUSE).await;
-            }
-        }
-    }
+    // The sender lives as long as `state`.
+    let closed = async { drop(phase.wait_for(|phase| *phase == Phase::Closed).await) };
+    tiebeam_listener::accept_until(listener, "clients of services", closed).await
 }
 
 /// A connection with or without encryption.
