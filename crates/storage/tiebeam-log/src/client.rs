@@ -1,4 +1,14 @@
 //! Sends requests to the leader of a group, from any node.
+//!
+//! A proposal or query goes to the node that last answered for its group, or else to the group's first replica. Each
+//! attempt ends in one of three ways:
+//!
+//! - The replica leads and answers. The client remembers it for the next request.
+//! - The replica names the leader, and has done nothing. The client asks that node at once.
+//! - There is no answer. The client pauses and asks the next replica, until the caller's timeout. The command may have
+//!   been committed all the same, so state machines must recognise repetitions.
+//!
+//! `Client::request_leader` is that loop, and `group/serve.rs` is the replica's side.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -20,7 +30,7 @@ use crate::transport::{Channel, Transport, TransportError};
 /// A group and the nodes that hold it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
-    /// The group.
+    /// The group that gets the requests.
     pub group: GroupId,
     /// The nodes with a replica.
     pub replicas: Vec<NodeId>,
@@ -29,7 +39,7 @@ pub struct Route {
 /// A request to a group failed until its deadline, or was too large to be sent.
 #[derive(Debug, thiserror::Error)]
 pub struct ClientError {
-    /// The group.
+    /// The group that the request was meant for.
     pub group: GroupId,
     /// How long the client tried.
     pub waited: Duration,
@@ -102,11 +112,15 @@ type Locator = Box<dyn Fn(&Route) -> Vec<NodeId> + Send + Sync>;
 /// Proposes to and queries groups led by other nodes. Cheap to clone; clones share what they learn about leaders.
 #[derive(Clone)]
 pub struct Client {
+    /// Also reaches this node's own replicas.
     transport: Arc<dyn Transport>,
+    /// The reasons for which this node is out of its cluster. While there is one, requests fail without an attempt.
     exclusions: Exclusions,
     /// Finds the current replicas of a group, if set.
     locator: Arc<OnceLock<Locator>>,
+    /// The node that last answered as the leader of each group. A failed attempt removes it.
     leaders: Arc<Mutex<HashMap<GroupId, NodeId>>>,
+    /// The number of attempts without an outcome that were repeated.
     retries: Arc<AtomicU64>,
 }
 
@@ -132,13 +146,16 @@ const LARGE_REQUEST_BYTES_PER_SECOND: usize = 256 * 1024;
 /// How many redirects to another leader one request follows.
 const REDIRECTS_MAX: u32 = 4;
 
+/// The pauses before the next replica is asked.
 const RETRY_BACKOFF: Backoff = Backoff { first: Duration::from_millis(20), max: Duration::from_millis(250) };
 
 /// The outcome of one attempt at one replica.
 enum Attempt {
+    /// The state machine's reply.
     Done(Bytes),
     /// The named node leads.
     Redirected(NodeId),
+    /// The attempt has no outcome: the replica may or may not have acted on it.
     Failed(String),
     /// The replica has no new answer to a [`Client::query_stale`].
     Nothing,
@@ -226,7 +243,9 @@ impl Client {
             let start = tiebeam_world::now();
             let body = codec::encode(WIRE_VERSION, &commands).into();
             drop(commands);
+
             let answer = self.request_once(route, probe, Kind::ProposeAll, body, timeout).await?;
+
             codec::decode(WIRE_VERSION, &answer).map_err(|error| ClientError {
                 group: route.group,
                 waited: tiebeam_world::now().since(start),
@@ -235,6 +254,7 @@ impl Client {
         })
     }
 
+    /// Sends `body` to the leader, and again only after an answer that proves that nothing was done.
     fn request_once<'a>(
         &'a self,
         route: &'a Route,
@@ -245,26 +265,35 @@ impl Client {
     ) -> BoxFuture<'a, Result<Bytes, ClientError>> {
         Box::pin(async move {
             check_size(route, &body)?;
+
             let start = tiebeam_world::now();
             let waited = || tiebeam_world::now().since(start);
             let request = envelope(route.group, kind, &body);
+
             let last = loop {
                 self.check_exclusions(route.group, kind, timeout).await?;
+
+                // The probe may be repeated safely, and leaves the working leader as the hint.
                 self.query(route, probe, timeout.saturating_sub(waited())).await?;
                 let Some(leader) = self.leader_hint(route.group) else { continue };
+
                 let left = timeout.saturating_sub(waited());
                 let answer = match self.transport.request(leader, Channel::Group, request.clone(), left).await {
                     Ok(answer) => answer,
                     Err(error) => break error.to_string(),
                 };
+
                 match codec::decode::<GroupReply>(WIRE_VERSION, &answer) {
                     Ok(GroupReply::Done(reply)) => return Ok(reply),
+                    // The leader has changed since the probe, and has appended nothing.
                     Ok(GroupReply::NotLeader(_) | GroupReply::Nothing) => {}
                     Ok(GroupReply::Unavailable(reason)) => break format!("{leader}: {reason}"),
                     Err(error) => break format!("{leader} gave an unreadable answer: {error}"),
                 }
+
                 tiebeam_world::sleep(RETRY_BACKOFF.first).await;
             };
+
             Err(ClientError { group: route.group, waited: waited(), last })
         })
     }
@@ -296,18 +325,22 @@ impl Client {
         Box::pin(async move {
             tiebeam_world::consume_budget().await;
             check_size(route, request)?;
+
             let start = tiebeam_world::now();
             let body = envelope(route.group, Kind::Peek, request);
+
             // A random replica, to spread the load.
             let mut to = random_replica(&self.replicas(route));
             let mut round = 0;
             loop {
                 self.check_exclusions(route.group, Kind::Peek, timeout).await?;
+
                 let attempt = match to {
                     Some(node) => self.attempt(node, &body, ATTEMPT_TIMEOUT).await,
                     None => Attempt::Failed("group has no replicas".to_owned()),
                 };
                 let waited = tiebeam_world::now().since(start);
+
                 match attempt {
                     Attempt::Done(bytes) => return Ok(Some(bytes)),
                     Attempt::Failed(last) if last.ends_with(LACKS_DURABLE) => {
@@ -367,8 +400,9 @@ impl Client {
         lock(&self.leaders).get(&group).copied()
     }
 
-    /// Sends a request to the leader, and retries until `timeout`. The future is boxed, so that it is compiled here and
-    /// not in each crate that awaits a request.
+    /// Sends a request to the leader: follows redirects, and tries the replicas in turn until `timeout`.
+    ///
+    /// The future is boxed, so that it is compiled here and not in each crate that awaits a request.
     pub(crate) fn request_leader<'a>(
         &'a self,
         route: &'a Route,
@@ -379,27 +413,32 @@ impl Client {
         async move {
             tiebeam_world::consume_budget().await;
             check_size(route, body)?;
+
             let start = tiebeam_world::now();
             let request = envelope(route.group, kind, body);
             let attempt_timeout = ATTEMPT_TIMEOUT + transfer_time(&request);
+
             let mut to = self.leader_hint(route.group).or_else(|| self.replicas(route).first().copied());
             let mut round = 0_u32;
             let mut was_tried_before = false;
-            let mut reason = None;
+            let mut previous_failure = None;
             loop {
                 self.check_exclusions(route.group, kind, timeout).await?;
+
                 let left = timeout.saturating_sub(tiebeam_world::now().since(start));
                 let attempt = match to {
                     Some(node) if !left.is_zero() => self.attempt(node, &request, left.min(attempt_timeout)).await,
                     Some(_) => Attempt::Failed("no time left".to_owned()),
                     None => Attempt::Failed("group has no replicas".to_owned()),
                 };
+
                 match attempt {
                     Attempt::Done(bytes) => {
                         self.remember_leader(route.group, to);
                         return Ok(Answer { reply: bytes, was_tried_before });
                     }
                     Attempt::Redirected(leader) if Some(leader) != to => to = Some(leader),
+                    // The replica names itself while it doesn't lead yet, or has no answer. It has done nothing.
                     Attempt::Redirected(_) | Attempt::Nothing => {
                         to = self.back_off_to_next(route, to, &mut round).await
                     }
@@ -410,11 +449,12 @@ impl Client {
                         }
                         if waited >= timeout {
                             // The last attempt was cut short, so the previous error is more informative.
-                            let last = reason.filter(|_| left < attempt_timeout).unwrap_or(last);
+                            let last = previous_failure.filter(|_| left < attempt_timeout).unwrap_or(last);
                             return Err(ClientError { group: route.group, waited, last });
                         }
+
                         tracing::debug!(group = %route.group, node = ?to, last, "group gave no answer, retrying");
-                        reason = Some(last);
+                        previous_failure = Some(last);
                         self.retries.fetch_add(1, Ordering::Relaxed);
                         was_tried_before = true;
                         self.remember_leader(route.group, None);
@@ -431,6 +471,7 @@ impl Client {
     pub(crate) async fn forward(&self, addressed: NodeId, request: &Bytes) -> Result<Bytes, String> {
         let (group, kind, _) = open_envelope(request.clone()).ok_or("request has no valid envelope")?;
         self.check_exclusions(group, kind, Duration::ZERO).await.map_err(|error| error.last)?;
+
         let replicas = self.replicas(&Route { group, replicas: vec![addressed] });
         let leader = if kind == Kind::Peek { None } else { self.leader_hint(group) };
         let mut to = leader.or_else(|| random_replica(&replicas)).ok_or("group has no replicas")?;
@@ -449,6 +490,7 @@ impl Client {
                     return Err(reason);
                 }
             };
+
             if kind != Kind::Peek {
                 self.remember_leader(group, Some(to));
             }
@@ -470,20 +512,24 @@ impl Client {
         Err(ClientError { group, waited, last: format!("{EXCLUDED}: {exclusion}") })
     }
 
+    /// Sends `request` to the replica on `node` once, and classifies its answer.
     async fn attempt(&self, node: NodeId, request: &Bytes, timeout: Duration) -> Attempt {
-        match self.transport.request(node, Channel::Group, request.clone(), timeout).await {
-            Err(error) => Attempt::Failed(error.to_string()),
-            Ok(bytes) => match codec::decode(WIRE_VERSION, &bytes) {
-                Ok(GroupReply::Done(bytes)) => Attempt::Done(bytes),
-                Ok(GroupReply::Nothing) => Attempt::Nothing,
-                Ok(GroupReply::NotLeader(Some(leader))) => Attempt::Redirected(leader),
-                Ok(GroupReply::NotLeader(None)) => Attempt::Failed(format!("{node} knows no leader")),
-                Ok(GroupReply::Unavailable(reason)) => Attempt::Failed(format!("{node}: {reason}")),
-                Err(error) => Attempt::Failed(format!("{node} gave an unreadable answer: {error}")),
-            },
+        let answer = match self.transport.request(node, Channel::Group, request.clone(), timeout).await {
+            Ok(answer) => answer,
+            Err(error) => return Attempt::Failed(error.to_string()),
+        };
+
+        match codec::decode(WIRE_VERSION, &answer) {
+            Ok(GroupReply::Done(bytes)) => Attempt::Done(bytes),
+            Ok(GroupReply::Nothing) => Attempt::Nothing,
+            Ok(GroupReply::NotLeader(Some(leader))) => Attempt::Redirected(leader),
+            Ok(GroupReply::NotLeader(None)) => Attempt::Failed(format!("{node} knows no leader")),
+            Ok(GroupReply::Unavailable(reason)) => Attempt::Failed(format!("{node}: {reason}")),
+            Err(error) => Attempt::Failed(format!("{node} gave an unreadable answer: {error}")),
         }
     }
 
+    /// Sets the node that gets the next request for `group` first. With `None`, that is the group's first replica.
     fn remember_leader(&self, group: GroupId, leader: Option<NodeId>) {
         let mut leaders = lock(&self.leaders);
         match leader {
@@ -514,7 +560,7 @@ fn transfer_time(request: &[u8]) -> Duration {
     Duration::from_secs((request.len().saturating_sub(USUAL_REQUEST_BYTES_MAX) / LARGE_REQUEST_BYTES_PER_SECOND) as u64)
 }
 
-/// Returns a random replica.
+/// Returns a random replica, or `None` if there is none.
 fn random_replica(replicas: &[NodeId]) -> Option<NodeId> {
     let count = replicas.len().max(1) as u64;
     replicas.get((tiebeam_world::random() % count) as usize).copied()
@@ -522,6 +568,7 @@ fn random_replica(replicas: &[NodeId]) -> Option<NodeId> {
 
 /// Returns the replica after `last`, in turn.
 fn next_replica(replicas: &[NodeId], last: Option<NodeId>) -> Option<NodeId> {
-    let at = last.and_then(|last| replicas.iter().position(|r| *r == last)).map_or(0, |at| at + 1);
-    replicas.get(at % replicas.len().max(1)).copied()
+    let last_position = last.and_then(|last| replicas.iter().position(|replica| *replica == last));
+    let next_position = last_position.map_or(0, |position| position + 1);
+    replicas.get(next_position % replicas.len().max(1)).copied()
 }

@@ -45,6 +45,7 @@ impl Sent {
         };
         self.awaited = self.awaited.max(append.entries.iter().rfind(is_awaited).map(|entry| entry.log_id));
         self.bytes_since += append.entries.iter().map(command_bytes).sum::<usize>();
+
         let now = tiebeam_world::now();
         let is_due =
             self.is_awaited() || self.bytes_since >= WITHHELD_BYTES_MAX || now.since(self.announced) >= LONG_DELAY;
@@ -95,6 +96,7 @@ where
             // After the timeout, the delayed append is sent alone.
             let _ = tiebeam_world::timeout(sent.delay(), next).await;
         }
+
         let mut sent = sent.unwrap_or_else(|| Sent::before(&append));
         sent.add(&mut append, is_peeked);
         Some((append, (input, Some(sent))))

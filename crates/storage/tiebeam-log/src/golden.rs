@@ -143,6 +143,7 @@ fn request_in_its_envelope_matches_golden_bytes() {
 fn requests_match_golden_bytes() {
     let mut differences = Differences::default();
     let vote = Vote::new_committed(8, 1);
+
     let append = AppendEntriesRequest::<RaftTypes> {
         vote,
         prev_log_id: Some(log_id(7, 300, 69_999)),
@@ -153,16 +154,20 @@ fn requests_match_golden_bytes() {
     let heartbeat =
         AppendEntriesRequest::<RaftTypes> { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
     differences.on_wire("heartbeat", &heartbeat, "01080101000000");
+
     let request = Candidacy { vote: Vote::new(9, 2), last_log_id: Some(log_id(8, 1, 70_002)), is_transfer: true };
     differences.on_wire("vote", &request, "01090200010801fc7211010001");
+
     let chunk = SnapshotChunk { vote, meta: meta(), bytes_total: 5, offset: 2, data: Bytes::from_static(b"tie") };
     differences.on_wire(
         "snapshot chunk",
         &chunk,
         "01080101010801fc721101000107fb2c01fc71110100020301020303010204050102030405050203746965",
     );
+
     let transfer = TransferLeaderRequest::<RaftTypes>::new(vote, 2, Some(log_id(8, 1, 70_002)));
     differences.on_wire("transfer of leadership", &transfer, "0108010102010801fc72110100");
+
     let commands = vec![Bytes::from_static(b"tie"), Bytes::new()];
     differences.on_wire("list of commands, or of their replies", &commands, "01020374696500");
 }
@@ -173,15 +178,18 @@ fn responses_match_golden_bytes() {
     let mut differences = Differences::default();
     let vote = Vote::new_committed(8, 1);
     let last = Some(log_id(8, 1, 70_002));
+
     let append = |answer| -> Answer<AppendAnswer> { Ok(answer) };
     differences.on_wire("append: success", &append(AppendAnswer::Success), "010000");
     differences.on_wire("append: partial", &append(AppendAnswer::PartialSuccess(last)), "010001010801fc72110100");
     differences.on_wire("append: conflict", &append(AppendAnswer::Conflict), "010002");
     differences.on_wire("append: higher vote", &append(AppendAnswer::HigherVote(vote)), "010003080101");
+
     let granted: Answer<VoteResponse<RaftTypes>> = Ok(VoteResponse::new(vote, last, true));
     differences.on_wire("vote", &granted, "010008010101010801fc72110100");
     let accepted: Answer<SnapshotResponse<RaftTypes>> = Ok(SnapshotResponse::new(vote));
     differences.on_wire("snapshot chunk", &accepted, "0100080101");
+
     let transferred: Answer<TransferLeaderResponse<RaftTypes>> = Ok(Ok(()));
     differences.on_wire("transfer of leadership", &transferred, "010000");
     let changed = TransferLeaderError::VoteChanged { expected: vote, actual: Vote::new(9, 2) };
@@ -190,9 +198,11 @@ fn responses_match_golden_bytes() {
     let behind = TransferLeaderError::LogNotFlushed { expected: last, actual: None };
     let refused: Answer<TransferLeaderResponse<RaftTypes>> = Ok(Err(behind));
     differences.on_wire("transfer of leadership: log not flushed", &refused, "01000101010801fc7211010000");
+
     let acknowledged = Some(Acknowledgement { leader: vote, entry: log_id(8, 1, 5) });
     let log = PeerLog { last: Some(log_id(8, 1, 7)), committed: Some(log_id(8, 1, 6)), acknowledged };
     differences.on_wire("log of a peer", &log, "01010801070108010601080101080105");
+
     let fatal: Answer<SnapshotResponse<RaftTypes>> = Err(RaftError::Fatal(Fatal::Stopped));
     differences.on_wire("fatal", &fatal, "01010102");
 }

@@ -86,7 +86,7 @@ pub enum CommandsError {
     /// Entries before `first` were purged.
     #[error("group {group} has entries from {first} on, but entry {asked} was requested")]
     Purged {
-        /// The group.
+        /// The group whose log was read.
         group: GroupId,
         /// The first index that is still there.
         first: u64,
@@ -96,7 +96,7 @@ pub enum CommandsError {
     /// The log could not be read.
     #[error("log of group {group} can't be read")]
     Io {
-        /// The group.
+        /// The group whose log was read or written.
         group: GroupId,
         /// The error of the disk.
         #[source]
@@ -223,12 +223,14 @@ impl<S: StateMachine> Group<S> {
         if from < store.first() {
             return Err(CommandsError::Purged { group, first: store.first(), asked: from });
         }
+
         let entries = store
             .read(from, self.applied(), bytes_max.min(COMMANDS_BYTES_MAX))
             .map_err(|source| CommandsError::Io { group, source })?;
-        let next = entries.last().map_or(from, |e| e.log_id.index() + 1);
-        let items = entries.into_iter().filter_map(|e| match e.payload {
-            EntryPayload::Normal(command) => Some((e.log_id.index(), command.0)),
+
+        let next = entries.last().map_or(from, |entry| entry.log_id.index() + 1);
+        let items = entries.into_iter().filter_map(|entry| match entry.payload {
+            EntryPayload::Normal(command) => Some((entry.log_id.index(), command.0)),
             EntryPayload::Blank | EntryPayload::Membership(_) => None,
         });
         Ok(Commands { items: items.collect(), next })

@@ -124,6 +124,7 @@ impl Groups {
         starts.admission.begin(&*transport, &held);
         let starts = Arc::new(starts);
         let groups = Self::start_with(node, wal, snapshots, Arc::clone(&transport), Some(Arc::clone(&starts)));
+
         let weak = Arc::downgrade(&groups.inner);
         let verify = async move {
             let peers = || weak.upgrade().map(|inner| inner.peers());
@@ -144,6 +145,7 @@ impl Groups {
     ) -> Self {
         wal.never_block_callers();
         remove::finish_interrupted(&wal, &snapshots);
+
         let inner = Arc::new(Inner {
             node,
             wal,
@@ -164,6 +166,7 @@ impl Groups {
             verification: Mutex::default(),
             open: RwLock::new(BTreeMap::new()),
         });
+
         for channel in [Channel::Raft, Channel::Group] {
             let weak = Arc::downgrade(&inner);
             let handler = move |asker: Asker, body: Bytes| match weak.upgrade() {
@@ -172,6 +175,7 @@ impl Groups {
             };
             transport.serve(channel, Arc::new(handler));
         }
+
         let weak = Arc::downgrade(&inner);
         transport.on_loss(Arc::new(move |node| {
             if let Some(inner) = weak.upgrade() {
@@ -209,9 +213,11 @@ impl Groups {
                 return Err(OpenError::TooMany(group));
             }
         }
+
         let removed = self.finish_failed_removal(group).await;
         removed
             .map_err(|error| OpenError::Raft { group, reason: format!("its removal can't be finished: {error}") })?;
+
         let (wal, snapshots) = inner.storage(group);
         let parts = Parts {
             node: inner.node,
@@ -325,6 +331,7 @@ impl Groups {
         self.measure_health(scrape);
         let help = "How long it took until an entry was committed and applied where this node leads.";
         scrape.histogram("tiebeam_log_commit_seconds", help, &self.inner.committed);
+
         let replicas = self.inner.replicas();
         let quiesced = replicas.iter().filter(|replica| replica.is_quiesced());
         let (hibernating, quiesced): (Vec<_>, Vec<_>) = quiesced.partition(|replica| replica.is_hibernating());
@@ -429,6 +436,7 @@ impl Inner {
             let text = format!("node {} has role {}; only core nodes take part in raft", asker.node, asker.role);
             return futures::future::ready(Err(text)).boxed();
         }
+
         let request = open_envelope(body);
         // The question for the voters changes nothing, and reveals a second founding.
         if self.transport.is_foreign(asker.node) && !matches!(request, Some((_, Kind::Voters, _))) {
@@ -437,6 +445,7 @@ impl Inner {
         let Some((group, kind, body)) = request else {
             return futures::future::ready(Err("request has no valid envelope".to_owned())).boxed();
         };
+
         if kind == Kind::Heartbeats && channel == Channel::Raft {
             return self.serve_heartbeats(asker.node, &body);
         }
@@ -462,6 +471,7 @@ impl Inner {
         if kind == Kind::CommittedUpTo && channel == Channel::Raft {
             return self.find_committed(group, body);
         }
+
         let replica = read_lock(&self.open).get(&group).cloned();
         let Some(replica) = replica else {
             return futures::future::ready(Err(format!("group {group} is not open on node {}", self.node))).boxed();
@@ -509,6 +519,7 @@ impl Inner {
             Ok(heartbeats) => heartbeats,
             Err(error) => return futures::future::ready(Err(format!("heartbeats can't be decoded: {error}"))).boxed(),
         };
+
         let answer = |heartbeat| match open_envelope(heartbeat) {
             Some((group, Kind::Append, body)) => {
                 let replica = read_lock(&self.open).get(&group).cloned();
@@ -519,6 +530,7 @@ impl Inner {
             }
             _ => futures::future::ready(Err("not a heartbeat".to_owned())).boxed(),
         };
+
         let answers = futures::future::join_all(heartbeats.into_iter().take(GROUPS_MAX).map(answer));
         async move { Ok(codec::encode::<HeartbeatAnswers>(WIRE_VERSION, &answers.await).into()) }.boxed()
     }

@@ -52,6 +52,7 @@ impl HeartbeatBatcher {
             batch.push((heartbeat, answer));
             batch.len() == 1
         };
+
         if is_first {
             drop(tiebeam_world::spawn("log.heartbeats", Arc::clone(self).send_batch(to, wait, timeout)));
         }
@@ -63,6 +64,7 @@ impl HeartbeatBatcher {
         let _ = tiebeam_world::timeout(wait, self.flush_now.notified()).await;
         let batch = lock(&self.waiting).remove(&to).unwrap_or_default();
         let (heartbeats, callers): (Vec<Bytes>, Vec<_>) = batch.into_iter().unzip();
+
         let request = envelope(GroupId(0), Kind::Heartbeats, &codec::encode(WIRE_VERSION, &heartbeats));
         let answers = self.transport.request(to, Channel::Raft, request, timeout).await;
         let answers = answers.and_then(|bytes| {
@@ -71,6 +73,7 @@ impl HeartbeatBatcher {
                 codec::decode(WIRE_VERSION, &bytes).map_err(|error| refused(error.to_string()))?;
             Ok(answers.into_iter().map(|answer| answer.map_err(refused)).collect::<Vec<_>>())
         });
+
         // A caller without an answer notices the closed channel. A caller that gave up has closed it itself.
         match answers {
             Ok(answers) => callers.into_iter().zip(answers).for_each(|(caller, answer)| drop(caller.send(answer))),

@@ -112,6 +112,7 @@ impl ReplicaClient {
                 self.transport.request(self.target, Channel::Raft, body, timeout).await
             }
         };
+
         let bytes = answer.map_err(rpc_error)?;
         // The peer's core is stopped or restarts: the caller treats it as unreachable.
         let answer: Result<A, RemoteError> =
@@ -133,10 +134,12 @@ impl ReplicaClient {
             stored.read().map_err(io::Error::other)?.ok_or_else(|| io::Error::other("there is no snapshot to send"))
         });
         let mut reader = reader.await.map_err(|error| unreadable_snapshot_error(&error))?;
+
         // The snapshot on the disk may be newer than the one that openraft knows.
         let meta: Meta = from_disk(reader.meta()).map_err(|error| unreadable_snapshot_error(&error))?;
         let bytes_total = reader.len();
         let mut offset = 0;
+
         loop {
             let read = blocking_io(move || {
                 let mut part = vec![0; SNAPSHOT_CHUNK_BYTES];
@@ -150,6 +153,7 @@ impl ReplicaClient {
             });
             let (returned, data) = read.await.map_err(|error| unreadable_snapshot_error(&error))?;
             reader = returned;
+
             let end = offset + data.len() as u64;
             let is_last = end == bytes_total;
             let chunk = SnapshotChunk { vote, meta: meta.clone(), bytes_total, offset, data };
@@ -159,6 +163,7 @@ impl ReplicaClient {
                 let install = Duration::from_secs(bytes_total / INSTALL_BYTES_PER_SECOND);
                 option = RPCOption::new(option.hard_ttl() + install);
             }
+
             let response: SnapshotResponse<RaftTypes> = self.ask(Kind::SnapshotChunk, &chunk, &option).await?;
             // A greater vote means that this node no longer leads, so the remaining parts are useless.
             if is_last || response.vote > vote {

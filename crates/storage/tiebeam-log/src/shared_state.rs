@@ -129,12 +129,14 @@ impl SharedState {
             let frozen = self.read().freeze();
             return Box::new(move || Ok(frozen()));
         };
+
         let shared = Arc::clone(self);
         let applied = meta.applied();
         let mut state = self.write();
         let state = state.stored_mut().expect("only a stored state has files");
         let head = state.head();
         let mut store = state.store_mut().seal();
+
         Box::new(move || {
             if let Some(failure) = store.failure() {
                 return Err(io::Error::other(failure));

@@ -59,12 +59,15 @@ impl SnapshotCandidates {
             NeededLog::Everything => return None,
             NeededLog::From(first) => first,
         };
+
         // A state that is no newer than the last one adds nothing.
         if self.0.back().is_none_or(|newest| newest.applied() < now.applied()) {
             self.0.push_back(now);
         }
+
         let count = self.0.iter().take_while(|candidate| candidate.applied() <= first).count();
         let due = self.0.drain(..count).next_back();
+
         if self.0.len() > CANDIDATES_MAX {
             let mut number = 0;
             self.0.retain(|_| {

@@ -107,6 +107,7 @@ impl Starts {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Record::default(),
             Err(error) => return Err(error),
         };
+
         let is_verified = watch::Sender::new(false);
         let has_founded_again = disk.list(&dir)?.iter().any(|name| name == SECOND_FOUNDING_FILE).into();
         let admission = Admission::load(&dir, Arc::clone(&disk), start)?;
@@ -213,6 +214,7 @@ impl Starts {
             tracing::error!(%error, "start of this node can't be recorded, trying again");
             tiebeam_world::sleep(ANNOUNCE_PAUSE).await;
         }
+
         let mut informed = BTreeSet::new();
         while let Some(peers) = peers() {
             let uninformed: Vec<NodeId> = peers.difference(&informed).copied().collect();
@@ -245,6 +247,7 @@ impl Starts {
                     return Some(answers.into_values().flatten().max().unwrap_or(0));
                 }
             }
+
             // A node without peers has no other node to ask.
             let rounds_max = if peers.is_empty() { 100 } else { 10 };
             tiebeam_world::sleep(ASK_PAUSE * round.min(rounds_max)).await;
@@ -266,6 +269,7 @@ impl Starts {
                 "this disk was restored from an older copy: its replicas rejoin their groups as new members"
             );
         }
+
         self.change(|record| {
             record.start = self.start;
             if is_outdated {
@@ -295,7 +299,8 @@ impl Starts {
 async fn announce(transport: &dyn Transport, peers: &[NodeId], start: Option<u64>) -> BTreeMap<NodeId, Option<u64>> {
     let body = envelope(GroupId(0), Kind::Start, &codec::encode(WIRE_VERSION, &Announcement { start }));
     let ask = |peer: &NodeId| {
-        let (peer, answer) = (*peer, transport.request(*peer, Channel::Raft, body.clone(), ASK_TIMEOUT));
+        let peer = *peer;
+        let answer = transport.request(peer, Channel::Raft, body.clone(), ASK_TIMEOUT);
         async move {
             match answer.await {
                 Ok(known) => Some((peer, codec::decode(WIRE_VERSION, &known).unwrap_or_default())),

@@ -59,10 +59,12 @@ impl StateMachineAdapter {
             if shared.read().stored().is_some() {
                 shared.files.get_or_init(|| Arc::new(StoreFiles::new(Files::new(&snapshots, group))));
             }
+
             let stored = GroupSnapshots { group, snapshots };
             let last_applied = None;
             let membership = StoredMembership::default();
             let mut machine = Self { shared, stored, checkpoints, config, log, last_applied, membership };
+
             if let Some(tiebeam_storage::Snapshot { meta, data, .. }) = latest {
                 let meta = from_disk(&meta)?;
                 machine.shared.restore(&meta, &data)?;
@@ -137,6 +139,7 @@ impl RaftStateMachine<RaftTypes> for StateMachineAdapter {
                     (Bytes::new(), None)
                 }
             };
+
             self.last_applied = Some(log_id);
             // Publish the index before the reply, because the receiver of the reply may read the state at once.
             self.shared.publish(log_id.index() + 1, peek_version);
@@ -144,6 +147,7 @@ impl RaftStateMachine<RaftTypes> for StateMachineAdapter {
                 responder.send(Reply(reply));
             }
         }
+
         if self.shared.is_snapshot_due(&self.config) {
             self.shared.snapshot_due.notify_one();
         }
@@ -158,16 +162,19 @@ impl RaftStateMachine<RaftTypes> for StateMachineAdapter {
         // Set before the state is frozen, so that a merge that ends after that waits for this snapshot.
         let _building = self.shared.snapshots.begin_building();
         let frozen = self.shared.freeze(&self.meta());
+
         let progress = Arc::clone(&self.shared.snapshots);
         let stored = self.stored.clone();
         let meta = self.meta();
         let applied_bytes = progress.applied_bytes();
         let needed = self.shared.read().needed_log();
+
         let is_due = needed != NeededLog::Nothing && progress.is_checkpoint_due(&self.config, applied_bytes);
         let checkpoint = self.checkpoints.clone().filter(|_| is_due).map(|checkpoints| (checkpoints, self.log.clone()));
         let external = self.shared.read().external().map(|data| (data, LogReader(Store::new(self.log.clone(), 1))));
         let outdated = self.checkpoints.take_if(|_| needed == NeededLog::Nothing && progress.has_checkpoint());
         let frozen = Mutex::new(Some(frozen));
+
         SnapshotBuilder {
             stored,
             checkpoint,
@@ -186,6 +193,7 @@ impl RaftStateMachine<RaftTypes> for StateMachineAdapter {
         let SnapshotData::Received(draft) = data else {
             return Err(io::Error::other("the snapshot to install is this node's own"));
         };
+
         let meta = Meta { last_log_id: meta.last_log_id, membership: meta.last_membership.clone() };
         let shared = Arc::clone(&self.shared);
         let covered = meta.clone();
@@ -196,6 +204,7 @@ impl RaftStateMachine<RaftTypes> for StateMachineAdapter {
             Ok(draft)
         })
         .await?;
+
         let state_bytes = draft.len();
         loop {
             let new = meta.clone();
@@ -219,6 +228,7 @@ impl RaftStateMachine<RaftTypes> for StateMachineAdapter {
                 Err(error) => return Err(io::Error::other(error)),
             }
         }
+
         tracing::info!(group = %self.log.id(), bytes = state_bytes, "replica continues from a snapshot of the leader");
         self.set_position(meta);
         self.record_snapshot(state_bytes);
@@ -274,6 +284,7 @@ impl RaftSnapshotBuilder<RaftTypes> for SnapshotBuilder {
                 self.progress.record_failure();
             }
         }
+
         Ok(openraft_snapshot(
             &self.progress.newest().meta.unwrap_or_default(),
             SnapshotData::Stored(self.stored.clone()),
@@ -289,10 +300,12 @@ impl SnapshotBuilder {
             log.0.wait_until_flushed().await;
             data.persist(log).await?;
         }
+
         let checkpoint = match self.checkpoint.take() {
             Some((checkpoints, log)) if wait_until_flushed(&log).await => Some(checkpoints),
             _ => None,
         };
+
         let stored = self.stored.clone();
         let progress = Arc::clone(&self.progress);
         let meta = self.meta.clone();
@@ -305,9 +318,12 @@ impl SnapshotBuilder {
                 let state = (now.meta.clone(), Bytes::copy_from_slice(&now.state));
                 checkpoints.save(&progress.checkpoint(state, applied_bytes));
             }
+
             let Some(due) = progress.add_and_take_due(now, needed) else { return Ok(None) };
             let is_newest = stored.save(&due.meta, &due.state).map_err(io::Error::other)?;
-            outdated.iter().for_each(Checkpoints::remove);
+            if let Some(outdated) = &outdated {
+                outdated.remove();
+            }
             Ok(is_newest.then_some(due))
         })
         .await

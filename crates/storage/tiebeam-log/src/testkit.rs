@@ -39,7 +39,6 @@ pub struct Mesh {
 struct State {
     handlers: HashMap<(NodeId, u8), Handler>,
     losses: HashMap<NodeId, LossHandler>,
-    /// The disconnected nodes.
     disconnected: HashSet<NodeId>,
     /// None stands for the newest.
     version: Option<ClusterVersion>,
@@ -135,8 +134,10 @@ impl Transport for NodeTransport {
             state.requests += 1;
             state.request_bytes += body.len() as u64;
         }
+
         let asker = Asker { node: self.node, role: self.role };
         let delay = state.answer_delay;
+
         async move {
             let handler = handler.ok_or(TransportError::Unreachable(to))?;
             let delayed = async {
@@ -190,7 +191,7 @@ pub struct Node<S: StateMachine> {
 pub struct Cluster<S: StateMachine> {
     /// The network between the nodes.
     pub mesh: Mesh,
-    /// The running nodes.
+    /// The nodes that run now. A stopped node is missing here, but keeps its directory.
     pub nodes: BTreeMap<NodeId, Node<S>>,
     config: GroupConfig,
     dirs: BTreeMap<NodeId, tempfile::TempDir>,
@@ -295,12 +296,14 @@ impl<S: StateMachine + Default> Cluster<S> {
             dirs,
             starts: self.starts,
         };
+
         for id in self.nodes.keys() {
             self.mesh.cut_off(*id);
         }
         for node in self.nodes.into_values() {
             node.groups.stop().await;
         }
+
         for id in NODES {
             after.start_node(id).await;
         }
@@ -378,6 +381,7 @@ fn copy(dir: &Path) -> tempfile::TempDir {
         }
         Ok(())
     }
+
     loop {
         let to = tempfile::tempdir().unwrap();
         match files(dir, to.path()) {

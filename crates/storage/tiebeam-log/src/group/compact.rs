@@ -29,12 +29,14 @@ impl Replica {
     pub(super) async fn compact(self: Arc<Self>) {
         // An earlier version may have kept more entries.
         self.purge(0).await;
+
         let mut failures = 0;
         loop {
             // Even if nothing can be purged, the encoded states speed up the next start.
             while !self.shared.is_snapshot_due(&self.parts.config) {
                 self.shared.snapshot_due.notified().await;
             }
+
             if self.attempt_snapshot().await {
                 failures = 0;
                 self.purge(0).await;
@@ -57,6 +59,7 @@ impl Replica {
                     break;
                 }
             }
+
             self.purge(self.store().count_before_segments(SEGMENTS_KEPT).unwrap_or(0)).await;
             is_covered()
         })
@@ -75,6 +78,7 @@ impl Replica {
         let Ok(raft) = self.raft().await else { return false };
         // The core ignores a request until it knows that the last snapshot is written.
         self.until_core_knows(progress.newest().applied()).await;
+
         let mut attempts = progress.watch_attempts();
         // An error means that the core has ended, which `run_cores` takes care of.
         let is_triggered = raft.trigger().snapshot().await.is_ok();

@@ -16,24 +16,24 @@ pub enum OpenError {
     /// The configuration contradicts itself.
     #[error("configuration of group {group} is not valid: {reason}")]
     Config {
-        /// The group.
+        /// The group that wasn't opened.
         group: GroupId,
-        /// The reason.
+        /// Which of its timeouts or limits Raft refuses.
         reason: String,
     },
     /// The snapshot can't be read.
     #[error("snapshot of group {group} can't be read")]
     Snapshot {
-        /// The group.
+        /// The group that wasn't opened.
         group: GroupId,
-        /// The error.
+        /// The error of the disk, or of the state machine that restores the snapshot.
         #[source]
         source: std::io::Error,
     },
     /// Raft can't start from its log.
     #[error("log of group {group} can't be opened: {reason}")]
     Raft {
-        /// The group.
+        /// The group that wasn't opened.
         group: GroupId,
         /// Raft's error message.
         reason: String,
@@ -49,7 +49,7 @@ pub enum ProposeError {
     /// command later.
     #[error("group {group} is led by {leader:?}, not by this node")]
     NotLeader {
-        /// The group.
+        /// The group that the command was meant for.
         group: GroupId,
         /// The leader, if this replica knows it.
         leader: Option<NodeId>,
@@ -57,7 +57,7 @@ pub enum ProposeError {
     /// The command is larger than [`COMMAND_BYTES_MAX`]; nothing was done.
     #[error("command for group {group} has {size} bytes, more than the limit of {COMMAND_BYTES_MAX}")]
     TooLarge {
-        /// The group.
+        /// The group that the command was meant for.
         group: GroupId,
         /// Size of the command in bytes.
         size: usize,
@@ -65,9 +65,9 @@ pub enum ProposeError {
     /// The replica is stopped or restarting. The command may be committed or not.
     #[error("group {group} is stopped on this node: {reason}")]
     Stopped {
-        /// The group.
+        /// The group that the command was meant for.
         group: GroupId,
-        /// The reason.
+        /// What keeps the replica from working, such as a full disk or the node's stop.
         reason: String,
     },
 }

@@ -59,7 +59,7 @@ impl Replica {
     /// Such a replica leads or campaigns, and a later term would only disturb it.
     async fn another_knows_voters(&self) -> bool {
         let knows_voters =
-            |answer: &[u8]| codec::decode(WIRE_VERSION, answer).is_ok_and(|of: Vec<NodeId>| !of.is_empty());
+            |answer: &[u8]| codec::decode(WIRE_VERSION, answer).is_ok_and(|voters: Vec<NodeId>| !voters.is_empty());
         self.poll_others(Kind::Voters).await.iter().flatten().any(|answer| knows_voters(answer))
     }
 
@@ -70,6 +70,7 @@ impl Replica {
         // The later term comes first, because the entry would replace any that have arrived meanwhile. From then on
         // only a still later leader changes the log, and then the core refuses the second append.
         self.append_locally(request(Vec::new())).await?;
+
         if self.store().count() == 0 {
             let id = LogId::new(Vote::new(0, self.parts.node.0).leader_id().to_committed(), 0);
             let voters = self.founders().iter().map(|node| node.0).collect();
@@ -77,6 +78,7 @@ impl Replica {
             self.append_locally(request(vec![entry])).await?;
             tracing::info!(group = %self.id, "founder has sent no entry: this replica completes the founding");
         }
+
         self.raft().await?.trigger().elect(false).await.map_err(|error| self.stopped(&error))
     }
 }

@@ -58,7 +58,7 @@ impl LogPosition {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForceVoter {
     /// The group.
-    pub group: GroupId,
+    /// The group that is to continue from this node's replica alone.
     /// The other nodes with a surviving replica. They get the log as learners.
     pub learners: BTreeSet<NodeId>,
     /// The last entry that any surviving replica knows to be committed.
@@ -77,9 +77,9 @@ pub enum ForceError {
     /// The call can be repeated.
     #[error("group {group} can't be recovered yet: {reason}")]
     NotYet {
-        /// The group.
+        /// The group that wasn't forced.
         group: GroupId,
-        /// The reason.
+        /// What stands in the way, such as a founding in progress or an error of the disk.
         reason: String,
     },
 }
@@ -95,6 +95,7 @@ impl Replica {
         if self.store().is_blank() && self.needs_no_force().await {
             return Err(not_yet(&"it is being founded, or another replica has its log"));
         }
+
         if !self.is_only_voter() {
             self.append_membership(order).await.map_err(|error| not_yet(&error))?;
             tracing::warn!(group = %self.id, entries = self.store().count(), "group continues from this replica alone");
@@ -102,10 +103,12 @@ impl Replica {
         if let Some(starts) = &self.parts.starts {
             starts.rejoined(self.id).await.map_err(|error| not_yet(&error))?;
         }
+
         // The entries that its peers have named are given up.
         *lock(&self.disk_check) = DiskCheck::new(self.parts.config.election_timeout.1);
         self.takes_part.store(true, Ordering::Release);
         self.allow_elections();
+
         let raft = self.raft().await.map_err(|error| not_yet(&error))?;
         raft.trigger().elect(false).await.map_err(|error| not_yet(&error))?;
         let leads = tiebeam_world::timeout(LEADER_TIMEOUT, self.wait_until_leader()).await;

@@ -63,7 +63,8 @@ impl Started {
         shared: &SharedState,
         machine: StateMachineAdapter,
     ) -> Result<Self, OpenError> {
-        let config = parts.config.raft(id).map_err(|e| OpenError::Config { group: id, reason: e.to_string() })?;
+        let config =
+            parts.config.raft(id).map_err(|error| OpenError::Config { group: id, reason: error.to_string() })?;
         let network = NetworkFactory {
             group: id,
             transport: Arc::clone(&parts.transport),
@@ -74,11 +75,12 @@ impl Started {
         };
         let store = Store::new(parts.wal.group(id), parts.config.append_bytes_max);
         let store = store.with_external(shared.read().external());
+
         let (lent, machine) = LentMachine::new(machine);
         let raft = filtered(Box::pin(openraft::Raft::new(parts.node.0, config, network, store, lent))).await;
-        let raft = raft.map_err(|e| OpenError::Raft {
+        let raft = raft.map_err(|error| OpenError::Raft {
             group: id,
-            reason: shared.halted.get().cloned().unwrap_or_else(|| e.to_string()),
+            reason: shared.halted.get().cloned().unwrap_or_else(|| error.to_string()),
         })?;
         Ok(Self { raft, machine })
     }
@@ -106,6 +108,7 @@ impl Replica {
                 }
                 Err(Fatal::Panicked) => Box::pin(self.restart()).await,
             };
+
             match next {
                 Ok(next) => core = next,
                 Err(error) => {
@@ -115,6 +118,7 @@ impl Replica {
             }
             self.slot.fill(core.raft.clone());
         };
+
         tracing::error!(group = %self.id, reason, "replica stopped for good");
         self.publish(Leadership { stopped: Some(reason), ..self.leadership() });
         // Quiesced replicas rely on this one to wake them.
@@ -181,6 +185,7 @@ impl Replica {
             self.slot.clear_used();
             let before = self.idle_state();
             tiebeam_world::sleep(after).await;
+
             // The next core counts every entry of the log as durable, and wouldn't learn of a snapshot that is under way.
             if let Some(state) = before
                 && !self.shared.snapshots.is_building()

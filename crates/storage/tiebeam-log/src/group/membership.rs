@@ -121,6 +121,14 @@ struct OtherLogs {
     any_is_unopened: bool,
 }
 
+/// How far a follower is, as its leader knows.
+struct Progress {
+    /// The index of the last entry that the follower is known to have.
+    follower: Option<u64>,
+    /// The index of the leader's last entry.
+    leader: u64,
+}
+
 impl OtherLogs {
     /// Returns what a replica without entries waits for.
     const fn awaited(&self, founding: Founding) -> &'static str {
@@ -136,24 +144,48 @@ impl Replica {
     /// Makes this replica a voter if it isn't one yet. `has_led` means that it was the leader when the node stopped.
     pub(super) async fn join_group(self: Arc<Self>, has_led: bool) {
         self.until_admitted().await;
-        let mut is_outdated = self.is_outdated().await;
+        let is_outdated = self.is_outdated().await;
         let old_membership = is_outdated.then(|| *self.membership().log_id());
         if !is_outdated {
-            if self.store().takes_part() {
-                self.check_disk().await;
-                self.takes_part.store(true, Ordering::Release);
-            }
-            self.allow_elections();
-            if has_led {
-                self.campaign().await;
-            } else if self.store().takes_part() {
-                // A quiesced leader would stay silent until this replica became a candidate.
-                self.poll_others(Kind::Wake).await;
-            }
+            self.continue_from_disk(has_led).await;
             if self.is_voter() {
                 return;
             }
         }
+
+        self.found_or_rejoin(is_outdated).await;
+        self.complete_founding().await;
+
+        // Outdated replicas still count themselves among the voters, until they get the entries that they lack.
+        let mut changes = self.last_membership.subscribe();
+        while !self.is_voter() || old_membership == Some(*self.membership().log_id()) {
+            if changes.changed().await.is_err() {
+                return;
+            }
+        }
+
+        self.allow_elections();
+        log_lifecycle!(self, "replica votes");
+    }
+
+    /// Lets a replica whose disk isn't known to be outdated take part as it did before its start, if it did.
+    async fn continue_from_disk(&self, has_led: bool) {
+        if self.store().takes_part() {
+            self.check_disk().await;
+            self.takes_part.store(true, Ordering::Release);
+        }
+        self.allow_elections();
+
+        if has_led {
+            self.campaign().await;
+        } else if self.store().takes_part() {
+            // A quiesced leader would stay silent until this replica became a candidate.
+            self.poll_others(Kind::Wake).await;
+        }
+    }
+
+    /// Returns once an empty or outdated replica has founded its group, or the leader has let it in.
+    async fn found_or_rejoin(&self, mut is_outdated: bool) {
         let began = tiebeam_world::now();
         let mut round = 0;
         while is_outdated || self.store().is_blank() {
@@ -167,9 +199,10 @@ impl Replica {
                 && self.may_found(&others, waited).await
                 && self.found_group().await
             {
-                break;
+                return;
             }
             is_outdated &= !self.takes_part();
+
             if round == 20 {
                 let awaited = others.awaited(self.parts.config.founding);
                 tracing::warn!(group = %self.id, members = ?self.members(), "{awaited}");
@@ -177,16 +210,6 @@ impl Replica {
             tiebeam_world::sleep(ASK_BACKOFF.delay(round, tiebeam_world::random())).await;
             round += 1;
         }
-        self.complete_founding().await;
-        let mut changes = self.last_membership.subscribe();
-        // Outdated replicas still count themselves among the voters, until they get the entries that they lack.
-        while !self.is_voter() || old_membership == Some(*self.membership().log_id()) {
-            if changes.changed().await.is_err() {
-                return;
-            }
-        }
-        self.allow_elections();
-        log_lifecycle!(self, "replica votes");
     }
 
     /// Returns whether this disk was restored from an older copy and the replica hasn't rejoined since. A replica
@@ -231,6 +254,7 @@ impl Replica {
         let founders = self.founders().len();
         let empty_founders = others.empty_founders + usize::from(self.founders().contains(&self.parts.node));
         let timeout = if others.any_is_unopened { UNOPENED_TIMEOUT } else { ABSENT_TIMEOUT };
+
         match self.parts.config.founding {
             Founding::Never => false,
             _ if self.holds_founding() => false,
@@ -284,10 +308,12 @@ impl Replica {
     async fn other_logs(&self) -> OtherLogs {
         let asked = self.others();
         let answers = self.poll(&asked, Kind::HasLog).await;
+
         let is_empty = |answer: &Bytes| matches!(codec::decode(WIRE_VERSION, answer), Ok(false));
         let of_founders = asked.iter().zip(&answers).filter(|(node, _)| self.founders().contains(node));
         let has_log: Vec<bool> =
             answers.iter().flatten().filter_map(|answer| codec::decode(WIRE_VERSION, answer).ok()).collect();
+
         OtherLogs {
             answers: has_log.len(),
             empty: has_log.iter().filter(|has_log| !**has_log).count(),
@@ -319,11 +345,13 @@ impl Replica {
             tracing::debug!(group = %self.id, "group isn't founded yet: the node of another member holds the founding");
             return false;
         }
+
         self.note_founding();
         // Once this replica has an entry, one that has missed the founding votes only after a leader has let it in.
         if !self.announce_founding().await {
             return false;
         }
+
         let members = &self.parts.members;
         let nodes: BTreeMap<u64, Member> = members.iter().map(|m| (m.0, Member)).collect();
         self.takes_part.store(true, Ordering::Release);
@@ -350,6 +378,7 @@ impl Replica {
                 voters.push(node);
             }
         }
+
         voters.retain(|node| self.founders().contains(node));
         let half = self.founders().len() / 2;
         voters.len() > half || self.founders_without_past().await > half
@@ -406,6 +435,7 @@ impl Replica {
         } else if !store.takes_part() {
             store.save_first_vote(me).await?;
         }
+
         if let Some(starts) = &self.parts.starts {
             starts.rejoined(self.id).await?;
         }
@@ -427,6 +457,7 @@ impl Replica {
                 )
             }
         }
+
         let client = Client::new(Arc::clone(&self.parts.transport));
         let route = Route { group: self.id, replicas: self.others() };
         match client.request_leader(&route, Kind::Remove, &[], LEADER_TIMEOUT).await {
@@ -465,6 +496,7 @@ impl Replica {
     pub(super) async fn remove_member(&self, node: NodeId) -> Result<Bytes, ChangeError> {
         // A deposed leader would act on an old membership.
         self.linearize(ReadPolicy::ReadIndex).await?;
+
         let membership = self.membership();
         let ids = BTreeSet::from([node.0]);
         let change = match membership.get_node(&node.0) {
@@ -472,6 +504,7 @@ impl Replica {
             Some(_) if membership.voter_ids().any(|id| id == node.0) => Change::RemoveVoters(ids),
             Some(_) => Change::RemoveNodes(ids),
         };
+
         self.change(change, None).await?;
         self.offer_join_point()
     }
@@ -503,6 +536,7 @@ impl Replica {
             // A task that waits for this replica to vote must learn that it is no longer to.
             self.last_membership.send_modify(|_| {});
         }
+
         if self.leadership().leader != Some(self.parts.node) {
             return None;
         }
@@ -558,6 +592,7 @@ impl Replica {
             if self.is_held_by(&membership, &wanted) {
                 return Ok(false);
             }
+
             let step = async {
                 let Some(change) = self.next_change(&membership, wanted).await? else { return Ok(()) };
                 self.change(change, Some(Precondition::LastMembershipLogId { last_membership_log_id: Some(since) }))
@@ -575,6 +610,7 @@ impl Replica {
             // An earlier leader began a change. An empty change completes it.
             return Ok(Some(Change::AddVoterIds(BTreeSet::new())));
         };
+
         for id in wanted.difference(voters).copied() {
             if !self.is_available(NodeId(id)).await {
                 return Err(ChangeError::NotYet(format!("node {id} is unreachable, or can't take part yet")));
@@ -584,16 +620,19 @@ impl Replica {
             }
             self.wait_until_caught_up(NodeId(id)).await?;
         }
+
         if *voters != wanted {
             self.require_majority(&wanted).await?;
             return Ok(self.next_voters(voters, wanted).await.map(Change::ReplaceAllVoters));
         }
+
         let learners = held.membership().non_write_voter_ids().collect();
         let wanted = self.learners_beside(voters);
         let surplus: BTreeSet<u64> = &learners - &wanted;
         if !surplus.is_empty() {
             return Ok(Some(Change::RemoveNodes(surplus)));
         }
+
         for id in wanted.difference(&learners).copied() {
             if self.is_available(NodeId(id)).await {
                 return Ok(Some(Change::AddNodes(BTreeMap::from([(id, Member)]))));
@@ -615,6 +654,7 @@ impl Replica {
             wanted.insert(me);
             return Some(wanted);
         }
+
         // The first to be asked differs from group to group, which spreads the leaders.
         let first = (self.id.0 % wanted.len().max(1) as u64) as usize;
         let successors: Vec<u64> = wanted.iter().copied().cycle().skip(first).take(wanted.len()).collect();
@@ -642,25 +682,26 @@ impl Replica {
         self.wake();
         let raft = self.raft().await?;
         let mut metrics = raft.metrics();
-        let (_, last) = self.progress(node);
+        let last = self.progress(node).leader;
+
         // Few entries may be many bytes, and writes wait for a new voter that is part of every majority.
-        let lacks = || self.progress(node).0.is_none_or(|has| has < last);
+        let lacks = || self.progress(node).follower.is_none_or(|has| has < last);
         let ready = async { while lacks() && metrics.changed().await.is_ok() {} };
         if tiebeam_world::timeout(READY_TIMEOUT, ready).await.is_ok() {
             return Ok(());
         }
-        let has = self.progress(node).0.unwrap_or(0);
+
+        let has = self.progress(node).follower.unwrap_or(0);
         Err(ChangeError::Behind(format!("node {node} has {has} of {last} entries")))
     }
 
-    /// Returns the last entry that `node` is known to have, and the leader's last entry. A leader that hibernates
-    /// knows neither.
-    fn progress(&self, node: NodeId) -> (Option<u64>, u64) {
-        let Some(raft) = self.slot.running() else { return (None, 0) };
+    /// Returns how far `node` is. A leader that hibernates knows nothing.
+    fn progress(&self, node: NodeId) -> Progress {
+        let Some(raft) = self.slot.running() else { return Progress { follower: None, leader: 0 } };
         let metrics = raft.metrics();
         let metrics = metrics.borrow_watched();
-        let has = metrics.replication.as_ref().and_then(|of| of.get(&node.0)).and_then(|id| id.index());
-        (has, metrics.last_log_index.unwrap_or(0))
+        let follower = metrics.replication.as_ref().and_then(|matched| matched.get(&node.0)).and_then(|id| id.index());
+        Progress { follower, leader: metrics.last_log_index.unwrap_or(0) }
     }
 
     async fn change(&self, change: Change, only_if: Option<Precondition<RaftTypes>>) -> Result<(), ChangeError> {
@@ -694,9 +735,11 @@ impl Replica {
                 }
                 continue;
             }
+
             if self.id != GroupId::META && self.parts.rules.caller_spreads_leaders.load(Ordering::Relaxed) {
                 return;
             }
+
             let voters = self.voters();
             let preferred = voters.get((self.id.0 % voters.len().max(1) as u64) as usize).copied();
             if let Some(preferred) = preferred {
@@ -716,7 +759,7 @@ impl Replica {
 
     /// Returns whether `node` is available, is willing to lead, and has almost all entries.
     async fn could_lead(&self, node: NodeId) -> bool {
-        let (has, last) = self.progress(node);
+        let Progress { follower: has, leader: last } = self.progress(node);
         let has_entries =
             if self.is_quiesced() { !self.is_absent(node) } else { has.is_some_and(|has| has + LAG_MAX >= last) };
         has_entries && self.confirms_availability(node, crate::message::TO_LEAD).await
@@ -747,7 +790,8 @@ impl Replica {
     async fn successor(&self) -> Option<NodeId> {
         let mut others = self.voters();
         others.retain(|voter| *voter != self.parts.node);
-        others.sort_by_cached_key(|voter| (!self.is_absent(*voter), self.progress(*voter).0));
+        others.sort_by_cached_key(|voter| (!self.is_absent(*voter), self.progress(*voter).follower));
+
         let mut answers = FuturesOrdered::new();
         for voter in others.into_iter().rev() {
             answers.push_back(async move { (voter, self.is_available(voter).await) });
@@ -766,11 +810,13 @@ impl Replica {
         if leadership.borrow_and_update().leader != me {
             return;
         }
+
         self.wake();
         log_lifecycle!(self, %to, "leadership is transferred");
         let Ok(raft) = self.raft().await else { return };
         // Only now, because the end of a hibernation begins a term.
         self.transferred_term.store(self.leadership().term, Ordering::Relaxed);
+
         // A transfer writes nothing here. A core that has ended or waits for the disk sends no heartbeats either, so
         // the followers elect a leader after their timeout.
         let transfer = async {

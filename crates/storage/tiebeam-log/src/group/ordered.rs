@@ -73,10 +73,12 @@ impl Replica {
             if leadership.leader != Some(self.parts.node) || !is_usable || command.len() > COMMAND_BYTES_MAX {
                 return Ok(None);
             }
+
             let begun = tiebeam_world::now();
             let transport = &self.parts.transport;
             let prepared = self.shared.read().prepare(command, transport.cluster_version(), &transport.clock());
             let Ok(command) = prepared else { return Ok(None) };
+
             let (responder, mut outcome) = ProgressResponder::complete_only();
             let submit = async {
                 self.wake_for_request().await.ok()?;
@@ -89,6 +91,7 @@ impl Replica {
                 raft.with_raft_state(|_| ()).await.ok().map(|()| (raft, term))
             };
             let (raft, term) = tiebeam_world::timeout(STALL_MAX, submit).await.ok().flatten().ok_or(Stalled)?;
+
             // A task that has used up its cooperative budget would not see a refusal.
             let early = tokio::task::unconstrained(&mut outcome).now_or_never();
             match early {
@@ -96,6 +99,7 @@ impl Replica {
                 Some(Ok(Err(_))) => return Ok(None),
                 Some(Ok(Ok(_))) | None => {}
             }
+
             let reply = async move {
                 let outcome = match early {
                     Some(outcome) => outcome,

@@ -66,6 +66,7 @@ impl Replica {
         loop {
             let activity = changes.borrow_and_update().clone();
             let _active = (!activity.is_quiesced()).then(|| self.parts.active.enter());
+
             let step = async {
                 // Boxed, so that a quiesced replica doesn't have their memory.
                 match activity {
@@ -75,6 +76,7 @@ impl Replica {
                     Activity::Waking => Box::pin(self.resume()).await,
                 }
             };
+
             tokio::select! {
                 biased;
                 _ = changes.changed() => {}
@@ -93,6 +95,7 @@ impl Replica {
         if *self.activity.borrow() == Activity::Active {
             return Ok(());
         }
+
         if let Some(leader) = self.leadership().leader.filter(|leader| *leader != self.parts.node) {
             // If it resumed in any case, it would start an election while the leader waits for its turn.
             if self.ask(leader, Kind::IsAvailable, &[]).await != Some(true) {
@@ -100,6 +103,7 @@ impl Replica {
             }
             return Err(self.not_leader(Some(leader.0)));
         }
+
         self.wake();
         let mut activity = self.activity.subscribe();
         let mut leadership = self.watch_leadership();
@@ -185,6 +189,7 @@ impl Replica {
             let state = self.until_idle(after).await;
             let Some(absent) = self.ask_to_quiesce(self.other_members(), state).await else { continue };
             self.change_activity(|_| true, Activity::Quiesced { absent });
+
             // A request in between didn't wake this replica, because it wasn't quiesced yet.
             if self.idle_state() != Some(state) {
                 self.wake();
@@ -201,6 +206,7 @@ impl Replica {
         loop {
             self.until_elected().await;
             tiebeam_world::sleep(after.min(self.parts.config.heartbeat_interval)).await;
+
             let state = self.idle_state();
             let now = tiebeam_world::now();
             if state != before {
@@ -230,8 +236,13 @@ impl Replica {
     async fn ask_to_quiesce(&self, nodes: Vec<NodeId>, state: IdleState) -> Option<Vec<NodeId>> {
         let body = codec::encode(WIRE_VERSION, &state);
         let answers = futures::future::join_all(nodes.iter().map(|node| self.ask(*node, Kind::Quiesce, &body))).await;
+
+        if answers.contains(&Some(false)) {
+            return None;
+        }
+
         let absent = nodes.into_iter().zip(&answers).filter(|(_, answer)| answer.is_none());
-        (!answers.contains(&Some(false))).then(|| absent.map(|(node, _)| node).collect())
+        Some(absent.map(|(node, _)| node).collect())
     }
 
     async fn resume(&self) {

@@ -42,6 +42,7 @@ impl RaftSlot {
         if let Some(raft) = self.running() {
             return Some(raft);
         }
+
         let mut changes = self.state.subscribe();
         loop {
             self.replace_if(State::Wanted, |state| matches!(state, State::Hibernating));
@@ -99,7 +100,13 @@ impl RaftSlot {
     }
 
     fn replace_if(&self, new: State, condition: impl FnOnce(&State) -> bool) -> bool {
-        self.state.send_if_modified(|state| condition(state).then(|| *state = new).is_some())
+        self.state.send_if_modified(|state| {
+            let is_replaced = condition(state);
+            if is_replaced {
+                *state = new;
+            }
+            is_replaced
+        })
     }
 }
 

@@ -121,11 +121,13 @@ impl Replica {
                 }
                 std::future::pending::<()>().await;
             };
+
             tokio::select! {
                 biased;
                 () = self.catch_up(has_log, &recovery) => {}
                 () = release => {}
             }
+
             self.has_caught_up.store(true, Ordering::Release);
             drop(pending);
         }
@@ -142,6 +144,7 @@ impl Replica {
         } else if tiebeam_world::timeout(LEADER_TIMEOUT, self.until_led()).await.is_err() {
             return;
         }
+
         // The senders live as long as the replica, so no wait fails.
         let mut applied = self.shared.applied();
         let mut leadership = self.watch_leadership();
@@ -157,6 +160,7 @@ impl Replica {
                 _ = leadership.wait_for(is_later) => {}
             }
         }
+
         let mut memberships = self.last_membership.subscribe();
         while !self.is_voter() && self.is_holder() && memberships.changed().await.is_ok() {}
         if has_log {
@@ -172,16 +176,20 @@ impl Replica {
             if !self.parts.recovery.has_opened_all.load(Ordering::Acquire) {
                 continue;
             }
+
             let others = self.others();
             let answers = self.poll_others(Kind::HasLog).await;
-            let mut lacking: Vec<NodeId> = (!has_log).then_some(self.parts.node).into_iter().collect();
+            let mut lacking = if has_log { Vec::new() } else { vec![self.parts.node] };
             for (node, answer) in others.iter().zip(answers) {
                 let is_lacking = match answer {
                     Ok(answer) => matches!(codec::decode::<bool>(WIRE_VERSION, &answer), Ok(false)),
                     Err(error) => matches!(error, TransportError::Unreachable(_)),
                 };
-                lacking.extend(is_lacking.then_some(*node));
+                if is_lacking {
+                    lacking.push(*node);
+                }
             }
+
             let mut voters = self.voters();
             if voters.is_empty() {
                 voters = others.into_iter().chain([self.parts.node]).collect();
@@ -203,15 +211,20 @@ impl Replica {
             if self.parts.transport.cluster_version() < ClusterVersion::V3 {
                 return 0;
             }
+
             let answers = self.poll_others(Kind::Applied).await;
             // Read after the poll, because Raft reports a new leader only after it has handled that leader's first append.
             let leader = self.leadership().leader;
             // Only the leader's count is enough, since followers may lag. It often times out while it sends the backlog.
-            let is_slow_leader = |answer| matches!(answer, &Err(TransportError::Timeout(node)) if leader.is_none_or(|leader| leader == node));
+            let is_slow_leader = |answer: &Result<_, TransportError>| match answer {
+                Err(TransportError::Timeout(node)) => leader.is_none_or(|leader| leader == *node),
+                _ => false,
+            };
             if !answers.iter().any(is_slow_leader) {
                 let counts = answers.iter().flatten().filter_map(|answer| codec::decode(WIRE_VERSION, answer).ok());
                 return counts.max().unwrap_or(0);
             }
+
             tiebeam_world::sleep(SLOW_LEADER.delay(attempt, tiebeam_world::random())).await;
             attempt = attempt.saturating_add(1);
         }

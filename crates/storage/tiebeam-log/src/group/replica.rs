@@ -1,4 +1,14 @@
 //! A replica: opened on its log, it takes commands, confirms reads and reports its leadership until it is stopped.
+//!
+//! The Raft algorithm itself runs in a task of openraft, which this crate calls the *core*. A command takes this way:
+//!
+//! 1. [`Replica::propose`] hands it to the leader's core.
+//! 2. The core appends it to the node's write-ahead log (`store.rs`), and sends it to the followers (`network.rs`).
+//! 3. Once a majority has synced it, each replica applies it to its state machine (`state_machine_adapter.rs`).
+//! 4. The leader's state machine returns the reply, which completes `propose`.
+//!
+//! An idle replica first *quiesces*, which stops its timers (`quiesce.rs`), and later *hibernates*, which ends its core
+//! (`lifecycle.rs`). A request undoes both. The other files of this folder each add one concern to [`Replica`].
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -10,10 +20,10 @@ use futures::future::BoxFuture;
 use openraft::ReadPolicy;
 use openraft::errors::{ClientWriteError, Fatal, ForwardReason, LinearizableReadError, RaftError};
 use tiebeam_metrics::Histogram;
-use tiebeam_storage::{SnapshotStore, Wal};
+use tiebeam_storage::{Blocked, SnapshotStore, Wal};
 use tiebeam_wire::{GroupId, Instant, NodeId};
 use tiebeam_world::{TaskGuard, lock};
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use crate::active_replicas::{ActiveReplicas, STARTING_TIME_MAX, log_lifecycle};
 use crate::config::{GroupConfig, Snapshots};
@@ -47,30 +57,43 @@ use crate::type_config::{Command, RaftTypes, StoredMembership};
 const CANDIDACIES_MAX: u32 = 10;
 const CANDIDACY_PAUSE: Duration = Duration::from_millis(100);
 
+/// The pause before a new leader tries again to confirm that it leads.
+const CONFIRMATION_PAUSE: Duration = Duration::from_millis(20);
+
 /// How long a leader waits for a majority to confirm that it leads, before it serves a linearizable read or takes a
 /// command after its lease has expired.
 pub(super) const LINEARIZE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The parts of a replica that outlive a restart of its Raft core.
 pub(crate) struct Parts {
+    /// The node on which the replica runs.
     pub(crate) node: NodeId,
+    /// The members that the replica was opened with: the group's founders, unless it joins an existing group.
     pub(crate) members: Vec<NodeId>,
     pub(crate) config: GroupConfig,
+    /// The log that all groups of the node share.
     pub(crate) wal: Arc<Wal>,
     pub(crate) snapshots: SnapshotStore,
+    /// Counts the node's replicas that still catch up, and knows whether the node may serve.
     pub(crate) recovery: Arc<Recovery>,
     pub(crate) transport: Arc<dyn Transport>,
+    /// The reads that wait for a heartbeat. While there is one, heartbeats aren't batched.
     pub(crate) reads: Arc<PendingReads>,
+    /// What each follower has acknowledged to this replica.
     pub(crate) followers: Arc<Followers>,
+    /// The times from proposal to reply, in seconds.
     pub(crate) committed: Arc<Histogram>,
+    /// Limits how many replicas of the node start, wake and campaign at once.
     pub(crate) active: Arc<ActiveReplicas>,
     pub(crate) rules: Arc<PlacementRules>,
+    /// Collects the groups whose leadership has passed to this node.
     pub(crate) elections: Arc<Elections>,
     /// None if the disk isn't verified.
     pub(crate) starts: Option<Arc<Starts>>,
     /// Whether the node has run since the cluster was founded, and has removed no replica. Then none of its empty
     /// replicas has ever had an entry.
     pub(crate) has_all_logs: Arc<AtomicBool>,
+    /// Makes an empty state machine, at the start and after a panic of the core.
     pub(crate) new_state: Box<dyn Fn() -> Box<dyn AnyStateMachine> + Send + Sync>,
 }
 
@@ -79,13 +102,17 @@ pub(crate) struct Parts {
 pub(crate) struct Replica {
     pub(crate) id: GroupId,
     pub(super) parts: Parts,
+    /// The state machine, which the core writes and requests read.
     pub(crate) shared: Arc<SharedState>,
+    /// Holds the core, unless the replica hibernates or has stopped.
     pub(super) slot: RaftSlot,
     /// The membership that a core last reported.
     pub(super) last_membership: watch::Sender<Arc<StoredMembership>>,
+    /// The term and the leader, as [`Replica::publish`] last set them.
     leadership: watch::Sender<Leadership>,
     /// The newest leader that it has known. Unlike `leadership`, this stays during an election.
     last_leader: Mutex<Option<NodeId>>,
+    /// Dropping a guard ends its task.
     tasks: Mutex<Vec<TaskGuard>>,
     /// The snapshot that is being received, if any.
     pub(super) incoming: tokio::sync::Mutex<Option<IncomingSnapshot>>,
@@ -102,48 +129,72 @@ pub(crate) struct Replica {
     pub(super) has_accepted_founding: AtomicBool,
     /// Whether it may become a candidate.
     pub(super) may_campaign: AtomicBool,
+    /// Whether its timers run, or it is quiesced.
     pub(super) activity: watch::Sender<Activity>,
     pub(super) election_timer: ElectionTimer,
     /// The last term in which it began to transfer its leadership. It takes no more commands in that term.
     pub(super) transferred_term: AtomicU64,
+    /// Lets concurrent reads share one confirmation of the leadership.
     pub(super) read_rounds: ReadRounds,
+    /// Combines the proposals of other nodes into one entry, if the state machine's owner has asked for that.
     pub(super) proposal_batcher: ProposalBatcher,
     /// Takes proposals before the state machine sees them.
     pub(super) interceptor: ProposalBatcher,
     /// Whether it has caught up with its group since it was opened.
     pub(super) has_caught_up: AtomicBool,
+    /// When entries were committed, from which [`Replica::lag`] follows.
     pub(super) commit_history: Mutex<CommitHistory>,
 }
 
+/// What the disk said about a replica before its core started.
+#[derive(Clone, Copy)]
+struct LogAtStart {
+    /// Whether it was the leader when its node stopped.
+    has_led: bool,
+    /// Whether it had any entry.
+    has_log: bool,
+}
+
 impl Replica {
+    /// Restores the state machine from the disk, starts the core, and spawns the replica's tasks. Doesn't wait for a
+    /// leader.
     pub(crate) async fn open(id: GroupId, parts: Parts) -> Result<Arc<Self>, OpenError> {
         let starting = parts.active.turn_to_start().await;
         if parts.starts.as_ref().is_some_and(|starts| starts.has_founded_again()) {
             parts.recovery.record_second_founding();
         }
+
         let shared = Arc::new(SharedState::new((parts.new_state)()));
         let store = Store::new(parts.wal.group(id), parts.config.append_bytes_max);
         // A new replica gets entries as soon as its core runs.
         let has_led = store.has_led(parts.node);
         let has_log = store.count() > 0;
-        // The first leader of a new group is no change, nor is a leader that continues after its restart.
-        let last_leader = Mutex::new((has_led || !has_log).then_some(parts.node));
+
         let core = Started::from_disk(id, &parts, &shared).await?;
-        let disk_check = Mutex::new(DiskCheck::new(parts.config.election_timeout.1));
-        let replica = Arc::new(Self {
+        // The first leader of a new group is no change, nor is a leader that continues after its restart.
+        let last_leader = (has_led || !has_log).then_some(parts.node);
+        let replica = Arc::new(Self::new(id, parts, shared, core.raft.clone(), last_leader));
+
+        replica.spawn_tasks(core, LogAtStart { has_led, has_log }, starting);
+        Ok(replica)
+    }
+
+    fn new(id: GroupId, parts: Parts, shared: Arc<SharedState>, raft: Raft, last_leader: Option<NodeId>) -> Self {
+        let (_, election_timeout_max) = parts.config.election_timeout;
+        Self {
             id,
             parts,
             shared,
-            slot: RaftSlot::new(core.raft.clone()),
+            slot: RaftSlot::new(raft),
             last_membership: watch::Sender::default(),
             leadership: watch::Sender::new(Leadership::default()),
-            last_leader,
+            last_leader: Mutex::new(last_leader),
             tasks: Mutex::default(),
             incoming: tokio::sync::Mutex::default(),
             installation: Arc::default(),
             holders: Mutex::default(),
             takes_part: AtomicBool::new(false),
-            disk_check,
+            disk_check: Mutex::new(DiskCheck::new(election_timeout_max)),
             was_only_voter: AtomicBool::new(false),
             has_accepted_founding: AtomicBool::new(false),
             may_campaign: AtomicBool::new(false),
@@ -155,34 +206,48 @@ impl Replica {
             interceptor: ProposalBatcher::default(),
             has_caught_up: AtomicBool::new(false),
             commit_history: Mutex::default(),
-        });
+        }
+    }
+
+    /// Spawns the tasks that run until [`Replica::stop`]. `starting` is this replica's turn among those of the node.
+    fn spawn_tasks(self: &Arc<Self>, core: Started, log: LogAtStart, starting: OwnedSemaphorePermit) {
+        let replica = || Arc::clone(self);
+
+        // Tasks that end early are boxed, because a guard keeps the memory of a task that has ended.
         let mut tasks = vec![
-            tiebeam_world::spawn("log.watch", Arc::clone(&replica).run_cores(core)).into_guard(),
-            // Boxed, because the guard keeps the memory of a task that has ended.
-            tiebeam_world::spawn("log.join", Arc::clone(&replica).join_group(has_led).boxed()).into_guard(),
-            tiebeam_world::spawn("log.prefer_leader", Arc::clone(&replica).transfer_to_preferred_leader()).into_guard(),
+            self.spawn("log.watch", replica().run_cores(core)),
+            self.spawn("log.join", replica().join_group(log.has_led).boxed()),
+            self.spawn("log.prefer_leader", replica().transfer_to_preferred_leader()),
+            self.spawn("log.recovery", replica().recover(log.has_log).boxed()),
         ];
-        tasks.push(tiebeam_world::spawn("log.recovery", Arc::clone(&replica).recover(has_log).boxed()).into_guard());
-        if replica.parts.config.snapshots != Snapshots::Never {
-            tasks.push(tiebeam_world::spawn("log.compact", Arc::clone(&replica).compact()).into_guard());
+
+        if self.parts.config.snapshots != Snapshots::Never {
+            tasks.push(self.spawn("log.compact", replica().compact()));
         }
-        if let Some(files) = replica.shared.files.get().cloned() {
-            tasks.push(tiebeam_world::spawn("log.store", Arc::clone(&replica).maintain_store(files)).into_guard());
+        if let Some(files) = self.shared.files.get().cloned() {
+            tasks.push(self.spawn("log.store", replica().maintain_store(files)));
         }
-        if let Some(after) = replica.parts.config.rest_after {
-            tasks.push(tiebeam_world::spawn("log.quiesce", Arc::clone(&replica).quiesce_when_idle(after)).into_guard());
-            let replica = Arc::clone(&replica);
-            let release = async move {
-                let _ = tiebeam_world::timeout(STARTING_TIME_MAX, replica.until_led()).await;
-                drop(starting);
-            };
-            tasks.push(tiebeam_world::spawn("log.starting", release.boxed()).into_guard());
+
+        if let Some(after) = self.parts.config.rest_after {
+            // This task runs the timers whenever the replica is active.
+            tasks.push(self.spawn("log.quiesce", replica().quiesce_when_idle(after)));
+            tasks.push(self.spawn("log.starting", replica().hold_until_led(starting).boxed()));
         } else {
-            let replica = Arc::clone(&replica);
-            tasks.push(tiebeam_world::spawn("log.timers", async move { replica.run_timers().await }).into_guard());
+            let replica = replica();
+            tasks.push(self.spawn("log.timers", async move { replica.run_timers().await }));
         }
-        *lock(&replica.tasks) = tasks;
-        Ok(replica)
+
+        *lock(&self.tasks) = tasks;
+    }
+
+    fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) -> TaskGuard {
+        tiebeam_world::spawn(name, task).into_guard()
+    }
+
+    /// Lets the node's next replica start once this one has a leader, or has waited for [`STARTING_TIME_MAX`].
+    async fn hold_until_led(self: Arc<Self>, starting: OwnedSemaphorePermit) {
+        let _ = tiebeam_world::timeout(STARTING_TIME_MAX, self.until_led()).await;
+        drop(starting);
     }
 
     /// Stops the replica; its log stays on disk. Its tasks end first, because they would take the stop for a fault.
@@ -190,11 +255,13 @@ impl Replica {
         async move {
             let tasks = std::mem::take(&mut *lock(&self.tasks));
             futures::future::join_all(tasks.into_iter().map(TaskGuard::stop)).await;
+
             self.publish(Leadership {
                 leader: None,
                 stopped: Some("node is stopping".to_owned()),
                 ..self.leadership()
             });
+
             let Some(raft) = self.slot.close() else { return };
             if let Err(error) = filtered(raft.shutdown()).await {
                 tracing::warn!(group = %self.id, %error, "raft core didn't stop cleanly");
@@ -212,6 +279,7 @@ impl Replica {
         self.slot.is_hibernating()
     }
 
+    /// Returns this group's part of the write-ahead log, as Raft's entries and votes. Cheap.
     pub(crate) fn store(&self) -> Store {
         Store::new(self.parts.wal.group(self.id), self.parts.config.append_bytes_max)
     }
@@ -224,6 +292,8 @@ impl Replica {
         self.leadership.borrow().clone()
     }
 
+    /// Appends `command` to the log, and returns the state machine's reply once a majority has synced the entry. See
+    /// [`Group::propose`](crate::Group::propose).
     pub(crate) fn propose(&self, command: Bytes) -> BoxFuture<'_, Result<Bytes, ProposeError>> {
         async move {
             // Followers would refuse it and all entries behind it.
@@ -232,14 +302,12 @@ impl Replica {
             }
             self.check_writes().map_err(|reason| self.stopped(&reason))?;
             if let Some(blocked) = self.parts.wal.blocked() {
-                // The disk of another node may work.
-                self.transfer_leadership().await;
-                let Leadership { leader, .. } = self.leadership();
-                let others = leader.filter(|leader| *leader != self.parts.node);
-                return Err(others.map_or_else(|| self.stopped(&blocked), |other| self.not_leader(Some(other.0))));
+                return Err(self.refuse_while_blocked(&blocked).await);
             }
+
             let begun = tiebeam_world::now();
             self.wake_for_request().await?;
+
             loop {
                 match self.raft().await?.client_write(Command(command.clone())).await {
                     Ok(response) => {
@@ -260,6 +328,17 @@ impl Replica {
         .boxed()
     }
 
+    /// Passes the leadership on, because the disk of another node may work. Returns the error for the proposer, which
+    /// names the new leader if there is one.
+    async fn refuse_while_blocked(&self, blocked: &Blocked) -> ProposeError {
+        self.transfer_leadership().await;
+
+        match self.leadership().leader {
+            Some(leader) if leader != self.parts.node => self.not_leader(Some(leader.0)),
+            _ => self.stopped(blocked),
+        }
+    }
+
     /// Notes that a command which was proposed at `begun` is committed.
     pub(super) fn record_commit(&self, begun: Instant) {
         // The group may have quiesced before the entry reached the log.
@@ -274,29 +353,36 @@ impl Replica {
             if tiebeam_world::mutation("read-without-majority") {
                 return Ok(());
             }
-            let confirmed = async {
-                self.parts.recovery.check_serving().map_err(|reason| self.stopped(&reason))?;
-                if self.is_hung_follower() {
-                    return Err(self.not_leader(self.leadership().leader.map(|leader| leader.0)));
-                }
-                self.wake_for_request().await?;
-                let _pending_read = self.parts.reads.begin();
-                loop {
-                    match self.raft().await?.ensure_linearizable(policy.clone()).await {
-                        Ok(_) => return Ok(()),
-                        // No majority answered within one lease. Some followers may only be slow.
-                        Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {}
-                        Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => {
-                            return Err(self.not_leader(to.leader_id));
-                        }
-                        Err(RaftError::Fatal(fatal)) => return Err(self.stopped(&fatal)),
-                    }
-                }
-            };
-            let confirmed = tiebeam_world::timeout(LINEARIZE_TIMEOUT, confirmed).await;
-            confirmed.unwrap_or_else(|_| Err(self.not_leader(None)))
+            match tiebeam_world::timeout(LINEARIZE_TIMEOUT, self.confirm_leadership(policy)).await {
+                Ok(confirmed) => confirmed,
+                Err(_) => Err(self.not_leader(None)),
+            }
         }
         .boxed()
+    }
+
+    /// Returns once a majority has answered a heartbeat, and all that was committed before is applied here. Without a
+    /// majority it tries for ever.
+    async fn confirm_leadership(&self, policy: ReadPolicy) -> Result<(), ProposeError> {
+        self.parts.recovery.check_serving().map_err(|reason| self.stopped(&reason))?;
+        if self.is_hung_follower() {
+            return Err(self.not_leader(self.leadership().leader.map(|leader| leader.0)));
+        }
+
+        self.wake_for_request().await?;
+        let _pending_read = self.parts.reads.begin();
+
+        loop {
+            match self.raft().await?.ensure_linearizable(policy.clone()).await {
+                Ok(_) => return Ok(()),
+                // No majority answered within one lease. Some followers may only be slow.
+                Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {}
+                Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => {
+                    return Err(self.not_leader(to.leader_id));
+                }
+                Err(RaftError::Fatal(fatal)) => return Err(self.stopped(&fatal)),
+            }
+        }
     }
 
     /// Returns whether the log hangs and this replica doesn't lead. It gets nothing new then, and its Raft core may
@@ -318,26 +404,28 @@ impl Replica {
         ProposeError::Stopped { group: self.id, reason: reason.to_string() }
     }
 
+    /// Waits until this replica leads and has applied all that earlier leaders committed. Returns its term.
     pub(crate) fn wait_until_leader(&self) -> BoxFuture<'_, Term> {
         async move {
             let mut leadership = self.leadership.subscribe();
             loop {
                 let now = leadership.borrow_and_update().clone();
-                if now.leader == Some(self.parts.node) {
-                    // A new leader's own blank entry must be committed, and all entries before it applied.
-                    let barrier =
-                        tiebeam_world::timeout(LINEARIZE_TIMEOUT, self.linearize(ReadPolicy::ReadIndex)).await;
-                    // The barrier may have ended a hibernation, and with it the term.
-                    if matches!(barrier, Ok(Ok(()))) && self.leadership() == now {
-                        return Term(now.term);
-                    }
-                    if !leadership.has_changed().unwrap_or(true) {
-                        tiebeam_world::sleep(Duration::from_millis(20)).await;
+                if now.leader != Some(self.parts.node) {
+                    if leadership.changed().await.is_err() {
+                        std::future::pending::<()>().await;
                     }
                     continue;
                 }
-                if leadership.changed().await.is_err() {
-                    std::future::pending::<()>().await;
+
+                // A new leader's own blank entry must be committed, and all entries before it applied.
+                let barrier = tiebeam_world::timeout(LINEARIZE_TIMEOUT, self.linearize(ReadPolicy::ReadIndex)).await;
+                // The barrier may have ended a hibernation, and with it the term.
+                if matches!(barrier, Ok(Ok(()))) && self.leadership() == now {
+                    return Term(now.term);
+                }
+
+                if !leadership.has_changed().unwrap_or(true) {
+                    tiebeam_world::sleep(CONFIRMATION_PAUSE).await;
                 }
             }
         }
@@ -350,12 +438,14 @@ impl Replica {
         let _ = self.leadership.subscribe().wait_for(|now| now.leader == Some(self.parts.node)).await;
     }
 
+    /// Waits until this replica no longer leads in `term`.
     pub(crate) fn deposed(&self, term: Term) -> BoxFuture<'_, ()> {
         async move {
             let mut leadership = self.leadership.subscribe();
             let node = self.parts.node;
-            // An error means that the group is gone, which ends the term as well.
             let is_over = |now: &Leadership| now.term != term.0 || now.leader != Some(node) || now.stopped.is_some();
+
+            // An error means that the group is gone, which ends the term as well.
             let _ = leadership.wait_for(is_over).await;
         }
         .boxed()
@@ -369,9 +459,11 @@ impl Replica {
         GroupStatus { group: self.id, members, holders, term, leader, applied, stopped, rests: self.is_quiesced() }
     }
 
+    /// Advances the history from which [`Replica::lag`] follows. Called with each tick of the node.
     pub(crate) fn tick_lag(&self) {
         let applied = *self.shared.applied().borrow();
         let Leadership { term, leader, .. } = self.leadership();
+
         let mut history = lock(&self.commit_history);
         // A leader that was forced may lack entries that its predecessor has announced.
         if leader == Some(self.parts.node) {
@@ -401,31 +493,42 @@ impl Replica {
         }
     }
 
-    /// Returns whether the leadership has changed.
+    /// Makes `now` the leadership that requests and waiting tasks see. Returns whether it has changed.
     pub(super) fn publish(&self, now: Leadership) -> bool {
         self.leadership.send_if_modified(|old| {
             if *old == now {
                 return false;
             }
-            // Each end of a hibernation begins a term.
-            if now.leader.is_none()
-                || (self.has_caught_up.load(Ordering::Acquire) && now.leader == *lock(&self.last_leader))
-            {
-                tracing::debug!(group = %self.id, term = now.term, leader = ?now.leader, "term changed");
-            } else {
-                log_lifecycle!(self, term = now.term, leader = ?now.leader, "leadership changed");
-            }
-            if now.leader == Some(self.parts.node) {
-                lock(&self.disk_check).on_up_to_date();
-            }
+            self.log_leadership(&now);
             if let Some(leader) = now.leader {
-                let previous = lock(&self.last_leader).replace(leader);
-                if leader == self.parts.node && previous != now.leader {
-                    self.parts.elections.add(self.id, previous);
-                }
+                self.record_leader(leader);
             }
+
             *old = now;
             true
         })
+    }
+    fn log_leadership(&self, now: &Leadership) {
+        // Each end of a hibernation begins a term, so a new term of the same leader is no news.
+        if now.leader.is_none()
+            || (self.has_caught_up.load(Ordering::Acquire) && now.leader == *lock(&self.last_leader))
+        {
+            tracing::debug!(group = %self.id, term = now.term, leader = ?now.leader, "term changed");
+        } else {
+            log_lifecycle!(self, term = now.term, leader = ?now.leader, "leadership changed");
+        }
+    }
+
+    /// Remembers `leader`. If that is this replica, its log is complete, and the node learns of a change of leader.
+    fn record_leader(&self, leader: NodeId) {
+        let leads = leader == self.parts.node;
+        if leads {
+            lock(&self.disk_check).on_up_to_date();
+        }
+
+        let previous = lock(&self.last_leader).replace(leader);
+        if leads && previous != Some(leader) {
+            self.parts.elections.add(self.id, previous);
+        }
     }
 }

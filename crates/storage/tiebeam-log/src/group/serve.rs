@@ -52,6 +52,7 @@ impl Replica {
         if matches!(kind, Kind::Append | Kind::Vote | Kind::PreVote | Kind::SnapshotChunk) {
             self.refuse_earlier_group().await?;
         }
+
         match kind {
             Kind::HasLog => Ok(codec::encode(WIRE_VERSION, &!self.store().is_blank()).into()),
             Kind::Applied => Ok(codec::encode(WIRE_VERSION, &*self.shared.applied().borrow()).into()),
@@ -131,6 +132,7 @@ impl Replica {
         if let Some(later) = self.later_vote_than(&append.vote) {
             return encode_answer(Ok(AppendAnswer::HigherVote(later)));
         }
+
         let term = append.vote.leader_id().term;
         self.on_append(term, from);
         let entries = append.prev_log_id.into_iter().chain(append.entries.iter().map(|entry| entry.log_id));
@@ -139,6 +141,7 @@ impl Replica {
         if let Some(committed) = append.leader_commit {
             lock(&self.commit_history).announce(term, committed.index().saturating_add(1));
         }
+
         // An answer would let the leader count on a replica that stores nothing, and appends would pile up.
         if self.parts.wal.is_hung() {
             return Err(HUNG.to_owned());
@@ -162,6 +165,7 @@ impl Replica {
 
     pub(crate) async fn serve_group(&self, kind: Kind, asker: Asker, body: Bytes) -> Result<Bytes, String> {
         self.parts.recovery.check_serving()?;
+
         let reply = match kind {
             Kind::Propose => match tiebeam_world::timeout(PROPOSE_TIMEOUT, self.propose_or_batch(body)).await {
                 Ok(reply) => reply,
@@ -191,6 +195,7 @@ impl Replica {
             Kind::IsMember => reply_of(Box::pin(self.is_member(asker.node)).await),
             _ => return Err("neither a proposal nor a read".to_owned()),
         };
+
         Ok(codec::encode(WIRE_VERSION, &reply).into())
     }
 
@@ -214,6 +219,7 @@ impl Replica {
             Ok(reply) => return reply.await.map_or_else(GroupReply::Unavailable, GroupReply::Done),
             Err(command) => command,
         };
+
         let transport = &self.parts.transport;
         let prepared = self.shared.read().prepare(command, transport.cluster_version(), &transport.clock());
         let command = match prepared {
@@ -224,6 +230,7 @@ impl Replica {
                 leader => return GroupReply::NotLeader(leader),
             },
         };
+
         match self.proposal_batcher.try_batch(command) {
             Ok(reply) => reply.await.map_or_else(GroupReply::Unavailable, GroupReply::Done),
             Err(command) => reply_of(self.propose(command).await),
@@ -239,6 +246,7 @@ impl Replica {
             // These come before the state is read, so that any later change wakes this task.
             changes.borrow_and_update();
             let woken = OptionFuture::from(key.map(|key| self.shared.peek_waiters.woken(key)));
+
             if let Some(reason) = self.leadership().stopped {
                 return GroupReply::Unavailable(reason);
             }
@@ -246,6 +254,7 @@ impl Replica {
             if let Some(answer) = answer {
                 return GroupReply::Done(answer);
             }
+
             // This future keeps the replica and its disk in use, so it must end when the replica stops.
             tokio::select! {
                 Some(()) = woken => {}
@@ -277,11 +286,13 @@ impl Replica {
                 discard(earlier.draft).await;
             }
         }
+
         let partial = incoming.take();
         let (vote, received) = partial.as_ref().map_or((chunk.vote, 0), |partial| (partial.vote, partial.draft.len()));
         if vote != chunk.vote || received != chunk.offset {
             return Err(format!("snapshot chunk at {}, expected {received}", chunk.offset));
         }
+
         let snapshots = self.parts.snapshots.clone();
         let group = self.id;
         let meta = to_disk(&chunk.meta);
@@ -294,10 +305,12 @@ impl Replica {
         // After an error the leader starts again from the beginning, until there is space.
         let draft =
             blocking_io(write).await.map_err(|error| format!("snapshot not stored: {}", error_chain(&error)))?;
+
         if draft.len() < chunk.bytes_total {
             *incoming = Some(IncomingSnapshot { vote, draft });
             return Ok(Ok(SnapshotResponse::new(chunk.vote)));
         }
+
         let (draft, files) = self.fetch_external(draft, NodeId(vote.leader_id().node_id)).await?;
         drop(incoming);
         let snapshot = openraft_snapshot(&chunk.meta, SnapshotData::Received(draft));
@@ -334,9 +347,11 @@ impl Replica {
         if external.is_none() && self.shared.files.get().is_none() {
             return Ok((draft, Vec::new()));
         }
+
         let (state, draft) = blocking_io(move || Ok((draft.data().map_err(io::Error::other)?, draft)))
             .await
             .map_err(|error| self.report_failed_copy(leader, &error))?;
+
         let fetch = async {
             let files = self.download_store(&state, leader).await?;
             if let Some(external) = external {
@@ -344,6 +359,7 @@ impl Replica {
             }
             io::Result::Ok(files)
         };
+
         let reason = match tiebeam_world::timeout(FETCH_TIMEOUT, fetch).await {
             Ok(Ok(files)) => return Ok((draft, files)),
             Ok(Err(error)) => self.report_failed_copy(leader, &error),

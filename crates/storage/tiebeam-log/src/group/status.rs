@@ -8,9 +8,9 @@ use tiebeam_wire::{GroupId, NodeId};
 /// The status of a replica on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupStatus {
-    /// The group.
+    /// The group that the replica belongs to.
     pub group: GroupId,
-    /// Its voters.
+    /// The voters that the replica knows of. During a change, these are the old and the new ones.
     pub members: Vec<NodeId>,
     /// The nodes that are to vote. They differ from the voters while replicas move.
     pub holders: Vec<NodeId>,
@@ -39,7 +39,7 @@ pub struct Holders {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LedGroup {
-    /// The group.
+    /// A group whose replica on this node believes that it leads.
     pub group: GroupId,
     /// The term in which it leads.
     pub term: u64,

@@ -42,6 +42,7 @@ impl Replica {
                 // A part of a merged file may have filled the disk. Another error has no other remedy.
                 drop(self.remove_unused(&files).await);
             }
+
             if attempts.changed().await.is_err() {
                 return;
             }
@@ -53,14 +54,16 @@ impl Replica {
         loop {
             let due = self.shared.read().stored().and_then(|state| Merge::due(state.store()));
             let Some(merge) = due else { return Ok(()) };
+
             let is_large = merge.bytes() >= LARGE_MERGE_BYTES;
             let _turn = if is_large { Some(self.parts.active.turn_for_large_merge().await) } else { None };
             let merged = self.merge(merge, &files.files).await?;
             self.shared.adopt(&merged);
+
             self.await_begun_snapshot().await;
             let stored = GroupSnapshots { group: self.id, snapshots: self.parts.snapshots.clone() };
-            let of = Arc::clone(files);
-            blocking_io(move || of.rewrite_snapshot(&stored, &merged)).await?;
+            let shared_files = Arc::clone(files);
+            blocking_io(move || shared_files.rewrite_snapshot(&stored, &merged)).await?;
             self.remove_unused(files).await?;
         }
     }
@@ -106,6 +109,7 @@ impl Replica {
         let (Manifest(wanted), _) = Manifest::split(snapshot).map_err(io::Error::other)?.unwrap_or_default();
         lock(&files.downloads).retain(|id, _| wanted.iter().any(|info| info.id == *id));
         self.remove_unused(files).await?;
+
         let mut complete = Vec::new();
         // The oldest files are the largest, and the least likely to be replaced by a merge meanwhile.
         for info in wanted.into_iter().rev() {
@@ -127,11 +131,12 @@ impl Replica {
 
     async fn download(&self, files: &StoreFiles, info: FileInfo, leader: NodeId) -> io::Result<Download> {
         let begun = lock(&files.downloads).get(&info.id).cloned();
-        let of = files.files.clone();
-        let mut download = blocking_io(move || begun.map_or_else(|| of.download(info), Ok)).await?;
+        let directory = files.files.clone();
+        let mut download = blocking_io(move || begun.map_or_else(|| directory.download(info), Ok)).await?;
         loop {
             lock(&files.downloads).insert(info.id, download.clone());
             let Some(offset) = download.next_offset() else { return Ok(download) };
+
             let request = envelope(self.id, Kind::StoreFile, &codec::encode(WIRE_VERSION, &(info.id, offset)));
             let part = self.parts.transport.request(leader, Channel::Raft, request, PART_TIMEOUT).await;
             let part = part.map_err(io::Error::other)?;

@@ -121,9 +121,11 @@ impl Replica {
         let start = timer.start();
         let share = (tiebeam_world::random() % 1_000) as u32;
         tiebeam_world::sleep_until(start + min + max.saturating_sub(min) * share / 1_000).await;
+
         if timer.start() != start {
             return;
         }
+
         if self.may_campaign.load(Ordering::Acquire) && self.leadership().stopped.is_none() && !self.parts.wal.is_hung()
         {
             // `meta` doesn't wait for thousands of partitions.
@@ -136,6 +138,7 @@ impl Replica {
                 self.campaign_once().await;
             }
         }
+
         timer.restart_after(Duration::ZERO);
     }
 
@@ -144,10 +147,12 @@ impl Replica {
         if !self.may_lead().await {
             return;
         }
+
         let mut leadership = self.watch_leadership();
         let term = self.leadership().term;
         let Ok(raft) = self.raft().await else { return };
         self.stand_for_election(&raft).await;
+
         let is_decided = leadership.wait_for(|now| now.term > term && now.leader.is_some());
         let _ = tiebeam_world::timeout(self.parts.config.heartbeat_interval, is_decided).await;
     }

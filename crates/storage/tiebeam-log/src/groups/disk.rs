@@ -57,6 +57,7 @@ impl Groups {
             if self.blocked().is_some() || self.exclusions().current().is_some() {
                 return false;
             }
+
             // The thread keeps the turn, so that a hung disk takes only one thread.
             let turn = Arc::clone(&self.inner.probe_turn).lock_owned().await;
             let disk = self.disk();
@@ -96,6 +97,7 @@ impl Groups {
     pub(super) fn watch_disk(&self) {
         self.inner.wal.tick();
         lock(&self.inner.disk_watch).observe(self.disk().pending_call());
+
         let hang = self.hung_disk();
         let was_hung = self.inner.rules.has_hung_disk.swap(hang.is_some(), Ordering::Relaxed);
         match &hang {
@@ -103,6 +105,7 @@ impl Groups {
             None if was_hung => tracing::info!("disk answers again"),
             _ => {}
         }
+
         if hang.is_some() {
             self.give_up_leaderships(self.inner.replicas());
         } else if self.exclusions().contains(Exclusion::FilesLost) {

@@ -15,7 +15,7 @@ use crate::store::Store;
 /// What a node has of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaLog {
-    /// The group.
+    /// The group that the log belongs to. Its replica needn't be open.
     pub group: GroupId,
     /// The last entry; none if the replica is empty.
     pub last: Option<LogPosition>,
@@ -55,10 +55,12 @@ impl Groups {
             };
             let open = read_lock(&self.inner.open).clone();
             let all: BTreeSet<GroupId> = self.stored().into_iter().chain(open.keys().copied()).collect();
+
             let groups = self.clone();
             let log = move |group: GroupId| {
                 let store = Store::new(groups.inner.storage(group).0.group(group), 1);
                 let (last, committed) = store.last_and_committed()?;
+
                 let is_unadmitted =
                     groups.inner.starts.as_ref().is_some_and(|starts| starts.admission.is_pending(group));
                 let state = match open.get(&group) {
@@ -74,11 +76,13 @@ impl Groups {
                     }
                     Some(_) => ReplicaLogState::Open,
                 };
+
                 let voters = open.get(&group).map(|replica| replica.voter_sets()).unwrap_or_default();
                 let last = last.map(LogPosition::of);
                 let committed = committed.map(LogPosition::of);
                 Ok(ReplicaLog { group, last, committed, voters, state })
             };
+
             blocking_io(move || all.into_iter().map(log).collect()).await
         })
     }

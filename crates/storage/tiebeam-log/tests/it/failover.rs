@@ -95,6 +95,7 @@ async fn busy_task_notices_that_its_command_is_refused() {
 async fn client_survives_leader_failures_without_losing_acknowledged_writes() {
     let mut cluster = Cluster::start(quick()).await;
     let (client, route) = cluster.client();
+
     let mut acknowledged = Vec::new();
     for value in 0..30 {
         client.propose(&route, command(value), TIMEOUT).await.unwrap();
@@ -107,6 +108,7 @@ async fn client_survives_leader_failures_without_losing_acknowledged_writes() {
             cluster.start_node(leader).await;
         }
     }
+
     cluster.leader().await;
     cluster.settled().await;
     for state in states(&cluster) {
@@ -141,6 +143,7 @@ async fn first_read_after_a_power_loss_sees_everything_acknowledged() {
         let leader = cluster.leader().await;
         let group = cluster.nodes[&leader].group.clone();
         let before = group.wait_until_leader().await;
+
         let acknowledged = Arc::new(Mutex::new(Vec::new()));
         let writers: Vec<_> = (0..8)
             .map(|writer| {
@@ -155,10 +158,12 @@ async fn first_read_after_a_power_loss_sees_everything_acknowledged() {
                 tiebeam_world::spawn("test.writer", work).into_guard()
             })
             .collect();
+
         group.applied_past(200 + round).await;
         let acknowledged = acknowledged.lock().unwrap().clone();
         let after = cluster.lose_power().await;
         drop(writers);
+
         let leader = after.leader().await;
         let group = &after.nodes[&leader].group;
         let read = group.read(|s| s.seen.clone());
@@ -188,17 +193,21 @@ async fn leader_that_is_cut_off_acknowledges_nothing_and_is_deposed() {
     let leader = cluster.leader().await;
     let group = cluster.nodes[&leader].group.clone();
     let term = group.wait_until_leader().await;
+
     cluster.mesh.cut_off(leader);
     let lost = tiebeam_world::spawn("test.propose", {
         let group = group.clone();
         async move { group.propose(command(13)).await }
     });
+
     let (client, route) = cluster.client();
     client.propose(&route, command(7), TIMEOUT).await.unwrap();
     assert!(!lost.is_finished(), "a proposal without a quorum was answered");
+
     cluster.mesh.heal(leader);
     group.deposed(term).await;
     assert!(lost.await.unwrap().is_err(), "an entry that was overwritten was acknowledged");
+
     cluster.leader().await;
     cluster.settled().await;
     for state in states(&cluster) {

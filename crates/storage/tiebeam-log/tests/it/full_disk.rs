@@ -68,6 +68,7 @@ async fn replica_continues_after_a_snapshot_that_found_the_disk_full() {
     let node = NODES[0];
     cluster.stop_node(node).await;
     cluster.start_node_on(node, disk.clone()).await;
+
     let (client, route) = cluster.client();
     for value in 0..200 {
         client.propose(&route, command(value), TIMEOUT).await.unwrap();
@@ -75,10 +76,12 @@ async fn replica_continues_after_a_snapshot_that_found_the_disk_full() {
     while disk.refusals.load(Ordering::SeqCst) == 0 {
         tiebeam_world::sleep(Duration::from_millis(5)).await;
     }
+
     disk.is_full.store(false, Ordering::SeqCst);
     for value in 200..300 {
         client.propose(&route, command(value), TIMEOUT).await.unwrap();
     }
+
     let settled = tiebeam_world::timeout(TIMEOUT, cluster.settled()).await;
     assert!(settled.is_ok(), "node {node} has stopped: it applied {}", cluster.nodes[&node].group.applied());
     assert!(states(&cluster).iter().all(|state| *state == (0..300).collect::<Vec<u64>>()));

@@ -74,15 +74,18 @@ impl Moved {
         // The returning replica is opened again while its node reaches no other.
         until(&cluster, "the start of each node is verified", cluster.everyone_is_verified()).await;
         let replicas = found(&cluster).await;
+
         let leader = until(&cluster, "the group has a leader", leader_among(&replicas, &NODES)).await;
         let stale = NODES.into_iter().find(|node| is_stale(*node, leader)).unwrap();
         cluster.mesh.cut_off(stale);
+
         let others: Vec<NodeId> = NODES.into_iter().filter(|node| *node != stale).collect();
         let (client, mut route) = cluster.client();
         route.group = MOVED;
         for value in 0..COMMANDS {
             client.propose(&route, command(value), TIMEOUT).await.unwrap();
         }
+
         let moved = Self { cluster, replicas, stale, holder: others[0], returning: others[1] };
         moved.assign(&[moved.holder]);
         until_held_by(&moved.cluster, &[moved.holder]).await;

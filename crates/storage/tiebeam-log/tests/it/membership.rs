@@ -51,6 +51,7 @@ async fn replica_that_lost_its_disk_does_not_vote() {
 async fn each_replica_can_lose_its_disk_one_after_the_other() {
     let mut cluster = Cluster::start(quick()).await;
     let (client, route) = cluster.client();
+
     let mut written = Vec::new();
     for (round, node) in NODES.into_iter().enumerate() {
         for value in (round as u64 * 10)..(round as u64 * 10 + 10) {
@@ -62,6 +63,7 @@ async fn each_replica_can_lose_its_disk_one_after_the_other() {
         cluster.start_node(node).await;
         cluster.everyone_votes().await;
     }
+
     cluster.leader().await;
     cluster.settled().await;
     for state in states(&cluster) {
@@ -112,6 +114,7 @@ async fn group_does_not_move_to_replicas_that_cannot_write() {
     let disk = Arc::new(MemDisk::new());
     cluster.start_node_on(broken, disk.clone()).await;
     cluster.everyone_votes().await;
+
     let (client, route) = cluster.client();
     let mut value = 0;
     while cluster.nodes[&broken].groups.status()[0].stopped.is_none() {
@@ -121,6 +124,7 @@ async fn group_does_not_move_to_replicas_that_cannot_write() {
         client.propose(&route, command(value), TIMEOUT).await.unwrap();
         value += 1;
     }
+
     let two = BTreeSet::from([NODES[0], broken]);
     for _ in 0..3 {
         for node in &NODES[..2] {

@@ -63,10 +63,12 @@ async fn command_wakes_only_the_requests_with_its_key() {
     let cluster = Cluster::<Flags>::start(quick()).await;
     cluster.everyone_votes().await;
     let (client, route) = cluster.client();
+
     let leader = cluster.leader().await;
     let follower = *cluster.nodes.keys().find(|id| **id != leader).unwrap();
     let at_follower = Route { replicas: vec![follower], ..route.clone() };
     let peeks = || cluster.nodes[&follower].group.read(|flags| flags.peeks.load(Ordering::Relaxed));
+
     let wait = |flag| {
         let client = client.clone();
         let route = at_follower.clone();
@@ -76,6 +78,7 @@ async fn command_wakes_only_the_requests_with_its_key() {
     while peeks() < WAITING.into() {
         tiebeam_world::sleep(Duration::from_millis(10)).await;
     }
+
     let mut slow = 0;
     for (flag, answer) in (0..).zip(waiting) {
         client.propose(&route, vec![flag].into(), TIMEOUT).await.unwrap();
@@ -84,6 +87,7 @@ async fn command_wakes_only_the_requests_with_its_key() {
         slow += u32::from(tiebeam_world::now().since(committed) > Duration::from_secs(1));
         assert!(slow < 5, "requests are answered only when they are repeated");
     }
+
     // Waking all would take 5,000. A request is also repeated every two seconds.
     assert!(peeks() < 2_000, "{} requests were tried", peeks());
 }

@@ -53,6 +53,7 @@ async fn power_loss_at_each_step_of_a_removal_leaves_the_whole_replica_or_nothin
         let groups = start(&disk);
         disk.cut_power_at(disk.operations().len() + step, Moment::Before);
         let is_removed = groups.remove(GROUP).await.is_ok();
+
         for after in [disk.kill(), disk.crash(0), disk.crash(1), disk.crash(2)] {
             let groups = start(&after);
             let is_kept = groups.stored() == [GROUP];
@@ -61,6 +62,7 @@ async fn power_loss_at_each_step_of_a_removal_leaves_the_whole_replica_or_nothin
             assert_eq!(lead(&groups).await.read(|state| state.seen.clone()), expected, "step {step}");
             groups.stop().await;
         }
+
         groups.stop().await;
         if is_removed {
             return;

@@ -15,23 +15,27 @@ async fn lagging_replica_catches_up_from_a_snapshot() {
     let config = GroupConfig { snapshots: Snapshots::Every(40), entries_kept: 5, ..quick() };
     let mut cluster = Cluster::start(config).await;
     let (client, route) = cluster.client();
+
     let leader = cluster.leader().await;
     let away = NODES.into_iter().find(|n| *n != leader).unwrap();
     cluster.stop_node(away).await;
     for value in 0..200 {
         client.propose(&route, command(value), TIMEOUT).await.unwrap();
     }
+
     let leader = cluster.leader().await;
     // Purging follows the snapshot in the background.
     while !matches!(cluster.nodes[&leader].group.commands(0, 1), Err(CommandsError::Purged { .. })) {
         tiebeam_world::sleep(Duration::from_millis(20)).await;
     }
+
     cluster.start_node(away).await;
     client.propose(&route, command(200), TIMEOUT).await.unwrap();
     cluster.settled().await;
     for state in states(&cluster) {
         assert_eq!(state, (0..=200).collect::<Vec<u64>>());
     }
+
     for node in NODES {
         cluster.stop_node(node).await;
         cluster.start_node(node).await;
@@ -86,15 +90,18 @@ async fn commands_are_applied_while_a_snapshot_is_written() {
     let config = GroupConfig { snapshots: Snapshots::Every(40), entries_kept: 5, ..quick() };
     let mut cluster = testkit::Cluster::<SlowJournal>::start(config).await;
     let (client, route) = cluster.client();
+
     for value in 0..200 {
         client.propose(&route, command(value), TIMEOUT).await.unwrap();
     }
+
     *MAY_WRITE.0.lock().unwrap() = true;
     MAY_WRITE.1.notify_all();
     let node = cluster.leader().await;
     while !matches!(cluster.nodes[&node].group.commands(0, 1), Err(CommandsError::Purged { .. })) {
         tiebeam_world::sleep(Duration::from_millis(20)).await;
     }
+
     cluster.stop_node(node).await;
     cluster.start_node(node).await;
     client.propose(&route, command(200), TIMEOUT).await.unwrap();
@@ -187,18 +194,21 @@ async fn start_continues_from_a_checkpoint_where_the_log_is_the_data() {
     let (client, route) = cluster.client();
     let node = NODES[0];
     let mut sent = 0;
+
     let continued = async {
         loop {
             for _ in 0..100 {
                 client.propose(&route, vec![7; 100].into(), TIMEOUT).await.unwrap();
                 sent += 1;
             }
+
             cluster.settled().await;
             cluster.stop_node(node).await;
             cluster.start_node(node).await;
             client.propose(&route, vec![7; 100].into(), TIMEOUT).await.unwrap();
             sent += 1;
             cluster.settled().await;
+
             let (commands, applied) = cluster.nodes[&node].group.read(|state| (state.commands, state.applied));
             assert_eq!(commands, sent);
             // The checkpoint is written in the background, so the first restart may find none.
@@ -207,5 +217,6 @@ async fn start_continues_from_a_checkpoint_where_the_log_is_the_data() {
             }
         }
     };
+
     tiebeam_world::timeout(TIMEOUT, continued).await.expect("checkpoints are written and used");
 }

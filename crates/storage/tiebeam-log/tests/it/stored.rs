@@ -189,6 +189,7 @@ async fn replica_stops_at_a_damaged_row() {
     until(|| cluster.nodes[&damaged].group.read(|rows| !rows.store.manifest().0.is_empty() && rows.count == 100)).await;
     write(&cluster, 100..150).await;
     assert_all_have(&cluster, 150).await;
+
     cluster.stop_node(damaged).await;
     let disk = cluster.copy_disk(damaged);
     for file in files(disk.path()) {
@@ -198,6 +199,7 @@ async fn replica_stops_at_a_damaged_row() {
     }
     cluster.replace_disk(damaged, disk);
     cluster.start_node(damaged).await;
+
     let (client, route) = cluster.client();
     assert_eq!(client.propose(&route, "row 0".into(), TIMEOUT).await.unwrap(), "old");
     let stopped = || cluster.nodes[&damaged].groups.status().remove(0).stopped;
