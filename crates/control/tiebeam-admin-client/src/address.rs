@@ -75,17 +75,20 @@ impl FromStr for NodeAddress {
         let text = text.trim();
         // An empty environment variable counts as missing.
         let text = if text.is_empty() { DEFAULT } else { text };
+
         let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
         let is_https = scheme.eq_ignore_ascii_case("https");
         if !is_https && !scheme.eq_ignore_ascii_case("http") {
             return Err(ParseAddressError(format!("{scheme}:// is unknown, expected http:// or https://")));
         }
+
         let (authority, path) = rest.find('/').map_or((rest, ""), |at| rest.split_at(at));
         let (host, port) = match authority.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             Some((host, "")) => (host, None),
             Some((host, port)) => (host, Some(port.strip_prefix(':').unwrap_or("?"))),
             None => authority.split_once(':').map_or((authority, None), |(host, port)| (host, Some(port))),
         };
+
         let is_plain = |host: &str| host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
         let is_host =
             if authority.starts_with('[') { host.parse::<std::net::Ipv6Addr>().is_ok() } else { is_plain(host) };
@@ -93,6 +96,7 @@ impl FromStr for NodeAddress {
             let expected = "expected ADDRESS:PORT, [ADDRESS]:PORT for IPv6, NAME:PORT or a URL of these";
             return Err(ParseAddressError(expected.to_owned()));
         }
+
         let number = |port: &str| {
             let port = port.parse().ok().filter(|port| *port > 0);
             port.ok_or_else(|| ParseAddressError("its port is not a number from 1 to 65535".to_owned()))

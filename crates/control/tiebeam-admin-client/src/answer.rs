@@ -156,6 +156,7 @@ impl AnswerReader {
         // The status says enough if the body is lost.
         let text = self.read_up_to(ERROR_BYTES_MAX).await.unwrap_or_default();
         let problem: serde_json::Value = serde_json::from_slice(&text).unwrap_or_default();
+
         let node = &self.node;
         let kind = ErrorKind::of(status);
         let is_text = media_type.is_empty() || media_type.starts_with("text/plain");

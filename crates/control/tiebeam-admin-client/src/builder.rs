@@ -53,15 +53,15 @@ pub enum BuildError {
     /// The CA file can't be read, or has no valid certificate.
     #[error("CA file {} can't be used", path.display())]
     CaFile {
-        /// Its path.
+        /// The path of the file, as it was given.
         path: PathBuf,
-        /// The reason.
+        /// Why no certificate authority could be read from the file.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
     /// The server name is neither a DNS name nor an IP address.
     #[error("TLS server name is {name:?}, expected a DNS name or an IP address")]
     ServerName {
-        /// The text.
+        /// The text that is neither a host name nor an IP address.
         name: String,
     },
     /// The address of the proxy is invalid.
@@ -122,6 +122,7 @@ impl ClientBuilder {
         if authorization.is_some() && !stays_private && !allows_token_without_tls {
             return Err(BuildError::TokenWithoutTls { node: node.to_string() });
         }
+
         let mut trust = Trust::nobody();
         if node.is_https() {
             trust.add_system();
@@ -131,11 +132,13 @@ impl ClientBuilder {
         if let Some(path) = ca_file {
             trust.add_file(&path).map_err(|error| BuildError::CaFile { path, source: error.into() })?;
         }
+
         let mut options = HttpClient::builder().trust(trust);
         if let Some(name) = tls_server_name {
             let parsed = ServerName::try_from(name.clone()).map_err(|_| BuildError::ServerName { name })?;
             options = options.server_name(parsed);
         }
+
         let proxy = proxy.map(|url| ForwardProxy::parse(&url).ok_or(BuildError::Proxy)).transpose()?;
         Ok(Client::with_transport(&node.to_string(), HttpTransport::new(node, options, proxy, authorization)))
     }

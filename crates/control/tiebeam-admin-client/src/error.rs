@@ -50,7 +50,7 @@ pub enum ErrorKind {
     Unavailable,
     /// The node ended a stream of events because it can't deliver all of them.
     Interrupted,
-    /// The node failed.
+    /// The node answered with a server error that doesn't mean an outage. A change may have been applied.
     Internal,
 }
 

@@ -42,6 +42,7 @@ impl<T: DeserializeOwned> EventStream<T> {
             if let Some(name) = line.strip_prefix(b"event:") {
                 self.name = line.slice_ref(name.trim_ascii());
             }
+
             let Some(data) = line.strip_prefix(b"data:").map(<[u8]>::trim_ascii) else { continue };
             let text = || String::from_utf8_lossy(data);
             let reason = match &*std::mem::take(&mut self.name) {

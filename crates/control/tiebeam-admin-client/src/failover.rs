@@ -93,6 +93,7 @@ impl Failover {
                 (index, tiebeam_world::timeout(PROBE_TIMEOUT, is_ready(&self.nodes[index])).await)
             });
         }
+
         let mut unready = None;
         let mut kind = ErrorKind::Unreachable;
         let mut reasons = Vec::new();
@@ -110,6 +111,7 @@ impl Failover {
                 Err(_) => reasons.push(format!("node {node} didn't answer within {PROBE_TIMEOUT:?}")),
             }
         }
+
         unready.ok_or_else(|| Error::new(kind, reasons.join(", and ")))
     }
 }

@@ -98,6 +98,7 @@ impl AdminClient {
                 headers: header_pairs(&head.headers),
                 body,
             };
+
             let mut peer = self.connect().await?;
             let mut left = Vec::new();
             loop {
@@ -105,6 +106,7 @@ impl AdminClient {
                 if !sends_away(&answer) {
                     return Ok(answer);
                 }
+
                 self.connector.leave(&peer).await;
                 left.push(peer.node());
                 if !head.method.is_safe() {

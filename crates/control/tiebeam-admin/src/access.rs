@@ -215,11 +215,13 @@ impl Gate {
         if let Some(Signer(account)) = request.extensions().get() {
             return Ok(Caller::Account(Arc::clone(account)));
         }
+
         // The last user's token must not become a way to the rights of this machine when it is revoked.
         if !self.has_accounts() && !bearer_token(request.headers()).is_some_and(|token| token.starts_with(TOKEN_PREFIX))
         {
             return Ok(self.without_token(request));
         }
+
         let from = rate_limit::address(request);
         // A wrong bearer token is an error. A stale cookie is ignored, so that the browser can sign in again.
         if let Some(token) = bearer_token(request.headers()) {
@@ -284,6 +286,7 @@ pub(crate) async fn check(gate: &Gate, route: RouteAccess, mut request: Request,
     if let Err(refusal) = gate.wait_for_users(token, is_certified, rate_limit::address(&request)).await {
         return refusal.to_response();
     }
+
     // Read before the check, so that no change in between is missed.
     let policy = gate.policy();
     let rules = gate.control.rules();
@@ -294,19 +297,23 @@ pub(crate) async fn check(gate: &Gate, route: RouteAccess, mut request: Request,
             return refusal.to_response();
         }
     };
+
     if !caller.has_role(route.role) {
         let permissions = gate.permissions(&caller, &request);
         request.extensions_mut().insert(ByAcls(permissions));
     }
+
     let change = if is_read_only { None } else { gate.audit.begin(&caller, route.audit, &request) };
     // The handler may refuse a user what the request names.
     let read = (change.is_none() && caller.user().is_some()).then(|| AuditLog::entry(&caller, &request));
+
     request.extensions_mut().insert(caller.clone());
     if request.headers().contains_key(header::UPGRADE)
         && let Some(changed) = gate.wait_for_change(&caller, &policy, &rules)
     {
         request.extensions_mut().insert(RightsChange(changed.shared()));
     }
+
     let requests_max = if matches!(caller, Caller::Local) { 0 } else { rules.requests_per_minute };
     let audit_check = async {
         match &change {
@@ -316,11 +323,13 @@ pub(crate) async fn check(gate: &Gate, route: RouteAccess, mut request: Request,
     };
     let is_call = CALL_PREFIXES.iter().any(|prefix| request.uri().path().starts_with(prefix));
     let answer = run_limited(&gate.requests, requests_max, audit_check, request, next).await;
+
     if let Some(change) = change {
         change.finish(&caller, answer.status()).await;
     } else if let Some(read) = read {
         gate.audit.add_if_refused(&caller, read, answer.status()).await;
     }
+
     let has_length =
         answer.headers().contains_key(header::CONTENT_LENGTH) || answer.body().size_hint().exact().is_some();
     let is_stream =
@@ -328,6 +337,7 @@ pub(crate) async fn check(gate: &Gate, route: RouteAccess, mut request: Request,
     if !is_stream {
         return answer;
     }
+
     // A stream may never end by itself, and must not outlive the rights for it.
     let Some(changed) = gate.wait_for_change(&caller, &policy, &rules) else { return answer };
     if is_call {
@@ -392,6 +402,7 @@ fn authorize(names: &HostNames, route: RouteAccess, caller: &Caller, request: &R
             return Err(Refusal::forbidden(caller.lacks_role(route.role)));
         }
     }
+
     // This node doesn't know the names of an administrator's machine. `tiebeam proxy` has checked the host there.
     let is_host_checked =
         !matches!(caller, Caller::Certificate(_)) && is_from_loopback(request) && forwarding_header(headers).is_none();
@@ -405,6 +416,7 @@ fn authorize(names: &HostNames, route: RouteAccess, caller: &Caller, request: &R
         }
         _ => {}
     }
+
     let is_link = route.is_page && is_top_level_link(request);
     if route.role != Role::AnySite && !is_link && is_cross_origin(request) {
         let origin = header_text(headers, "origin").map(|origin| format!(" ({origin})")).unwrap_or_default();

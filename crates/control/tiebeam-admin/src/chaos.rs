@@ -16,7 +16,7 @@ const DURATION_MS: i64 = 600_000;
 /// The number of attempts to store the end of a run.
 const STOP_ATTEMPTS_MAX: u32 = 5;
 
-/// The shortest run.
+/// The shortest run that [`start`] accepts.
 const DURATION_MS_MIN: i64 = 1_000;
 
 /// Why chaos mode can't be started, stopped or shown.
@@ -72,6 +72,7 @@ pub async fn start(
     if nodes(shared).await.iter().all(|node| node.faults.is_none()) {
         return Err(ChaosError::NotAllowed);
     }
+
     let started_ms = tiebeam_world::wall_clock_ms();
     let counts = outcomes(shared).await?;
     let run = ChaosRun {
@@ -81,6 +82,7 @@ pub async fn start(
         completed_before: counts.completed,
         ended_before: counts.ended(),
     };
+
     save(shared, &run, by).await?;
     view(shared).await
 }

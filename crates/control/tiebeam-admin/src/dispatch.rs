@@ -31,6 +31,7 @@ impl ServerState {
             }
             let unserved = || Problem::not_found(format!("this node doesn't serve {}", operation.path));
             let handler = self.0.handlers.get(operation.name).ok_or_else(unserved)?;
+
             let call = Call::new(self.clone(), caller.clone(), None, None);
             let warning = Arc::clone(&call.warning);
             let answer = {
@@ -40,12 +41,14 @@ impl ServerState {
                 let reader = RequestReader::new(operation, path, query, request.body().clone());
                 handler(call, &reader.map_err(Problem::invalid)?).map_err(Problem::invalid)?
             };
+
             // The entry of a form lacks its fields, so it doesn't say which user or ACL was added.
             let change = self.0.gate.audit.begin(caller, operation.audit, &request.map(Body::from));
             let (head, body) = answer.await.into_parts();
             if let Some(change) = change {
                 change.finish(caller, head.status).await;
             }
+
             let body = axum::body::to_bytes(body, usize::MAX).await.map_err(Problem::internal)?;
             if !head.status.is_success() {
                 let reason = problem::reason(&body).unwrap_or_else(|| head.status.to_string());

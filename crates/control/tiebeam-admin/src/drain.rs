@@ -61,6 +61,7 @@ impl Drain {
         if self.has_begun() {
             return send_away(Outage::Stopping);
         }
+
         let is_read = request.method() == Method::GET;
         let wait = Wait::of(&request);
         if wait == Some(Wait::Watch)
@@ -69,6 +70,7 @@ impl Drain {
         {
             return send_away(outage);
         }
+
         let overdue = async {
             self.begun().await;
             tiebeam_world::sleep(LONG_POLL_GRACE).await;
@@ -89,12 +91,14 @@ impl Drain {
                 return send_away(format!("{outage}{effect}"));
             }
         };
+
         if answer.status() == StatusCode::SERVICE_UNAVAILABLE
             && has_type(&answer, PROBLEM_JSON)
             && node.outage().is_some()
         {
             return with_close(answer);
         }
+
         // The events that answer a POST, such as the words of a model, have an end.
         if !is_read || !has_type(&answer, "text/event-stream") {
             return answer;

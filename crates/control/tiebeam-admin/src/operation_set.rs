@@ -327,9 +327,11 @@ async fn handle(server: &ServerState, handled: &Handled, request: Request) -> Re
     let (mut head, body) = request.into_parts();
     let path = RawPathParams::from_request_parts(&mut head, &()).await;
     let path = path.map_err(|error| Problem::new(error.status(), error.body_text()))?;
+
     let caller = head.extensions.remove::<Caller>().expect("the access check has added the caller");
     let by_acls = head.extensions.remove().map(|ByAcls(permissions)| permissions);
     let call = Call::new(server.clone(), caller, by_acls, head.headers.remove("idempotency-key"));
+
     let request = Request::from_parts(head, body);
     let uri = request.uri().clone();
     let body = Bytes::from_request(request, &()).await.map_err(|error| {
@@ -339,22 +341,26 @@ async fn handle(server: &ServerState, handled: &Handled, request: Request) -> Re
         };
         Problem::new(error.status(), format!("body of {} {} is refused: {reason}", declaration.method, uri.path()))
     })?;
+
     let throttle = Throttle::new(handled.quota, &call);
     let body_bytes = body.len();
     let request = RequestReader::new(declaration, &path, uri.query().unwrap_or_default(), body);
     let request = request.map_err(Problem::invalid)?;
+
     if let Some(permissions) = call.acls() {
         let needs = handled.needs.as_deref().unwrap_or_default();
         if let Some(right) = acl_check::missing_right(permissions, needs, &request).await? {
             return Err(call.refusal(declaration.role, &right));
         }
     }
+
     throttle.pace(Direction::Produce, body_bytes).await;
     let warning = Arc::clone(&call.warning);
     let mut answer = (handled.handler)(call, &request).map_err(Problem::invalid)?.await;
     if let Some(warning) = warning.get().filter(|_| answer.status().is_success()) {
         answer.headers_mut().insert("tiebeam-warning", warning.clone());
     }
+
     throttle.pace(Direction::Fetch, answer.body().size_hint().lower() as usize).await;
     Ok(answer)
 }

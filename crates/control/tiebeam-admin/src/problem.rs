@@ -130,16 +130,19 @@ pub(crate) async fn describe(request: Request, next: impl Chain) -> Response {
     let method = request.method().clone();
     let uri = request.uri().clone();
     let answer = next.run(request).await;
+
     let is_error = answer.status().is_client_error() || answer.status().is_server_error();
     let kind = answer.headers().get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     if !is_error || !uri.path().starts_with("/api/") || kind.contains("json") {
         return answer;
     }
+
     let (mut head, body) = answer.into_parts();
     let text = String::from_utf8(read(body).await).unwrap_or_default();
     let reason =
         if text.trim().is_empty() { missing_reason(head.status, &method, &uri) } else { text.trim().to_owned() };
     let mut answer = refused(head.status, &reason);
+
     // The other headers stay: a refused method, for example, needs the list of those that are allowed.
     head.headers.remove(header::CONTENT_TYPE);
     head.headers.remove(header::CONTENT_LENGTH);

@@ -104,6 +104,7 @@ pub(crate) async fn limited(limits: &RateLimits, max: u32, request: Request, nex
         let reason = format!("each address may send {max} requests a minute; hint: try again in {seconds} s");
         refused(StatusCode::TOO_MANY_REQUESTS, &reason)
     };
+
     let resets_at = u64::try_from(tiebeam_world::wall_clock_ms()).unwrap_or(0) / 1000 + seconds;
     let headers = answer.headers_mut();
     // Existing headers are those of the path's own limit, which is the lower one.

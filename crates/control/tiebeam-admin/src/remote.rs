@@ -100,10 +100,12 @@ impl Remote {
                         request = request.header(name, &value[..]);
                     }
                     let request = request.body(Body::from(body)).map_err(|error| error.to_string())?;
+
                     let Ok(answer) = self.router.clone().oneshot(request).await;
                     let (head, body) = answer.into_parts();
                     let reader = AnswerReader { read: Bytes::new(), body: body.into_data_stream() };
                     let piece = self.first_piece(bearer, reader).await?;
+
                     let status = head.status.as_u16();
                     let headers = header_pairs(&head.headers);
                     Ok(codec::encode(VERSION, &AnswerHead { status, headers, piece }).into())

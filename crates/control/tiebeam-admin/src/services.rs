@@ -84,6 +84,12 @@ fn spec(service: String, id: String, instance: NewInstance) -> Result<InstanceSp
 
 fn view(instance: &Instance) -> InstanceView {
     let details = &instance.details;
+    let condition = match details.health.condition {
+        Condition::Passing => "passing",
+        Condition::Warning => "warning",
+        Condition::Critical => "critical",
+    };
+
     InstanceView {
         id: instance.id.clone(),
         node: instance.node.0,
@@ -93,12 +99,7 @@ fn view(instance: &Instance) -> InstanceView {
         zone: details.zone.clone(),
         weight: details.weight,
         metadata: details.metadata.clone(),
-        condition: match details.health.condition {
-            Condition::Passing => "passing",
-            Condition::Warning => "warning",
-            Condition::Critical => "critical",
-        }
-        .to_owned(),
+        condition: condition.to_owned(),
         reason: details.health.reason.clone(),
         since_ms: details.health.since_ms,
     }

@@ -143,7 +143,7 @@ pub trait Source: Send + Sync + 'static {
 /// A client of the key store, and the prefixes that requests must not change.
 #[derive(Clone, Debug)]
 pub struct KeyAccess {
-    /// The client.
+    /// The client of the key store. It checks no rights.
     pub kv: Kv,
     /// The prefixes of keys that only the cluster itself may change.
     pub reserved_prefixes: &'static [&'static str],

@@ -23,6 +23,7 @@ impl From<SpanName<'_>> for String {
 pub(crate) async fn record(request: Request, next: impl Chain) -> Response {
     let route = request.extensions().get::<MatchedPath>().filter(|route| !UNRECORDED.contains(&route.as_str()));
     let Some(route) = route.map(MatchedPath::as_str) else { return next.run(request).await };
+
     let name = SpanName(request.method(), route);
     let span = match parent(request.headers()) {
         // Also without a collector, because log lines and events name the trace.
@@ -30,9 +31,11 @@ pub(crate) async fn record(request: Request, next: impl Chain) -> Response {
         None => Span::entry(None, name),
     };
     let Some(mut span) = span else { return next.run(request).await };
+
     span.set("http.request.method", request.method());
     span.set("http.route", route);
     span.set("url.path", request.uri().path());
+
     let response = spans::within(span.context(), next.run(request)).await;
     span.set("http.response.status_code", response.status().as_u16());
     if response.status().is_server_error() {

@@ -64,11 +64,11 @@ impl fmt::Display for AlertRuleOrigin {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct AlertRuleView {
-    /// Its name.
+    /// The name by which the rule is changed, disabled or deleted: 1 to 100 letters, digits, `-` and `_`.
     pub name: String,
-    /// Its origin.
+    /// Whether the rule is built in, built in and changed, or added by a user.
     pub origin: AlertRuleOrigin,
-    /// Its condition.
+    /// The condition in a subset of PromQL. Each series of its result is an alert.
     pub expr: String,
     /// How long the condition must hold, in milliseconds.
     pub for_ms: u64,

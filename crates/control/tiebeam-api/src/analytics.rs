@@ -30,13 +30,13 @@ pub struct WorkflowSummary {
 /// Percentiles of durations in milliseconds. They are none if no instance has completed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DurationPercentiles {
-    /// The median.
+    /// The median: half of the instances took at most this many milliseconds.
     pub p50: Option<i64>,
-    /// The 90th percentile.
+    /// The milliseconds within which 90 % of the instances completed.
     pub p90: Option<i64>,
-    /// The 95th percentile.
+    /// The milliseconds within which 95 % of the instances completed.
     pub p95: Option<i64>,
-    /// The 99th percentile.
+    /// The milliseconds within which 99 % of the instances completed.
     pub p99: Option<i64>,
     /// The number of instances that were measured.
     pub instances: usize,
@@ -72,13 +72,13 @@ pub struct TrendBucket {
 /// A workflow instance in an export.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ExportedWorkflow {
-    /// Its id.
+    /// The id with which the instance was started.
     pub id: String,
     /// The workflow that it runs.
     pub definition: String,
     /// The version of its deployed definition; 0 for a workflow in code.
     pub version: u32,
-    /// Its status.
+    /// `running`, `compensating`, `stuck`, `completed`, `compensated`, `failed` or `cancelled`.
     pub status: String,
     /// When it was started, as in RFC 3339; none if unknown.
     pub started: Option<String>,

@@ -51,7 +51,7 @@ pub struct NewEvent {
     /// The id of a traced request, in 32 hexadecimal digits. Default: that of this request, if it is traced.
     #[serde(default)]
     pub trace: Option<String>,
-    /// The details.
+    /// The details, as any JSON value. The whole event may have 256 KiB. Default: none.
     #[serde(default)]
     pub data: Value,
 }

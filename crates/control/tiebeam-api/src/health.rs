@@ -37,7 +37,7 @@ pub struct ClusterHealth {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct HealthProblem {
-    /// Its kind.
+    /// The category of the problem, for programs. `what` describes it for people.
     pub kind: ProblemKind,
     /// The id of the node, if it is about one.
     pub node: Option<u64>,
@@ -154,7 +154,7 @@ impl fmt::Display for ProblemKind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ExpectedGroup {
-    /// Its id.
+    /// The id of the Raft group, under which nodes report their replicas of it.
     pub group: u64,
     /// What it holds: `meta`, `flights/3`, `workflow/12`.
     pub name: String,
@@ -188,7 +188,7 @@ impl ExpectedGroup {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct GroupHealth {
-    /// Its id.
+    /// The id of the Raft group, under which nodes report their replicas of it.
     pub group: u64,
     /// What it holds: `meta`, `flights/3`, `workflow/12`.
     pub name: String,
@@ -250,7 +250,7 @@ impl GroupHealth {
 pub struct ReplicaHealth {
     /// The id of its node.
     pub node: u64,
-    /// Its state.
+    /// Whether the replica is up and has the group's data.
     pub state: ReplicaState,
     /// Whether the group counts it among its voters.
     pub votes: bool,
@@ -301,7 +301,7 @@ impl fmt::Display for ReplicaState {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct TopicHealth {
-    /// Its name.
+    /// The name of the topic whose partitions are summed up here.
     pub topic: String,
     /// How many partitions it has.
     pub partitions: u32,
@@ -323,7 +323,7 @@ pub struct TopicHealth {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct UnreadPartitions {
-    /// The consumer group.
+    /// The name of the consumer group that doesn't read these partitions.
     pub group: String,
     /// How many such partitions there are.
     pub partitions: u32,

@@ -52,7 +52,7 @@ pub fn holds_secret(key: &str) -> bool {
 /// A key with its value. In a watch, a key without `value` and `hex` was deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct KeyView {
-    /// The key.
+    /// The whole key, including the prefix by which it was listed or watched.
     pub key: String,
     /// The value if it is UTF-8.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -117,7 +117,7 @@ pub struct RevisionView {
 /// A lease. Keys that are attached to it are deleted when it ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LeaseView {
-    /// Its number.
+    /// The number by which keys are attached to the lease, as the parameter `lease` of a write.
     pub lease: u64,
 }
 
@@ -125,7 +125,7 @@ pub struct LeaseView {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Transaction {
-    /// The comparisons.
+    /// The comparisons, all of which must hold for `then` to be applied. Default: none.
     #[serde(default)]
     pub compare: Vec<TransactionCondition>,
     /// What is done if all of them hold.
@@ -140,7 +140,7 @@ pub struct Transaction {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TransactionCondition {
-    /// The key.
+    /// The key whose revision or value is compared.
     pub key: String,
     /// The revision of its last change; 0 requires that it doesn't exist.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -148,7 +148,7 @@ pub struct TransactionCondition {
     /// The revision at which it was created; 0 requires that it doesn't exist.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub created: Option<u64>,
-    /// Its value.
+    /// The value that the key must have, as text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
     /// Its value as hexadecimal digits.

@@ -143,7 +143,7 @@ impl GroupStatus {
 /// A consumer of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ConsumerStatus {
-    /// Its name.
+    /// The name under which the consumer commits its offset.
     pub name: String,
     /// The offset of the next record that it will read.
     pub offset: u64,
@@ -152,7 +152,7 @@ pub struct ConsumerStatus {
 /// A partition, as its leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PartitionStatus {
-    /// The topic.
+    /// The name of the topic to which the partition belongs.
     pub topic: String,
     /// The partition's number in the topic, from 0.
     pub partition: u32,
@@ -221,7 +221,7 @@ impl WorkflowCounts {
 pub struct WorkflowPartition {
     /// The partition's number, from 0.
     pub partition: u32,
-    /// Its instances.
+    /// The numbers of the instances in this partition, by status.
     pub counts: WorkflowCounts,
 }
 
@@ -239,9 +239,9 @@ pub struct ResourceAlarm {
 /// The status of a node, as it reports it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeStatus {
-    /// Its id.
+    /// The id by which Raft groups name the node as a leader or a voter.
     pub id: u64,
-    /// Its name.
+    /// The name from the node's configuration. Commands take it in place of the id.
     pub name: String,
     /// `core` or `edge`.
     pub role: String,
@@ -309,9 +309,9 @@ impl NodeStatus {
 /// A member of the cluster, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MemberView {
-    /// Its id.
+    /// The id by which Raft groups name the node as a leader or a voter.
     pub id: u64,
-    /// Its name.
+    /// The name from the node's configuration. Commands take it in place of the id.
     pub name: String,
     /// `core` or `edge`.
     pub role: String,

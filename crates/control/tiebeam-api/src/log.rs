@@ -67,14 +67,14 @@ impl FromStr for LogLevel {
 pub struct LogLine {
     /// The time by the clock of its node, in RFC 3339 with microseconds, in UTC.
     pub time: String,
-    /// The severity.
+    /// The severity, by which log filters select lines.
     pub level: LogLevel,
     /// The name of the node; none if the process has no node yet, or has several and no actor wrote the line.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
     /// The module that wrote it, as log filters name it.
     pub target: String,
-    /// The text.
+    /// The text of the line, without the values that `fields` has.
     pub message: String,
     /// The pid of the actor that wrote it.
     #[serde(default, skip_serializing_if = "Option::is_none")]

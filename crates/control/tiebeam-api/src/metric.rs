@@ -26,11 +26,11 @@ choices! {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct MetricView {
-    /// The name.
+    /// The name that queries and alert rules use, as on `/metrics`.
     pub name: String,
-    /// The type.
+    /// Whether it is a counter, a gauge or a histogram. That decides which functions a query can apply.
     pub kind: MetricKind,
-    /// The description.
+    /// What the metric measures, as in its `HELP` line on `/metrics`.
     pub help: String,
     /// The names of its labels, sorted. Each series also has the label `node`.
     pub labels: Vec<String>,

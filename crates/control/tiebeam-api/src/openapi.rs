@@ -14,11 +14,13 @@ pub fn describe<'a>(operations: impl IntoIterator<Item = &'a Declaration>) -> Va
     let mut settings = SchemaSettings::draft2020_12().with_transform(RecursiveTransform(simplify_enum));
     settings.definitions_path = "/components/schemas".into();
     let mut schemas = settings.into_generator();
+
     let mut paths = Map::new();
     for operation in operations {
         let methods = paths.entry(operation.template()).or_insert_with(|| json!({}));
         methods[operation.method.as_str().to_lowercase()] = describe_operation(operation, &mut schemas);
     }
+
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -36,7 +38,8 @@ pub fn describe<'a>(operations: impl IntoIterator<Item = &'a Declaration>) -> Va
 }
 
 fn describe_operation(operation: &Declaration, schemas: &mut SchemaGenerator) -> Value {
-    let parameters: Vec<Value> = operation.parameters.iter().map(|one| describe_parameter(one, schemas)).collect();
+    let parameters: Vec<Value> =
+        operation.parameters.iter().map(|parameter| describe_parameter(parameter, schemas)).collect();
     let mut description = json!({
         "operationId": operation.id(),
         "tags": [operation.tag],
@@ -46,6 +49,7 @@ fn describe_operation(operation: &Declaration, schemas: &mut SchemaGenerator) ->
         "parameters": parameters,
         "responses": describe_responses(operation, schemas),
     });
+
     if operation.role >= Role::Viewer {
         // Programs on the node's machine need no token.
         description["security"] = json!([{ "token": [] }, {}]);

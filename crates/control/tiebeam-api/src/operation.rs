@@ -96,7 +96,7 @@ pub struct Declaration {
     pub tag: &'static str,
     /// Its documentation. The first paragraph is the summary.
     pub documentation: &'static str,
-    /// Its HTTP method.
+    /// The HTTP method. No two operations have the same method and path.
     pub method: Method,
     /// Its path. `{name}` is a parameter of one segment, `{*name}` one that takes the rest of the path.
     pub path: &'static str,
@@ -139,9 +139,9 @@ impl Declaration {
 /// A parameter of an operation.
 #[derive(Debug)]
 pub struct Parameter {
-    /// Its name.
+    /// The name in the path's template or in the query.
     pub name: &'static str,
-    /// Its documentation.
+    /// The doc comment of the parameter, which becomes its description in OpenAPI.
     pub documentation: &'static str,
     /// Where a request has it.
     pub location: Location,
@@ -163,7 +163,7 @@ pub enum Location {
 /// The body of a request.
 #[derive(Debug)]
 pub struct Body {
-    /// Its documentation.
+    /// The doc comment of the body, which becomes its description in OpenAPI.
     pub documentation: &'static str,
     /// Its media type and schema.
     pub content: Content,

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 /// A pipeline that runs on a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PipelineView {
-    /// Its name.
+    /// The name that the program has given the pipeline.
     pub name: String,
     /// Its stages, in the order in which they were added.
     pub stages: Vec<StageView>,
@@ -13,7 +13,7 @@ pub struct PipelineView {
 /// A stage of a pipeline.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StageView {
-    /// Its name.
+    /// The name by which other stages list this one in `upstream`.
     pub name: String,
     /// `producer`, `processor` or `consumer`.
     pub kind: String,

@@ -9,7 +9,7 @@ pub struct ProblemDetails {
     pub kind: String,
     /// The name of the status.
     pub title: String,
-    /// The HTTP status.
+    /// The status code of the HTTP answer, such as 404.
     pub status: u16,
     /// What failed, why, and what helps.
     pub detail: String,

@@ -122,7 +122,7 @@ pub enum Area {
     Machine,
     /// Raft groups and their replicas.
     Groups,
-    /// The key store.
+    /// The replicated store of keys and values.
     Keys,
     /// Declared resources whose records can't be read.
     Resources,

@@ -24,9 +24,9 @@ pub struct QueueChange {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct QueueView {
-    /// Its topic.
+    /// The name of the topic whose records are the queue's jobs.
     pub topic: String,
-    /// Its name.
+    /// The name of the queue within its topic.
     pub queue: String,
     /// How long a worker holds a job unless it asks for another time, in milliseconds.
     pub lease_ms: u64,

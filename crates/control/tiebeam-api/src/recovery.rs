@@ -39,7 +39,7 @@ pub struct RecoveryView {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct RecoveredGroup {
-    /// Its id.
+    /// The id of the Raft group, as the cluster's status shows it.
     pub group: u64,
     /// What it holds: `meta`, `workflow/NUMBER` or `TOPIC/PARTITION`.
     pub name: String,

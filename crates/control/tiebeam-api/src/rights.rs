@@ -104,7 +104,7 @@ pub struct Acl {
     pub user: String,
     /// Whether it allows or denies.
     pub effect: Effect,
-    /// The action.
+    /// What the rule allows or denies, such as `read`, `write` or `all`.
     pub action: Action,
     /// The type of the resources.
     pub resource: ResourceType,
@@ -214,7 +214,7 @@ pub struct Quota {
 /// A user that is stored in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UserView {
-    /// The name.
+    /// The name by which ACLs and quotas refer to the user.
     pub name: String,
     /// What the user may do without any ACL.
     pub role: UserRole,
@@ -243,7 +243,7 @@ impl fmt::Debug for NewPassword {
 /// A new token. The cluster stores only its hash.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct IssuedToken {
-    /// The token.
+    /// The secret to send as `Authorization: Bearer TOKEN`. It can't be read again later.
     pub token: String,
 }
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// A service, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ServiceView {
-    /// Its name.
+    /// The name under which its instances have registered.
     pub service: String,
     /// The number of its instances, healthy or not.
     pub instances: usize,
@@ -28,7 +28,7 @@ pub struct InstanceView {
     pub address: Option<String>,
     /// Its version; the format is its own.
     pub version: String,
-    /// Its zone.
+    /// The zone of the instance, by default that of its node; empty if neither has one.
     pub zone: String,
     /// Its share of the calls, relative to other instances.
     pub weight: u32,

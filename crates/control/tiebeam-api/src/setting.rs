@@ -12,7 +12,7 @@ pub const MASK: &str = "********";
 /// One version of a setting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SettingView {
-    /// Its path.
+    /// The whole path of the setting, with slashes between its parts.
     pub path: String,
     /// The name of the node to which it applies; none if it applies to all nodes.
     pub node: Option<String>,
@@ -40,7 +40,7 @@ impl SettingView {
 /// The version that a change of a setting has created.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SettingVersion {
-    /// Its number.
+    /// The number of the version, from 1, as the history of the setting lists it.
     pub version: u64,
 }
 

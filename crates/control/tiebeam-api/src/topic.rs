@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 /// A topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TopicView {
-    /// Its name.
+    /// The name under which records are published and read, also by Kafka's clients.
     pub topic: String,
     /// How many partitions it has.
     pub partitions: usize,
@@ -71,7 +71,7 @@ const fn one() -> u32 {
 /// A topic with its partitions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TopicDetails {
-    /// Its name.
+    /// The name under which records are published and read, also by Kafka's clients.
     pub topic: String,
     /// Its partitions in order of number.
     pub partitions: Vec<TopicPartitionView>,
@@ -80,7 +80,7 @@ pub struct TopicDetails {
 /// A partition, as its leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TopicPartitionView {
-    /// Its number.
+    /// The partition's number in the topic, from 0.
     pub partition: u32,
     /// Node id of the leader, if known.
     pub leader: Option<u64>,
@@ -118,7 +118,7 @@ pub enum Data {
 pub struct HeaderView {
     /// Its name; may repeat within a record.
     pub name: String,
-    /// Its value.
+    /// The value of the header. A missing value differs from an empty one.
     #[serde(default)]
     pub value: Option<Data>,
 }
@@ -128,13 +128,13 @@ pub struct HeaderView {
 pub struct RecordView {
     /// The partition that holds it.
     pub partition: u32,
-    /// Its offset there.
+    /// The position of the record in its partition. Later records have higher offsets.
     pub offset: u64,
     /// Milliseconds since 1970 by the producer's clock; -1 for none.
     pub timestamp_ms: i64,
     /// Records with equal keys are in the same partition.
     pub key: Option<Data>,
-    /// Its value.
+    /// The payload of the record. A missing value differs from an empty one.
     pub value: Option<Data>,
     /// Its headers, in order.
     #[serde(default)]
@@ -163,7 +163,7 @@ pub struct NewRecord {
     /// Records with equal keys get into the same partition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<Data>,
-    /// Its value.
+    /// The payload of the record. A missing value, the default, differs from an empty one.
     #[serde(default)]
     pub value: Option<Data>,
     /// Its headers, in order.
@@ -175,7 +175,7 @@ pub struct NewRecord {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewRecords {
-    /// The records.
+    /// The records, each of which goes to the partition that it names or that its key maps to.
     pub records: Vec<NewRecord>,
 }
 
@@ -185,7 +185,7 @@ pub struct NewRecords {
 pub struct DelayedRecords {
     /// The delay in milliseconds; at most 366 days.
     pub delay_ms: u64,
-    /// The records.
+    /// The records to publish once the delay has passed.
     pub records: Vec<NewRecord>,
 }
 
@@ -199,9 +199,9 @@ pub struct RecordCount {
 /// A consumer group of a topic, with its progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GroupView {
-    /// Its topic.
+    /// The name of the topic that the group reads.
     pub topic: String,
-    /// Its name.
+    /// The name under which the members commit their offsets.
     pub group: String,
     /// The names of its members, one entry for each.
     pub members: Vec<String>,
@@ -245,9 +245,9 @@ pub struct Deleted {
 /// Where a record is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RecordPosition {
-    /// The partition.
+    /// The number of the partition that holds the record, from 0.
     pub partition: u32,
-    /// Its offset there.
+    /// The offset of the record in that partition.
     pub offset: u64,
 }
 

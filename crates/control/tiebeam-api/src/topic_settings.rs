@@ -75,7 +75,7 @@ choices! {
 /// A setting of a topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TopicSettingView {
-    /// Its name.
+    /// The name of the setting, such as `retention.ms`.
     pub name: String,
     /// The value that was set, or the default.
     pub value: String,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct TopicTransactionView {
-    /// Its transactional id.
+    /// The transactional id of its producer, by which the transaction can be aborted.
     pub id: String,
     /// Whether its outcome is decided.
     pub state: TopicTransactionState,

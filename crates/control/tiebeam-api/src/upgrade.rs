@@ -17,7 +17,7 @@ pub struct UpgradeView {
 /// The versions and the clock of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeVersionView {
-    /// Its id.
+    /// The id of the node, as the list of members has it.
     pub id: u64,
     /// Its name; empty if unknown.
     pub name: String,

@@ -123,11 +123,11 @@ impl FromStr for AttributeFilter {
                 Some('\\') => part.push(chars.next().unwrap_or('\\')),
                 Some('=') if name.is_none() => name = Some(std::mem::take(&mut part)),
                 end @ (Some(',') | None) => {
-                    let name = name
-                        .take()
-                        .map(|name| name.trim().to_owned())
-                        .filter(|name| !name.is_empty() && !part.is_empty());
-                    let name = name.ok_or("expected NAME=VALUE, several separated by commas")?;
+                    let name = name.take().map(|name| name.trim().to_owned());
+                    let Some(name) = name.filter(|name| !name.is_empty() && !part.is_empty()) else {
+                        return Err("expected NAME=VALUE, several separated by commas".to_owned());
+                    };
+
                     if all.insert(name, std::mem::take(&mut part)).is_some() {
                         return Err("an attribute has only one value".to_owned());
                     }
@@ -180,14 +180,14 @@ pub struct DryRunView {
     pub unknown: Vec<String>,
     /// States whose recorded outcome was used although their input would have been different.
     pub assumed: Vec<String>,
-    /// The whole history.
+    /// The `recorded` events that really happened, and then those that would have followed.
     pub history: Vec<WorkflowEvent>,
 }
 
 /// A version of a deployed definition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DefinitionView {
-    /// Its name.
+    /// The name that all versions of the definition share, and by which instances are started.
     pub name: String,
     /// Its version, from 1.
     pub version: u32,
@@ -203,7 +203,7 @@ pub struct DefinitionView {
 pub struct DeployedView {
     /// The definition's name.
     pub name: String,
-    /// Its newest version.
+    /// The number of the definition's newest version, from 1.
     pub version: u32,
     /// Whether the version is new; otherwise the newest one had the same text.
     pub is_new: bool,
@@ -218,7 +218,7 @@ pub struct StartedView {
     pub version: u32,
     /// Whether the instance was started now; otherwise there was one of that id.
     pub is_new: bool,
-    /// Its status.
+    /// `running` for a new instance; otherwise the status of the instance that had this id before.
     pub status: String,
 }
 
@@ -238,7 +238,7 @@ pub struct BulkView {
 pub struct RefusedInstanceView {
     /// The instance's id.
     pub id: String,
-    /// The reason.
+    /// Why the action was refused for this instance, as text for people.
     pub error: String,
 }
 
@@ -247,7 +247,7 @@ pub struct RefusedInstanceView {
 pub struct PlaceView {
     /// When the last instance before it was started, in milliseconds since 1970.
     pub before_ms: i64,
-    /// Its id.
+    /// The id of that last instance, which orders those that were started in the same millisecond.
     pub before: String,
 }
 

@@ -53,12 +53,14 @@ impl Job {
     pub(crate) async fn run(self, environment: &Environment) {
         let BackupJobView { kind, backup, .. } = self.progress.view();
         tracing::info!(%kind, backup, "job has begun");
+
         let result = tokio::select! {
             biased;
             lost = self.claim.lost() => Err(lost),
             result = self.work(environment, &backup).boxed() => result,
             never = self.publish_progress() => match never {},
         };
+
         let mut view = self.progress.view();
         view.finished_ms = environment.context.cluster.clock().now_ms();
         view.activity.clear();
@@ -73,6 +75,7 @@ impl Job {
                 view.error = truncated(error.to_string());
             }
         }
+
         if let Err(error) = self.claim.finish(view).await {
             tracing::warn!(%kind, backup, %error, "outcome of the job isn't recorded, so it counts as interrupted");
         }
@@ -113,6 +116,7 @@ impl Job {
         let own = repository.list_of(state.cluster_id).await?;
         let foreign = own.iter().find(|(id, summary)| summary.sequence > state.sequence && *id != state.attempt);
         state.sequence = own.first().map_or(0, |(_, newest)| newest.sequence);
+
         if let Some((id, _)) = foreign {
             state.cluster_id = tiebeam_world::random().max(1);
             state.sequence = 0;
@@ -121,6 +125,7 @@ impl Job {
                  longer removes its earlier backups"
             ));
         }
+
         backup.clone_into(&mut state.attempt);
         self.claim.update(|stored| *stored = state).await?;
         Ok(foreign.is_some())
@@ -142,6 +147,7 @@ impl Job {
         let Self { claim, progress, .. } = self;
         let repository = &self.open_repository(section).boxed().await?;
         let cluster_version = context.cluster.version().0;
+
         let restore = |topic: Option<(String, String)>| {
             let is_drill = matches!(self.request, Request::Drill);
             let kv = &context.kv;
@@ -149,43 +155,60 @@ impl Job {
                 Restorer { repository, backup, topic, cluster_version, sources, claim, progress, kv, is_drill };
             while_reading(&*repository.store, progress, async move { restorer.run().await }.boxed())
         };
+
         match self.request.clone() {
-            Request::Backup(mode) => {
-                let is_first = claim.state().success_ms == 0;
-                if is_first && has_backups(repository).boxed().await? && is_empty(sources).boxed().await? {
-                    return Err(BackupError::Refused(WOULD_DISPLACE.to_owned()));
-                }
-                if is_first && let Some(key) = claim.state().restored_key {
-                    repository.check_encryption_after_restore(key)?;
-                }
-                self.clean_up_after_failure(repository).boxed().await;
-                self.renew_shared_id(repository, backup).boxed().await?;
-                let cluster_id = claim.state().cluster_id;
-                let clock = context.cluster.clock();
-                let new = NewBackup { id: backup, cluster_id, cluster_version, mode, clock, sources };
-                writer::write(repository, &new, progress).boxed().await?;
-                if self.renew_shared_id(repository, backup).boxed().await? {
-                    let reason = "a copy of this cluster has made a backup at the same time, and may remove this one; \
-                                  hint: run it again";
-                    return Err(BackupError::Failed(reason.to_owned()));
-                }
-                progress.report("removing old backups");
-                let after_ms = match (section.keep_ms, new.clock.verified_now_ms()) {
-                    (0, _) => i64::MAX,
-                    (keep_ms, Some(now_ms)) => now_ms.saturating_sub_unsigned(keep_ms),
-                    (_, None) => i64::MIN,
-                };
-                let retention = Retention { cluster_id, count: section.keep as usize, after_ms };
-                if let Err(error) = retention.enforce(repository).boxed().await {
-                    progress.warn(format!("old data stays in the repository until a later backup: {error}"));
-                }
-                Ok(())
-            }
+            Request::Backup(mode) => self.back_up(environment, repository, backup, cluster_version, mode).boxed().await,
             Request::Verify => {
                 while_reading(&*repository.store, progress, verify::verify(repository, backup, progress).boxed()).await
             }
             Request::Restore(topic) => restore(topic).await,
             Request::Drill => restore(None).await,
         }
+    }
+
+    /// Writes a backup, and then removes those that are no longer to be kept.
+    async fn back_up(
+        &self,
+        environment: &Environment,
+        repository: &Repository,
+        backup: &str,
+        cluster_version: u32,
+        mode: Mode,
+    ) -> Result<(), BackupError> {
+        let Environment { section, context, sources } = environment;
+        let Self { claim, progress, .. } = self;
+
+        let is_first = claim.state().success_ms == 0;
+        if is_first && has_backups(repository).boxed().await? && is_empty(sources).boxed().await? {
+            return Err(BackupError::Refused(WOULD_DISPLACE.to_owned()));
+        }
+        if is_first && let Some(key) = claim.state().restored_key {
+            repository.check_encryption_after_restore(key)?;
+        }
+
+        self.clean_up_after_failure(repository).boxed().await;
+        self.renew_shared_id(repository, backup).boxed().await?;
+
+        let cluster_id = claim.state().cluster_id;
+        let clock = context.cluster.clock();
+        let new = NewBackup { id: backup, cluster_id, cluster_version, mode, clock, sources };
+        writer::write(repository, &new, progress).boxed().await?;
+        if self.renew_shared_id(repository, backup).boxed().await? {
+            let reason = "a copy of this cluster has made a backup at the same time, and may remove this one; \
+              hint: run it again";
+            return Err(BackupError::Failed(reason.to_owned()));
+        }
+
+        progress.report("removing old backups");
+        let after_ms = match (section.keep_ms, new.clock.verified_now_ms()) {
+            (0, _) => i64::MAX,
+            (keep_ms, Some(now_ms)) => now_ms.saturating_sub_unsigned(keep_ms),
+            (_, None) => i64::MIN,
+        };
+        let retention = Retention { cluster_id, count: section.keep as usize, after_ms };
+        if let Err(error) = retention.enforce(repository).boxed().await {
+            progress.warn(format!("old data stays in the repository until a later backup: {error}"));
+        }
+        Ok(())
     }
 }

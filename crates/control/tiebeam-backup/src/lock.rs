@@ -122,7 +122,11 @@ impl<'a> Lock<'a> {
         let is_lock = |name: &str| name.starts_with(SHARED) || name.starts_with(EXCLUSIVE);
         for lock in locks.into_iter().filter(|lock| lock.name != self.name && is_lock(&lock.name)) {
             let is_stale = now_ms.saturating_sub(lock.modified_ms) > STALE_AFTER.as_millis() as i64;
-            if is_stale { &mut others.stale } else { &mut others.live }.push(lock.name);
+            if is_stale {
+                others.stale.push(lock.name);
+            } else {
+                others.live.push(lock.name);
+            }
         }
         Ok(others)
     }

@@ -37,9 +37,11 @@ async fn backups(context: &Context, address: &Address) -> View {
         Ok(backups) => backups,
         Err(error) => return view.part("backups", empty("The backups can't be listed", error.to_string())),
     };
+
     let mut actions = Actions::new(context, "backups");
     let create = html! { (choice("Send", "send", &["changes", "everything"], "")) button.main { "Start the backup" } };
     actions.offer::<CreateBackup>("create", "Back up now", create);
+
     let last = backups.last().filter(|_| backups.len() == PAGE_BACKUPS as usize);
     let table = html! {
         @if backups.is_empty() { (empty("No backups", html! { code { "tiebeam backup create" } " makes one." })) } @else {
@@ -57,12 +59,14 @@ fn backup_row(context: &Context, backup: &BackupView) -> Markup {
     let mut actions = Actions::new(context, link("backups", &[("id", &backup.id)]));
     let verify = html! { p { "Reads and checks every byte." } button.main { "Verify this backup" } };
     actions.offer::<VerifyBackup>("verify", "Verify", verify);
+
     let restore = html! {
         label { "Topic in the backup" input name="topic" required; }
         label { "New name, if any" input name="target"; }
         button.main { "Restore this topic" }
     };
     actions.offer::<RestoreBackup>("restore", "Restore a topic", restore);
+
     let counts: Vec<_> = backup.counts.iter().map(|(noun, count)| format!("{noun}: {}", grouped(*count))).collect();
     html! {
         tr {

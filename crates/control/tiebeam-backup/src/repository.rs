@@ -122,6 +122,7 @@ impl Repository {
     /// or has another key than the current one, so that a backup never needs more than one key.
     pub(crate) async fn reusable(&self, folder: &str, name: &str) -> Result<Option<Manifest>, BackupError> {
         let Some(bytes) = self.store.get(folder, name, None).await? else { return Ok(None) };
+
         let name = name.to_owned();
         let keys = self.keys.clone();
         let open = move || {
@@ -133,6 +134,7 @@ impl Repository {
             Manifest::open(&name, &bytes, &keys).ok()
         };
         let Some(mut manifest) = blob::compute(open).await? else { return Ok(None) };
+
         let mut lost = self.incomplete_packs(&manifest.contents).await?;
         lost.extend(self.packs(DAMAGED).await?.into_keys());
         for pieces in manifest.contents.sources.values_mut() {

@@ -46,11 +46,14 @@ impl Restorer<'_> {
             self.check_packs(&manifest.contents).await?;
             progress.set_total(manifest.summary.bytes);
         }
-        let earlier = claim.state().restores.into_iter().find(|one| one.backup == backup && one.topic == self.topic);
+
+        let earlier =
+            claim.state().restores.into_iter().find(|begun| begun.backup == backup && begun.topic == self.topic);
         let scope = self.topic.clone().map(|(name, target)| RestoreScope::Topic { name, target });
         let id = earlier.as_ref().map_or_else(tiebeam_world::random, |earlier| earlier.id);
         let mut restore = Restore::new(id, scope.unwrap_or(RestoreScope::Everything));
         restore.resumed = earlier.is_some();
+
         self.check_drill(&restore).await?;
         if !restore.resumed {
             progress.report("checking the cluster");
@@ -63,6 +66,7 @@ impl Restorer<'_> {
             }
             claim.update(|state| self.remember(&mut state.restores, id)).await?;
         }
+
         // This fails where the repository can only be read; the missing lock has caused a warning then.
         let _ = repository.store.put(PINS, &pin_name(backup, id), Bytes::new()).await;
 
@@ -72,21 +76,27 @@ impl Restorer<'_> {
                 progress.add_done(reader.pieces.values().map(|blob| u64::from(blob.bytes)).sum());
                 continue;
             }
+
             progress.report(source.name());
             source.restore(reader, &restore).await?;
-            let add = |one: &mut UnfinishedRestore| {
-                one.restored.insert(source.name().to_owned());
+            let record_progress = |state: &mut State| {
+                for unfinished in state.restores.iter_mut().filter(|unfinished| unfinished.id == id) {
+                    unfinished.restored.insert(source.name().to_owned());
+                }
             };
-            claim.update(|state| state.restores.iter_mut().filter(|one| one.id == id).for_each(add)).await?;
+            claim.update(record_progress).await?;
         }
+
         for (source, reader) in &readers {
             source.check_complete(reader, &restore).await?;
         }
         self.warn_about_topic(&manifest).await;
+
         progress.report("putting the data to use");
         self.put_to_use(&readers, &restore).await?;
+
         let finish = |state: &mut State| {
-            state.restores.retain(|one| one.id != id);
+            state.restores.retain(|unfinished| unfinished.id != id);
             if self.topic.is_none() {
                 // Earlier backups are those of an empty cluster, so the next one is due.
                 state.attempt_ms = 0;
@@ -157,6 +167,7 @@ impl Restorer<'_> {
                  upgrade it"
             )));
         }
+
         let is_wanted = |name: &str| self.topic.is_none() || name == TOPICS;
         let is_known = |name: &str| self.sources.iter().any(|source| source.name() == name);
         if let Some(name) = manifest.contents.sources.keys().find(|name| is_wanted(name) && !is_known(name)) {
@@ -165,6 +176,7 @@ impl Restorer<'_> {
                  that made it"
             )));
         }
+
         let wanted = self.sources.iter().filter(|source| is_wanted(source.name()));
         let part = |source: &'a Arc<dyn BackupSource>| {
             let pieces = manifest.contents.sources.get(source.name())?;

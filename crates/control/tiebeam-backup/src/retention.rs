@@ -36,6 +36,7 @@ impl Retention {
             let reason = "another job is using the repository, or was interrupted within the last five minutes";
             return Err(BackupError::Refused(reason.to_owned()));
         };
+
         let work = async {
             let pinned = pinned(repository, now_ms).await?;
             for (id, summary) in repository.list_of(self.cluster_id).await?.into_iter().skip(self.count) {
@@ -45,6 +46,7 @@ impl Retention {
                     tracing::info!(backup = id, "old backup was removed");
                 }
             }
+
             repository.store.delete_partial(BACKUPS).await?;
             let resumable = resumable_packs(repository, now_ms).await?;
             remove_unused_packs(repository, resumable, &lock).await
@@ -78,6 +80,7 @@ async fn resumable_packs(repository: &Repository, now_ms: i64) -> Result<BTreeSe
             repository.store.delete(UPLOADS, &checkpoint.name).await?;
             continue;
         }
+
         match repository.listed_packs(UPLOADS, &checkpoint.name).await {
             Ok(listed) => packs.extend(listed.into_keys()),
             // No backup can use it either.
@@ -85,6 +88,7 @@ async fn resumable_packs(repository: &Repository, now_ms: i64) -> Result<BTreeSe
             Err(error) => return Err(error),
         }
     }
+
     repository.store.delete_partial(UPLOADS).await?;
     Ok(packs)
 }

@@ -61,22 +61,18 @@ pub struct BackupSection {
 
 impl Default for BackupSection {
     fn default() -> Self {
-        let (location, endpoint, region, access_key_id, secret_access_key, metadata_endpoint) = Default::default();
-        let interval_ms = 0;
-        let keep = 7;
-        let keep_ms = 0;
         Self {
-            location,
-            interval_ms,
-            keep,
-            keep_ms,
-            endpoint,
-            region,
-            access_key_id,
-            secret_access_key,
+            location: String::new(),
+            interval_ms: 0,
+            keep: 7,
+            keep_ms: 0,
+            endpoint: String::new(),
+            region: String::new(),
+            access_key_id: String::new(),
+            secret_access_key: String::new(),
             session_token: String::new(),
             aws_environment: false,
-            metadata_endpoint,
+            metadata_endpoint: String::new(),
             binding_buckets: Vec::new(),
             encryption_key: String::new(),
             encryption_keys_previous: Vec::new(),
@@ -102,6 +98,7 @@ impl Section for BackupSection {
         if *self == without_backups {
             return Ok(());
         }
+
         if (1..INTERVAL_MS_MIN).contains(&self.interval_ms) {
             let expected = format!("expected 0, or at least {INTERVAL_MS_MIN}");
             return Err(InvalidValue::new("backup.interval_ms", self.interval_ms.to_string(), expected));
@@ -109,6 +106,7 @@ impl Section for BackupSection {
         if !(1..=KEEP_MAX).contains(&self.keep) {
             return Err(InvalidValue::new("backup.keep", self.keep.to_string(), format!("expected 1 to {KEEP_MAX}")));
         }
+
         match self.bucket_and_prefix() {
             Some((bucket, prefix)) => self.check_s3(bucket, prefix)?,
             None => self.check_directory()?,
@@ -147,6 +145,7 @@ impl BackupSection {
         if !Path::new(&self.location).is_absolute() {
             return Err(self.invalid_location("expected the absolute path of a directory, or s3://BUCKET/PREFIX"));
         }
+
         let for_s3 = [
             ("backup.endpoint", &self.endpoint),
             ("backup.region", &self.region),
@@ -186,6 +185,7 @@ impl BackupSection {
             let reason = "it can't be used together with backup.metadata_endpoint";
             return Err(InvalidValue::new("backup.aws_environment", "true", reason));
         }
+
         let needs_key = !self.aws_environment && self.metadata_endpoint.is_empty();
         let mut keys =
             vec![("backup.access_key_id", &self.access_key_id), ("backup.secret_access_key", &self.secret_access_key)];
@@ -240,6 +240,7 @@ mod tests {
         assert_eq!(s3().check(), Ok(()));
         assert_eq!(BackupSection { endpoint: "http://[::1]:8333/".into(), ..s3() }.check(), Ok(()));
         assert!(!format!("{:?}", s3()).contains("hunter"));
+
         for (key, section) in [
             ("backup.location", BackupSection { interval_ms: 5_000, ..BackupSection::default() }),
             ("backup.location", BackupSection { location: "backups".into(), ..BackupSection::default() }),

@@ -119,6 +119,7 @@ impl Service {
                 return Err(BackupError::Refused(WOULD_DISPLACE.to_owned()));
             }
         }
+
         let context = &self.environment.context;
         let mut view = BackupJobView::default();
         view.id = seen.state.jobs.first().map_or(1, |newest| newest.id + 1);
@@ -130,11 +131,13 @@ impl Service {
         view.backup = id;
         view.node = context.name.to_string();
         view.started_ms = self.now_ms();
+
         let Some(claim) = Claim::take(&context.kv, seen, &view).await? else { return Ok(None) };
         let progress = Progress::new(view.clone(), Arc::clone(&self.sent_bytes));
-        let is_queued = self.queue.try_send(Job { request, claim, progress }).is_ok();
-        let stopped = || BackupError::Failed(format!("node {} runs no jobs now; hint: ask another core", context.name));
-        is_queued.then_some(Some(view)).ok_or_else(stopped)
+        if self.queue.try_send(Job { request, claim, progress }).is_err() {
+            return Err(BackupError::Failed(format!("node {} runs no jobs now; hint: ask another core", context.name)));
+        }
+        Ok(Some(view))
     }
 
     fn check(&self, request: &Request, id: &str, seen: &Snapshot) -> Result<(), String> {
@@ -146,7 +149,9 @@ impl Service {
         if seen.is_drill && matches!(request, Request::Backup(_)) {
             return Err(crate::drill::NO_BACKUPS.to_owned());
         }
-        let Some(unfinished) = seen.state.restores.iter().find(|one| one.topic.is_none()) else { return Ok(()) };
+        let Some(unfinished) = seen.state.restores.iter().find(|restore| restore.topic.is_none()) else {
+            return Ok(());
+        };
         match (request, &unfinished.backup) {
             (Request::Verify, _) => Ok(()),
             (Request::Restore(None) | Request::Drill, backup) if backup == id => Ok(()),

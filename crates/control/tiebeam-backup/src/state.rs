@@ -39,7 +39,7 @@ pub(crate) struct State {
     pub(crate) attempt_ms: i64,
     /// When the newest successful backup began; 0 if there was none.
     pub(crate) success_ms: i64,
-    /// The newest first.
+    /// The latest jobs, newest first.
     pub(crate) jobs: Vec<BackupJobView>,
     pub(crate) restores: Vec<UnfinishedRestore>,
     /// The key of the backup from which the cluster was restored. Encrypted backups need cluster version 4.
@@ -85,6 +85,7 @@ impl Snapshot {
                 snapshot.running = Some(serde_json::from_slice(&pair.value).map_err(invalid)?);
             }
         }
+
         for job in snapshot.state.jobs.iter_mut().filter(|job| job.status == BackupJobStatus::Running) {
             match snapshot.running.as_ref().filter(|running| running.id == job.id) {
                 Some(running) => job.clone_from(running),
@@ -139,6 +140,7 @@ impl Claim {
         }
         state.jobs.insert(0, job.clone());
         state.jobs.truncate(JOBS_MAX);
+
         let lease = kv.lease(LEASE_TTL).await.map_err(unavailable)?;
         let compare = vec![Compare::changed(STATE, changed), Compare::changed(RUNNING, Revision(0))];
         let txn = Txn { compare, ..Txn::of(vec![Op::put(STATE, json(&state)), put_running(job, &lease)]) };

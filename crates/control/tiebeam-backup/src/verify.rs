@@ -20,12 +20,14 @@ pub(crate) async fn verify(repository: &Repository, id: &str, progress: &Progres
     let packs = contents.by_pack();
     progress.set_total(packs.values().flat_map(BTreeMap::values).map(|blob| u64::from(blob.bytes)).sum());
     progress.report("checking the pieces");
+
     let checks = stream::iter(packs).map(|(pack, blobs)| check(repository, pack, blobs, progress));
     let found: Vec<Option<PackId>> = checks.buffer_unordered(REQUESTS_MAX).try_collect().boxed().await?;
     let damaged: BTreeSet<PackId> = found.into_iter().flatten().collect();
     if damaged.is_empty() {
         return Ok(());
     }
+
     let mut hint = "the next backup sends them again";
     for pack in &damaged {
         if repository.store.put(DAMAGED, &pack.to_string(), Bytes::new()).await.is_err() {

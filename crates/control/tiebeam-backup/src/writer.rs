@@ -81,6 +81,7 @@ async fn attempt(repository: &Repository, new: &NewBackup<'_>, progress: &Progre
         let required = version.require(ClusterVersion::V4, "an encrypted backup");
         required.map_err(|error| BackupError::Refused(error.to_string()))?;
     }
+
     let held = Lock::shared(&*repository.store, progress).await?;
     let work = async {
         let started_ms = new.clock.now_ms();
@@ -88,15 +89,18 @@ async fn attempt(repository: &Repository, new: &NewBackup<'_>, progress: &Progre
         if let Some((id, _)) = own.first() {
             repository.check_encryption(id).await?;
         }
+
         let sequence = own.first().map_or(1, |(_, newest)| newest.sequence.saturating_add(1));
         let previous = match own.first().filter(|_| new.mode != Mode::Full) {
             Some((id, _)) => repository.reusable(BACKUPS, id).await?.unwrap_or_default().contents,
             None => Contents::default(),
         };
-        let mut checkpoint = None;
-        if version >= ClusterVersion::V4 {
-            checkpoint = Some(Checkpoint::read(repository, new.cluster_id, sequence).await?);
-        }
+        let checkpoint = if version >= ClusterVersion::V4 {
+            Some(Checkpoint::read(repository, new.cluster_id, sequence).await?)
+        } else {
+            None
+        };
+
         let upload = Upload::new(repository, progress, previous, checkpoint.as_ref());
         let (contents, counts) = upload.run(new.sources).boxed().await?;
         progress.report("writing the manifest");
@@ -104,6 +108,7 @@ async fn attempt(repository: &Repository, new: &NewBackup<'_>, progress: &Progre
             let reason = format!("{PACKS}/{pack} is missing or incomplete after its upload; hint: run it again");
             return Err(BackupError::Damaged(reason));
         }
+
         let summary = Summary {
             cluster_id: new.cluster_id,
             cluster_version: new.cluster_version,
@@ -116,6 +121,7 @@ async fn attempt(repository: &Repository, new: &NewBackup<'_>, progress: &Progre
         };
         let keys = repository.keys.clone();
         let manifest = blob::compute(move || Manifest { summary, contents }.seal(&keys)).await??;
+
         held.check()?;
         repository.store.put(BACKUPS, new.id, manifest.into()).await?;
         if let Some(checkpoint) = &checkpoint {
@@ -124,6 +130,7 @@ async fn attempt(repository: &Repository, new: &NewBackup<'_>, progress: &Progre
         }
         held.check()
     };
+
     let result = held.hold(work).await;
     if result.is_err() && held.check().is_err() {
         // If the manifest was written after the lock was lost, retention may have removed its packs before.
@@ -200,15 +207,18 @@ impl<'a> Upload<'a> {
         // The last pack is left out: it has the pieces that change with each attempt.
         let _ = tiebeam_world::timeout(CLEANUP_TIMEOUT, self.record_after(0)).await;
         let (exported, ()) = outcome?;
+
         let last = lock(&self.state).open.take();
         if let Some((pack, bytes)) = last {
             self.send(pack, bytes).await?;
         }
+
         let mut state = std::mem::take(&mut *lock(&self.state));
         state.packs.extend(self.previous.packs);
         if let Some(checkpoint) = self.checkpoint {
             state.packs.extend(&checkpoint.earlier.packs);
         }
+
         let mut contents = Contents::default();
         for (source, hashes) in exported {
             let pieces = contents.sources.entry(source.to_owned()).or_default();
@@ -242,6 +252,7 @@ impl<'a> Upload<'a> {
             source.prepare_export(&writer).await?;
             writers.push((source, writer));
         }
+
         let mut exported = Vec::new();
         for (source, writer) in writers {
             self.progress.report(source.name());
@@ -349,6 +360,7 @@ impl BackupWriter for SourceWriter<'_> {
                      {PIECE_NAME_BYTES_MAX}"
                 )));
             }
+
             let room = Arc::clone(&upload.room).acquire_many_owned(size.max(QUEUED_PIECE_BYTES_MIN) as u32);
             let room = room.await.expect("the semaphore is never closed");
             let (hash, data) = blob::compute(move || (blob::hash(&data), data)).await?;
@@ -360,6 +372,7 @@ impl BackupWriter for SourceWriter<'_> {
                 }
                 stored
             });
+
             lock(&self.hashes).insert(name, hash);
             upload.progress.add_done(size as u64);
             Ok(())

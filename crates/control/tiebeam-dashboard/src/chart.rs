@@ -107,6 +107,7 @@ pub fn render(title: &str, lines: &[Line], axes: &Axes) -> Markup {
     let peak = lines.iter().map(Line::peak).fold(0.0, f64::max);
     let bottom = if lowest < 0.0 { -round_up(-lowest) } else { 0.0 };
     let top = if peak > 0.0 { round_up(peak.max(axes.top_min)) } else { f64::from(bottom == 0.0) };
+
     let format = axes.format;
     let minutes = axes.period.as_secs() / 60;
     html! {

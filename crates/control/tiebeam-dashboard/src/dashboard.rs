@@ -65,6 +65,7 @@ impl Dashboard {
             .post("/sign-in", Access::Public, sign_in::sign_in)
             .post("/sign-out", Access::Public, sign_in::sign_out)
             .post("/step-down", Access::Role(AccessRole::Administrator), step_down);
+
         for page in self.pages.iter() {
             let path = format!("/{}", page.name);
             routes = routes.page(&path, page.access, show);
@@ -72,6 +73,7 @@ impl Dashboard {
                 routes = routes.post(&path, access, submit);
             }
         }
+
         let dashboard = self.clone();
         routes.around(move |mut request, next| {
             request.extensions_mut().insert(dashboard.clone());
@@ -137,6 +139,7 @@ impl Dashboard {
         let Some(permit) = server.stream_permit() else {
             return (StatusCode::SERVICE_UNAVAILABLE, "too many watchers of this node\n").into_response();
         };
+
         // Only browsers with the same role share a rendering, since an administrator's may have secrets.
         let name = format!("{:?} {address}", caller.role());
         let context = self.context(server, caller);
@@ -147,6 +150,7 @@ impl Dashboard {
             let address = address.clone();
             async move { dashboard.parts(&context, &address).await }
         };
+
         let events = self.live.watch(&name, render).map(move |parts| {
             let _permit = &permit;
             let parts: Vec<_> = parts.iter().map(|Part { id, html }| json!({ "id": id, "html": &**html })).collect();

@@ -57,6 +57,20 @@ pub struct Layout {
     pub edges: Vec<Edge>,
 }
 
+/// A connection between two boxes, by their indexes.
+#[derive(Clone, Copy, Debug)]
+struct Link {
+    from: usize,
+    to: usize,
+    is_catch: bool,
+}
+
+/// The vertical extent of a layer.
+struct Band {
+    top: f64,
+    height: f64,
+}
+
 /// A box, or the point where a long line passes a layer.
 #[derive(Clone, Debug)]
 struct Item {
@@ -68,6 +82,12 @@ struct Item {
     below: Vec<usize>,
 }
 
+impl Item {
+    fn new(size: Size, layer: usize) -> Self {
+        Self { size, layer, x: 0.0, above: Vec::new(), below: Vec::new() }
+    }
+}
+
 /// Rounds a coordinate to one decimal, which keeps a drawing short.
 pub fn round(value: f64) -> f64 {
     (value * 10.0).round() / 10.0
@@ -75,44 +95,51 @@ pub fn round(value: f64) -> f64 {
 
 /// Arranges boxes. Edges are `(from, to, is_catch)`.
 pub fn compute_layout(sizes: &[Size], edges: &[(usize, usize, bool)], start: usize) -> Layout {
-    let (layers, back) = ranks(sizes.len(), edges, start);
-    let item = |(size, layer): (&Size, &usize)| Item {
-        size: *size,
-        layer: *layer,
-        x: 0.0,
-        above: Vec::new(),
-        below: Vec::new(),
-    };
-    let mut items: Vec<Item> = sizes.iter().zip(&layers).map(item).collect();
+    let edges: Vec<Link> = edges.iter().map(|&(from, to, is_catch)| Link { from, to, is_catch }).collect();
+    let (layers, back) = ranks(sizes.len(), &edges, start);
+
+    let mut items: Vec<Item> = sizes.iter().zip(&layers).map(|(size, layer)| Item::new(*size, *layer)).collect();
     let mut routes = Vec::new();
     for (edge, is_back) in edges.iter().zip(&back) {
-        let mut route = vec![edge.0];
-        if !is_back {
-            for layer in layers[edge.0] + 1..layers[edge.1] {
-                items.push(Item { size: Size::default(), layer, x: 0.0, above: Vec::new(), below: Vec::new() });
-                route.push(items.len() - 1);
-            }
-        }
-        route.push(edge.1);
-        if !is_back {
-            for pair in route.windows(2) {
-                items[pair[0]].below.push(pair[1]);
-                items[pair[1]].above.push(pair[0]);
-            }
-        }
+        let route = if *is_back { vec![edge.from, edge.to] } else { route_down(&mut items, *edge) };
         routes.push(route);
     }
+
     let mut rows: Vec<Vec<usize>> = vec![Vec::new(); items.iter().map(|item| item.layer + 1).max().unwrap_or(0)];
-    (0..items.len()).for_each(|number| rows[items[number].layer].push(number));
+    for (number, item) in items.iter().enumerate() {
+        rows[item.layer].push(number);
+    }
+
     sort(&mut rows, &items);
     align(&rows, &mut items);
-    finish(&rows, &items, sizes.len(), edges, &back, &routes)
+    finish(&rows, &items, sizes.len(), &edges, &back, &routes)
+}
+
+/// Adds an item to each layer that `edge` crosses. Returns all items on its way, which are now neighbours.
+fn route_down(items: &mut Vec<Item>, edge: Link) -> Vec<usize> {
+    let mut route = vec![edge.from];
+    let crossed = items[edge.from].layer + 1..items[edge.to].layer;
+    for layer in crossed {
+        route.push(items.len());
+        items.push(Item::new(Size::default(), layer));
+    }
+    route.push(edge.to);
+
+    for pair in route.windows(2) {
+        items[pair[0]].below.push(pair[1]);
+        items[pair[1]].above.push(pair[0]);
+    }
+    route
 }
 
 /// Returns the layer of each box, and which edges lead back.
-fn ranks(count: usize, edges: &[(usize, usize, bool)], start: usize) -> (Vec<usize>, Vec<bool>) {
+fn ranks(count: usize, edges: &[Link], start: usize) -> (Vec<usize>, Vec<bool>) {
     let mut outgoing: Vec<Vec<usize>> = vec![Vec::new(); count];
-    edges.iter().enumerate().for_each(|(number, edge)| outgoing[edge.0].push(number));
+    for (number, edge) in edges.iter().enumerate() {
+        outgoing[edge.from].push(number);
+    }
+
+    // A depth-first search: an edge leads back if its target is on the present path.
     let mut is_open = vec![false; count];
     let mut is_seen = vec![false; count];
     let mut back = vec![false; edges.len()];
@@ -121,6 +148,7 @@ fn ranks(count: usize, edges: &[(usize, usize, bool)], start: usize) -> (Vec<usi
         if std::mem::replace(&mut is_seen[root], true) {
             continue;
         }
+
         is_open[root] = true;
         let mut path = vec![(root, 0)];
         while let Some((at, next)) = path.last_mut() {
@@ -130,8 +158,9 @@ fn ranks(count: usize, edges: &[(usize, usize, bool)], start: usize) -> (Vec<usi
                 path.pop();
                 continue;
             };
+
             *next += 1;
-            let to = edges[*edge].1;
+            let to = edges[*edge].to;
             back[*edge] = is_open[to];
             if !std::mem::replace(&mut is_seen[to], true) {
                 is_open[to] = true;
@@ -139,10 +168,11 @@ fn ranks(count: usize, edges: &[(usize, usize, bool)], start: usize) -> (Vec<usi
             }
         }
     }
+
     let mut layers = vec![0; count];
     for from in order.into_iter().rev() {
         for edge in outgoing[from].iter().filter(|edge| !back[**edge]) {
-            let to = edges[*edge].1;
+            let to = edges[*edge].to;
             layers[to] = layers[to].max(layers[from] + 1);
         }
     }
@@ -157,7 +187,10 @@ fn sort(rows: &mut [Vec<usize>], items: &[Item]) {
             positions[*number] = f64::from(position) / row.len() as f64;
         }
     };
-    rows.iter().for_each(|row| remember(row, &mut positions));
+    for row in &*rows {
+        remember(row, &mut positions);
+    }
+
     for sweep in 0..SWEEPS {
         let is_down = sweep % 2 == 0;
         let count = rows.len();
@@ -191,6 +224,7 @@ fn align(rows: &[Vec<usize>], items: &mut [Item]) {
             };
             let targets: Vec<f64> = row.iter().map(target_x).collect();
             let distance = |left: usize, right: usize| (items[left].size.width + items[right].size.width) / 2.0 + GAP_X;
+
             let mut from_left = targets.clone();
             let mut from_right = targets;
             for at in 1..row.len() {
@@ -199,6 +233,7 @@ fn align(rows: &[Vec<usize>], items: &mut [Item]) {
             for at in (1..row.len()).rev() {
                 from_right[at - 1] = from_right[at - 1].min(from_right[at] - distance(row[at - 1], row[at]));
             }
+
             // Both keep the distances, and so does their mean.
             for (at, number) in row.iter().enumerate() {
                 items[*number].x = f64::midpoint(from_left[at], from_right[at]);
@@ -211,24 +246,26 @@ fn finish(
     rows: &[Vec<usize>],
     items: &[Item],
     boxes: usize,
-    edges: &[(usize, usize, bool)],
+    edges: &[Link],
     back: &[bool],
     routes: &[Vec<usize>],
 ) -> Layout {
     let left = items.iter().map(|item| item.x - item.size.width / 2.0).fold(f64::MAX, f64::min).min(f64::MAX / 2.0);
     let right = items.iter().map(|item| item.x + item.size.width / 2.0).fold(0.0, f64::max);
-    let mut tops = Vec::new();
+
+    let mut bands = Vec::new();
     let mut y = 0.0;
     for row in rows {
         let height = row.iter().map(|number| items[*number].size.height).fold(0.0, f64::max);
-        tops.push((y, height));
+        bands.push(Band { top: y, height });
         y += height + GAP_Y;
     }
-    let top = |number: usize| tops[items[number].layer].0;
-    let bottom = |number: usize| {
-        if number < boxes { top(number) + items[number].size.height } else { top(number) + tops[items[number].layer].1 }
-    };
-    let has_back = back.iter().any(|is_back| *is_back);
+
+    let band = |number: usize| &bands[items[number].layer];
+    let top = |number: usize| band(number).top;
+    let bottom =
+        |number: usize| top(number) + if number < boxes { items[number].size.height } else { band(number).height };
+
     let side = right - left + BACK_EDGE_MARGIN;
     let line = |number: usize| {
         let edge = &edges[number];
@@ -237,23 +274,26 @@ fn finish(
             let middle = |number: usize| top(number) + items[number].size.height / 2.0;
             let edge_x = |number: usize| items[number].x - left + items[number].size.width / 2.0;
             return back_line(
-                (edge_x(edge.0), middle(edge.0) + ARROW),
-                (edge_x(edge.1), middle(edge.1) - ARROW),
+                (edge_x(edge.from), middle(edge.from) + ARROW),
+                (edge_x(edge.to), middle(edge.to) - ARROW),
                 side,
-                edge.2,
+                edge.is_catch,
             );
         }
-        let mut points: Vec<(f64, f64)> = vec![(items[edge.0].x - left, bottom(edge.0))];
+
+        let mut points: Vec<(f64, f64)> = vec![(items[edge.from].x - left, bottom(edge.from))];
         for number in &route[1..route.len() - 1] {
             points.extend([(items[*number].x - left, top(*number)), (items[*number].x - left, bottom(*number))]);
         }
-        points.push((items[edge.1].x - left, top(edge.1)));
-        down_line(&points, edge.2)
+        points.push((items[edge.to].x - left, top(edge.to)));
+        down_line(&points, edge.is_catch)
     };
+
+    let has_back = back.contains(&true);
     let size =
         Size { width: right - left + if has_back { BACK_EDGE_MARGIN } else { 0.0 }, height: (y - GAP_Y).max(0.0) };
     let positions =
-        items[..boxes].iter().map(|item| (item.x - item.size.width / 2.0 - left, tops[item.layer].0)).collect();
+        items[..boxes].iter().map(|item| (item.x - item.size.width / 2.0 - left, bands[item.layer].top)).collect();
     Layout { size, positions, edges: (0..edges.len()).map(line).collect() }
 }
 

@@ -73,10 +73,12 @@ impl LivePages {
                 let _ = renderers.start.unbounded_send(Box::pin(renderer));
                 watch::Sender::new(None)
             });
+
             let mut parts = page.subscribe();
             parts.mark_changed();
             parts
         });
+
         futures::stream::unfold((parts, Parts::default()), |(parts, mut sent)| async move {
             let mut parts = parts?;
             let began = tiebeam_world::now();

@@ -37,6 +37,7 @@ pub(crate) fn folded<Kind: Ord>(rows: impl Iterator<Item = (Kind, Markup)>) -> M
             folded.push(row);
         }
     }
+
     html! {
         @for row in &shown { (row) }
         @if !folded.is_empty() {

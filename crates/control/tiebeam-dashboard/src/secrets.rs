@@ -35,7 +35,11 @@ pub(crate) fn mask_spec(spec: &mut OrderedJson) -> bool {
             }
         }
         OrderedJson::Scalar(_) => {}
-        OrderedJson::Array(items) => items.iter_mut().for_each(|item| has_masked |= mask_spec(item)),
+        OrderedJson::Array(items) => {
+            for item in items {
+                has_masked |= mask_spec(item);
+            }
+        }
         OrderedJson::Object(fields) => {
             for (name, value) in fields {
                 has_masked |= match value {

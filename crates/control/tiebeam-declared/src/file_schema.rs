@@ -13,12 +13,14 @@ pub(crate) fn of(kinds: impl Iterator<Item = KindInfo>) -> Value {
         "application": { "type": "string", "description": "The owner of the resources that these files create." },
         "variables": { "type": "object", "description": "The default values for ${var.NAME}." },
     });
+
     for kind in kinds {
         let mut spec = (kind.schema)(&mut generator).to_value();
         allow_variables(&mut spec);
         allow_file(&mut spec);
         properties[&kind.id] = json!({ "type": "object", "additionalProperties": spec });
     }
+
     json!({
         "$schema": "http://json-schema.org/draft-07/schema#",
         "title": "Tiebeam application",

@@ -53,6 +53,7 @@ impl Inventory {
             for provider in self.providers.iter() {
                 let kind = provider.kind().id;
                 all.0.insert(kind.clone(), provider.read(&[]).await?);
+
                 for (name, spec) in all.of(&kind) {
                     tiebeam_world::consume_budget().await;
                     for reference in provider.references(name, spec, &all) {
@@ -64,6 +65,7 @@ impl Inventory {
                     }
                 }
             }
+
             views.retain(|view| to_kind.is_none_or(|kind| view.to.kind == kind));
             Ok(views)
         })

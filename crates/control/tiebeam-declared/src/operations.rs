@@ -101,6 +101,7 @@ async fn plan(inventory: Inventory, call: Call, request: PlanResources) -> Resul
         }
         None => {}
     }
+
     let owners = inventory.owners().await?;
     let planner = Planner {
         providers: &inventory.providers,
@@ -144,9 +145,11 @@ async fn apply(inventory: Inventory, call: Call, request: ApplyResource) -> Resu
     if let Some(owner) = request.owner.as_deref().filter(|owner| !owner.is_empty()) {
         check_application(owner)?;
     }
+
     let id = ResourceId::new(&request.kind, &request.name);
     let owners = inventory.owners().await?;
     let undo = owners.begin(&id, request.owner.as_deref()).await?;
+
     let result = provider.apply(&call, &id.name, &request.spec).await;
     match &result {
         Ok(applied) if !applied.in_progress => {
@@ -164,6 +167,7 @@ async fn prune(inventory: Inventory, call: Call, request: PruneResource) -> Resu
     let provider = inventory.provider(&request.kind)?;
     call.caller().require_role(provider.kind().delete_role)?;
     check_name(&request.name)?;
+
     let id = ResourceId::new(&request.kind, &request.name);
     let owners = inventory.owners().await?;
     let incarnation = provider.incarnation(&id.name).await?;
@@ -175,6 +179,7 @@ async fn prune(inventory: Inventory, call: Call, request: PruneResource) -> Resu
         }
         return Err(Problem::conflict(format!("{id} doesn't belong to the application {}", request.application)));
     }
+
     owners.begin(&id, None).await?;
     match provider.delete(&call, &id.name).await {
         Err(problem) if problem.status().as_u16() != 404 => Err(problem),

@@ -50,11 +50,13 @@ impl Planner<'_> {
         let mut declared = self.group(resources, &mut progress.plan);
         let pruned = self.pruned(&declared);
         let needed = self.needed_kinds(&declared);
+
         for provider in self.providers {
             let provider = provider.as_ref();
             let kind = provider.kind();
             let declared = declared.remove(&kind.id).unwrap_or_default();
             let names: Vec<String> = declared.keys().cloned().collect();
+
             // Any resource may use one that is pruned.
             let current = if !pruned.is_empty() {
                 provider.list().await?
@@ -63,12 +65,15 @@ impl Planner<'_> {
             } else {
                 continue;
             };
+
             let mut planned = current.clone();
             self.plan_deletions(provider, &pruned, &mut planned, &mut progress);
             planned.extend(self.normalize(provider, &declared, &current, &mut progress).await?);
             progress.planned.0.insert(kind.id.clone(), planned);
+
             let changes = self.compare(provider, &declared, &current, &mut progress).await?;
             self.check_store(&kind, &changes, &mut progress.plan).await?;
+
             let (ordered, cyclic) = order(provider, changes, &progress.planned);
             for change in cyclic.iter().filter(|change| change.action == ChangeAction::Create) {
                 refuse(&mut progress.plan, &change.id, "its references form a cycle; hint: add one of them later");
@@ -76,6 +81,7 @@ impl Planner<'_> {
             progress.plan.changes.extend(ordered.into_iter().chain(cyclic));
         }
         self.check_unused(&mut progress);
+
         let Progress { mut plan, deletions, .. } = progress;
         plan.changes.extend(deletions.into_iter().rev());
         if !plan.errors.is_empty() {
@@ -187,6 +193,7 @@ impl Planner<'_> {
         let Progress { plan, planned, deletions } = progress;
         // An unchanged definition, for example, may lose the only binding that matches one of its tasks.
         let may_lose_dependency = deletions.iter().any(|deletion| kind.after.contains(&deletion.id.kind.as_str()));
+
         let mut changes = Vec::new();
         for (name, resource) in declared {
             tiebeam_world::consume_budget().await;
@@ -196,6 +203,7 @@ impl Planner<'_> {
             if after.is_null() {
                 continue;
             }
+
             let Some(action) = self.action(id, draft.current, after) else {
                 plan.unchanged += 1;
                 if may_lose_dependency {
@@ -203,6 +211,7 @@ impl Planner<'_> {
                 }
                 continue;
             };
+
             let checked = self.check(provider, id, draft, after).await;
             collect_error(plan, id, checked)?;
             let mut change = change(id, action, draft.current.cloned());
@@ -250,6 +259,7 @@ impl Planner<'_> {
                 "it belongs to the application {owner}; hint: --adopt takes it over"
             )));
         }
+
         let mut missing = Vec::new();
         for reference in provider.references(draft.name, after, draft.planned) {
             let ResourceId { kind, name, .. } = &reference.to;
@@ -266,6 +276,7 @@ impl Planner<'_> {
         if !missing.is_empty() {
             return Err(Problem::invalid(missing.join("\n")));
         }
+
         provider.check(draft).await
     }
 
@@ -273,6 +284,7 @@ impl Planner<'_> {
     async fn check_store(&self, kind: &KindInfo, changes: &[PlannedChange], plan: &mut Plan) -> Result<(), Problem> {
         let Some(store) = self.stores.get(&kind.id).filter(|_| !changes.is_empty()) else { return Ok(()) };
         let views = store.views().await?;
+
         let count_max = store.kind.count_max;
         let mut creations = changes.iter().filter(|change| change.action == ChangeAction::Create);
         if let Some(excess) = creations.nth(count_max.saturating_sub(views.len())) {
@@ -282,6 +294,7 @@ impl Planner<'_> {
                 format!("the cluster would exceed its limit of {count_max} {}", store.kind.plural),
             );
         }
+
         for view in views {
             if let Some(error) = view.error
                 && let Some(change) = changes.iter().find(|change| change.id.name == view.name)

@@ -104,10 +104,12 @@ impl SettingProvider {
         let old = self.stored(path).await?.remove(path).unwrap_or_default();
         let values: Vec<&Value> = new.value.iter().chain(new.nodes.values()).collect();
         settings.check(path, &values, new.schema.as_ref().map(|schema| (path, schema)))?;
+
         if old.schema != new.schema && (old.value != new.value || old.nodes != new.nodes) {
             // The old values may violate the new schema, and the new values the old one.
             self.set_schema(path, Some(json!({}))).await?;
         }
+
         if old.value != new.value {
             settings.set(None, path, new.value, by).await?;
         }
@@ -117,6 +119,7 @@ impl SettingProvider {
                 settings.set(Some(node.as_str()), path, new.nodes.get(node).cloned(), by).await?;
             }
         }
+
         if old.schema != new.schema {
             self.set_schema(path, new.schema).await?;
         }
@@ -163,6 +166,7 @@ fn validate(path: &str, value: &Value) -> Result<SettingSpec, Problem> {
     if is_foreign(path) {
         return Err(Problem::invalid("this path is reserved for secrets or for the kind alert-rules"));
     }
+
     let spec: SettingSpec = parse(value)?;
     if let Some(node) = spec.nodes.keys().find(|node| !is_plain(node, path)) {
         return Err(Problem::invalid(format!("nodes: {node:?} is not the name of a node")));
@@ -170,6 +174,7 @@ fn validate(path: &str, value: &Value) -> Result<SettingSpec, Problem> {
     if spec == SettingSpec::default() || spec.nodes.values().any(Value::is_null) {
         return Err(Problem::invalid("expected value, nodes or schema, and no value that is null"));
     }
+
     let bytes_max = VALUE_BYTES_MAX - OVERHEAD_BYTES;
     if value.to_string().len() > bytes_max {
         return Err(Problem::too_large(format!("it has more than {bytes_max} bytes in JSON")));

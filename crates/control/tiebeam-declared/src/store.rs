@@ -192,8 +192,9 @@ impl Store {
         let entries = self.entries().await?;
         let pairs = self.kv.list(&self.kind.author_key("")).await?;
         let authors: BTreeMap<_, _> = pairs.into_iter().map(|pair| (pair.key, pair.value)).collect();
-        let mut views = Vec::new();
         let damaged = self.names_with_unreadable_history().await?;
+
+        let mut views = Vec::new();
         for mut entry in entries {
             if damaged.contains(&entry.name) {
                 entry.content = Content::Unreadable;
@@ -206,6 +207,7 @@ impl Store {
             }
             views.push(view(entry, author));
         }
+
         views.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(views)
     }
@@ -213,6 +215,7 @@ impl Store {
     async fn names_with_unreadable_history(&self) -> Result<BTreeSet<String>, StoreError> {
         let Some(history) = &self.kind.history else { return Ok(BTreeSet::new()) };
         let keys = Keys::Prefix(history.prefix.to_owned());
+
         let mut names = BTreeSet::new();
         let mut after = String::new();
         loop {

@@ -96,6 +96,7 @@ impl<'a> Write<'a> {
         self.check(version, count)?;
         let kind = self.entry.kind;
         let key = kind.key(&self.entry.name);
+
         let mut txn = Txn::default();
         txn.compare.push(Compare::changed(&key, self.entry.revision()));
         // Of two creations that have counted the same resources, one fails here.
@@ -103,12 +104,14 @@ impl<'a> Write<'a> {
             txn.compare.push(Compare::changed(kind.creation_key(), count.revision));
             txn.then.push(Op::put(kind.creation_key(), value));
         }
+
         txn.then.extend(self.author_op(version));
         match self.record {
             RecordChange::Put(value) => txn.then.push(Op::put(key, value)),
             RecordChange::Delete => txn.then.push(Op::Delete(key.into())),
             RecordChange::Keep => {}
         }
+
         txn.compare.extend(self.extra.compare);
         txn.then.extend(self.extra.then);
         Ok(txn)

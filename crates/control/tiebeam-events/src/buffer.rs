@@ -33,7 +33,7 @@ struct State {
 /// An event that isn't stored yet.
 #[derive(Debug)]
 pub struct Pending {
-    /// The record.
+    /// The event as it is stored: one JSON object.
     pub json: Bytes,
     /// Whether it is an audit entry, whose waiter is content with the local disk.
     pub is_audit: bool,

@@ -145,15 +145,19 @@ impl Event {
         if data.len() > 2 * DEPTH_MAX && depth(data) > DEPTH_MAX {
             return Err(InvalidEvent::Data(format!("it is nested more than {DEPTH_MAX} levels deep")));
         }
+
         let trace = self.trace.or_else(|| Some(tiebeam_world::spans::current()?.trace));
         let optional_bytes = correlation_bytes.map_or(0, |bytes| bytes + 17) + trace.map_or(0, |_| 43);
         let mut json = Vec::with_capacity(self.kind.len() + node.len() + data.len() + optional_bytes + 49);
-        let mut push = |parts: &[&[u8]]| parts.iter().for_each(|part| json.extend_from_slice(part));
-        push(&[br#"{"kind":""#, self.kind.as_bytes(), br#"","at_ms":"#]);
+
+        json.extend_from_slice(br#"{"kind":""#);
+        json.extend_from_slice(self.kind.as_bytes());
+        json.extend_from_slice(br#"","at_ms":"#);
         // Writing numbers and texts into a vector never fails.
         let _ = serde_json::to_writer(&mut json, &self.at_ms.unwrap_or_else(now_ms));
         json.extend_from_slice(br#","node":"#);
         json.extend_from_slice(node.as_bytes());
+
         if let Some(correlation) = &self.correlation {
             json.extend_from_slice(br#","correlation":"#);
             let _ = serde_json::to_writer(&mut json, correlation);
@@ -166,6 +170,7 @@ impl Event {
             json.extend_from_slice(data);
         }
         json.push(b'}');
+
         if json.len() > EVENT_BYTES_MAX { Err(InvalidEvent::TooLarge(json.len())) } else { Ok(json.into()) }
     }
 }

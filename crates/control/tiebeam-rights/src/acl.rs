@@ -43,6 +43,7 @@ pub(crate) fn covers_callee(acl: &CallAcl, name: &str) -> bool {
 /// [`RightsError::Invalid`].
 pub fn check(acl: &Acl) -> Result<(), RightsError> {
     check_name("user", &acl.user)?;
+
     let Acl { action, resource, name, .. } = acl;
     let reason = match (resource, action) {
         _ if name.is_empty() || name.len() > KEY_BYTES_MAX => {

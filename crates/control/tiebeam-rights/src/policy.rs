@@ -60,7 +60,9 @@ pub(crate) fn quota_key(subject: &QuotaSubject) -> String {
 impl Policy {
     pub(crate) fn from_page(page: &Page) -> Self {
         let mut policy = Self { revision: Some(page.revision), ..Self::default() };
-        page.pairs.iter().for_each(|pair| policy.apply(&pair.key, Some(&pair.value)));
+        for pair in &page.pairs {
+            policy.apply(&pair.key, Some(&pair.value));
+        }
         policy
     }
 

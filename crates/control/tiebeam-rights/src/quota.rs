@@ -73,27 +73,31 @@ impl Meter {
         if quotas.is_empty() {
             return None;
         }
+
         let subject = |user: Option<&str>, client: Option<&str>| QuotaSubject {
             user: user.map(str::to_owned),
             client: client.map(str::to_owned),
         };
         let clients = [client, client.and(Some(WILDCARD)), None];
         let users = [Some(user), Some(WILDCARD), None];
-        users.into_iter().flat_map(|user| clients.map(|client| (user, client))).find_map(|(of_user, of_client)| {
-            let quota = quotas.get(&subject(of_user, of_client))?;
-            let bytes_per_second = match direction {
-                Direction::Produce => quota.produce_bytes_per_second?,
-                Direction::Fetch => quota.fetch_bytes_per_second?,
-            };
-            let sharers = subject(of_user.and(Some(user)), of_client.and(client));
-            Some(Self {
-                balances: balances.clone(),
-                direction,
-                quota: quota.subject.clone(),
-                sharers,
-                bytes_per_second,
-            })
-        })
+        users.into_iter().flat_map(|user| clients.map(|client| (user, client))).find_map(
+            |(quota_user, quota_client)| {
+                let quota = quotas.get(&subject(quota_user, quota_client))?;
+                let bytes_per_second = match direction {
+                    Direction::Produce => quota.produce_bytes_per_second?,
+                    Direction::Fetch => quota.fetch_bytes_per_second?,
+                };
+
+                let sharers = subject(quota_user.and(Some(user)), quota_client.and(client));
+                Some(Self {
+                    balances: balances.clone(),
+                    direction,
+                    quota: quota.subject.clone(),
+                    sharers,
+                    bytes_per_second,
+                })
+            },
+        )
     }
 
     /// Returns the limit.
@@ -111,7 +115,8 @@ impl Meter {
         if balances.len() >= BALANCES_MAX && !balances.contains_key(&key) {
             balances.retain(|_, balance| balance.bytes_at(now) < Balance::full(balance.bytes_per_second));
             if balances.len() >= BALANCES_MAX {
-                key.1 = self.quota.clone();
+                // The limit is reached, so further clients of this quota share one balance.
+                key = (self.direction, self.quota.clone());
             }
         }
         let full = Balance::full(bytes_per_second);
@@ -139,8 +144,12 @@ pub fn name(subject: &QuotaSubject) -> String {
 /// [`RightsError::Invalid`].
 pub fn check(quota: &Quota) -> Result<(), RightsError> {
     let QuotaSubject { user, client } = &quota.subject;
-    user.iter().try_for_each(|user| check_name("user", user))?;
-    client.iter().try_for_each(|client| check_name("client", client))?;
+    if let Some(user) = user {
+        check_name("user", user)?;
+    }
+    if let Some(client) = client {
+        check_name("client", client)?;
+    }
     let reason = if user.is_none() && client.is_none() {
         "quota names neither a user nor a client"
     } else if [quota.produce_bytes_per_second, quota.fetch_bytes_per_second].contains(&Some(0)) {

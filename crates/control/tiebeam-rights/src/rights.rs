@@ -166,6 +166,7 @@ impl Rights {
         if name == WILDCARD {
             return Err(not_found());
         }
+
         // The bearer of a certificate may have only ACLs.
         let policy = self.latest_policy().await?;
         let exists = self.kv.get(&user_key(name)).await?.is_some()
@@ -178,6 +179,7 @@ impl Rights {
             let hint = "to shut out certificates with this name, create the user first";
             return Err(RightsError::NotFound(format!("user {name:?}; hint: {hint}")));
         }
+
         // In this order, a deletion that has failed in the middle can be repeated.
         self.record_deletion(name, &policy).await?;
         self.remove_acls(name, |acl| acl.effect == Effect::Allow).await?;
@@ -193,6 +195,7 @@ impl Rights {
             );
             return Ok(());
         }
+
         let now_ms = tiebeam_world::wall_clock_ms();
         let mut ops = vec![Op::put(deletion_key(name), now_ms.to_string())];
         let is_full = policy.deletions.len() >= DELETED_USERS_MAX && !policy.deletions.contains_key(name);
@@ -203,6 +206,7 @@ impl Rights {
             );
             ops.push(Op::Delete(deletion_key(oldest).as_str().into()));
         }
+
         self.commit(&Txn::of(ops)).await.map(drop)
     }
 
@@ -299,6 +303,7 @@ impl Rights {
             let before = self.kv.get(key).await?;
             let mut value = before.as_ref().and_then(|pair| decode(key, &pair.value));
             let result = change(&mut value)?;
+
             let ops = match value.map(|value| serde_json::to_vec(&value).expect("rights are plain data")) {
                 after if after.as_deref() == before.as_ref().map(|pair| &*pair.value) => return Ok(result),
                 // No application may prune a later entry of this name.
@@ -315,6 +320,7 @@ impl Rights {
                     None => vec![Op::put(key, after)],
                 },
             };
+
             let unchanged = Compare::changed(key, before.map_or(Revision(0), |pair| pair.revision));
             if self.commit(&Txn { compare: vec![unchanged], ..Txn::of(ops) }).await? {
                 return Ok(result);

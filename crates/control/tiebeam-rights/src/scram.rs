@@ -73,7 +73,7 @@ pub struct Credential {
     pub mechanism: Mechanism,
     /// The number of hash iterations.
     pub iterations: NonZeroU32,
-    /// The salt.
+    /// The salt with which the keys were derived from the password. The server sends it to each client that signs in.
     #[serde(with = "hex_text")]
     pub salt: Vec<u8>,
     #[serde(with = "hex_text")]

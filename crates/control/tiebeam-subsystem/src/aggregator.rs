@@ -52,7 +52,9 @@ impl EventAggregator {
     pub async fn run(&self) {
         loop {
             let (due, next) = lock(&self.0.series).take_due(now());
-            due.into_iter().for_each(|event| self.0.events.record_system(event));
+            for event in due {
+                self.0.events.record_system(event);
+            }
             tokio::select! {
                 biased;
                 () = self.0.begun.notified() => {}
@@ -64,7 +66,9 @@ impl EventAggregator {
     /// Records all gathered events at once, for a node that stops.
     pub fn flush(&self) {
         let all = lock(&self.0.series).take_all();
-        all.into_iter().for_each(|event| self.0.events.record_system(event));
+        for event in all {
+            self.0.events.record_system(event);
+        }
     }
 }
 

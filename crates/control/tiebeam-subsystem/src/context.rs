@@ -51,6 +51,7 @@ impl Context {
         let (kv, settings) = kv.with_live_settings(name, system.clone());
         let layout = LayoutManager::new(cluster.clone(), &client, kv.clone(), founders.iter().copied().collect());
         tiebeam_log::forward_requests(&cluster, client.clone());
+
         let events = EventRecorder::new(name, cluster.clock());
         Self {
             name: name.into(),

@@ -36,13 +36,15 @@ impl OrchestratorClient {
                 let answer = self.cluster.request(node, Service::ORCHESTRATOR, body.clone(), timeout);
                 async move { answer.await.map(|answer| (node, answer)).map_err(|error| error_chain(&error)) }
             };
+
             let last = *lock(&self.last);
             let mut asked: FuturesUnordered<_> = last.into_iter().map(ask).collect();
-            let mut reason = Self::NOT_HERE.to_owned();
             let mut next = tiebeam_world::timeout(HEAD_START, asked.next()).await.ok().flatten();
             if !matches!(next, Some(Ok(_))) {
                 asked.extend(self.cluster.voters().nodes.iter().copied().filter(|node| Some(*node) != last).map(ask));
             }
+
+            let mut reason = Self::NOT_HERE.to_owned();
             loop {
                 match next {
                     Some(Ok((node, answer))) => {

@@ -70,7 +70,7 @@ pub enum ReplicaError {
     /// Its files can't be removed.
     #[error("replica of the deleted or moved group {group} can't be removed")]
     Remove {
-        /// The group.
+        /// The group whose replica was to be removed.
         group: GroupId,
         /// The error of the disk.
         #[source]
@@ -87,7 +87,8 @@ impl Replicas {
     pub fn new(node: NodeId, groups: Groups, founders: Vec<NodeId>) -> Self {
         let found = groups.stored();
         let open = watch::Sender::default();
-        let (is_stopped, changes) = Default::default();
+        let is_stopped = RwLock::new(false);
+        let changes = std::array::from_fn(|_| Mutex::new(()));
         let with_log = std::sync::Mutex::new(found.iter().copied().collect());
         Self { inner: Arc::new(Inner { node, groups, founders, found, with_log, open, is_stopped, changes }) }
     }
@@ -181,17 +182,19 @@ impl Replicas {
             if let Some(group) = replicas.get(id) {
                 return Ok(group);
             }
-            match replicas.groups().open(id, &members, config, new_state).await {
-                Ok(group) => {
-                    let open = Open { name, group: Box::new(group.clone()), closing: watch::Sender::default() };
-                    replicas.inner.open.send_modify(|all| drop(all.insert(id, open)));
-                    if replicas.inner.open.borrow().len() == HUGE_PAGES_REPLICAS_MAX {
-                        disable_huge_pages();
-                    }
-                    Ok(group)
-                }
-                Err(source) => Err(ReplicaError::Open { name, source }),
+
+            let opened = replicas.groups().open(id, &members, config, new_state).await;
+            let group = match opened {
+                Ok(group) => group,
+                Err(source) => return Err(ReplicaError::Open { name, source }),
+            };
+
+            let open = Open { name, group: Box::new(group.clone()), closing: watch::Sender::default() };
+            replicas.inner.open.send_modify(|all| drop(all.insert(id, open)));
+            if replicas.inner.open.borrow().len() == HUGE_PAGES_REPLICAS_MAX {
+                disable_huge_pages();
             }
+            Ok(group)
         }))
     }
 
@@ -225,7 +228,8 @@ impl Replicas {
     pub async fn while_open<S: StateMachine, F: Future>(&self, id: GroupId, work: impl Fn(Group<S>) -> F) {
         loop {
             self.wait_for::<S>(id).await;
-            let open = |of: &Open| Some((of.group.downcast_ref::<Group<S>>()?.clone(), of.closing.subscribe()));
+            let open =
+                |replica: &Open| Some((replica.group.downcast_ref::<Group<S>>()?.clone(), replica.closing.subscribe()));
             let Some((group, mut closing)) = self.inner.open.borrow().get(&id).and_then(open) else { continue };
             let work = work(group).then(|_| std::future::pending::<()>());
             futures::future::select(std::pin::pin!(closing.changed()), std::pin::pin!(work)).await;

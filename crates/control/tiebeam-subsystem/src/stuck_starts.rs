@@ -22,11 +22,13 @@ pub(crate) async fn interrupt(root: Subtree, system: System) {
     let mut delaying_since = BTreeMap::<Pid, Instant>::new();
     loop {
         tiebeam_world::tick(CHECK_INTERVAL).await;
+
         let earlier = std::mem::take(&mut delaying_since);
         for (path, subtree) in root.descendants() {
             let Some((child, pid)) = delaying_start(&subtree, &system) else { continue };
             let since = earlier.get(&pid).copied().unwrap_or_else(now);
             delaying_since.insert(pid, since);
+
             if now().since(since) >= DELAY_MAX {
                 tracing::warn!(
                     path,

@@ -178,11 +178,13 @@ impl Subtree {
     pub(crate) fn failures(&self, path: &str, system: &System) -> Vec<Unready> {
         let Some(supervisor) = self.pid() else { return Vec::new() };
         let subtrees: Vec<Pid> = self.state.borrow().subtrees.iter().filter_map(Self::pid).collect();
+
         let mut found = Vec::new();
-        let mut open = vec![(path.to_owned(), supervisor)];
         if system.process_info(supervisor).is_some_and(|info| info.status == ProcessStatus::Suspended) {
             found.push(Unready::new(format!("{} is suspended", if path.is_empty() { &self.name } else { path })));
         }
+
+        let mut open = vec![(path.to_owned(), supervisor)];
         while let Some((path, supervisor)) = open.pop() {
             for child in system.children(supervisor) {
                 let path = join(&path, &child.info.id);
@@ -220,12 +222,14 @@ impl Subtree {
                 let ends = orphans.map(|orphan| orphan.pid).chain([predecessor]).map(|pid| system.wait(pid));
                 let _ = tiebeam_world::timeout(PREDECESSOR_WAIT, futures::future::join_all(ends)).await;
             }
+
             let mut children = Vec::new();
             subtree.state.send_modify(|state| {
                 state.starts = state.starts + 1;
                 state.supervisor = None;
                 children.clone_from(&state.children);
             });
+
             let spec = SupervisorSpec::new(subtree.strategy).backoff(PAUSES.0, PAUSES.1);
             let supervisor = children.into_iter().fold(spec, SupervisorSpec::child).start(starter).await?;
             subtree.state.send_modify(|state| state.supervisor = Some(supervisor.clone()));

@@ -23,7 +23,7 @@ const STUCK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A child of the root supervisor. Each builds only on those before it, so they start in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Branch {
-    /// The key store.
+    /// The key store, and what lives in it or beside it: settings, rights, caches and backups.
     Storage,
     /// What every node needs: certificates, the cluster's layout and version, health, the HTTP server.
     Foundation,
@@ -35,7 +35,7 @@ pub enum Branch {
     Orchestration,
     /// The coordinator of models, their jobs, and their replicas.
     Models,
-    /// The applications.
+    /// The supervisors of the applications that run in this node's program.
     Apps,
     /// The instances of deployments. They may be actors that an application offers.
     Services,
@@ -150,7 +150,9 @@ impl Tree {
             self.system.exit(root, ExitReason::Kill);
         }
         for subtree in self.branches.iter().chain([&self.root]) {
-            subtree.descendants().iter().for_each(|(_, subtree)| subtree.close());
+            for (_, subtree) in subtree.descendants() {
+                subtree.close();
+            }
         }
     }
 

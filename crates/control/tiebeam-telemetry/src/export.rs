@@ -74,9 +74,12 @@ impl Export {
             let sent = client.send(&families, tiebeam_world::wall_clock_ms()).await;
             self.failures.fetch_add(u64::from(sent.is_err()), Ordering::Relaxed);
             // The collector may be down for a long time, so only changes are logged.
-            match (std::mem::replace(&mut is_failing, sent.is_err()), sent) {
-                (false, Err(error)) => tracing::warn!(error, "metrics can't be sent to the collector at metrics.otlp"),
-                (true, Ok(())) => tracing::info!("collector accepts metrics again"),
+            let was_failing = std::mem::replace(&mut is_failing, sent.is_err());
+            match sent {
+                Err(error) if !was_failing => {
+                    tracing::warn!(error, "metrics can't be sent to the collector at metrics.otlp")
+                }
+                Ok(()) if was_failing => tracing::info!("collector accepts metrics again"),
                 _ => {}
             }
         }

@@ -44,12 +44,15 @@ pub(crate) fn pages(telemetry: &Telemetry) -> Pages {
 async fn list(telemetry: Telemetry, at: &Address) -> Result<View, PageError> {
     let range = range(at)?;
     let search = at.get("search").unwrap_or_default();
+
     let queries = OVERVIEW.map(|(_, name, function)| MetricQuery::new(name).function(function).range(range));
     let results = futures::future::join_all(queries.iter().map(|query| telemetry.query(query)));
     let (results, list) = futures::future::join(results, telemetry.list(None)).await;
     let list = list.map_err(page_error)?;
-    let results: Vec<_> = OVERVIEW.iter().zip(results).filter_map(|(of, result)| Some((of, result.ok()?))).collect();
+    let results: Vec<_> =
+        OVERVIEW.iter().zip(results).filter_map(|(chart, result)| Some((chart, result.ok()?))).collect();
     let warnings = results.first().map_or(&[][..], |(_, result)| &result.warnings);
+
     let charts = html! {
         (ranges(&telemetry, at, range))
         (gaps(&list.unanswered, warnings))
@@ -62,6 +65,7 @@ async fn list(telemetry: Telemetry, at: &Address) -> Result<View, PageError> {
             button { "Show" }
         }
     };
+
     let found: Vec<_> = list.metrics.iter().filter(|metric| metric.name.contains(search)).collect();
     Ok(View::new("telemetry", "Metrics").part("charts", charts).part("filter", filter).part("list", table(&found)))
 }
@@ -119,12 +123,14 @@ fn form(at: &Address, query: &MetricQuery, result: &MetricResult) -> Markup {
             option value=(option) selected[*option == chosen] { @if option.is_empty() { "nothing" } @else { (option) } }
         } } }
     };
+
     let functions: &[&str] = match result.metric.kind {
         MetricKind::Gauge => &["value", "increase"],
         MetricKind::Counter => &["value", "rate", "increase"],
         MetricKind::Histogram => &["value", "rate", "increase", "p50", "p90", "p99", "p99.9"],
     };
     let labels: Vec<_> = ["", NODE_LABEL].into_iter().chain(result.metric.labels.iter().map(String::as_str)).collect();
+
     html! {
         p { (result.metric.help) }
         form.filter {

@@ -85,14 +85,19 @@ impl Telemetry {
             let mut answers = self.ask::<Vec<MetricView>>(from, &Request::List)?;
             while let Some(answer) = answers.next().await {
                 match answer {
-                    Ok((_, views)) => views.into_iter().for_each(|view| match metrics.get_mut(&view.name) {
-                        Some(known) => merge_views(known, view),
-                        None => drop(metrics.insert(view.name.clone(), view)),
-                    }),
+                    Ok((_, views)) => {
+                        for view in views {
+                            match metrics.get_mut(&view.name) {
+                                Some(known) => merge_views(known, view),
+                                None => drop(metrics.insert(view.name.clone(), view)),
+                            }
+                        }
+                    }
                     Err(node) if from.is_some() => return Err(QueryError::NoAnswer(node)),
                     Err(node) => list.unanswered.push(node),
                 }
             }
+
             list.unanswered.sort_by(|a, b| a.node.cmp(&b.node));
             list.metrics = metrics.into_values().collect();
             Ok(list)

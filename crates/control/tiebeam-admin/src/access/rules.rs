@@ -73,13 +73,13 @@ pub enum AccessRuleError {
     /// The text isn't a role.
     #[error("there is no role {role:?}, expected viewer, operator or administrator")]
     Role {
-        /// The text.
+        /// The text that names no role.
         role: String,
     },
     /// The text isn't a network.
     #[error("{network:?} is not a network; expected an address, or one with a length such as 10.0.0.0/8")]
     Network {
-        /// The text.
+        /// The text that is neither an address nor a network.
         network: String,
     },
     /// The text isn't the role and the hash of a token.
@@ -142,6 +142,7 @@ impl AccessRules {
         if tokens.len().max(networks.len()) > RULES_MAX {
             return Err(AccessRuleError::TooMany);
         }
+
         let mut accounts = HashMap::new();
         let mut signers = HashMap::new();
         for (name, entry) in tokens {
@@ -150,13 +151,18 @@ impl AccessRules {
             let role = role.parse().map_err(|_| error())?;
             let (hash, key) = hash.split_once(':').map_or((hash, None), |(hash, key)| (hash, Some(key)));
             let is_hash = hash.len() == 64 && hash.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+            if !is_hash {
+                return Err(error());
+            }
+
             let account = Arc::new(Account { name: name.clone(), role });
             if let Some(key) = key {
                 let key = hex::FromHex::from_hex(key).map_err(|_| error())?;
                 signers.insert(name.clone(), (SigningKey(key), Arc::clone(&account)));
             }
-            accounts.insert(is_hash.then(|| hash.to_owned()).ok_or_else(error)?, account);
+            accounts.insert(hash.to_owned(), account);
         }
+
         let networks = networks.iter().map(|network| network.parse()).collect::<Result<_, _>>()?;
         Ok(Self { accounts, signers, networks, requests_per_minute, distrusts_local: false })
     }

@@ -95,6 +95,7 @@ fn topic_of(subject: &str) -> &str {
 
 pub(crate) async fn adapt(mut request: Request, next: impl Chain) -> Response {
     let Some(path) = request.uri().path().strip_prefix(SCHEMA_REGISTRY_PATH) else { return next.run(request).await };
+
     let is_lookup = path.strip_prefix("/subjects/").is_some_and(|subject| !subject.contains('/'));
     if request.method() == "POST" && (is_lookup || path.starts_with("/compatibility/")) {
         request.extensions_mut().insert(ReadOnly);
@@ -102,12 +103,14 @@ pub(crate) async fn adapt(mut request: Request, next: impl Chain) -> Response {
     if let Some(bearer) = header_text(request.headers(), "authorization").and_then(password_as_bearer) {
         request.headers_mut().insert(header::AUTHORIZATION, bearer);
     }
+
     let answer = next.run(request).await;
     let status = answer.status();
     let kind = header_text(answer.headers(), "content-type").unwrap_or_default();
     if status.is_success() || (kind.contains("json") && kind != PROBLEM_JSON) {
         return answer;
     }
+
     let (mut head, body) = answer.into_parts();
     let body = problem::read(body).await;
     let message = problem::reason(&body).unwrap_or_else(|| String::from_utf8_lossy(&body).into_owned());

@@ -41,6 +41,7 @@ pub(crate) async fn adapt(gate: &Gate, mut request: Request, next: impl Chain) -
         let action = AuditedAction(action.chars().filter(char::is_ascii_alphabetic).collect());
         request.extensions_mut().insert(action);
     }
+
     let entry = AuditLog::entry(&Caller::Unknown, &request);
     let answer = match identify(gate, request).await {
         Ok(request) => next.run(request).await,
@@ -49,17 +50,20 @@ pub(crate) async fn adapt(gate: &Gate, mut request: Request, next: impl Chain) -
             problem::refused(status, &reason)
         }
     };
+
     let name = match answer.status() {
         StatusCode::UNAUTHORIZED => "UnrecognizedClientException",
         StatusCode::FORBIDDEN => "AccessDeniedException",
         StatusCode::TOO_MANY_REQUESTS => "ThrottlingException",
         _ => return answer,
     };
+
     let (mut head, body) = answer.into_parts();
     let mut problem: serde_json::Map<String, Value> =
         serde_json::from_slice(&problem::read(body).await).unwrap_or_default();
     let reason = problem.get("detail").cloned().unwrap_or_default();
     problem.extend([("__type".to_owned(), name.into()), ("message".to_owned(), reason)]);
+
     head.headers.remove(header::CONTENT_LENGTH);
     head.headers.insert("x-amzn-errortype", HeaderValue::from_static(name));
     Response::from_parts(head, Value::from(problem).to_string().into())
@@ -70,13 +74,15 @@ async fn identify(gate: &Gate, request: Request) -> Result<Request, (StatusCode,
     let rules = gate.control.rules();
     let from = rate_limit::address(&request);
     let (mut head, body) = request.into_parts();
+
     // The access check decides about an administrator, and about an address outside of the networks, by itself.
     let is_admitted = from.is_none_or(|from| from.is_loopback() || rules.allows_address(from));
     let signature = Signature::read(&head.headers).filter(|_| is_admitted && head.extensions.get::<Admin>().is_none());
-    let Some((signature, (key, account))) = signature.and_then(|of| rules.signer(of.key_id).map(|signer| (of, signer)))
-    else {
+    let signed = signature.and_then(|signature| rules.signer(signature.key_id).map(|signer| (signature, signer)));
+    let Some((signature, (key, account))) = signed else {
         return Ok(Request::from_parts(head, body));
     };
+
     gate.check_attempts(from)?;
     let body = axum::body::to_bytes(body, SIGNED_BYTES_MAX).await;
     let body = body.map_err(|error| (StatusCode::BAD_REQUEST, format!("signed body can't be read: {error}")))?;
@@ -84,6 +90,7 @@ async fn identify(gate: &Gate, request: Request) -> Result<Request, (StatusCode,
         gate.wrong_tokens.add(from);
         return Err((StatusCode::UNAUTHORIZED, format!("signature is refused: {reason}")));
     }
+
     head.extensions.insert(Signer(Arc::clone(account)));
     Ok(Request::from_parts(head, Body::from(body)))
 }

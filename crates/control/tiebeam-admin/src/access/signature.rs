@@ -63,6 +63,7 @@ impl<'a> Signature<'a> {
         if !["host", "x-amz-target"].iter().all(|needed| names().any(|name| name == *needed)) {
             return Err("it doesn't cover the headers Host and X-Amz-Target");
         }
+
         // Times in this form are in order as texts.
         let basic = |at_ms: i64| format!("{}Z", &tiebeam_units::format_timestamp(at_ms).replace(['-', ':'], "")[..15]);
         let time = header_text(&head.headers, "x-amz-date").unwrap_or_default();
@@ -73,6 +74,7 @@ impl<'a> Signature<'a> {
         {
             return Err("it is for another day or service");
         }
+
         let header = |name: &str| {
             let values = head.headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
             let values: Vec<_> = values.map(|value| value.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
@@ -84,6 +86,7 @@ impl<'a> Signature<'a> {
         let path = head.uri.path();
         let query = head.uri.query().unwrap_or_default();
         let request = Sha256::digest([method, path, query, &headers, self.signed_headers, &body].join("\n"));
+
         let key = self.scope.split('/').fold(key.0, |key, part| mac(&key, part).finalize().into_bytes().into());
         let expected = mac(&key, &[ALGORITHM, time, self.scope, &hex::encode(request)].join("\n"));
         expected.verify_slice(&hex::decode(self.signature).unwrap_or_default()).map_err(|_| {

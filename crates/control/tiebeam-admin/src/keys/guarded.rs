@@ -86,7 +86,9 @@ impl GuardedKeys {
     /// Returns a [`Problem`] if it compares or changes a key that the role may not see, or the store fails.
     pub async fn txn(&self, txn: &Txn) -> Result<TxnReply, Problem> {
         // A comparison tests a guess, and a failed one returns the value.
-        txn.compare.iter().try_for_each(|compare| self.check_key(Action::Read, &compare.key))?;
+        for compare in &txn.compare {
+            self.check_key(Action::Read, &compare.key)?;
+        }
         if self.is_restricted() {
             for op in txn.then.iter().chain(&txn.or_else) {
                 self.check_op(op).await?;
@@ -227,6 +229,7 @@ impl GuardedKeys {
         if !self.by_acls.as_ref().is_none_or(covers) {
             return Err(Problem::forbidden("no ACL allows write on all keys to delete"));
         }
+
         for table in SETTING_TABLES.into_iter().filter(overlaps) {
             let pairs = self.kv.list(table).await?;
             if pairs.iter().any(|pair| keys.contains(&pair.key) && self.is_secret(&pair.key)) {

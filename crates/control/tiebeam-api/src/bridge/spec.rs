@@ -14,7 +14,7 @@ use crate::route::RouteStart;
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct BridgeSpec {
-    /// Its name.
+    /// The name of the bridge: 1 to 63 lower-case letters, digits, `-` and `_`, beginning with a letter or a digit.
     pub name: String,
     /// Where it reads.
     pub from: BridgeEnd,

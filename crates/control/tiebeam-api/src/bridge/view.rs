@@ -9,13 +9,13 @@ use crate::LossView;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct BridgeView {
-    /// Its name.
+    /// The name in the bridge's spec, by which other operations select it.
     pub name: String,
     /// Its source, without credentials.
     pub from: String,
     /// Its target, without credentials.
     pub to: String,
-    /// Its state.
+    /// Whether it copies records at present. `last_error` tells why it retries or fails.
     pub state: BridgeState,
     /// The node that runs it.
     pub node: Option<String>,
@@ -72,7 +72,7 @@ pub struct BridgeFailure {
     pub at_ms: i64,
     /// The name of the node.
     pub node: String,
-    /// The error.
+    /// What has failed and why, as text for people.
     pub error: String,
 }
 

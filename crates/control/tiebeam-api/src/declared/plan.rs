@@ -65,7 +65,7 @@ pub enum ChangeAction {
     /// The resource is missing.
     #[default]
     Create,
-    /// The spec differs.
+    /// The resource exists, and its spec differs from the declared one.
     Update,
     /// The spec matches, but its last change was interrupted.
     Finish,

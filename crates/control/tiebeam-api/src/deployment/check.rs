@@ -32,7 +32,7 @@ const CONTAINER_MEMORY_MIN: Memory = Memory { bytes: 6 * 1024 * 1024 };
 pub struct InvalidSpec {
     /// The key with its table, such as `scale.max`.
     pub key: String,
-    /// The problem.
+    /// What is wrong with the value. The message shows it after the key and a colon.
     pub reason: String,
 }
 
@@ -78,6 +78,7 @@ impl DeploymentSpec {
             "the file",
             "it needs exactly one of the tables [program], [container], [actor] and [module]"
         );
+
         match workload {
             Some(Workload::Program(program)) => {
                 let has_program = program.command.first().is_some_and(|first| !first.is_empty());
@@ -103,6 +104,7 @@ impl DeploymentSpec {
             }
             None => {}
         }
+
         require!(self.resources.memory.is_none_or(|memory| memory.bytes > 0), "resources.memory", "it is 0");
         require!(!self.placement.zones.contains(&String::new()), "placement.zones", "a zone is empty");
         Ok(())
@@ -126,17 +128,20 @@ impl DeploymentSpec {
         }
         let is_on_each_node = self.count == Some(Count::EachNode);
         require!(!(self.exclusive && is_on_each_node), "exclusive", "it needs numbered instances, not \"each-node\"");
+
         let Some(ScaleSpec { min, max, by, target, topic, group }) = &self.scale else { return Ok(()) };
         require!(self.count.is_none(), "count", "[scale] sets the count; remove one of them");
         require!((1..=INSTANCES_MAX).contains(max), "scale.max", "{max} is not between 1 and {INSTANCES_MAX}");
         require!(min <= max, "scale.min", "{min} is above scale.max, which is {max}");
         require!(*target > 0, "scale.target", "it is 0");
         require!(*by != ScaleBy::Busyness || *target < 100, "scale.target", "{target} is not a percentage below 100");
+
         for (key, value) in [("scale.topic", topic), ("scale.group", group)] {
             let is_set = value.as_ref().is_some_and(|value| !value.is_empty());
             require!(is_set || *by != ScaleBy::Lag, key, "scaling by lag needs it");
             require!(value.is_none() || *by == ScaleBy::Lag, key, "only scaling by lag uses it");
         }
+
         let takes_calls = self.serves_http() || self.serves_messages();
         let counts_calls = matches!(by, ScaleBy::Mailbox | ScaleBy::Busyness);
         require!(takes_calls || !counts_calls, "scale.by", "the instances take no calls; scale by lag or cpu");
@@ -146,6 +151,7 @@ impl DeploymentSpec {
             "scale.min",
             "the instances take no calls, so nothing would start the first one"
         );
+
         let is_measured = *by != ScaleBy::Cpu || !self.runs_actors();
         require!(is_measured, "scale.by", "an actor has no process of its own; scale by busyness");
         Ok(())
@@ -181,6 +187,7 @@ impl DeploymentSpec {
         }
         let can_call = health.call.is_none() || self.serves_messages();
         require!(can_call, "health.call", "it needs an actor, or a program that is called over its standard streams");
+
         for (key, span, ms) in [
             ("health.interval", health.interval, 100),
             ("update.healthy_after", update.healthy_after, 0),
@@ -190,6 +197,7 @@ impl DeploymentSpec {
             let min = TimeSpan { ms };
             require!((min..=SPAN_MAX).contains(&span), key, "{span} is not between {min} and {SPAN_MAX}");
         }
+
         let timeout = update.timeout;
         let healthy_after = update.healthy_after;
         require!(timeout > healthy_after, "update.timeout", "{timeout} must exceed healthy_after, {healthy_after}");
@@ -250,6 +258,7 @@ fn check_container(container: &ContainerSpec) -> Checked {
     require!(is_name(image, "-_.:/@"), "container.image", "{image:?} is not an image such as \"nginx:1.27\"");
     require!(container.port != Some(0), "container.port", "it is 0");
     require!(!container.command.concat().contains('\0'), "container.command", "it contains a NUL character");
+
     for network in &container.networks {
         require!(is_name(network, "-_."), "container.networks", "{network:?} is not the name of a network");
         require!(network != "host", "container.networks", "a container can't share the network of its node");
@@ -259,6 +268,7 @@ fn check_container(container: &ContainerSpec) -> Checked {
             require!(is_alone, "container.networks", "the network \"none\" can't be combined with others");
         }
     }
+
     for (volume, path) in &container.volumes {
         let key = format!("container.volumes.{volume}");
         require!(is_name(volume, "-_."), key, "expected the name of a volume; paths of the node can't be mounted");

@@ -45,10 +45,15 @@ pub struct ModuleSpec {
 
 impl Default for ModuleSpec {
     fn default() -> Self {
-        let (sha256, args, allow) = Default::default();
-        let memory = Memory { bytes: 64 << 20 };
-        let total_memory = Memory { bytes: 1 << 30 };
-        Self { sha256, args, memory, total_memory, timeout: TimeSpan::from_secs(1), canary: 10, allow }
+        Self {
+            sha256: String::new(),
+            args: Value::Null,
+            memory: Memory { bytes: 64 << 20 },
+            total_memory: Memory { bytes: 1 << 30 },
+            timeout: TimeSpan::from_secs(1),
+            canary: 10,
+            allow: Grants::default(),
+        }
     }
 }
 
@@ -114,11 +119,13 @@ impl ModuleSpec {
             "module.sha256",
             "expected 64 lower-case hexadecimal digits; in a file for tiebeam deploy apply, write module.file instead"
         );
+
         let is_memory = (MEMORY_MIN..=MEMORY_MAX).contains(memory);
         require!(is_memory, "module.memory", "{memory} is not between {MEMORY_MIN} and {MEMORY_MAX}");
         require!(total_memory >= memory, "module.total_memory", "{total_memory} is below module.memory, {memory}");
         require!((10..=3_600_000).contains(&timeout.ms), "module.timeout", "{timeout} is not between 10ms and 1h");
         require!((1..=100).contains(canary), "module.canary", "{canary} is not a percentage from 1 to 100");
+
         for (key, prefixes) in [("keys", &allow.keys), ("read_keys", &allow.read_keys)] {
             for prefix in prefixes {
                 let mut internal = RESERVED_PREFIXES.iter().chain(&INTERNAL_PREFIXES);
@@ -128,12 +135,14 @@ impl ModuleSpec {
                 require!(overlap.is_none(), key, "{prefix:?} includes the cluster's own keys below {other:?}");
             }
         }
+
         let Grants { topics, services, durable, workflows, .. } = allow;
         for (key, names) in [("topics", topics), ("services", services), ("durable", durable), ("workflows", workflows)]
         {
             let are_names = names.iter().all(|name| !name.is_empty() && !name.contains('*'));
             require!(are_names, format!("module.allow.{key}"), "expected whole names, without *");
         }
+
         let has_star = allow.keys.iter().chain(&allow.read_keys).any(|prefix| prefix.ends_with('*'));
         require!(!has_star, "module.allow", "the entries of keys and read_keys are prefixes; remove the *");
         Ok(())

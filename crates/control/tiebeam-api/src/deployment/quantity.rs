@@ -109,7 +109,8 @@ macro_rules! json_form {
 
         impl<'de> Deserialize<'de> for $name {
             fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-                let (read, value): (fn(&Value) -> Option<Self>, _) = ($read, Value::deserialize(deserializer)?);
+                let read: fn(&Value) -> Option<Self> = $read;
+                let value = Value::deserialize(deserializer)?;
                 read(&value).ok_or_else(|| D::Error::custom(format!("{value} is not {}", $expected)))
             }
         }

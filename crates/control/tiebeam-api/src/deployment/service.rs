@@ -297,6 +297,7 @@ impl<'de> Deserialize<'de> for ServiceSpec {
             update: keys.update,
             scale: keys.scale,
         };
+
         Ok(Self {
             base,
             expose: keys.expose,

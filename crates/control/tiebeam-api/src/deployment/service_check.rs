@@ -51,6 +51,7 @@ impl ServiceSpec {
         require!(self.serves_http(), "expose", "it needs program.protocol = \"http\" or a container.port");
         let routes = expose.hosts.len().max(1) * expose.paths.len().max(1);
         require!(routes <= ROUTES_MAX, "expose", "{routes} pairs of host and path are above the limit of {ROUTES_MAX}");
+
         for host in &expose.hosts {
             require!(
                 is_host(host),
@@ -58,6 +59,7 @@ impl ServiceSpec {
                 "{host:?} is not a host name in lower case and without a port, such as \"shop.example.org\""
             );
         }
+
         for path in &expose.paths {
             require!(
                 is_prefix(path),
@@ -67,6 +69,7 @@ impl ServiceSpec {
             let is_free = path.split('/').nth(1) != Some(RESERVED_SEGMENT);
             require!(is_free, "expose.paths", "the listener answers /{RESERVED_SEGMENT} itself");
         }
+
         let has_prefix = expose.paths.iter().any(|path| path != "/");
         require!(has_prefix || !expose.strip_prefix, "expose.strip_prefix", "it needs a prefix in expose.paths");
         Ok(())
@@ -126,12 +129,14 @@ impl ServiceSpec {
                 "expected 64 lower-case hexadecimal digits; in a file for tiebeam deploy apply, write files.path instead"
             );
         }
+
         if let Some(data) = &self.data {
             let name = &data.variable;
             check_variable_name("data.variable", name)?;
             let is_taken = self.has_variable(name) || name == "PORT" || name.starts_with("TIEBEAM_");
             require!(!is_taken, "data.variable", "{name} belongs to the node, or is in [env] or [secrets]");
         }
+
         for volume in &self.volumes.exclusive {
             let is_mounted = self.container.as_ref().is_some_and(|container| container.volumes.contains_key(volume));
             require!(is_mounted, "volumes.exclusive", "{volume:?} is not in container.volumes");

@@ -165,7 +165,7 @@ pub enum Protocol {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ContainerSpec {
-    /// Its image.
+    /// The image that the container runs, such as `nginx:1.27`.
     pub image: String,
     /// Replaces the image's command, unless it is empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -193,7 +193,7 @@ pub struct ContainerSpec {
 pub struct ActorSpec {
     /// The name under which it is offered.
     pub offer: String,
-    /// Its arguments.
+    /// The arguments with which each instance starts. `${NAME}` in them stands for the value of that variable.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub args: Value,
 }

@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 #[serde(default)]
 #[non_exhaustive]
 pub struct DeploymentView {
-    /// Its name.
+    /// The name in the deployment's spec, by which other operations select it.
     pub name: String,
     /// The workload, such as `container nginx:1.27`.
     pub runs: String,
     /// The version that its instances run, or are being updated to.
     pub version: u64,
-    /// Its state.
+    /// Whether it has the instances that it should have. If it hasn't, `waiting_for` tells why.
     pub state: DeploymentState,
     /// The number of instances that it should have.
     pub desired: u32,
@@ -83,7 +83,7 @@ pub struct RollbackView {
 #[serde(default)]
 #[non_exhaustive]
 pub struct DeploymentDetails {
-    /// The deployment.
+    /// The state and the counts of the deployment, as the list of deployments has them.
     pub deployment: DeploymentView,
     /// Its instances in order of number; at most 1,000, and then those that aren't healthy are preferred.
     pub instances: Vec<DeployedInstanceView>,
@@ -103,7 +103,7 @@ pub struct DeploymentDetails {
 pub struct DeployedInstanceView {
     /// Its number, from 0.
     pub instance: u32,
-    /// Its version.
+    /// The version of the deployment that it runs, which may be an earlier one during an update.
     pub version: u64,
     /// The name of its node.
     pub node: String,
@@ -145,7 +145,7 @@ pub struct UnplacedView {
 pub struct DeploymentVersionView {
     /// Its number, from 1.
     pub version: u64,
-    /// The workload.
+    /// The workload of this version, such as `container nginx:1.27`.
     pub runs: String,
     /// The digest of its image, once a node has pulled that.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -172,11 +172,11 @@ pub struct AppliedView {
 #[serde(default)]
 #[non_exhaustive]
 pub struct HostView {
-    /// Its id.
+    /// The id of the node, as the list of members has it.
     pub node: u64,
-    /// Its name.
+    /// The name of the node, as the instances of a deployment refer to it.
     pub name: String,
-    /// Its labels.
+    /// The labels from the node's configuration, by which deployments select nodes.
     pub labels: BTreeMap<String, String>,
     /// Whether it has reported in the last seconds.
     pub up: bool,
@@ -215,6 +215,6 @@ pub struct LogLineView {
     pub instance: u32,
     /// The version of the instance.
     pub version: u64,
-    /// The line.
+    /// What the instance has written, cut off after 4,096 bytes.
     pub text: String,
 }

@@ -130,19 +130,28 @@ impl<'a> Nodes<'a> {
     }
 }
 
+/// What the groups and the nodes' reports say about one topic.
+#[derive(Default)]
+struct TopicFacts<'a> {
+    partitions: u32,
+    conditions: BTreeSet<ProblemKind>,
+    reported: Vec<&'a PartitionStatus>,
+}
+
 fn topics(view: &ClusterView, groups: &[GroupHealth]) -> Vec<TopicHealth> {
-    let mut topics: BTreeMap<&str, (u32, BTreeSet<ProblemKind>, Vec<&PartitionStatus>)> = BTreeMap::new();
+    let mut topics: BTreeMap<&str, TopicFacts<'_>> = BTreeMap::new();
     for group in groups {
         let Some(topic) = &group.topic else { continue };
-        let (partitions, conditions, _) = topics.entry(topic).or_default();
-        *partitions += 1;
-        conditions.extend(&group.conditions);
+        let facts = topics.entry(topic).or_default();
+        facts.partitions += 1;
+        facts.conditions.extend(&group.conditions);
     }
     for partition in view.partitions() {
-        topics.entry(&partition.topic).or_default().2.push(partition);
+        topics.entry(&partition.topic).or_default().reported.push(partition);
     }
+
     let mut all = Vec::with_capacity(topics.len());
-    for (topic, (partitions, conditions, reported)) in topics {
+    for (topic, TopicFacts { partitions, conditions, reported }) in topics {
         let sum = |value: fn(&PartitionStatus) -> u64| reported.iter().map(|partition| value(partition)).sum();
         all.push(TopicHealth {
             topic: topic.to_owned(),

@@ -83,10 +83,12 @@ fn of_node(member: &MemberView) -> Vec<HealthProblem> {
     if !member.up {
         return vec![node_down(member.id, name)];
     }
+
     let mut problems = Vec::new();
     let mut add = |kind, object: &str, what, hint: &str| {
         problems.push(HealthProblem { node: Some(member.id), ..problem(kind, object, what, hint) });
     };
+
     if member.ready == Some(false) {
         let hint = if member.is_starting() {
             "it has just started, so ask again in a moment; if this lasts, look at its log"
@@ -95,6 +97,7 @@ fn of_node(member: &MemberView) -> Vec<HealthProblem> {
         };
         add(ProblemKind::NodeNotReady, name, format!("{name} isn't ready: {}", member.unready_why), hint);
     }
+
     if let Some(status) = &member.status {
         if status.refuses_records {
             let what = format!("{name} has no room for records, so its topics refuse them");
@@ -108,6 +111,7 @@ fn of_node(member: &MemberView) -> Vec<HealthProblem> {
             let what = format!("less than a tenth of the disk of {name} is free");
             add(ProblemKind::DiskAlmostFull, &format!("{name}/disk"), what, FREE_SPACE);
         }
+
         for ResourceAlarm { resource, what, refuses_work } in status.alarms.iter().flatten() {
             let (kind, hint) = match &**resource {
                 "disk" => (ProblemKind::DiskAlmostFull, FREE_SPACE),
@@ -164,6 +168,7 @@ fn of_groups(view: &ClusterView, removed: &BTreeSet<u64>, groups: &[GroupHealth]
         let prefix = group.name.rsplit_once('/').map_or(&*group.name, |(prefix, _)| prefix);
         subjects.entry((group.topic.as_deref(), prefix)).or_default().push(group);
     }
+
     let mut problems = Vec::new();
     for ((topic, prefix), all) in subjects {
         let mut affected: BTreeMap<ProblemKind, Vec<&GroupHealth>> = BTreeMap::new();
@@ -176,10 +181,11 @@ fn of_groups(view: &ClusterView, removed: &BTreeSet<u64>, groups: &[GroupHealth]
                 }
             }
         }
+
         for (kind, groups) in affected {
             let subject = match (&groups[..], topic) {
-                ([one], _) if one.name == "meta" => "meta, which holds the keys,".to_owned(),
-                ([one], _) => one.name.clone(),
+                ([only], _) if only.name == "meta" => "meta, which holds the keys,".to_owned(),
+                ([only], _) => only.name.clone(),
                 (_, Some(topic)) => format!("{} of {} partitions of {topic}", groups.len(), all.len()),
                 (_, None) => format!("{} of {} {prefix} partitions", groups.len(), all.len()),
             };
@@ -191,6 +197,7 @@ fn of_groups(view: &ClusterView, removed: &BTreeSet<u64>, groups: &[GroupHealth]
                 ProblemKind::SingleZone => format!("{subject} {has} all replicas in one zone"),
                 _ => format!("{subject} {is} {kind}"),
             };
+
             let hint = hint(view, removed, kind, &groups);
             problems.push(HealthProblem { topic: topic.map(str::to_owned), ..problem(kind, prefix, what, hint) });
         }
@@ -201,12 +208,14 @@ fn of_groups(view: &ClusterView, removed: &BTreeSet<u64>, groups: &[GroupHealth]
 fn hint(view: &ClusterView, removed: &BTreeSet<u64>, kind: ProblemKind, groups: &[&GroupHealth]) -> String {
     let nodes = |states: &[ReplicaState]| {
         let replicas = groups.iter().flat_map(|group| &group.replicas);
-        let nodes: BTreeSet<_> = replicas.filter(|of| states.contains(&of.state)).map(|of| of.node).collect();
+        let nodes: BTreeSet<_> =
+            replicas.filter(|replica| states.contains(&replica.state)).map(|replica| replica.node).collect();
         nodes.difference(removed).take(NODES_MAX).map(|node| node_name(view, *node)).collect::<Vec<_>>().join(", ")
     };
     let down = nodes(&[ReplicaState::Down]);
     let stopped = nodes(&[ReplicaState::Stopped]);
     let behind = nodes(&[ReplicaState::CatchingUp, ReplicaState::Empty]);
+
     // A replica is down on a node that is up only if the log hangs.
     let hung = view.members.iter().find(|member| {
         member.up && groups.iter().any(|group| group.nodes(ReplicaState::Down).any(|node| node == member.id))
@@ -214,6 +223,7 @@ fn hint(view: &ClusterView, removed: &BTreeSet<u64>, kind: ProblemKind, groups: 
     if let (Some(hung), ProblemKind::Offline | ProblemKind::UnderReplicated) = (hung, kind) {
         return format!("check the volume of {}, whose disk hangs", hung.name);
     }
+
     match kind {
         ProblemKind::SingleZone => "tiebeam cluster rebalance spreads them over the cores that are up".to_owned(),
         ProblemKind::Offline | ProblemKind::UnderReplicated if !down.is_empty() => format!("start {down}"),

@@ -139,9 +139,9 @@ choices! {
     pub enum Aggregation {
         /// Their sum. For a percentile, their buckets are added first.
         Sum = "sum",
-        /// The highest one.
+        /// The highest value among the series of the group.
         Max = "max",
-        /// The lowest one.
+        /// The lowest value among the series of the group.
         Min = "min",
     }
 }
@@ -210,7 +210,7 @@ choices! {
 pub struct LabelMatcher {
     /// The name of the label.
     pub label: String,
-    /// The comparison.
+    /// How the label's value is compared with `value`: `=`, `!=`, `=~` or `!~`.
     pub operator: MatchOperator,
     /// The text or the regular expression.
     pub value: String,

@@ -42,12 +42,19 @@ impl ModelSpec {
             check_model_name("fallback", fallback)?;
             require!(*fallback != self.name, "fallback", "expected another model");
         }
-        self.files.iter().try_for_each(ModelFiles::check)?;
+        if let Some(files) = &self.files {
+            files.check()?;
+        }
         require!(self.onnx.is_some() != self.server.is_some(), "onnx", "expected either [onnx] or [server]");
         require!(!self.placement.zones.contains(&String::new()), "placement.zones", "a zone is empty");
         self.check_env()?;
-        self.onnx.iter().try_for_each(|onnx| self.check_onnx(onnx))?;
-        self.server.iter().try_for_each(|server| self.check_server(server))
+        if let Some(onnx) = &self.onnx {
+            self.check_onnx(onnx)?;
+        }
+        if let Some(server) = &self.server {
+            self.check_server(server)?;
+        }
+        Ok(())
     }
 
     fn check_env(&self) -> Checked {

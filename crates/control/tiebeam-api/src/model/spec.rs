@@ -111,7 +111,7 @@ pub struct OnnxSpec {
 pub enum Pooling {
     /// The mean of all tokens.
     Mean,
-    /// The first token.
+    /// The vector of the first token, which models like BERT call `[CLS]`.
     Cls,
 }
 

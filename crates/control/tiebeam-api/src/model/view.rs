@@ -24,9 +24,9 @@ pub struct ModelList {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ModelView {
-    /// Its name.
+    /// The name by which requests select the model.
     pub name: String,
-    /// Its version.
+    /// The version in its stored spec. During a change, replicas may have another one.
     pub version: String,
     /// What it does: `embedding`, `classification` or `chat`.
     pub task: String,
@@ -59,11 +59,11 @@ pub struct ModelView {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ModelReplica {
-    /// The node.
+    /// The name of the node that has the replica.
     pub node: String,
     /// The model's version.
     pub version: String,
-    /// Its state.
+    /// How far the replica is on its way from fetching to draining. It takes requests when it is ready.
     pub state: ModelReplicaState,
     /// The requests that wait for it or are being answered.
     pub requests: u64,
@@ -79,7 +79,7 @@ pub enum ModelReplicaState {
     Fetching,
     /// It waits for room in the node's budget.
     Waiting,
-    /// Its engine starts.
+    /// Its engine is starting, and doesn't answer requests yet.
     Loading,
     /// It answers requests.
     Ready,
@@ -91,9 +91,9 @@ pub enum ModelReplicaState {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ModelFailure {
-    /// The node.
+    /// The name of the node on which the model has failed.
     pub node: String,
-    /// The reason.
+    /// What has failed and why, as text for people.
     pub error: String,
     /// Whether the node's last attempt to load it has failed.
     pub unresolved: bool,
@@ -103,7 +103,7 @@ pub struct ModelFailure {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ModelNode {
-    /// Its name.
+    /// The name of the node, as replicas and failures refer to it.
     pub node: String,
     /// The memory that its models may reserve together.
     pub budget_bytes: u64,
@@ -129,7 +129,7 @@ pub struct ModelProgress {
 pub struct ModelJob {
     /// The id by which its result is fetched.
     pub id: String,
-    /// Its state.
+    /// Whether the job is still pending, has a `result`, or has an `error`.
     pub state: ModelJobState,
     /// The model's answer, if it has succeeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]

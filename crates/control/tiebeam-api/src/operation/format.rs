@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 /// A media type with the schema of its data.
 #[derive(Debug)]
 pub struct Content {
-    /// The media type.
+    /// The value of the header `Content-Type`, such as `application/json`.
     pub media_type: &'static str,
     /// Returns the JSON Schema; for a stream of events, that of one event's data.
     pub schema: fn(&mut SchemaGenerator) -> Schema,

@@ -90,6 +90,7 @@ impl<'a> RequestReader<'a> {
             let takes = if names.is_empty() { "no parameters".to_owned() } else { format!("the parameters {names}") };
             Err(InvalidRequest(format!("{what}; {} {} takes {takes}", declaration.method, declaration.template())))
         };
+
         let mut parameters: Vec<_> = path.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
         // Load balancers and scrapers add parameters of their own, and a refusal would mark the node as down.
         let query = if declaration.is_probe || declaration.path == "/metrics" { "" } else { query };
@@ -102,6 +103,7 @@ impl<'a> RequestReader<'a> {
             }
             parameters.push((name, value));
         }
+
         // Some clients send an empty object with every POST.
         if declaration.body.is_none() && !matches!(body.trim_ascii(), b"" | b"{}") {
             return refuse("no body is expected".to_owned());

@@ -22,7 +22,8 @@ crate::operations! {
             name: String,
         }
         body {
-            /// The rule.
+            /// The condition and the texts of the rule. For a built-in rule, fields that are left out keep
+            /// their built-in values.
             rule: AlertRule as Json,
         }
     }

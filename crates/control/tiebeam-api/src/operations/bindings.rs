@@ -21,7 +21,7 @@ crate::operations! {
             replace: bool,
         }
         body {
-            /// The entries.
+            /// The bindings, connections and substitutions to add or change.
             entries: Bindings as Json,
         }
     }

@@ -17,7 +17,7 @@ crate::operations! {
     ApplyBridge: POST "/api/bridges" -> Json<AppliedBridge> {
         role: Administrator,
         body {
-            /// The bridge.
+            /// The spec of the bridge. Its name decides whether an existing bridge is changed.
             spec: BridgeSpec as Json,
         }
     }

@@ -23,7 +23,7 @@ crate::operations! {
     ApplyDeployment: POST "/api/deployments" -> Json<AppliedView> {
         role: Administrator,
         body {
-            /// The deployment.
+            /// The spec of the deployment. Its name decides whether an existing deployment is updated.
             spec: DeploymentSpec as Json,
         }
     }

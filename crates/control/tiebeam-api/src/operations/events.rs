@@ -16,7 +16,7 @@ crate::operations! {
             kind: String,
             /// The name of the node that recorded the events.
             node: String,
-            /// The correlation id.
+            /// The correlation id with which the events were recorded.
             correlation: String,
             /// The trace id, in 32 hexadecimal digits.
             trace: String,
@@ -40,7 +40,7 @@ crate::operations! {
             kind: String,
             /// The name of the node that recorded the events.
             node: String,
-            /// The correlation id.
+            /// The correlation id with which the events are recorded.
             correlation: String,
             /// The trace id, in 32 hexadecimal digits.
             trace: String,
@@ -54,7 +54,7 @@ crate::operations! {
         role: Operator,
         audit: Remote,
         body {
-            /// The event.
+            /// The kind and the details of the event. The node adds the time and its own name.
             event: NewEvent as Json,
         }
     }

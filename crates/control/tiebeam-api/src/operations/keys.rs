@@ -23,7 +23,7 @@ crate::operations! {
     GetKey: GET "/api/kv/{*key}" -> Json<KeyView> {
         role: Viewer,
         path {
-            /// The key.
+            /// The key to read. It may contain slashes.
             key: String,
         }
     }
@@ -33,7 +33,7 @@ crate::operations! {
         role: Operator,
         audit: Remote,
         path {
-            /// The key.
+            /// The key to set, of at most 1,024 bytes. It may contain slashes.
             key: String,
         }
         optional {
@@ -43,7 +43,7 @@ crate::operations! {
             lease: u64,
         }
         body {
-            /// The value.
+            /// The bytes to store, at most 1 MiB.
             value: Bytes as Binary,
         }
     }
@@ -53,7 +53,7 @@ crate::operations! {
         role: Operator,
         audit: Remote,
         path {
-            /// The key.
+            /// The key to delete. It is taken as a whole key, not as a prefix.
             key: String,
         }
         optional {

@@ -19,7 +19,7 @@ crate::operations! {
     AddModel: POST "/api/models" -> Json<ModelProgress> {
         role: Administrator,
         body {
-            /// The model.
+            /// The spec of the model. Its name decides whether an existing model is changed.
             spec: ModelSpec as Json,
         }
     }

@@ -8,7 +8,7 @@ crate::operations! {
     ListQueues: GET "/api/queues" -> Json<Vec<QueueView>> {
         role: Viewer,
         optional {
-            /// The only topic.
+            /// The topic whose queues are listed. Default: all topics.
             topic: String,
         }
     }
@@ -34,7 +34,7 @@ crate::operations! {
             queue: String,
         }
         body {
-            /// Its options.
+            /// The options to set. The body may be empty.
             options: QueueChange as JsonOrEmpty,
         }
     }

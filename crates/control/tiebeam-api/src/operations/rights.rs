@@ -25,7 +25,7 @@ crate::operations! {
             role: UserRole,
         }
         body {
-            /// The password.
+            /// The password with which Kafka's clients sign in. With an empty body it stays as it is.
             password: NewPassword as JsonOrEmpty,
         }
     }
@@ -76,7 +76,7 @@ crate::operations! {
         required {
             /// The name of the user, or `*` for all.
             user: String,
-            /// The action.
+            /// The action that the ACL allows or denies, such as `read`, `write` or `all`.
             action: Action,
             /// The type of the resources.
             resource: ResourceType,
@@ -99,7 +99,7 @@ crate::operations! {
         required {
             /// The name of the user, or `*` for all.
             user: String,
-            /// The action.
+            /// The action that the ACL allows or denies, such as `read`, `write` or `all`.
             action: Action,
             /// The type of the resources.
             resource: ResourceType,

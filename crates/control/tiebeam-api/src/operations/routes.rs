@@ -17,7 +17,7 @@ crate::operations! {
     ApplyRoute: POST "/api/routes" -> Json<AppliedRoute> {
         role: Administrator,
         body {
-            /// The route.
+            /// The spec of the route. Its name decides whether an existing route is changed.
             spec: RouteSpec as Json,
         }
     }

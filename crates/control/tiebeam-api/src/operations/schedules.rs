@@ -23,7 +23,7 @@ crate::operations! {
     ApplySchedule: POST "/api/schedules" -> Json<AppliedSchedule> {
         role: Operator,
         body {
-            /// The schedule.
+            /// The spec of the schedule. Its name decides whether an existing schedule is changed.
             spec: ScheduleSpec as Json,
         }
     }

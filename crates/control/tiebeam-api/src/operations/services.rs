@@ -33,7 +33,7 @@ crate::operations! {
             ms: u64,
         }
         body {
-            /// The instance.
+            /// The address at which the instance serves, with its properties and its health check.
             instance: NewInstance as Json,
         }
     }

@@ -50,7 +50,7 @@ crate::operations! {
             or: String,
         }
         body {
-            /// The value.
+            /// The new value in JSON. It must match the schemas at and above the path.
             value: Value as Json,
         }
     }
@@ -93,7 +93,7 @@ crate::operations! {
     SetSchema: PUT "/api/schemas/{*path}" -> NoContent {
         role: Operator,
         path {
-            /// The path.
+            /// The path of the settings to which the schema applies, including those below it.
             path: String,
         }
         body {
@@ -106,7 +106,7 @@ crate::operations! {
     RemoveSchema: DELETE "/api/schemas/{*path}" -> NoContent {
         role: Operator,
         path {
-            /// The path.
+            /// The path at which the schema was set.
             path: String,
         }
     }

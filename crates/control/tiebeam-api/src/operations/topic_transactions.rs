@@ -13,7 +13,7 @@ crate::operations! {
     AbortTopicTransaction: DELETE "/api/topic-transactions/{id}" -> Json<Deleted> {
         role: Operator,
         path {
-            /// Its transactional id.
+            /// The transactional id of the producer, as the list of transactions shows it.
             id: String,
         }
     }

@@ -44,7 +44,7 @@ crate::operations! {
             topic: String,
         }
         body {
-            /// The change.
+            /// The new number of partitions, or the new limits of size and age.
             change: TopicChange as Json,
         }
     }
@@ -58,7 +58,7 @@ crate::operations! {
             topic: String,
         }
         body {
-            /// The changes.
+            /// What to change. Partitions, replicas and retention that are left out stay as they are.
             update: TopicUpdate as Json,
         }
     }

@@ -95,6 +95,7 @@ impl RouteSpec {
                 let host = url.host().unwrap_or_default();
                 let is_valid = matches!(url.scheme_str(), Some("http" | "https")) && !host.is_empty();
                 require!(is_valid, "to.webhook", "expected a URL that begins with http:// or https://");
+
                 let authority = url.authority().map_or("", |authority| authority.as_str());
                 let hint = "put the header Authorization into [secrets]";
                 require!(!authority.contains('@'), "to.webhook", "it has a user or a password; {hint}");

@@ -11,11 +11,11 @@ use crate::deployment::TimeSpan;
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct RouteSpec {
-    /// Its name.
+    /// The name of the route: 1 to 63 lower-case letters, digits, `-` and `_`, beginning with a letter or a digit.
     pub name: String,
     /// The records or events that it reads.
     pub from: RouteSource,
-    /// The receiver.
+    /// Where the records are sent: to a topic, a workflow, an actor, a model, a service or a webhook.
     pub to: RouteTarget,
     /// A JSONata expression that selects records. Default: all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -78,7 +78,7 @@ pub enum RouteTarget {
     Actor(String),
     /// Each record is a request to a model, on the slow path.
     Model {
-        /// The model.
+        /// The name of the model that answers the requests.
         name: String,
         /// The topic that gets each answer, with the key and the headers of the record.
         topic: String,

@@ -8,13 +8,13 @@ use crate::{LossView, UnansweredNode};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct RouteView {
-    /// Its name.
+    /// The name in the route's spec, by which other operations select it.
     pub name: String,
     /// Its source, such as `topic orders`.
     pub from: String,
     /// Its target, without path and query.
     pub to: String,
-    /// Its state.
+    /// Whether it sends records at present. `last_error` tells why it fails.
     pub state: RouteState,
     /// Its version, from 1.
     pub version: u64,
@@ -63,7 +63,7 @@ pub struct RouteFailure {
     pub at_ms: i64,
     /// The name of the node.
     pub node: String,
-    /// The error.
+    /// What has failed and why, as text for people.
     pub error: String,
 }
 

@@ -25,7 +25,7 @@ const INPUT_DEPTH_MAX: usize = 100;
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct ScheduleSpec {
-    /// Its name.
+    /// The name of the schedule: 1 to 63 lower-case letters, digits, `-` and `_`, beginning with a letter or a digit.
     pub name: String,
     /// The deployed definition that each run starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]

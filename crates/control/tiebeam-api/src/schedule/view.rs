@@ -11,7 +11,7 @@ use super::spec::ScheduleSpec;
 pub struct ScheduleView {
     /// Its spec, without `paused`.
     pub spec: ScheduleSpec,
-    /// Its state.
+    /// Whether it starts its runs at present. `problem` tells why it is failing.
     pub state: ScheduleState,
     /// The version of its spec, from 1.
     pub version: u64,
@@ -84,7 +84,7 @@ pub struct ScheduleRun {
     pub due_ms: i64,
     /// The time of its outcome.
     pub at_ms: i64,
-    /// Its outcome.
+    /// Whether the run waits, has started, was skipped or was refused. `status` tells how its workflow is doing.
     pub outcome: RunOutcome,
     /// The number of runs.
     pub count: u64,
@@ -129,7 +129,7 @@ pub enum RunOutcome {
 pub struct AppliedSchedule {
     /// Whether the schedule is new or has changed.
     pub changed: bool,
-    /// The schedule.
+    /// The schedule after the change, with its next runs.
     pub schedule: ScheduleView,
     /// Possible mistakes that didn't prevent the change, such as a `workflow_code` that no node has.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

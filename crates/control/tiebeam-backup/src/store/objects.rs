@@ -49,6 +49,7 @@ impl Objects {
                 location,
             });
         }
+
         // It isn't created: if its volume isn't mounted, the backups would go to the wrong disk.
         let directory = PathBuf::from(&location);
         if !directory.is_dir() {
@@ -110,6 +111,7 @@ fn s3(section: &BackupSection, bucket: &str, retries: Retries) -> Result<AmazonS
         .with_retry(retry_config(retries))
         // Not every server that speaks S3 has that request.
         .with_disable_bulk_delete(true);
+
     if !section.region.is_empty() {
         builder = builder.with_region(&section.region);
     }
@@ -119,6 +121,7 @@ fn s3(section: &BackupSection, bucket: &str, retries: Retries) -> Result<AmazonS
     if !section.session_token.is_empty() {
         builder = builder.with_token(&section.session_token);
     }
+
     // One of the three is always set: without any, the builder would ask the metadata address of AWS.
     if section.aws_environment {
         let environment =

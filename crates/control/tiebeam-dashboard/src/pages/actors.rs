@@ -37,10 +37,12 @@ pub(super) async fn list(context: &Context, address: &Address) -> Result<View, P
     let no_node = || PageError::NotFound(format!("there is no node {:?}", name.unwrap_or_default()));
     let node = context.source().member(name)?.ok_or_else(no_node)?;
     let inspect = context.source().actors();
+
     if address.get("by") == Some("crashes") {
         let crashes = inspect.crashes(node).await.map_err(|error| page_error(&error))?;
         return Ok(render_crashes(address, &context.source().cluster().await, node.0, &crashes));
     }
+
     let rank = match address.get("by") {
         None | Some("tree") => None,
         Some("handled") => Some(Rank::Handled),
@@ -54,6 +56,7 @@ pub(super) async fn list(context: &Context, address: &Address) -> Result<View, P
         None => inspect.list(node, address.get("after").map(parse).transpose()?).await,
     };
     let actors = actors.map_err(|error| page_error(&error))?;
+
     // A node with an older program can't tell, and its tree has no sums.
     let children = inspect.supervised(node).await.unwrap_or_default();
     let members = context.source().cluster().await;
@@ -69,6 +72,7 @@ fn render(
 ) -> View {
     let title = format!("Actors of {}", Nodes(members).name(node));
     let search = address.get("search").unwrap_or_default().to_lowercase();
+
     let by_pid: BTreeMap<&str, &SupervisedView> =
         children.iter().filter_map(|child| Some((child.pid.as_deref()?, child))).collect();
     let wanted = |index: usize| {
@@ -84,10 +88,12 @@ fn render(
     } else {
         (0..actors.len()).filter_map(wanted).collect()
     };
+
     // A full page isn't the last one.
     let is_full = is_tree && actors.len() >= tiebeam_cluster::inspect::ACTORS_MAX as usize;
     let next = actors.last().filter(|_| is_full).map(|last| address.with(&[("after", &last.pid)]));
     let first = address.get("after").map(|_| address.with(&[("after", "")]));
+
     View::new("actors", title).part("filter", filter(address, members, node)).part(
         "actors",
         html! {
@@ -105,6 +111,7 @@ fn render_crashes(address: &Address, members: &ClusterView, node: u64, crashes: 
         search.is_empty() || texts.into_iter().any(|text| text.to_lowercase().contains(&search))
     };
     let rows: Vec<&CrashView> = crashes.iter().filter(is_wanted).collect();
+
     let table = html! {
         @if rows.is_empty() { (empty("No crashes", "Actors of this node that end with a panic or an error appear here.")) }
         @else { div.scroll { table {
@@ -121,6 +128,7 @@ fn render_crashes(address: &Address, members: &ClusterView, node: u64, crashes: 
             } } }
         } } }
     };
+
     View::new("actors", format!("Crashes of {}", Nodes(members).name(node)))
         .part("filter", filter(address, members, node))
         .part("actors", table)
@@ -165,17 +173,20 @@ fn tree<'a>(actors: &'a [ActorView], children: &'a [SupervisedView]) -> Vec<Row<
             continue;
         }
         skipped = None;
+
         let is_counted = line.depth > 0 && line.child.is_none();
         let Some(parent) = line.actor.filter(|_| is_counted).and_then(|actor| actor.parent.as_deref()) else {
             rows.push(Row::Line(line));
             continue;
         };
+
         let count = counts.entry(parent).or_default();
         *count += 1;
         if *count <= CHILDREN_MAX {
             rows.push(Row::Line(line));
             continue;
         }
+
         if *count > CHILDREN_MAX + 1 {
             rows.pop();
         }
@@ -204,8 +215,10 @@ fn table(rows: &[Row<'_>]) -> Markup {
 /// Renders a line. For the child of a supervisor, queue, busyness and restarts include all actors below it.
 fn table_row(line: &TreeLine<'_>) -> Markup {
     let TreeLine { depth, actor, child } = *line;
-    let key = actor.map(|actor| actor.pid.clone()).or_else(|| child.map(|of| format!("{}/{}", of.supervisor, of.id)));
+    let key = actor.map(|actor| actor.pid.clone());
+    let key = key.or_else(|| child.map(|child| format!("{}/{}", child.supervisor, child.id)));
     let queue_len = child.map(|child| child.queue_len).or_else(|| actor.map(|actor| actor.queue_len)).unwrap_or(0);
+
     html! {
         tr data-key=[key] {
             td.(indent(depth)) { @if let Some(actor) = actor {
@@ -221,7 +234,7 @@ fn table_row(line: &TreeLine<'_>) -> Markup {
             td.n.(if queue_len >= LONG_QUEUE { "bad" } else { "" }) { (count(queue_len)) }
             td.n { @if let Some(child) = child { (child.busy_percent) " %" } }
             td.n { @if let Some(child) = child { (count(child.restarts)) } }
-            @for number in [actor.map(|of| of.handled), actor.map(|of| of.refused), actor.map(|of| of.dropped)] {
+            @for number in [actor.map(|actor| actor.handled), actor.map(|actor| actor.refused), actor.map(|actor| actor.dropped)] {
                 td.n { @if let Some(number) = number { (count(number)) } }
             }
         }
@@ -292,6 +305,7 @@ fn render_detail(actor: &ActorView, state: Option<&str>) -> View {
             dt { "Monitored by" } dd { (pids(&ties.monitored_by)) }
         }
     };
+
     let children = html! {
         @if !ties.children.is_empty() {
             h2 { "Children" }
@@ -306,6 +320,7 @@ fn render_detail(actor: &ActorView, state: Option<&str>) -> View {
             @if ties.children.len() > RELATED_ACTORS_MAX { p.soft { (ties.children.len() - RELATED_ACTORS_MAX) " more" } }
         }
     };
+
     let state = html! { @if let Some(state) = state { h2 { "Reported state" } pre tabindex="0" { (state) } } };
     View::new("actors", short_type_name(&actor.kind))
         .part("facts", facts)

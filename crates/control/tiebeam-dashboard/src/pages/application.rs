@@ -77,8 +77,10 @@ fn flows(graph: &Graph, found: &[ClusterProblem]) -> Markup {
     if graph.components.is_empty() {
         return empty("No resources", html! { code { "tiebeam apply PATH" } " creates those of an application." });
     }
+
     let mut parts = graph.connected_parts();
     parts.sort_by_cached_key(|part| (!found.iter().any(|problem| part.has(problem)), part.components.len() == 1));
+
     let mut room = BOXES_MAX;
     let mut connected = Vec::new();
     let mut single = Vec::new();
@@ -90,6 +92,7 @@ fn flows(graph: &Graph, found: &[ClusterProblem]) -> Markup {
             break;
         }
     }
+
     let omitted = graph.components.len().saturating_sub(BOXES_MAX) as u64;
     html! {
         @if omitted > 0 { p.warning { (grouped(omitted)) " more resources aren't drawn. Search for a name to see its flow." } }

@@ -20,6 +20,7 @@ pub(super) fn list(context: &Context, address: &Address) -> Result<View, PageErr
 fn render(node: &str, search: &str, changes: &[AuditEntry]) -> View {
     let found = changes.iter().filter(|change| change.by.contains(search) || change.path.contains(search));
     let found: Vec<_> = found.take(ROWS_MAX).collect();
+
     let filter = html! {
         form.filter {
             label { "Person or path contains" input type="search" name="search" value=(search); }
@@ -43,6 +44,7 @@ fn render(node: &str, search: &str, changes: &[AuditEntry]) -> View {
             } }
         }
     };
+
     View::new("audit", "Audit log").part("filter", filter).part("changes", content)
 }
 

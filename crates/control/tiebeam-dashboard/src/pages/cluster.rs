@@ -43,6 +43,7 @@ fn totals(Report { view, health }: &Report) -> Markup {
     let partitions = || health.groups.iter().filter(|group| group.topic.as_deref().is_some_and(is_listed));
     let topics = || health.topics.iter().filter(|topic| is_listed(&topic.topic));
     let online = partitions().filter(|group| !group.is(ProblemKind::Offline)).count();
+
     let share = |name: &str, part: usize, all: usize, to: &str| {
         let tone = if part == all { Tone::Neutral } else { Tone::Bad };
         tile(name, format!("{} of {}", grouped(part as u64), grouped(all as u64)), tone, to)
@@ -50,7 +51,8 @@ fn totals(Report { view, health }: &Report) -> Markup {
     let bound = if topics().all(|topic| topic.reported_partitions == topic.partitions) { "" } else { "at least " };
     let sum = |value: fn(&TopicHealth) -> u64| topics().map(value).sum::<u64>();
     let tone = |value: u64| if value == 0 { Tone::Neutral } else { Tone::Bad };
-    let of = |status: &str| link("workflows", &[("status", status)]);
+    let with_status = |status: &str| link("workflows", &[("status", status)]);
+
     html! {
         div.sections {
             section { h2 { "Cluster" } ul.tiles {
@@ -60,11 +62,11 @@ fn totals(Report { view, health }: &Report) -> Markup {
             (tile("size of topics", format!("{bound}{}", size(sum(|topic| topic.bytes))), Tone::Neutral, "topics"))
             } }
             section { h2 { "Workflows" } ul.tiles {
-            (tile("running", grouped(counts.running), Tone::Neutral, &of("running")))
-            (tile("completed", grouped(counts.completed), Tone::Neutral, &of("completed")))
-            (tile("compensated", grouped(counts.compensated), Tone::Neutral, &of("compensated")))
-            (tile("failed", grouped(counts.failed), tone(counts.failed), &of("failed")))
-            (tile("stuck", grouped(counts.stuck), tone(counts.stuck), &of("stuck")))
+            (tile("running", grouped(counts.running), Tone::Neutral, &with_status("running")))
+            (tile("completed", grouped(counts.completed), Tone::Neutral, &with_status("completed")))
+            (tile("compensated", grouped(counts.compensated), Tone::Neutral, &with_status("compensated")))
+            (tile("failed", grouped(counts.failed), tone(counts.failed), &with_status("failed")))
+            (tile("stuck", grouped(counts.stuck), tone(counts.stuck), &with_status("stuck")))
             (tile("step retries in Rust workflows", grouped(counts.retries), Tone::Neutral, "analytics"))
             } }
         }
@@ -90,9 +92,14 @@ fn nodes(Report { view, health }: &Report, problems: &[ClusterProblem]) -> Marku
     let mut leads = BTreeMap::<u64, u64>::new();
     let mut replicas = BTreeMap::<u64, u64>::new();
     for group in &health.groups {
-        group.leader.iter().for_each(|leader| *leads.entry(*leader).or_default() += 1);
-        group.replicas.iter().for_each(|replica| *replicas.entry(replica.node).or_default() += 1);
+        if let Some(leader) = group.leader {
+            *leads.entry(leader).or_default() += 1;
+        }
+        for replica in &group.replicas {
+            *replicas.entry(replica.node).or_default() += 1;
+        }
     }
+
     html! {
         h2 { "Nodes" }
         div.scroll { table {
@@ -107,7 +114,7 @@ fn nodes(Report { view, health }: &Report, problems: &[ClusterProblem]) -> Marku
                     // Incarnations are the seconds of the start, or a little more if a node starts several times in
                     // one.
                     td { (member.version) div.soft { (time(i64::try_from(member.incarnation).unwrap_or(0).saturating_mul(1000))) } }
-                    @for of in [&replicas, &leads] { td.n { (count(of.get(&member.id).copied().unwrap_or(0))) } }
+                    @for per_node in [&replicas, &leads] { td.n { (count(per_node.get(&member.id).copied().unwrap_or(0))) } }
                     td.n { @if let Some(status) = &member.status { (grouped(status.processes)) } @else { (unknown()) } }
                     td.n { @match &member.status { Some(status) if status.memory_bytes > 0 => (size(status.memory_bytes)), _ => (unknown()) } }
                     td.n { (disk_free(member)) }

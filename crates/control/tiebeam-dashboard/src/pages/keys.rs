@@ -65,6 +65,7 @@ where
         if pairs.is_empty() {
             listing.next = None;
         }
+
         for pair in pairs {
             let below = pair.key.strip_prefix(prefix).unwrap_or(&pair.key);
             let Some(end) = below.find(SEPARATOR) else {
@@ -75,6 +76,7 @@ where
                 }
                 continue;
             };
+
             let folder = format!("{prefix}{}", &below[..=end]);
             // This key sorts after all keys in the folder.
             listing.next = Some(format!("{folder}{}", char::MAX));
@@ -176,6 +178,7 @@ fn render_detail(address: &Address, pair: &Pair, is_reserved: bool) -> View {
     let folder = pair.key.rfind(SEPARATOR).map_or("", |at| &pair.key[..=at]);
     let revision = pair.revision.0.to_string();
     let delete = link("key", &[("name", &pair.key), ("do", "delete"), ("revision", &revision)]);
+
     let actions = html! {
         @if is_reserved { p.soft { "This key is the cluster's own and can't be changed here." } }
         @else {
@@ -188,6 +191,7 @@ fn render_detail(address: &Address, pair: &Pair, is_reserved: bool) -> View {
             } }
         }
     };
+
     let value = html! {
         dl.facts {
             dt { "Folder" } dd { a href=(link("keys", &[("prefix", folder)])) { @if folder.is_empty() { "all keys" } @else { (folder) } } }
@@ -199,6 +203,7 @@ fn render_detail(address: &Address, pair: &Pair, is_reserved: bool) -> View {
         @if GuardedKeys::may_hold_secret(&pair.key) { (secrets::toggle(address)) }
         (data(shown_value(address, pair)))
     };
+
     View::of("keys", &pair.key).part("actions", actions).part("value", value)
 }
 
@@ -207,12 +212,14 @@ pub(super) async fn change(context: &Context, address: &Address, _: &Fields) -> 
     let kv = context.keys();
     let reserved_prefixes = context.source().keys().reserved_prefixes;
     let name = address.require("name")?;
+
     if address.require("do")? != "delete" {
         return Err(PageError::Invalid("the only action on a key is delete".to_owned()));
     }
     if let Some(prefix) = reserved_prefixes.iter().find(|prefix| tiebeam_api::reserves(prefix, name)) {
         return Err(PageError::Conflict(format!("key {name:?} is the cluster's own, like all keys below {prefix:?}")));
     }
+
     let revision = address.number("revision")?.ok_or_else(|| PageError::Invalid("revision is missing".to_owned()))?;
     let delete = Txn {
         compare: vec![Compare::changed(name, Revision(revision))],

@@ -26,6 +26,7 @@ pub(super) fn all(report: &Report) -> Markup {
         }
     }
     let moving = report.health.groups.iter().filter(|group| is_moving(group)).collect();
+
     let table = Table::new(report);
     html! {
         h2 { "Raft groups" }
@@ -62,6 +63,7 @@ impl<'a> Table<'a> {
             *counts.entry(*worst).or_default() += 1;
         }
         groups.sort_by_key(|group| (group.conditions.is_empty(), group.conditions.first().copied()));
+
         html! {
             @if !groups.is_empty() {
                 details.fold data-key=(key) {

@@ -61,6 +61,7 @@ fn row(members: &ClusterView, instance: &Instance) -> Markup {
         Condition::Critical => (Tone::Bad, "critical"),
     };
     let actor = instance.actor.map(|pid| pid.to_string().trim_matches(['<', '>']).to_owned());
+
     html! {
         tr data-key={ (instance.node.0) " " (instance.id) } {
             td { (instance.id) }

@@ -45,9 +45,11 @@ fn render(address: &Address, settings: &[Setting]) -> Result<View, PageError> {
     let skipped = address.number("skip")?.unwrap_or(0);
     let found: Vec<_> =
         settings.iter().filter(|setting| setting.value.is_some() && setting.path.contains(search)).collect();
+
     let next = ROWS_MAX.saturating_add(skipped);
     let first = (skipped > 0).then(|| address.with(&[("skip", "")]));
     let next = (next < found.len()).then(|| address.with(&[("skip", &next.to_string())]));
+
     let filter = html! {
         form.filter {
             label { "Path contains" input type="search" name="search" value=(search); }
@@ -73,6 +75,7 @@ fn render(address: &Address, settings: &[Setting]) -> Result<View, PageError> {
         }
         (pager(first, next))
     };
+
     Ok(View::new("settings", "Settings").part("filter", filter).part("settings", content))
 }
 
@@ -108,6 +111,7 @@ fn render_detail(path: &str, node: Option<&str>, versions: &[Setting]) -> View {
         let number = version.version.to_string();
         link("setting", &[("path", path), ("node", node), ("do", "restore"), ("version", &number)])
     };
+
     let now = html! {
         p.soft { "Applies to " (applies_to(node)) }
         @if let Some(value) = versions.first().and_then(|version| version.value.as_ref()) { (data(value.to_string().as_bytes())) }
@@ -126,6 +130,7 @@ fn render_detail(path: &str, node: Option<&str>, versions: &[Setting]) -> View {
             } } }
         } }
     };
+
     View::of("settings", path).part("now", now).part("versions", rows)
 }
 

@@ -84,6 +84,7 @@ impl UserAcls {
         if spec == AclSpec::default() || spec.rules.iter().any(|rule| rule.actions.is_empty()) {
             return Err(Problem::invalid("rules: expected at least one rule, and an action in each"));
         }
+
         let mut acls = Self::default();
         for rule in spec.rules {
             acls.rules.extend(rule.actions.iter().map(|&action| Acl {

@@ -82,23 +82,34 @@ impl SeriesSet {
         if !self.series.contains_key(&key) {
             self.series.retain(|_, series| series.gathered.is_some() || series.refilled_at > now);
             if self.series.len() >= SERIES_MAX && !series.is_empty() {
-                key.1 = String::new();
+                key = (kind, String::new());
                 details = Value::Null;
             }
         }
+
         let series = self.series.entry(key).or_default();
         let gathered = series.gathered.get_or_insert_with(|| {
             self.begun += 1;
             let number = self.begun;
             let due = (now + LINGER).max(series.refilled_at - PERIOD * (BURST - 1));
-            let subjects = Vec::new();
-            let details = Value::Null;
-            Gathered { number, due, kind, field, subjects, details, count: 0, first_ms: at_ms, last_ms: at_ms }
+            Gathered {
+                number,
+                due,
+                kind,
+                field,
+                subjects: Vec::new(),
+                details: Value::Null,
+                count: 0,
+                first_ms: at_ms,
+                last_ms: at_ms,
+            }
         });
+
         let subject = &subject[..subject.floor_char_boundary(SUBJECT_BYTES_MAX)];
         if gathered.subjects.len() < SUBJECTS_MAX && !gathered.subjects.iter().any(|known| known == subject) {
             gathered.subjects.push(subject.to_owned());
         }
+
         gathered.details = details;
         gathered.last_ms = at_ms;
         gathered.count += 1;
@@ -133,7 +144,9 @@ impl Gathered {
             data["last_ms"] = self.last_ms.into();
         }
         if let Value::Object(details) = self.details {
-            details.into_iter().for_each(|(name, value)| data[name] = value);
+            for (name, value) in details {
+                data[name] = value;
+            }
         }
         Event::new(self.kind).at_ms(self.first_ms).data(&data)
     }

@@ -84,6 +84,7 @@ fn of_firing(firing: &[AlertView], rules: &[Rule]) -> Vec<ClusterProblem> {
         if rule.is_some_and(repeats_the_list) {
             continue;
         }
+
         let more = if of_rule.len() > 1 { format!(" (and {} more)", of_rule.len() - 1) } else { String::new() };
         let mut cause = format!("{summary}{more}");
         let mut remedy = "tiebeam alerts lists all alerts";
@@ -93,6 +94,7 @@ fn of_firing(firing: &[AlertView], rules: &[Rule]) -> Vec<ClusterProblem> {
             // A user's advice may have internal addresses, and anyone can read the remedy.
             cause = format!("{cause}; what to do: {todo}");
         }
+
         let problem = FIRING.of(name, format!("{name} fires on {node}"), remedy);
         problems.push(problem.because(cause).since(u64::try_from(*since_ms).unwrap_or(0)));
     }

@@ -72,6 +72,7 @@ impl Alerts {
         Box::pin(async move {
             let requests = self.context.cluster.members().into_iter().map(|member| (member, ())).collect();
             let mut answers = gather::ask_each::<(), AlertList>(&self.context.cluster, Service::ALERTS, requests);
+
             let mut all = AlertList::default();
             while let Some(answer) = answers.next().await {
                 match answer {
@@ -82,6 +83,7 @@ impl Alerts {
                     Err(node) => all.unanswered.push(node),
                 }
             }
+
             all.warnings.sort();
             all.unanswered.sort_by(|a, b| a.node.cmp(&b.node));
             all.alerts.sort_by(|a, b| (!a.firing, &a.rule, &a.node).cmp(&(!b.firing, &b.rule, &b.node)));
@@ -222,6 +224,7 @@ impl Alerts {
     async fn store_rule(&self, name: &str, value: Option<Value>, by: &str) -> Result<(), AlertRuleError> {
         let store = self.store();
         store.check_version().await?;
+
         let mut attempts = Attempts::new(&ALERT_RULES, name);
         loop {
             let entry = store.read(name).await?;
@@ -235,6 +238,7 @@ impl Alerts {
                 self.settings().apply_committed(stored, entry.revision());
                 return Ok(());
             }
+
             let author = store.author(by);
             let path = format!("{RULES}/{name}");
             let next =
@@ -247,6 +251,7 @@ impl Alerts {
                 let (record, rest) = self.settings().prepare(next.clone()).await?;
                 Write::put(&entry, record).by(author).only_if(rest.compare).with_ops(rest.then)
             };
+
             if let Some(revision) = store.commit(write).await? {
                 self.settings().apply_committed(next, revision);
                 return Ok(());

@@ -14,7 +14,7 @@ pub enum AlertRuleError {
     Invalid {
         /// The rule's name.
         name: String,
-        /// The mistake.
+        /// What is wrong with the rule or with its name.
         reason: String,
     },
     /// No rule has this name.

@@ -84,7 +84,9 @@ impl Evaluator {
         }
         let has_changed = !events.is_empty();
         // The events come first: after a crash in between, a repeated notification is better than a missing one.
-        events.into_iter().for_each(|event| self.events.record_system(event));
+        for event in events {
+            self.events.record_system(event);
+        }
         if let Some(file) = file.as_mut().filter(|file| has_changed || file.is_outdated) {
             file.save(&self.firing());
         }

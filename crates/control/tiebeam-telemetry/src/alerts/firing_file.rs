@@ -34,7 +34,10 @@ impl FiringFile {
     /// Replaces the file atomically. The first of several failures in a row is logged.
     pub(super) fn save(&mut self, alerts: &[AlertView]) {
         let written = self.write(alerts);
-        if let (false, Err(error)) = (std::mem::replace(&mut self.is_outdated, written.is_err()), written) {
+        let was_outdated = std::mem::replace(&mut self.is_outdated, written.is_err());
+        if let Err(error) = written
+            && !was_outdated
+        {
             tracing::warn!(%error, "firing alerts can't be saved yet; a restart now would repeat or forget them");
         }
     }

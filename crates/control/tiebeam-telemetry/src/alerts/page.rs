@@ -55,6 +55,7 @@ fn alert_table(list: &AlertList) -> Markup {
     if list.alerts.is_empty() {
         return empty("No alerts", history);
     }
+
     html! {
         div.scroll { table {
             thead { tr { th { "State" } th { "Rule" } th { "Node" } th { "Since" } th { "Summary" } } }
@@ -102,10 +103,12 @@ async fn detail(alerts: Alerts, context: &Context, address: &Address) -> Result<
     let name = address.require("name")?;
     let rule = alerts.rules().into_iter().find(|rule| rule.name == name);
     let rule = rule.ok_or_else(|| PageError::NotFound(format!("there is no alert rule {name:?}")))?;
+
     let problems = resource::problems_of(context, "alerts", name).await;
     let mut list = alerts.list().await;
     list.alerts.retain(|alert| alert.rule == name);
     list.warnings.clear();
+
     let facts = html! {
         dl.facts {
             dt { "State" } dd { (condition(&rule)) }

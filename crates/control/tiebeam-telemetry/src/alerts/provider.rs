@@ -31,6 +31,7 @@ impl Provider for RuleProvider {
                 spec.summary = rule.summary;
                 spec.todo = rule.todo;
             }
+
             let switches = self.0.context.kv.table::<Setting>().list(&format!("all/{DISABLED}/")).await;
             for switch in switches.map_err(Problem::unavailable)? {
                 let name = switch.path.rsplit('/').next().unwrap_or_default();
@@ -38,6 +39,7 @@ impl Provider for RuleProvider {
                     specs.entry(name.to_owned()).or_default().disabled = true;
                 }
             }
+
             Ok(specs.into_iter().map(|(name, spec)| (name, json!(spec))).collect())
         })
     }

@@ -60,6 +60,7 @@ impl Rule {
             (true, Some(_)) => AlertRuleOrigin::Changed,
             (false, _) => AlertRuleOrigin::User,
         };
+
         let mut rule = stored.unwrap_or_default();
         let built_in = BUILT_IN.get(name).cloned().unwrap_or_default();
         rule.expr = rule.expr.or(built_in.expr);
@@ -67,6 +68,7 @@ impl Rule {
         let condition = check_name(name)
             .and_then(|()| check(&rule, ranges))
             .and_then(|parsed| parsed.ok_or_else(|| "it has no expr, and no built-in rule has its name".to_owned()));
+
         view.name = name.to_owned();
         view.expr = rule.expr.unwrap_or_default();
         view.for_ms = rule.for_ms.or(built_in.for_ms).unwrap_or_default();

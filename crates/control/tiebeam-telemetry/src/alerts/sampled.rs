@@ -61,12 +61,14 @@ fn series(metric: &str, find: impl Fn(&str) -> Option<(Family, f64)>) -> Series 
         Some((suffix, family, factor))
     });
     let Some((suffix, family, factor)) = found else { return Series::new() };
+
     let mut all = Series::new();
-    for one in family.series {
+    for sampled in family.series {
         // In Prometheus, an empty label is the same as none.
-        let labels = one.labels.iter().filter(|(_, value)| !value.is_empty());
+        let labels = sampled.labels.iter().filter(|(_, value)| !value.is_empty());
         let labels: Labels = labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        match (one.value, suffix) {
+
+        match (sampled.value, suffix) {
             (Value::Number(number), "") => all.push((labels, number * factor)),
             (Value::Histogram(buckets), "_sum") => all.push((labels, buckets.sum * factor)),
             (Value::Histogram(buckets), "_count") => all.push((labels, buckets.count() as f64 * factor)),

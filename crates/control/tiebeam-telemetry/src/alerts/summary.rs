@@ -9,6 +9,7 @@ const LABEL_CHARS_MAX: usize = 256;
 pub(super) fn render(template: &str, labels: &Labels, value: f64, node: &str) -> Result<String, String> {
     let mut parts = template.split("{{");
     let mut summary = parts.next().unwrap_or_default().to_owned();
+
     for part in parts {
         let (placeholder, text) = part.split_once("}}").ok_or("{{ is not closed by }}")?;
         match placeholder.split('|').map(str::trim).collect::<Vec<_>>()[..] {

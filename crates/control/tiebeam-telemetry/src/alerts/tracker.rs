@@ -79,15 +79,18 @@ impl Tracker {
         };
         state.warning = (values.len() > RULE_ALERTS_MAX)
             .then(|| format!("holds for {} series, of which {RULE_ALERTS_MAX} are alerts", values.len()));
+
         let ended = state.alerts.extract_if(.., |labels, (phase, _)| {
             !values.contains_key(labels) && !matches!(phase, Phase::Restored { until } if now.instant < *until)
         });
         let resolved: Vec<_> = ended.map(|(_, (_, alert))| alert).filter(|alert| alert.firing).collect();
+
         let mut fired = Vec::new();
         for (labels, value) in values {
             if state.alerts.len() >= RULE_ALERTS_MAX && !state.alerts.contains_key(&labels) {
                 continue;
             }
+
             let (phase, alert) = state.alerts.entry(labels).or_insert_with_key(|labels| {
                 let mut alert = AlertView::default();
                 alert.rule = rule.name.clone();
@@ -99,6 +102,7 @@ impl Tracker {
             alert.value = value.is_finite().then_some(value);
             alert.summary = summary::render(&rule.summary, &alert.labels, value, &self.node).unwrap_or_default();
             alert.todo.clone_from(&rule.todo);
+
             if let Phase::Pending { since } = *phase {
                 if now.instant.since(since) < Duration::from_millis(rule.for_ms) {
                     continue;
@@ -108,6 +112,7 @@ impl Tracker {
             }
             *phase = Phase::Firing;
         }
+
         event("alert.resolved", &resolved).into_iter().chain(event("alert.firing", &fired)).collect()
     }
 

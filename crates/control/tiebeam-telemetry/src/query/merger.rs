@@ -58,6 +58,7 @@ impl<'a> Merger<'a> {
         if covered < self.plan.reach() {
             self.short.push((node, covered));
         }
+
         let how = match self.plan.query.aggregation {
             Aggregation::Sum if self.is_cluster_wide() => Aggregation::Max,
             how => how,
@@ -69,7 +70,9 @@ impl<'a> Merger<'a> {
                     merged.bounds = bounds;
                 }
                 merge_views(&mut merged.metric, metric);
-                groups.into_iter().try_for_each(|(group, points)| merged.add(group, points, how))?;
+                for (group, points) in groups {
+                    merged.add(group, points, how)?;
+                }
             }
             (merged @ None, partial) => *merged = partial,
             (Some(_), None) => {}
@@ -87,6 +90,7 @@ impl<'a> Merger<'a> {
         let Self { plan, merged, mut unanswered, mut short } = self;
         unanswered.sort_by(|a, b| a.node.cmp(&b.node));
         short.sort();
+
         let Some(Partial { metric, bounds, groups }) = merged else {
             return Err(QueryError::UnknownMetric { name: plan.query.name.clone(), similar: similar(), unanswered });
         };
@@ -94,6 +98,7 @@ impl<'a> Merger<'a> {
         if unanswered.is_empty() && metric.series > 0 && metric.dropped_series == 0 {
             check_labels(plan, &metric)?;
         }
+
         let value = |point: Option<Vec<f64>>| match plan.query.function {
             MetricFunction::Percentile(percent) if plan.adds_buckets() => {
                 tiebeam_metrics::quantile(&bounds, &point?, percent / 100.0)
@@ -104,15 +109,18 @@ impl<'a> Merger<'a> {
             labels: plan.query.by.iter().cloned().zip(group).collect(),
             values: points.into_iter().map(value).collect(),
         });
+
         let mut warnings = warnings(&metric, &short);
         let mut result = MetricResult::new(metric, plan.ages().map(|age| now_ms - age.as_millis() as i64).collect());
         result.series = series.filter(|series| series.values.iter().any(Option::is_some)).collect();
+
         if let MetricFunction::Percentile(_) = plan.query.function
             && let Some(bound) = bounds.last()
             && result.series.iter().any(|series| series.values.contains(&Some(*bound)))
         {
             warnings.push(format!("the buckets end at {bound}, so a percentile of {bound} may be much higher"));
         }
+
         result.cluster_wide = cluster_wide;
         result.unanswered = unanswered;
         result.warnings = warnings;

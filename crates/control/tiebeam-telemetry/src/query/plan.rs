@@ -86,12 +86,14 @@ impl Plan {
 fn check(query: &MetricQuery, interval: Duration) -> Result<(), String> {
     let durations =
         [("range", Some(query.range)), ("end", Some(query.ago)), ("step", query.step), ("window", query.window)];
-    if let Some((name, _)) = durations.iter().find(|(_, of)| *of > Some(Duration::from_millis(RETENTION_MS_MAX))) {
+    let retention_max = Some(Duration::from_millis(RETENTION_MS_MAX));
+    if let Some((name, _)) = durations.iter().find(|(_, duration)| *duration > retention_max) {
         return Err(format!("the {name} reaches back more than a week, and no node keeps samples that long"));
     }
     if query.matchers.len().max(query.by.len()) > LABELS_MAX {
         return Err(format!("a query takes at most {LABELS_MAX} conditions, and groups by at most as many labels"));
     }
+
     match (query.function, query.step, query.window) {
         (MetricFunction::Percentile(percent), ..) if !(0.0..=100.0).contains(&percent) => {
             Err(format!("the percentile is {percent}, expected 0 to 100"))

@@ -48,6 +48,7 @@ impl StoredMetric {
             // The series may have been dropped so far, and its whole count would look like a burst.
             _ => Growth::Counter,
         };
+
         let known = self.series.len();
         self.dropped = 0;
         for Series { labels, value } in sample {
@@ -68,6 +69,7 @@ impl StoredMetric {
         if self.series.len() > known {
             self.sort();
         }
+
         self.series.retain_mut(|series| {
             series.push(tick, std::iter::repeat(ABSENT));
             series.columns.iter_mut().for_each(|column| column.trim(oldest));

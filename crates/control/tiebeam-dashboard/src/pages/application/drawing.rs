@@ -28,6 +28,7 @@ pub(super) fn draw(graph: &Graph, found: &[ClusterProblem]) -> Markup {
     let sizes = vec![Size::new(HEIGHT, WIDTH); graph.components.len()];
     let arrows: Vec<_> = graph.arrows.iter().map(|(source, target)| (*source, *target, false)).collect();
     let layout = compute_layout(&sizes, &arrows, 0);
+
     let width = layout.size.height.ceil() + 2.0;
     let height = layout.size.width.ceil() + 2.0;
     html! {
@@ -52,10 +53,12 @@ fn draw_box(component: &Component, found: &[ClusterProblem]) -> Markup {
     let state = own.first().map(|worst| problems::label(worst)).or_else(|| state.clone());
     let state = state.or_else(|| is_missing.then(|| (Tone::Warning, "not found".to_owned())));
     let (tone, words) = state.unwrap_or((Tone::Neutral, String::new()));
+
     let name = reader(id).map_or(id.name.as_str(), |(_, name)| name);
-    let numbers = numbers.join(" · ");
     // An address differs from others by its host.
     let name = name.split_once("://").map_or(name, |(_, host)| host);
+    let numbers = numbers.join(" · ");
+
     html! {
         a.component.(tone.class()) href=[resource_link(&id.kind, &id.name).filter(|_| !*is_missing)] {
             title { (noun(&id.kind)) " " (id.name) @for problem in &own { "\n" (problem.what) } }

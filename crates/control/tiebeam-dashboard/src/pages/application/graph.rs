@@ -29,6 +29,7 @@ impl Graph {
                 references.push((id.clone(), Relation::Reads, ResourceId::new("topics", topic)));
             }
         }
+
         let mut indexes: BTreeMap<ResourceId, usize> =
             components.iter().map(|component| component.id.clone()).zip(0..).collect();
         let mut index = |id: ResourceId| {
@@ -37,6 +38,7 @@ impl Graph {
                 components.len() - 1
             })
         };
+
         let mut arrows = BTreeSet::new();
         for (from, relation, to) in references {
             if HIDDEN_KINDS.contains(&from.kind.as_str()) || HIDDEN_KINDS.contains(&to.kind.as_str()) {

@@ -96,12 +96,14 @@ fn row(context: &Context, rule: &Rule) -> Markup {
         ("name", name.clone()),
         ("host", host.map(|host| host.to_string()).unwrap_or_default()),
     ];
+
     let delete = html! {
         @for (field, value) in &fields { input type="hidden" name=(field) value=(value); }
         button.danger { "Delete this ACL" }
     };
     let mut actions = Actions::new(context, "acls");
     actions.offer::<RemoveAcl>("delete", "Delete", delete);
+
     let tone = if *effect == Effect::Allow { Tone::Good } else { Tone::Bad };
     html! {
         // Without a key, an open form would come to mean another ACL when the list changes.
@@ -141,6 +143,7 @@ pub(super) async fn change(context: &Context, address: &Address, fields: &Fields
     let action = fields.parse::<Action>("operation");
     let kind = fields.parse::<ResourceType>("resource");
     let callee = fields.parse::<Callee>("resource");
+
     let answer = match (address.require("do")?, fields.get("operation")) {
         ("create", CALL) => {
             context.run(AddCallAcl::new(user, callee?, name).pattern(pattern).effect(effect).host(host))

@@ -62,10 +62,12 @@ fn missing(name: &str) -> PageError {
 pub(super) async fn detail(context: &Context, address: &Address) -> Result<View, PageError> {
     let name = address.require("name")?;
     let user = find(context, name).await?.ok_or_else(|| missing(name))?;
+
     let mut rules = acls::read(context).await?;
     rules.retain(|rule| rule.user == name || rule.user == WILDCARD);
     let mut limits = context.ask(ListQuotas::new()).await?;
     limits.retain(|quota| quota.subject.user.as_deref().is_some_and(|user| user == name || user == WILDCARD));
+
     let facts = html! {
         dl.facts {
             dt { "Role" } dd { (user.role) }
@@ -96,6 +98,7 @@ pub(super) async fn change(context: &Context, address: &Address, fields: &Fields
     let action = address.require("do")?;
     let name = if action == "create" { fields.require("name")? } else { address.require("name")? };
     let exists = find(context, name).await?.is_some();
+
     match action {
         "create" if exists => return Err(PageError::Conflict(format!("user {name:?} exists"))),
         "change" if !exists => return Err(missing(name)),

@@ -85,6 +85,7 @@ impl Operator {
     fn combine(self, on: Option<&[String]>, mut lefts: Series, rights: Series) -> Result<Series, String> {
         let key = |labels: &Labels| on.map_or_else(|| labels.clone(), |on| only(labels, on));
         let keys = |series: &Series| series.iter().map(|(labels, _)| key(labels)).collect::<BTreeSet<_>>();
+
         match self {
             Self::And | Self::Unless => {
                 let rights = keys(&rights);
@@ -102,6 +103,7 @@ impl Operator {
                     self.apply(*left, *values.get(&key)?, *left).map(|value| (key, value))
                 };
                 lefts = lefts.iter().filter_map(result).collect();
+
                 // Left series without a result may have the same labels.
                 if is_right_ambiguous || keys(&lefts).len() < lefts.len() {
                     return Err("several series of one side match the same labels; hint: aggregate them".to_owned());
@@ -152,6 +154,7 @@ fn interpolate(quantile: f64, mut buckets: Vec<(f64, f64)>) -> f64 {
         [_, .., (f64::INFINITY, total)] if total > 0.0 => total,
         _ => return f64::NAN,
     };
+
     let rank = quantile * total;
     let mut lower = 0.0;
     let mut below = 0.0;

@@ -75,6 +75,7 @@ impl Parser<'_> {
             self.tokens.skip(symbol);
             let on = self.labels_after("on")?;
             let right = self.binary(precedence)?;
+
             let scalars_max = match operator {
                 Operator::Arithmetic(_) if on.is_none() => 2,
                 Operator::Comparison(_) if on.is_none() => 1,
@@ -83,6 +84,7 @@ impl Parser<'_> {
             if usize::from(left.is_scalar()) + usize::from(right.is_scalar()) > scalars_max {
                 return Err(format!("expected a metric beside {symbol}, found only numbers"));
             }
+
             left = Expression::Binary { operator, on, left: Box::new(left), right: Box::new(right) };
         }
         Ok(left)
@@ -93,6 +95,7 @@ impl Parser<'_> {
         if self.terms > TERMS_MAX {
             return Err(format!("it has more than {TERMS_MAX} terms"));
         }
+
         if let Some(number) = self.tokens.number() {
             return Ok(Expression::Number(number));
         }
@@ -107,6 +110,7 @@ impl Parser<'_> {
         if self.tokens.is_at("(") {
             return self.in_parentheses(|parser| parser.binary(0));
         }
+
         let name = self.tokens.word("a metric, a number or a function")?;
         if MODIFIERS.iter().any(|modifier| name.eq_ignore_ascii_case(modifier)) {
             return Err(format!("{name} is not supported; an operator takes only on (label)"));
@@ -142,6 +146,7 @@ impl Parser<'_> {
                 let quantile = self.tokens.number().filter(|quantile| *quantile <= 1.0);
                 let quantile = quantile.ok_or("the quantile must be a number from 0 to 1, such as 0.99")?;
                 self.tokens.expect(",")?;
+
                 let of = self.series()?;
                 match of.selectors().iter().find(|(selector, _)| !selector.metric.ends_with("_bucket")) {
                     Some((other, _)) => {

@@ -78,6 +78,7 @@ impl<'a> Tokens<'a> {
         let mut chars = self.rest.trim_start().chars();
         let quote = chars.next().filter(|char| matches!(char, '"' | '\''));
         let quote = quote.ok_or_else(|| self.unexpected("a string in quotes"))?;
+
         let mut string = String::new();
         while let Some(char) = chars.next() {
             match char {
