@@ -20,7 +20,7 @@ pub struct AllowedHosts(Arc<[Entry]>);
 #[error("{entry:?} is not a host; expected a name, *.DOMAIN or an address, each with an optional :PORT")]
 #[non_exhaustive]
 pub struct InvalidHost {
-    /// The entry.
+    /// The text of the first invalid entry, as it is in the list.
     pub entry: String,
 }
 

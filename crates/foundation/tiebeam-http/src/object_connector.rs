@@ -73,12 +73,15 @@ impl HttpService for ObjectConnector {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         // Backups and tasks send only requests that may be repeated, and this kind repeats those of each method.
         let timed_out = |error| HttpError::new(HttpErrorKind::Request, error);
+
         let (head, body) = request.into_parts();
         let body = body.collect().await?.to_bytes();
         let timeout = SILENCE_MAX + Duration::from_secs(body.len() as u64 / UPLOAD_BYTES_PER_SECOND_MIN);
+
         let sent = self.send(Request::from_parts(head, Full::new(body)));
         let sent = sent.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
         let answer = tiebeam_world::timeout(timeout, sent).await.map_err(timed_out)?;
+
         let (mut head, mut body) = answer.map_err(no_answer)?.into_parts();
         let mut bytes = Vec::new();
         while let Some(frame) = tiebeam_world::timeout(SILENCE_MAX, body.frame()).await.map_err(timed_out)? {
@@ -90,11 +93,13 @@ impl HttpService for ObjectConnector {
             }
             bytes.extend_from_slice(data);
         }
+
         let bytes = if head.status.is_success() { bytes } else { error_code(&bytes).into_bytes() };
         // S3 gives status 400 to an upload that has stalled, which would end the retries.
         if head.status == StatusCode::BAD_REQUEST && bytes == b"RequestTimeout" {
             head.status = StatusCode::REQUEST_TIMEOUT;
         }
+
         Ok(HttpResponse::from_parts(head, bytes.into()))
     }
 }

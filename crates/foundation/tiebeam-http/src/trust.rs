@@ -26,7 +26,7 @@ pub enum CaFileError {
     Empty,
 }
 
-/// The trusted authorities.
+/// The certificate authorities by which a client verifies the certificates of servers.
 #[derive(Debug)]
 pub struct Trust {
     roots: RootCertStore,

@@ -63,11 +63,13 @@ impl Options {
                     Ok(())
                 });
             }
+
             let name = option.path.to_token_stream();
             let message =
                 format!("`#[actor]` has no option `{name}`; the options are `vis = pub(crate)` and `protocols(A, B)`");
             Err(Error::new_spanned(&option.path, message))
         });
+
         parser.parse2(options)?;
         Ok(read)
     }
@@ -92,6 +94,7 @@ impl Actor {
         let mut methods = Vec::new();
         let mut hooks = Hooks::default();
         let owner = (*block.self_ty).clone();
+
         for item in &mut block.items {
             let ImplItem::Fn(function) = item else { continue };
             let read = match take_marker(&mut function.attrs) {
@@ -104,12 +107,14 @@ impl Actor {
             };
             errors.extend(read.err());
         }
+
         errors.extend(check_block(block).err());
         // After other errors, `init` may only seem to be missing because it could not be parsed.
         if errors.is_empty() {
             errors.extend(hooks.check(&owner).err());
         }
         errors.extend(client::check_tags(&methods).err());
+
         let options = Options::read(options).map_err(|error| errors.push(error));
         let name = name_of(&owner).map_err(|error| errors.push(error));
         if let (Ok(name), Ok(options)) = (name, options) {

@@ -13,20 +13,22 @@ const ADDRESS_METHODS: [&str; 9] = ["call", "cast", "clone", "is_local", "name",
 /// Rejects methods whose names clash.
 pub(crate) fn check_names(owner: &Owner<'_>, methods: &[Method]) -> Result<()> {
     let mut errors = Vec::new();
-    for (at, method) in methods.iter().enumerate() {
+    for (index, method) in methods.iter().enumerate() {
         let name = &method.name;
         let text = method.name.to_string();
         if ADDRESS_METHODS.contains(&text.as_str()) {
             let message = format!("`{text}` is already a method of every address; choose another name");
             errors.push(Error::new_spanned(name, message));
         }
+
         let message_name = owner.message_name(method);
-        for other in &methods[..at] {
+        for other in &methods[..index] {
             if owner.message_name(other) == message_name {
                 let message = format!("`{}` and `{text}` would both generate the message `{message_name}`", other.name);
                 errors.push(Error::new_spanned(name, message));
             }
         }
+
         let is_hidden_by_try = |other: &&Method| matches!(other.kind, Kind::Cast) && try_name(other) == *name;
         if let Some(cast) = methods.iter().find(is_hidden_by_try) {
             let message = format!(
@@ -36,6 +38,7 @@ pub(crate) fn check_names(owner: &Owner<'_>, methods: &[Method]) -> Result<()> {
             errors.push(Error::new_spanned(name, message));
         }
     }
+
     combine_errors(errors)
 }
 
@@ -82,6 +85,7 @@ pub(crate) fn client(owner: &Owner<'_>, methods: &[Method], addresses: &[&str]) 
     let lint_allowances = lint_allowances();
     let generics = owner.generics;
     let (parameters, arguments, clause) = owner.generics.split_for_impl();
+
     let declared = methods.iter().map(|method| declaration(owner, method));
     let docs = format!(
         " The calls and casts of `{}` as methods of its addresses.\n\n\
@@ -89,6 +93,7 @@ pub(crate) fn client(owner: &Owner<'_>, methods: &[Method], addresses: &[&str]) 
          not wait for room in the mailbox.",
         owner.name
     );
+
     let implemented = addresses.iter().map(|address| {
         let address = format_ident!("{address}");
         let methods = methods.iter().map(|method| definition(owner, method));
@@ -100,6 +105,7 @@ pub(crate) fn client(owner: &Owner<'_>, methods: &[Method], addresses: &[&str]) 
         }
     });
     let of_virtual_actors = virtual_client(owner, methods);
+
     quote! {
         #[doc = #docs]
         #lint_allowances

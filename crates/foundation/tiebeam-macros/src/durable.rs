@@ -171,6 +171,7 @@ impl Options {
         let mut version = 1;
         let mut events = None;
         let mut vis = syn::parse_quote!(pub);
+
         let parser = syn::meta::parser(|option| {
             match option.path.get_ident().map(Ident::to_string).as_deref() {
                 Some("kind") => kind = option.value()?.parse()?,
@@ -182,9 +183,13 @@ impl Options {
             Ok(())
         });
         parser.parse2(options)?;
+
         // The kind is also the name of a section of the configuration.
         check_name("a kind", &kind, "-_", KIND_BYTES_MAX)?;
-        events.iter().try_for_each(|topic| check_name("a topic", topic, "-_.", TOPIC_BYTES_MAX))?;
+        if let Some(topic) = &events {
+            check_name("a topic", topic, "-_.", TOPIC_BYTES_MAX)?;
+        }
+
         Ok(Self { kind: kind.value(), version, events, vis })
     }
 }
@@ -222,6 +227,7 @@ impl Methods {
     fn read_one(&mut self, function: &mut ImplItemFn, owner: &Type) -> Result<()> {
         let is_marker = |path: &syn::Path| ["call", "cast", "fold"].iter().any(|name| path.is_ident(name));
         let markers: Vec<_> = function.attrs.extract_if(.., |attribute| is_marker(attribute.path())).collect();
+
         let signature = &function.sig;
         match &markers[..] {
             [] if signature.ident == "migrate" && signature.receiver().is_none() => {
@@ -241,6 +247,7 @@ impl Methods {
                     [FnArg::Receiver(_), FnArg::Typed(event)] if !matches!(*event.ty, Type::Reference(_)) => &event.ty,
                     _ => return Err(Error::new(signature.span(), "a fold is `fn name(&mut self, event: Event)`")),
                 };
+
                 if self.fold.replace((signature.ident.clone(), Type::clone(event))).is_some() {
                     return Err(Error::new_spanned(marker, "an actor has one fold; make its event an enum"));
                 }

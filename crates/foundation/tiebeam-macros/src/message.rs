@@ -78,6 +78,7 @@ impl Owner<'_> {
         let cfgs = &method.cfgs;
         let docs = &method.docs;
         let summary = format!(" Message `{}` of `{}`.\n", method.name, self.name);
+
         let is_generic = !generics.params.is_empty();
         let bound = is_generic.then(|| quote!(, bound = ""));
         let clause = &generics.where_clause;
@@ -87,6 +88,7 @@ impl Owner<'_> {
                 #[serde(crate = "::tiebeam::__private::serde" #bound)]
             }
         });
+
         let fields = match (types.is_empty(), is_generic) {
             (true, false) => None,
             (false, false) => Some(quote!((#(pub #types),*))),
@@ -95,6 +97,7 @@ impl Owner<'_> {
                 Some(quote!((#(pub #types,)* #skip pub ::core::marker::PhantomData<fn() -> #ty>)))
             }
         };
+
         let lint_allowances = lint_allowances();
         quote! {
             #(#cfgs)*

@@ -91,6 +91,7 @@ fn read_marker(marker: &Attribute) -> Result<Marker> {
             Err(Error::new(span, unknown_option(&kind, &option.path.to_token_stream().to_string())))
         })?,
     }
+
     Ok(match &*kind {
         "call" => Marker::Call { deferred, tag },
         "cast" => Marker::Cast { tag },
@@ -119,10 +120,12 @@ impl Method {
         };
         signature::check_plain(what, signature)?;
         check_receiver(what, signature)?;
+
         let mut parameters = signature::parameters(signature, owner)?;
         if what == "cast" {
             parameters = parameters.into_iter().map(reply_to_as_field).collect();
         }
+
         let fields = parameters.iter().filter_map(|parameter| match parameter {
             Parameter::Field(name, ty) => Some((name, ty)),
             _ => None,
@@ -134,18 +137,19 @@ impl Method {
             let message = format!("{what} `{}` must take an owned `ExitReason`", signature.ident);
             return Err(Error::new_spanned(&signature.inputs, message));
         }
+
         let kind = match what {
             "cast" => cast(signature)?,
             _ => call(signature, owner, &parameters, deferred)?,
         };
-        let of = |name: &'static str| move |a: &&Attribute| a.path().is_ident(name);
+        let is_named = |name: &'static str| move |attribute: &&Attribute| attribute.path().is_ident(name);
         Ok(Self {
             name: signature.ident.clone(),
             kind,
             tag,
             parameters,
-            docs: attributes.iter().filter(of("doc")).cloned().collect(),
-            cfgs: attributes.iter().filter(of("cfg")).cloned().collect(),
+            docs: attributes.iter().filter(is_named("doc")).cloned().collect(),
+            cfgs: attributes.iter().filter(is_named("cfg")).cloned().collect(),
             await_token: signature.asyncness.map(|_| quote!(.await)),
         })
     }
@@ -219,6 +223,7 @@ fn call(signature: &Signature, owner: &Type, parameters: &[Parameter], deferred:
     });
     let reply_param = reply_params.next();
     let another = reply_params.next();
+
     let (reply, reply_mode) = match (deferred, reply_param) {
         (Some(span), None) => {
             let message = format!("deferred call `{name}` must take `reply_to: ReplyTo<_>`");
@@ -239,6 +244,7 @@ fn call(signature: &Signature, owner: &Type, parameters: &[Parameter], deferred:
         }
         (None, None) => (signature::output(signature, owner), ReplyMode::Immediate),
     };
+
     if let Some(another) = another {
         return Err(Error::new_spanned(&another.ty, format!("call `{name}` can take only one `ReplyTo`")));
     }

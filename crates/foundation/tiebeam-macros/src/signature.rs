@@ -45,6 +45,7 @@ pub(crate) fn parameters(signature: &Signature, owner: &Type) -> Result<Vec<Para
         };
         found.push(parameter);
     }
+
     let mut contexts = found.iter().filter_map(|parameter| match parameter {
         Parameter::Ctx(span) => Some(*span),
         _ => None,

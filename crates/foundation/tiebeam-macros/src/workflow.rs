@@ -29,14 +29,17 @@ fn constant(options: TokenStream, item: TokenStream) -> syn::Result<TokenStream>
     let name = name(options, function)?;
     let types = argument_types(&sig)?;
     let output = output_type(&sig)?;
-    let [input, context] = [1, 2].map(|at| types.get(at).map_or_else(|| quote!(()), ToTokens::to_token_stream));
+
+    let [input, context] = [1, 2].map(|index| types.get(index).map_or_else(|| quote!(()), ToTokens::to_token_stream));
     // Hygienic, so that they don't hide a function called `input`.
     let parameters = ["_wf", "_input", "_context"].map(|name| Ident::new(name, Span::mixed_site()));
     let arguments = &parameters[..types.len()];
+
     let constant = format_ident!("{}", function.unraw().to_string().to_uppercase(), span = function.span());
     let doc = format!("The workflow `{name}`, whose code is the function `{function}`.");
     let conditions = attrs.iter().filter(|attribute| attribute.path().is_ident("cfg"));
     let call = quote_spanned!(function.span()=> ::tiebeam::__private::box_workflow(#function(#(#arguments),*)));
+
     Ok(quote! {
         #(#conditions)*
         #[doc = #doc]

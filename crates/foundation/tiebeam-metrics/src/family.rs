@@ -9,9 +9,9 @@ use crate::labels::Labels;
 pub struct Family {
     /// The name. That of a histogram has no suffix such as `_bucket`.
     pub name: String,
-    /// The description.
+    /// What the metric measures. The text format shows it in the line `# HELP`.
     pub help: String,
-    /// The type.
+    /// How its values behave. The text format shows it in the line `# TYPE`.
     pub kind: Kind,
     /// One series for each set of labels.
     pub series: Vec<Series>,
@@ -31,9 +31,9 @@ pub enum Kind {
 /// The value of a metric for one set of labels.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Series {
-    /// The labels.
+    /// The labels that tell this series from the others of its family. May be empty.
     pub labels: Labels,
-    /// The value.
+    /// A number for a counter or a gauge, and buckets for a histogram.
     pub value: Value,
 }
 
@@ -108,9 +108,11 @@ impl fmt::Display for Family {
         let Self { name, help, kind, series } = self;
         let help = help.replace('\\', "\\\\").replace('\n', "\\n");
         writeln!(f, "# HELP {name} {help}\n# TYPE {name} {kind}")?;
+
         for Series { labels, value } in series {
             let labels = labels.to_string();
             let [open, close, comma] = if labels.is_empty() { [""; 3] } else { ["{", "}", ","] };
+
             match value {
                 Value::Number(number) => writeln!(f, "{name}{open}{labels}{close} {number}")?,
                 Value::Histogram(Buckets { bounds, counts, sum }) => {

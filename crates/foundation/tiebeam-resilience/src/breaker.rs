@@ -161,6 +161,7 @@ impl Breaker {
     /// [`BreakerOpen`] while the breaker is open, and while it is half open and enough probes are pending.
     pub fn try_call(&mut self, now: Instant) -> Result<Permit, BreakerOpen> {
         self.advance(now);
+
         let allowed = match &mut self.state {
             State::Closed { .. } => Ok(()),
             State::Open { until } => Err(until.since(now)),
@@ -170,6 +171,7 @@ impl Breaker {
             }
             State::HalfOpen { since, .. } => Err((*since + self.config.open).since(now)),
         };
+
         match allowed {
             Ok(()) => {
                 self.snapshot.allowed += 1;
@@ -239,6 +241,7 @@ impl Breaker {
                 *failures_in_row = failures_in_row.saturating_add(1);
                 let in_row = *failures_in_row;
                 self.window.add(now, [0, 1]);
+
                 let too_many = self.config.failures_in_row > 0 && in_row >= self.config.failures_in_row;
                 if too_many || self.exceeds_failure_percent(now) {
                     self.open(now);
@@ -249,6 +252,7 @@ impl Breaker {
                 *succeeded += 1;
                 // Gives the other probes the full time again.
                 *since = now;
+
                 if *succeeded >= self.config.successes_to_close {
                     self.snapshot.closed += 1;
                     self.window.clear();

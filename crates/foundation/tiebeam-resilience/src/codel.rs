@@ -121,6 +121,7 @@ impl<T> CodelQueue<T> {
     pub fn pop(&mut self, now: Instant) -> Popped<T> {
         let mut dropped = Vec::new();
         let (mut item, mut late) = self.next(now);
+
         match self.state {
             State::Dropping { mut count, begin, mut next } => {
                 while late && next <= now && item.is_some() {
@@ -131,6 +132,7 @@ impl<T> CodelQueue<T> {
                         next = self.control_law(next, count);
                     }
                 }
+
                 self.state = if late {
                     State::Dropping { count, begin, next }
                 } else {
@@ -139,7 +141,8 @@ impl<T> CodelQueue<T> {
             }
             State::NotDropping { count, next } if late => {
                 dropped.extend(item.take());
-                item = self.next(now).0;
+                (item, _) = self.next(now);
+
                 let remembered = self.config.interval * REMEMBERED_INTERVALS;
                 let recent = next.is_some_and(|next| now.since(next) < remembered);
                 let count = if recent && count > 1 { count } else { 1 };
@@ -148,6 +151,7 @@ impl<T> CodelQueue<T> {
             }
             State::NotDropping { .. } => {}
         }
+
         self.snapshot.dropped += dropped.len() as u64;
         self.snapshot.served += u64::from(item.is_some());
         Popped { item, dropped }

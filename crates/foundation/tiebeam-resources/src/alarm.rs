@@ -71,7 +71,7 @@ pub enum Level {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Alarm {
-    /// The resource.
+    /// The resource that is running out. It determines the unit of `used` and `limit`.
     pub resource: Resource,
     /// How serious it is.
     pub level: Level,
@@ -106,7 +106,7 @@ impl fmt::Display for Alarm {
 #[error("node is overloaded: {alarm}")]
 #[non_exhaustive]
 pub struct Overloaded {
-    /// The cause.
+    /// The alarm because of which the node refuses the work.
     pub alarm: Alarm,
 }
 

@@ -79,12 +79,16 @@ impl ResourceMonitor {
         let was_refusing = state.refusal().is_some();
         state.capacity = capacity;
         state.usage = usage;
+
         for resource in Resource::ALL {
             let (used, limit) = usage.of(resource, &capacity);
             let before = state.alarms.remove(&resource).map(|alarm| alarm.level);
             let level = state.thresholds.level(resource, before, used, limit);
             let alarm = level.map(|level| Alarm { resource, level, used, limit });
-            state.alarms.extend(alarm.map(|alarm| (resource, alarm)));
+            if let Some(alarm) = alarm {
+                state.alarms.insert(resource, alarm);
+            }
+
             match alarm {
                 _ if level == before => {}
                 Some(alarm) if alarm.level == Level::Refusing => tracing::error!("node refuses new work: {alarm}"),
@@ -93,6 +97,7 @@ impl ResourceMonitor {
                 None => tracing::info!(resource = resource.name(), "resource alarm has ended"),
             }
         }
+
         match (was_refusing, state.refusal()) {
             (false, Some(_)) => state.overloads += 1,
             (true, None) => tracing::info!("node takes new work again"),
@@ -105,10 +110,12 @@ impl ResourceMonitor {
     pub fn measure(&self, scrape: &mut Scrape) {
         let state = read_lock(&self.0);
         let State { capacity, usage, alarms, overloads, .. } = &*state;
+
         let help = "Memory of the node's container, or else of its machine, that the kernel can't reclaim.";
         scrape.gauge("tiebeam_resources_memory_used_bytes", help, usage.memory_bytes);
         let help = "Memory limit of the node's container, or else the memory of its machine.";
         scrape.gauge("tiebeam_resources_memory_limit_bytes", help, capacity.memory_bytes);
+
         let help = "Cores that the node's container, or else its machine, has used in the last second.";
         scrape.gauge("tiebeam_resources_cpu_used_cores", help, usage.cpu_millis as f64 / 1e3);
         scrape.gauge(
@@ -116,9 +123,11 @@ impl ResourceMonitor {
             "Cores that the node may use.",
             capacity.cpu_millis as f64 / 1e3,
         );
+
         let rows =
             Resource::ALL.map(|resource| ([resource.name().to_owned()], u32::from(alarms.contains_key(&resource))));
         scrape.gauges("tiebeam_resources_alarm", "1 while a resource is running out.", ["resource"], rows);
+
         let help = "1 while the node refuses new work, because memory or file handles are about to run out.";
         scrape.gauge("tiebeam_resources_overloaded", help, u32::from(state.refusal().is_some()));
         scrape.counter(

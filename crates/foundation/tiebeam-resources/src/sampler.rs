@@ -41,12 +41,18 @@ impl Sampler {
     /// Makes a sampler for a process with the data directory `dir`, and takes a first sample.
     #[must_use]
     pub fn new(monitor: ResourceMonitor, dir: PathBuf) -> Self {
-        let (capacity, usage, cpu, own_cpu) = Default::default();
-        let host = Host::local();
-        let own_cpu_average = 0.0;
-        let completed = None;
-        Self { monitor, host, dir, capacity, usage, cpu, own_cpu, own_cpu_average, completed }
-            .sample(tiebeam_world::now())
+        let sampler = Self {
+            monitor,
+            host: Host::local(),
+            dir,
+            capacity: Capacity::default(),
+            usage: Usage::default(),
+            cpu: CpuMeter::default(),
+            own_cpu: CpuMeter::default(),
+            own_cpu_average: 0.0,
+            completed: None,
+        };
+        sampler.sample(tiebeam_world::now())
     }
 
     /// Takes samples. Returns only if that panics, or the runtime ends.

@@ -52,7 +52,11 @@ impl KnownSecrets {
         match value {
             Value::String(text) => self.add(text),
             Value::Number(number) => self.add(&number.to_string()),
-            Value::Array(items) => items.iter().for_each(|item| self.add_setting(path, item)),
+            Value::Array(items) => {
+                for item in items {
+                    self.add_setting(path, item);
+                }
+            }
             Value::Object(fields) => fields.values().for_each(|field| self.add_setting(path, field)),
             Value::Null | Value::Bool(_) => {}
         }

@@ -44,6 +44,7 @@ fn parse_time(text: &str, needs_offset: bool) -> Option<i64> {
         None if needs_offset => return None,
         None => (text, "Z"),
     };
+
     let (whole, fraction) = time.split_once('.').unwrap_or((time, "0"));
     let parts: Vec<&str> = whole.split(':').collect();
     let hour = digits(parts.first()?, 2)?;
@@ -53,24 +54,26 @@ fn parse_time(text: &str, needs_offset: bool) -> Option<i64> {
         return None;
     }
     let milliseconds = digits(&format!("{fraction:0<9}"), 9)? / 1_000_000;
-    let offset = match offset.as_bytes() {
-        [b'Z' | b'z'] => 0,
-        [sign, ..] => {
-            let rest = offset[1..].replace(':', "");
-            let hours = digits(rest.get(..2)?, 2)?;
-            let minutes = rest.get(2..).map_or(Some(0), |rest| digits(rest, 2));
-            let minutes = hours * 60 + if rest.len() == 2 { 0 } else { minutes? };
-            if hours > 18 {
-                return None;
-            } else if *sign == b'-' {
-                -minutes
-            } else {
-                minutes
-            }
-        }
+    let offset_minutes = parse_offset(offset)?;
+    Some((((hour * 60 + minute - offset_minutes) * 60) + second) * 1000 + milliseconds)
+}
+
+/// Parses `Z`, or an offset such as `+02`, `+0200` or `-02:30`. Returns the minutes that it is ahead of UTC.
+fn parse_offset(text: &str) -> Option<i64> {
+    let sign = match text.as_bytes() {
+        [b'Z' | b'z'] => return Some(0),
+        [b'-', ..] => -1,
+        [_, ..] => 1,
         [] => return None,
     };
-    Some((((hour * 60 + minute - offset) * 60) + second) * 1000 + milliseconds)
+
+    let rest = text[1..].replace(':', "");
+    let hours = digits(rest.get(..2)?, 2)?;
+    let minutes = if rest.len() == 2 { 0 } else { digits(&rest[2..], 2)? };
+    if hours > 18 {
+        return None;
+    }
+    Some(sign * (hours * 60 + minutes))
 }
 
 fn digits(text: &str, count: usize) -> Option<i64> {

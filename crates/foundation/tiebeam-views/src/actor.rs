@@ -71,7 +71,7 @@ pub struct ActorEvent {
 pub struct CrashView {
     /// When it ended, in milliseconds since 1970.
     pub at_ms: i64,
-    /// Its pid.
+    /// The pid that it had. A restarted actor has another one.
     pub pid: String,
     /// Its registered names on its node.
     pub names: Vec<String>,

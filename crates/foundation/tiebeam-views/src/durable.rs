@@ -44,7 +44,7 @@ pub struct OutboxView {
 /// An actor in a list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ActorSummary {
-    /// Its key.
+    /// The key that identifies the actor among those of its kind.
     pub key: String,
     /// The version of its state.
     pub version: u32,
@@ -59,9 +59,9 @@ pub struct ActorSummary {
 /// An actor with up to 100 of each of its messages, timers, rows and events.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ActorView {
-    /// Its kind.
+    /// The kind of the actor, which selects the code that handles its messages.
     pub kind: String,
-    /// Its key.
+    /// The key that identifies the actor among those of its kind.
     pub key: String,
     /// Its stored state; null if it only has messages.
     pub state: Value,
@@ -101,22 +101,22 @@ pub struct MessageView {
 /// A timer of an actor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TimerView {
-    /// Its name.
+    /// The name by which the actor sets and cancels the timer.
     pub name: String,
     /// When it is due next.
     pub due_ms: i64,
     /// The time between two ticks, if it repeats.
     pub period_ms: Option<i64>,
-    /// Its message.
+    /// The message that the actor gets when the timer is due.
     pub message: MessageView,
 }
 
 /// A row of an actor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RowView {
-    /// Its key.
+    /// The key that identifies the row within its actor.
     pub key: String,
-    /// Its value.
+    /// The value that the actor has stored under that key, as JSON.
     pub value: Value,
 }
 
@@ -127,14 +127,14 @@ pub struct EventView {
     pub number: u64,
     /// When it was emitted.
     pub at_ms: i64,
-    /// The event.
+    /// The data that the actor emitted, as JSON.
     pub event: Value,
 }
 
 /// A message or a timer that has failed too often, or a workflow whose start was refused.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeadLetter {
-    /// Its id.
+    /// The number by which the dead letter is retried or discarded.
     pub id: u64,
     /// The key of its actor.
     pub key: String,
@@ -153,8 +153,8 @@ impl Overview {
     #[doc(hidden)]
     pub fn add(&mut self, other: Self) {
         for mut new in other.kinds {
-            if let Ok(at) = self.kinds.binary_search_by(|of| of.kind.cmp(&new.kind)) {
-                let old = self.kinds.remove(at);
+            if let Ok(index) = self.kinds.binary_search_by(|known| known.kind.cmp(&new.kind)) {
+                let old = self.kinds.remove(index);
                 new.actors = new.actors + old.actors;
                 new.messages = new.messages + old.messages;
                 new.timers = new.timers + old.timers;
@@ -163,15 +163,16 @@ impl Overview {
             }
             new.nodes.sort_unstable();
             new.nodes.dedup();
-            self.kinds.insert(self.kinds.partition_point(|of| of.kind < new.kind), new);
+            self.kinds.insert(self.kinds.partition_point(|known| known.kind < new.kind), new);
         }
+
         for mut new in other.outboxes {
-            if let Ok(at) = self.outboxes.binary_search_by(|of| of.to.cmp(&new.to)) {
-                let old = self.outboxes.remove(at);
+            if let Ok(index) = self.outboxes.binary_search_by(|known| known.to.cmp(&new.to)) {
+                let old = self.outboxes.remove(index);
                 new.waiting = new.waiting + old.waiting;
                 new.problem = new.problem.or(old.problem);
             }
-            self.outboxes.insert(self.outboxes.partition_point(|of| of.to < new.to), new);
+            self.outboxes.insert(self.outboxes.partition_point(|known| known.to < new.to), new);
         }
     }
 }

@@ -52,7 +52,7 @@ impl MoveView {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct CoreLoadView {
-    /// Its id.
+    /// The id of the core as a node of the cluster.
     pub id: u64,
     /// Its zone; empty if it has none.
     pub zone: String,

@@ -58,6 +58,7 @@ impl<'a> TreeLine<'a> {
 #[must_use]
 pub fn actor_tree<'a>(actors: &'a [ActorView], children: &'a [SupervisedView]) -> Vec<TreeLine<'a>> {
     let by_pid: BTreeMap<&str, &ActorView> = actors.iter().map(|actor| (actor.pid.as_str(), actor)).collect();
+
     let mut below: BTreeMap<Option<&str>, Vec<TreeLine<'a>>> = BTreeMap::new();
     let mut placed = BTreeSet::new();
     for child in children.iter().filter(|child| by_pid.contains_key(child.supervisor.as_str())) {
@@ -69,6 +70,7 @@ pub fn actor_tree<'a>(actors: &'a [ActorView], children: &'a [SupervisedView]) -
         let parent = actor.parent.as_deref().filter(|parent| by_pid.contains_key(parent) && *parent != actor.pid);
         below.entry(parent).or_default().push(TreeLine { depth: 0, actor: Some(actor), child: None });
     }
+
     let mut open = below.remove(&None).unwrap_or_default();
     let mut lines = Vec::new();
     open.reverse();

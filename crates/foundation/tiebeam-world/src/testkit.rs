@@ -16,6 +16,7 @@ const CLAIM_PORT: u16 = 4399;
 #[must_use]
 pub fn claim_loopback_address() -> Ipv4Addr {
     static CLAIMS: Mutex<Vec<TcpListener>> = Mutex::new(Vec::new());
+
     // Processes begin at different subnets, because the nodes of a test can outlive its claims for a moment.
     let subnet_first = std::process::id() % (254 * 256);
     for subnet in (subnet_first..254 * 256).chain(0..subnet_first) {
@@ -32,6 +33,7 @@ pub fn claim_loopback_address() -> Ipv4Addr {
             }
         }
     }
+
     panic!("port {CLAIM_PORT} is in use on all loopback addresses");
 }
 

@@ -52,14 +52,13 @@ impl Collector {
     /// Returns [`InvalidCollector`].
     pub fn new(signal: Signal, url: &str, headers: &BTreeMap<String, String>) -> Result<Self, InvalidCollector> {
         let (endpoint, user) = split_url(signal, url).ok_or(InvalidCollector::Url)?;
-        let basic = user.map(|user| {
-            let mut bytes: Vec<u8> = percent_decode_str(&user).collect();
-            bytes.extend((!user.contains(':')).then_some(b':'));
-            format!("Basic {}", STANDARD.encode(bytes))
-        });
         let mut collector = Self { endpoint, headers: HeaderMap::new() };
-        let basic = basic.iter().map(|value| (AUTHORIZATION.as_str(), value));
-        for (name, value) in basic.chain(headers.iter().map(|(name, value)| (name.as_str(), value))) {
+
+        if let Some(user) = user {
+            let basic = basic_authorization(&user);
+            collector.add_header(AUTHORIZATION.as_str(), &basic).map_err(InvalidCollector::Headers)?;
+        }
+        for (name, value) in headers {
             collector.add_header(name, value).map_err(InvalidCollector::Headers)?;
         }
         Ok(collector)
@@ -71,13 +70,24 @@ impl Collector {
         if RESERVED_HEADERS.contains(&name.as_str()) {
             return Err(format!("the node sets header {name} itself"));
         }
+
         let mut value = HeaderValue::try_from(value).map_err(|_| format!("header {name} has a control character"))?;
         value.set_sensitive(true);
+
         match self.headers.try_insert(&name, value).map_err(|error| error.to_string())? {
             Some(_) => Err(format!("header {name} is set twice; a user in the URL sets authorization too")),
             None => Ok(()),
         }
     }
+}
+
+/// Returns the value of the header `Authorization` for the `USER` or `USER:PASSWORD` of a URL.
+fn basic_authorization(user: &str) -> String {
+    let mut bytes: Vec<u8> = percent_decode_str(user).collect();
+    if !user.contains(':') {
+        bytes.push(b':');
+    }
+    format!("Basic {}", STANDARD.encode(bytes))
 }
 
 /// Returns a URL as logs and errors may show it: hidden if it has a user or a query, since either may be a secret.
@@ -92,10 +102,12 @@ fn split_url(signal: Signal, url: &str) -> Option<(Uri, Option<String>)> {
     let scheme = uri.scheme_str().filter(|scheme| matches!(*scheme, "http" | "https"))?;
     let authority = uri.authority().filter(|authority| !authority.host().is_empty())?.as_str();
     let (user, host) = authority.rsplit_once('@').map_or((None, authority), |(user, host)| (Some(user), host));
+
     // A password with a slash looks like a port and a path, and the request would go to a host named like the user.
     if uri.port().is_none() && Some(host) != uri.host() {
         return None;
     }
+
     let path = match (uri.path(), signal) {
         ("/", Signal::Traces) => "/v1/traces",
         ("/", Signal::Metrics) => "/v1/metrics",

@@ -39,13 +39,17 @@ impl MetricsClient {
     pub async fn send(&self, families: &[Family], at_ms: i64) -> Result<(), String> {
         let series: Vec<_> =
             families.iter().flat_map(|family| family.series.iter().map(move |s| (family, s))).collect();
+
         let mut outcome = Ok(());
         for batch in series.chunks(BATCH_POINTS_MAX) {
             let body = self.request(batch, at_ms).to_string().into();
             let answer = post(&self.client, &self.collector, body).await.map_err(|error| error.reason)?;
             // A collector that rejects some points still takes the others, so the remaining batches are sent.
-            outcome =
-                outcome.and_then(|()| rejected(&answer, "rejectedDataPoints").map_or(Ok(()), |(_, why)| Err(why)));
+            if outcome.is_ok()
+                && let Some((_, reason)) = rejected(&answer, "rejectedDataPoints")
+            {
+                outcome = Err(reason);
+            }
         }
         outcome
     }
@@ -62,6 +66,7 @@ impl MetricsClient {
             data["dataPoints"] = points.into();
             json!({ "name": name, "description": help, field: data })
         };
+
         let metrics: Vec<_> = batch.chunk_by(|(a, _), (b, _)| a.name == b.name).map(metric).collect();
         json!({ "resourceMetrics": [{
             "resource": self.resource,
@@ -80,6 +85,7 @@ impl MetricsClient {
                 "explicitBounds": buckets.bounds,
             }),
         };
+
         let nanoseconds = |ms: i64| (i128::from(ms.max(0)) * 1_000_000).to_string();
         point["attributes"] = attributes(series.labels.iter()).into();
         point["startTimeUnixNano"] = nanoseconds(self.started_ms.min(at_ms)).into();

@@ -92,14 +92,19 @@ impl SpanExport {
             "resource": self.resource,
             "scopeSpans": [{ "scope": { "name": "tiebeam" }, "spans": spans }],
         }] });
+
         let failure = match self.post_with_retries(body.to_string().into(), retry_time).await {
             Ok(answer) => rejected(&answer, "rejectedSpans"),
             Err(error) => Some((queue.batch.len() as u64, error)),
         };
         queue.batch.clear();
-        DROPPED_SPANS.fetch_add(failure.as_ref().map_or(0, |(count, _)| *count), Ordering::Relaxed);
+        if let Some((count, _)) = &failure {
+            DROPPED_SPANS.fetch_add(*count, Ordering::Relaxed);
+        }
+
         // The collector may be down for a long time, so only changes are logged.
-        match (std::mem::replace(&mut queue.is_failing, failure.is_some()), failure) {
+        let was_failing = std::mem::replace(&mut queue.is_failing, failure.is_some());
+        match (was_failing, failure) {
             (false, Some((count, error))) => {
                 tracing::warn!(collector = ?self.collector, count, error, "spans can't be sent, they are dropped");
             }
@@ -116,6 +121,7 @@ impl SpanExport {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
+
             let pause = error.retry_after.map(|asked| asked.max(RETRY.delay(attempt, tiebeam_world::random())));
             let pause = pause.filter(|pause| *pause < deadline.since(tiebeam_world::now()));
             tiebeam_world::sleep(pause.ok_or(error.reason)?).await;

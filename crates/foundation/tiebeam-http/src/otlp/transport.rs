@@ -53,6 +53,7 @@ pub(super) async fn post(client: &HttpClient, collector: &Collector, body: Bytes
     let request = request.header(USER_AGENT, concat!("tiebeam/", env!("CARGO_PKG_VERSION"))).body(Full::new(body));
     let mut request = request.map_err(|error| PostError { reason: error.to_string(), retry_after: None })?;
     request.headers_mut().extend(collector.headers.clone());
+
     let exchange = async {
         let response = client.request(request).await.map_err(|error| PostError::no_response(error_chain(&error)))?;
         let status = response.status();
@@ -61,9 +62,11 @@ pub(super) async fn post(client: &HttpClient, collector: &Collector, body: Bytes
             let retry_after = is_retryable.then(|| retry_after(&response).unwrap_or_default());
             return Err(PostError { reason: format!("collector answered {status}"), retry_after });
         }
+
         let answer = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
         Ok(answer.map(Collected::to_bytes).unwrap_or_default())
     };
+
     let answer = tiebeam_world::timeout(TIMEOUT, exchange).await;
     answer.map_err(|_| PostError::no_response("no response in time".to_owned()))?
 }

@@ -82,12 +82,14 @@ impl Hooks {
             "terminate" => {
                 signature::check_plain("hook", signature)?;
                 check_receiver("hook", signature)?;
+
                 let parameters = signature::parameters(signature, owner)?;
                 let is_known = |parameter: &Parameter| matches!(parameter, Parameter::Ctx(_) | Parameter::Reason);
                 if !parameters.iter().all(is_known) {
                     let message = "`terminate` takes `reason: &ExitReason`, `ctx: &mut Ctx<Self>`, both or none";
                     return Err(Error::new_spanned(&signature.inputs, message));
                 }
+
                 self.terminate = Some(Hook::new(signature, &parameters));
                 Ok(())
             }
@@ -104,6 +106,7 @@ impl Hooks {
             let message = "`init` creates the state and can't take `self`; pass what it needs as an argument";
             return Err(Error::new_spanned(receiver, message));
         }
+
         let parameters = signature::parameters(signature, owner)?;
         let mut given = parameters.iter().filter_map(|parameter| match parameter {
             Parameter::Field(_, ty) => Some(&**ty),
@@ -116,8 +119,10 @@ impl Hooks {
             let message = "`init` takes one argument besides `ctx`; put several values into a tuple or a struct";
             return Err(Error::new_spanned(ty, message));
         }
+
         let args = args.cloned().unwrap_or_else(|| syn::parse_quote!(()));
         signature::check_sendable("the argument of `init`", &args)?;
+
         let outcome = match &signature.output {
             ReturnType::Type(_, ty) if signature::is_named(ty, "Result") => Outcome::Result,
             ReturnType::Type(_, ty) if is_state(ty, owner) => Outcome::State,
@@ -126,6 +131,7 @@ impl Hooks {
                 return Err(Error::new_spanned(at, "`init` returns `Self` or `Result<Self, ExitReason>`"));
             }
         };
+
         self.init = Some(Init { hook: Hook::new(signature, &parameters), args, outcome });
         Ok(())
     }
@@ -186,6 +192,7 @@ impl Hooks {
                 }
             }
         });
+
         let info = self.info.as_ref().map(|hook| {
             let span = hook.span();
             let call = hook.call(Some(quote_spanned!(span=> self)), &Ident::new("info", span));
@@ -196,6 +203,7 @@ impl Hooks {
                 }
             }
         });
+
         let terminate = self.terminate.as_ref().map(|hook| {
             let span = hook.span();
             let call = hook.call(Some(quote_spanned!(span=> self)), &Ident::new("reason", span));
@@ -206,6 +214,7 @@ impl Hooks {
                 }
             }
         });
+
         let hibernate = self.hibernate.as_ref().map(|name| {
             quote_spanned! {spanned_at(name.span())=> fn hibernate(&mut self) { Self::#name(self); } }
         });
@@ -214,6 +223,7 @@ impl Hooks {
                 fn format_status(&self) -> ::core::option::Option<::std::string::String> { Self::#name(self) }
             }
         });
+
         quote!(#init #info #terminate #hibernate #format_status)
     }
 }

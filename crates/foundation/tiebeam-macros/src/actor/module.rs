@@ -19,18 +19,21 @@ fn generate(options: TokenStream, block: &mut ItemImpl) -> Result<TokenStream> {
     let shared = options.as_ref().map(|(_, vis)| quote!(vis = #vis)).unwrap_or_default();
     let actor = Actor::read(shared, block)?;
     let (version, _) = options?;
+
     if !block.generics.params.is_empty() {
         return Err(Error::new_spanned(
             &block.generics,
             "an actor of a module is found by its name, so it can't be generic",
         ));
     }
+
     let untagged = |method: &Method| {
         let message =
             format!("`{}` needs a tag, such as `tag = 1`, since all messages of a module are encoded", method.name);
         Error::new_spanned(&method.name, message)
     };
     combine_errors(actor.methods.iter().filter(|method| method.tag.is_none()).map(untagged).collect())?;
+
     let owner = actor.owner(block);
     let name = actor.name.unraw().to_string();
     let entries = actor.methods.iter().map(|method| {
@@ -39,11 +42,13 @@ fn generate(options: TokenStream, block: &mut ItemImpl) -> Result<TokenStream> {
         let name = method.name.unraw().to_string();
         quote!(#entry #(#cfgs)* let table = table.named(#name);)
     });
+
     let state = quote!(::tiebeam::State);
     let text = quote!(|error| ::std::format!("{error:#}"));
-    let result = |of| quote!(::core::result::Result<#of, ::std::string::String>);
+    let result = |value| quote!(::core::result::Result<#value, ::std::string::String>);
     let migrated = result(quote!(Self));
     let downgraded = result(state.clone());
+
     let migrate = function(block, "migrate").map(|name| {
         quote_spanned! {name.span()=>
             fn migrate(version: u32, state: #state) -> #migrated {
@@ -58,6 +63,7 @@ fn generate(options: TokenStream, block: &mut ItemImpl) -> Result<TokenStream> {
             }
         }
     });
+
     let items = quote! {
         const NAME: &'static str = #name;
         const VERSION: u32 = #version;

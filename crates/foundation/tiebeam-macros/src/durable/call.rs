@@ -33,6 +33,7 @@ impl Call {
         if is_public && !marker.parse_args::<Ident>().is_ok_and(|option| option == "http") {
             return Err(Error::new_spanned(marker, "the only option of a durable call is `#[call(http)]`"));
         }
+
         check_plain("call", signature)?;
         if let Some(keyword) = signature.asyncness {
             let message = "a durable call can't be async, since it is one commit; start a workflow for slow work";
@@ -41,6 +42,7 @@ impl Call {
         let Some(receiver) = signature.receiver().filter(|receiver| receiver.reference.is_some()) else {
             return Err(Error::new_spanned(&signature.ident, "a call takes `&mut self` or `&self`"));
         };
+
         let mut parameters = Vec::new();
         let mut changes_tx = false;
         for parameter in &signature.inputs {
@@ -59,23 +61,23 @@ impl Call {
                 }
             }
         }
+
         let output = match &signature.output {
             ReturnType::Default => syn::parse_quote!(()),
             ReturnType::Type(_, ty) => resolve_self(ty, owner),
         };
         check_sendable("a reply", &output)?;
-        let named = |name| function.attrs.iter().filter(|of| of.path().is_ident(name)).cloned().collect();
-        let name = signature.ident.clone();
-        let changes_self = receiver.mutability.is_some();
+        let attributes_named =
+            |name| function.attrs.iter().filter(|attribute| attribute.path().is_ident(name)).cloned().collect();
         Ok(Self {
-            name,
-            changes_self,
+            name: signature.ident.clone(),
+            changes_self: receiver.mutability.is_some(),
             changes_tx,
             is_public,
             parameters,
             output,
-            cfgs: named("cfg"),
-            docs: named("doc"),
+            cfgs: attributes_named("cfg"),
+            docs: attributes_named("doc"),
         })
     }
 
@@ -105,6 +107,7 @@ impl Call {
         let text = self.text();
         let [tx, _, arguments] = variables();
         let private = quote!(::tiebeam::durable::__private);
+
         let names = self.arguments().map(|(name, _)| stored_name(name));
         let given = self.parameters.iter().map(|parameter| match parameter {
             Some((name, ty)) => {
@@ -114,6 +117,7 @@ impl Call {
             None => quote!(#tx),
         });
         let call = quote!(Self::#name(self, #(#given),*));
+
         let message =
             format!("`{text}` returns a `Result` under another name, so its error would be committed; write `Result`");
         let reply = if self.is_fallible() {
@@ -128,6 +132,7 @@ impl Call {
                 #private::reply(#call)
             }
         };
+
         quote! {
             #(#cfgs)*
             #text => {

@@ -32,6 +32,7 @@ pub(super) fn of_reply(output: &Type) -> String {
 fn of_type(ty: &Type) -> String {
     let plain = |name: &str| format!(r#"{{"type":"{name}"}}"#);
     let array = |item: &Type| format!(r#"{{"type":"array","items":{}}}"#, of_type(item));
+
     let Some((name, parameters)) = split(ty) else {
         return match ty {
             Type::Array(fixed) => array(&fixed.elem),
@@ -43,6 +44,7 @@ fn of_type(ty: &Type) -> String {
             _ => "{}".to_owned(),
         };
     };
+
     match (name.as_str(), parameters.as_slice()) {
         ("bool", []) => plain("boolean"),
         ("String" | "str" | "char", []) => plain("string"),

@@ -85,6 +85,7 @@ fn read(function: &mut TraitItemFn, ty: &Type) -> Result<Method> {
     let marker = take_marker(&mut function.attrs)?;
     let name = &function.sig.ident;
     let signature = &function.sig;
+
     let marker = match marker {
         Some(Marker::Call { deferred: Some(span), .. }) => {
             let message = format!(
@@ -96,6 +97,7 @@ fn read(function: &mut TraitItemFn, ty: &Type) -> Result<Method> {
         Some(marker) => marker,
         None => return Err(Error::new_spanned(name, format!("`{name}` is neither `#[call]` nor `#[cast]`"))),
     };
+
     // The generated trait bounds list all messages, and `cfg` can't remove a single bound.
     if let Some(cfg) = function.attrs.iter().find(|attribute| attribute.path().is_ident("cfg")) {
         return Err(Error::new_spanned(cfg, "a method of a protocol can't have `cfg`; put it on the whole trait"));
@@ -114,6 +116,7 @@ fn read(function: &mut TraitItemFn, ty: &Type) -> Result<Method> {
         let message = format!("`{name}` is called on a shared address; take `&self`");
         return Err(Error::new_spanned(receiver, message));
     }
+
     let mut method = Method::read(marker, &function.attrs, signature, ty)?;
     if let Kind::Call { reply_mode, .. } = &mut method.kind {
         // An actor may reply when the method returns or later. `Deferred` supports both.

@@ -18,6 +18,7 @@ pub(super) fn expand(mut block: ItemImpl) -> Result<TokenStream> {
         return Err(Error::new_spanned(&block.self_ty, message));
     };
     let actor = (*block.self_ty).clone();
+
     let mut methods = Vec::new();
     let mut errors = Vec::new();
     for item in &mut block.items {
@@ -25,6 +26,7 @@ pub(super) fn expand(mut block: ItemImpl) -> Result<TokenStream> {
             errors.push(Error::new_spanned(item, "a protocol can contain only calls and casts"));
             continue;
         };
+
         let name = &function.sig.ident;
         let method = match take_marker(&mut function.attrs) {
             Ok(Some(marker)) => Method::read(marker, &function.attrs, &function.sig, &actor).and_then(untagged),
@@ -37,6 +39,7 @@ pub(super) fn expand(mut block: ItemImpl) -> Result<TokenStream> {
         }
     }
     combine_errors(errors)?;
+
     let handlers = methods.iter().map(|method| {
         let span = spanned_at(method.name.span());
         let method_hash = method_hash(&method.name);
@@ -47,6 +50,7 @@ pub(super) fn expand(mut block: ItemImpl) -> Result<TokenStream> {
         let message = quote_spanned!(span=> <dyn #protocol as ::tiebeam::__private::MessageOf<#method_hash>>::Message);
         handler(method, through, &message, &actor, &block.generics)
     });
+
     let check_complete = check_complete(&block, &protocol);
     Ok(quote!(#block #(#handlers)* #check_complete))
 }

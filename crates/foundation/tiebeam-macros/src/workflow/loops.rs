@@ -92,6 +92,7 @@ impl Marker {
                 block.stmts.push(parse_quote!(#wf.check_loop_order(#step, #type_name, &mut #counter);));
                 self.counters.push(counter);
             }
+
             match &mut statement {
                 Stmt::Local(local) => {
                     let bound = Variables::of(|found| found.visit_pat(&local.pat)).bound;
@@ -107,6 +108,7 @@ impl Marker {
                 }
                 _ => {}
             }
+
             block.stmts.push(statement);
         }
     }
@@ -119,6 +121,7 @@ impl Marker {
             Stmt::Expr(expression, _) => expression,
             _ => return None,
         };
+
         let mut is_awaited = false;
         let mut captures = false;
         loop {

@@ -34,12 +34,14 @@ impl Outline {
         let is_within_limits = self.parts <= PARTS_MAX && self.path.len() <= DEPTH_MAX;
         let part = if is_within_limits { (self.find)(&self.path) } else { None };
         let Part { kind, type_name } = part.unwrap_or(Part { kind: Kind::Any, type_name: None });
+
         if let Some(name) = type_name {
             if let Some(index) = self.seen.iter().position(|seen| *seen == (name, kind)) {
                 return self.text.push_str(&format!("#{index}"));
             }
             self.seen.push((name, kind));
         }
+
         match kind {
             Kind::Scalar(name) => self.text.push_str(name),
             // Both have the same encoding.
