@@ -135,7 +135,7 @@ pub trait Handler<M: Send + 'static>: Actor {
 /// Use it to collect requests and answer them together. For each message type an actor implements either this trait or
 /// [`Handler`]. Callers see no difference.
 pub trait Deferred<M: Send + 'static>: Actor {
-    /// The reply.
+    /// The value that the caller gets once the handler, or whoever it passes the reply path to, sends it.
     type Reply: Send + 'static;
 
     /// Handles one message. Keep `reply_to` to reply later. If it is dropped without a reply, the call fails with
@@ -159,7 +159,7 @@ pub enum DeferredReply {}
 /// Unifies [`Handler`] and [`Deferred`], so that [`Addr::call`](crate::Addr::call) accepts messages of either. The
 /// compiler infers `Mode`. Every handler implements this trait; users don't implement it.
 pub trait Dispatch<M: Send + 'static, Mode: 'static>: Actor {
-    /// The reply.
+    /// The value that a caller gets: the `Reply` of the handler's own trait.
     type Answer: Send + 'static;
 
     /// Handles one message and sends its reply.

@@ -184,14 +184,16 @@ impl<A: Actor> Process for ActorCell<A> {
         }
     }
 
-    fn try_deliver(&self, mut inbound: InboundMessage, limit: MailboxLimit) -> Result<Delivered, Rejected> {
+    fn try_deliver(&self, mut inbound: InboundMessage, limit: MailboxLimit) -> Result<Delivered, Box<Rejected>> {
         if self.exit_reason.get().is_some() {
-            return Err(Box::new((inbound.caller, CallError::NoProc)));
+            return Err(Rejected::boxed(inbound.caller, CallError::NoProc));
         }
+
         let table = table_of::<A>();
         let Some(entry) = table.entry(inbound.tag).or_else(|| table.entry_of_others(&mut inbound)) else {
             return self.system.handle_unknown_tag(self, inbound);
         };
+
         let mut delivered = Delivered::WithinLimit;
         // A slow actor must not block the lane, so a message without a credit is refused at once.
         match self.admit() {
@@ -204,16 +206,17 @@ impl<A: Actor> Process for ActorCell<A> {
                     self.credits.count_refused();
                     self.warn_of_loss();
                 }
-                return Err(Box::new((inbound.caller, CallError::Overloaded)));
+                return Err(Rejected::boxed(inbound.caller, CallError::Overloaded));
             }
-            Err(error) => return Err(Box::new((inbound.caller, error))),
+            Err(error) => return Err(Rejected::boxed(inbound.caller, error)),
         }
+
         let reply_to = ReplyTo::remote(&self.system, inbound.caller);
         let encoded = EncodedMessage { entry, body: Body::detach(inbound.body), reply_to, trace: inbound.trace };
         if let Err(unsent) = self.push(Envelope::encoded(encoded))
             && let Contents::Encoded(encoded) = unsent.open()
         {
-            return Err(Box::new((encoded.reply_to.into_remote(), CallError::NoProc)));
+            return Err(Rejected::boxed(encoded.reply_to.into_remote(), CallError::NoProc));
         }
         Ok(delivered)
     }

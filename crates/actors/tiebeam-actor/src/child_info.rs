@@ -32,7 +32,7 @@ pub struct ChildInfo {
     pub id: String,
     /// Whether it runs.
     pub state: ChildState,
-    /// Its restart policy.
+    /// After which ends its supervisor restarts it.
     pub restart: Restart,
     /// Whether it is a supervisor.
     pub is_supervisor: bool,
@@ -41,7 +41,7 @@ pub struct ChildInfo {
 /// A child of a supervisor, with its restarts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChildStatus {
-    /// The child.
+    /// The id and the current state of the child.
     pub info: ChildInfo,
     /// How often the supervisor has restarted it because it had failed.
     pub restarts: u64,

@@ -104,6 +104,7 @@ impl Credits {
             },
             (Err(NoCredit::Full), Overflow::Stop) => Admission::Stop,
         };
+
         match admission {
             Admission::Dropped => self.count_dropped(),
             _ => self.count_refused(),
@@ -181,11 +182,13 @@ impl Credits {
                 self.0.fetch_sub(1, Ordering::Relaxed);
             }
         }
+
         loop {
             match self.try_take() {
                 Err(NoCredit::Full) => {}
                 result => return result,
             }
+
             let mut notified = std::pin::pin!(self.full().room.notified());
             notified.as_mut().enable();
             // `return_credits` returns credits first and reads `waiting_senders` second. This increments

@@ -68,7 +68,7 @@ pub enum RegisterError {
     /// Another process has the name.
     #[error("name {name:?} is taken by {holder}")]
     Taken {
-        /// The name.
+        /// The name that was requested. Its holder keeps it.
         name: String,
         /// The process that has the name.
         holder: Pid,

@@ -59,7 +59,7 @@ pub trait EventHandler<E: Send + Sync + 'static>: Send + 'static {
 
 /// Handles requests of type `Q` that are sent to one handler, see [`call_handler`](crate::Addr::call_handler).
 pub trait HandlerCall<E: Send + Sync + 'static, Q: Send + 'static>: EventHandler<E> {
-    /// The reply.
+    /// The value that the caller of [`call_handler`](crate::Addr::call_handler) gets.
     type Reply: Send + 'static;
 
     /// Handles one request.
@@ -78,11 +78,11 @@ pub enum Next {
 /// Notifies an actor that one of its handlers was removed, as OTP's `gen_event_EXIT` does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandlerExit {
-    /// The manager.
+    /// The event manager in which the handler was installed.
     pub manager: Pid,
     /// The handler's id.
     pub id: String,
-    /// The reason.
+    /// Why the handler was removed.
     pub reason: Removal,
 }
 
@@ -97,7 +97,7 @@ pub enum Removal {
         /// The id of the new handler.
         by: String,
     },
-    /// The handler panicked.
+    /// The handler panicked. The manager and its other handlers keep running.
     Crashed(ExitReason),
     /// The manager is stopping.
     Shutdown,
@@ -128,7 +128,7 @@ pub enum HandlerError {
     /// The manager has reached its limit of handlers.
     #[error("event manager has reached its limit of {limit} handlers")]
     TooMany {
-        /// The limit.
+        /// The largest number of handlers that the manager takes.
         limit: u64,
     },
     /// The handler panicked during the operation and was removed.
@@ -136,7 +136,7 @@ pub enum HandlerError {
     Crashed {
         /// The handler's id.
         id: String,
-        /// The panic.
+        /// An [`ExitReason::Panic`] with the message of the panic.
         reason: ExitReason,
     },
     /// The manager did not reply.

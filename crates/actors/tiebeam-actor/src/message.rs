@@ -298,6 +298,7 @@ impl<A: Actor> MessageTable<A> {
             tag < RESERVED_TAGS_MIN,
             "tag {tag} of {name} is reserved: the runtime uses all tags from {RESERVED_TAGS_MIN} on"
         );
+
         let reply = schema_of::<A::Answer>();
         let entry = Entry {
             tag,
@@ -307,6 +308,7 @@ impl<A: Actor> MessageTable<A> {
             encode: |schema, format, message| message.downcast_ref::<M>().map(|message| schema.encode(format, message)),
             decode_reply: |schema, body| Ok(Box::new(schema.decode_whole::<A::Answer>(body)?)),
         };
+
         let previous = self.by_tag.insert(tag, entry);
         assert!(previous.is_none(), "tag {tag} of {name} is already in the table of {}", std::any::type_name::<A>());
         let previous = self.by_type.insert(TypeId::of::<M>(), tag);
@@ -385,7 +387,9 @@ impl Hasher for TypeIdHasher {
 
     /// In case a future `TypeId` is hashed differently.
     fn write(&mut self, bytes: &[u8]) {
-        bytes.iter().for_each(|byte| self.0 = self.0.rotate_left(8) ^ u64::from(*byte));
+        for byte in bytes {
+            self.0 = self.0.rotate_left(8) ^ u64::from(*byte);
+        }
     }
 }
 

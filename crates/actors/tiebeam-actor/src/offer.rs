@@ -70,7 +70,7 @@ pub enum SpawnError {
     /// The node does not offer this actor.
     #[error("node {node} offers no actor {offer:?}")]
     NotOffered {
-        /// The node.
+        /// The node that was asked to start the actor.
         node: NodeId,
         /// The name of the offer.
         offer: &'static str,
@@ -78,7 +78,7 @@ pub enum SpawnError {
     /// The node can't decode the arguments, because it uses another type under this name.
     #[error("arguments of actor {offer:?} can't be decoded by node {node}")]
     Incompatible {
-        /// The node.
+        /// The node that was asked to start the actor.
         node: NodeId,
         /// The name of the offer.
         offer: &'static str,
@@ -106,9 +106,9 @@ pub enum SpawnError {
     /// The actor's `init` failed or returned [`ExitReason::Ignore`].
     #[error("actor did not start on node {node}: {reason}")]
     Start {
-        /// The node.
+        /// The node on which `init` ran.
         node: NodeId,
-        /// The reason.
+        /// The error or the panic of `init`, or [`ExitReason::Ignore`].
         reason: ExitReason,
     },
 }
@@ -203,6 +203,7 @@ impl System {
         let encoding = offer.args;
         let name = Arc::<str>::from(supervisor.into());
         let from_json = start_from_json::<A, Q, _>(Arc::clone(&args));
+
         let start = move |system: Self, spawner, body: Bytes| -> BoxFuture<'static, _> {
             let args = Arc::clone(&args);
             let name = Arc::clone(&name);
@@ -211,6 +212,7 @@ impl System {
                 let Some(supervisor) = system.whereis(&name) else {
                     return Err(SpawnRefusal::Start(ExitReason::Other(format!("no supervisor has the name {name:?}"))));
                 };
+
                 let supervisor = system.addr::<DynamicSupervisor<A>>(supervisor);
                 supervisor.start_child_for(args, Some(spawner)).await.map(drop).map_err(|error| {
                     SpawnRefusal::Start(match error {
@@ -220,6 +222,7 @@ impl System {
                 })
             })
         };
+
         self.insert_offer(offer.name(), Offered { start: Arc::new(start), from_json, handover: None });
     }
 

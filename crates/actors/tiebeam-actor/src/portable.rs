@@ -56,8 +56,11 @@ impl<'de, R: Serialize + DeserializeOwned + Send + 'static> Deserialize<'de> for
         let Some([caller, call]) = Option::<Path>::deserialize(deserializer)? else {
             return Ok(Self::without_caller());
         };
-        let caller = Pid { node: caller.0, incarnation: caller.1, serial: caller.2 };
-        let call = Ref { node: call.0, incarnation: call.1, serial: call.2 };
+        let (node, incarnation, serial) = caller;
+        let caller = Pid { node, incarnation, serial };
+        let (node, incarnation, serial) = call;
+        let call = Ref { node, incarnation, serial };
+
         let remote = |transfer: &Transfer<'_>| {
             let system = transfer.system;
             let deadline = tiebeam_world::now() + REPLY_TIME_MAX;
@@ -79,6 +82,7 @@ impl<R: Serialize + DeserializeOwned + Send + 'static> ReplyTo<R> {
             let call = transfer.moved_calls.borrow().iter().find(|moved| moved.path == path)?.call;
             return Some((transfer.system.root(), call));
         };
+
         let system = transfer.system.clone();
         let call = transfer.system.expect_reply_from(
             node,
@@ -92,6 +96,7 @@ impl<R: Serialize + DeserializeOwned + Send + 'static> ReplyTo<R> {
                 }
             }),
         )?;
+
         transfer.moved_calls.borrow_mut().push(MovedCall { path, call });
         Some((transfer.system.root(), call))
     }

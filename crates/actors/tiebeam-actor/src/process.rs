@@ -28,7 +28,7 @@ pub(crate) trait Process: Send + Sync {
     /// Queues `signal`. Returns it if the process has ended.
     fn signal(&self, signal: Signal) -> Result<(), Signal>;
     /// Queues a message from another node.
-    fn try_deliver(&self, inbound: InboundMessage, limit: MailboxLimit) -> Result<Delivered, Rejected>;
+    fn try_deliver(&self, inbound: InboundMessage, limit: MailboxLimit) -> Result<Delivered, Box<Rejected>>;
     /// Records that the mailbox was reported as full to other nodes. Returns whether it has room again, which must then
     /// be reported at once.
     fn mark_reported_full(&self) -> bool;
@@ -87,8 +87,18 @@ pub(crate) enum MailboxLimit {
     Extended,
 }
 
-/// The caller, if the message was a call, and why the message was rejected.
-pub(crate) type Rejected = Box<(Option<RemoteCaller>, CallError)>;
+/// A message from another node that a process didn't take. It is returned in a box, which keeps the usual result small.
+pub(crate) struct Rejected {
+    /// Waits for `error` as its reply; `None` if the message was a cast.
+    pub(crate) caller: Option<RemoteCaller>,
+    pub(crate) error: CallError,
+}
+
+impl Rejected {
+    pub(crate) fn boxed(caller: Option<RemoteCaller>, error: CallError) -> Box<Self> {
+        Box::new(Self { caller, error })
+    }
+}
 
 /// Reports how full the mailbox was when it accepted a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

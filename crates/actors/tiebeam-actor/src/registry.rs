@@ -101,13 +101,13 @@ pub enum RegistryError {
     /// The process is not registered under this key.
     #[error("{pid} is not registered under this key")]
     Missing {
-        /// The process.
+        /// The process whose entry was looked for.
         pid: Pid,
     },
     /// The registry has reached its limit of entries.
     #[error("registry has reached its limit of {limit} entries")]
     TooMany {
-        /// The limit.
+        /// The largest number of entries, over all keys.
         limit: u64,
     },
     /// The registry's process does not run, or did not reply.
@@ -196,7 +196,9 @@ impl<K: Key, V: Value> Registry<K, V> {
     where
         K: Borrow<Q>,
     {
-        self.lookup(key).into_iter().for_each(|(pid, value)| act(pid, value));
+        for (pid, value) in self.lookup(key) {
+            act(pid, value);
+        }
     }
 
     /// Returns the keys of a process, in order and without duplicates.

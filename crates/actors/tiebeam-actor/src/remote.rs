@@ -118,11 +118,11 @@ pub enum RemoteSignal {
     Message {
         /// The sender; serial 0 if it is not an actor.
         from: Pid,
-        /// The receiver.
+        /// The receiver, by its pid or by a name that the receiving node looks up.
         to: Dest,
         /// The tag of the message in the receiver's [`MessageTable`](crate::MessageTable).
         tag: u32,
-        /// The encoded message.
+        /// The message in the encoding of that table. The receiver decodes it in its own turn.
         body: Bytes,
         /// Identifies the call in its reply; `None` for a cast.
         reply: Option<Ref>,
@@ -133,9 +133,9 @@ pub enum RemoteSignal {
     Reply {
         /// The actor that was called.
         from: Pid,
-        /// The caller.
+        /// The `from` of the call's message.
         to: Pid,
-        /// The call.
+        /// The `reply` of the call's message, by which the caller's node finds the waiting call.
         call: Ref,
         /// The encoded reply, or the reason why there is none.
         result: Result<Bytes, CallError>,
@@ -144,14 +144,14 @@ pub enum RemoteSignal {
     Link {
         /// The process that requests the link.
         from: Pid,
-        /// The other process.
+        /// The process to link to. If it doesn't exist, `from` gets an exit signal.
         to: Pid,
     },
     /// `from` removes its link to `to`.
     Unlink {
         /// The process that removes the link.
         from: Pid,
-        /// The other process.
+        /// The process that was linked. It answers with `UnlinkAck`.
         to: Pid,
         /// Counts the unlinks of the sender. The acknowledgement repeats it.
         id: u64,
@@ -169,40 +169,40 @@ pub enum RemoteSignal {
     Exit {
         /// The process that ended or that sent the signal.
         from: Pid,
-        /// The receiver.
+        /// The process that ends by the signal, or gets it as a notification if it traps exits.
         to: Pid,
-        /// The reason.
+        /// Why `from` ended, or the reason that it chose. A long text is truncated.
         reason: ExitReason,
-        /// The cause.
+        /// Whether a link or an explicit request caused the signal, which determines its effect.
         kind: ExitKind,
     },
     /// `from` monitors `to`.
     Monitor {
-        /// The monitoring process.
+        /// The process that gets the `Down`.
         from: Pid,
-        /// The monitored process.
+        /// The process whose end is to be reported.
         to: Pid,
         /// Identifies the monitor.
         monitor: Ref,
     },
     /// `from` removes its monitor on `to`.
     Demonitor {
-        /// The monitoring process.
+        /// The process that no longer wants the `Down`.
         from: Pid,
-        /// The monitored process.
+        /// The process that forgets the monitor.
         to: Pid,
-        /// The monitor.
+        /// The reference of the `Monitor` that is removed.
         monitor: Ref,
     },
     /// `from`, which `to` monitors, has ended.
     Down {
-        /// The monitored process.
+        /// The process that has ended, or that didn't exist.
         from: Pid,
-        /// The monitoring process.
+        /// The process that sent the `Monitor`.
         to: Pid,
-        /// The monitor.
+        /// The reference of that `Monitor`. Each monitor fires once.
         monitor: Ref,
-        /// The reason.
+        /// Why `from` ended. A long text is truncated.
         reason: ExitReason,
     },
     /// The mailbox of `from` is full. Senders on `to`'s node must wait.
@@ -230,11 +230,11 @@ pub struct TracedMessage {
     pub trace: TraceContext,
     /// The sender; serial 0 if it is not an actor.
     pub from: Pid,
-    /// The receiver.
+    /// The receiver, by its pid or by a name that the receiving node looks up.
     pub to: Dest,
     /// The tag of the message in the receiver's [`MessageTable`](crate::MessageTable).
     pub tag: u32,
-    /// The encoded message.
+    /// The message in the encoding of that table. The receiver decodes it in its own turn.
     pub body: Bytes,
     /// Identifies the call in its reply; `None` for a cast.
     pub reply: Option<Ref>,

@@ -85,8 +85,10 @@ pub(crate) struct Shared {
     is_network_polled: AtomicBool,
     /// Set when the workers must end.
     is_stopping: AtomicBool,
-    /// Set when the last worker was dropped. Threads can wait for it.
-    stopped: (Mutex<bool>, Condvar),
+    /// Set when the last worker was dropped.
+    is_stopped: Mutex<bool>,
+    /// Wakes the watchdog when `is_stopped` or `is_watched` is set.
+    watchdog_signal: Condvar,
 }
 
 /// Connects the workers with their [`System`](crate::System).
@@ -220,7 +222,9 @@ impl Scheduler {
         let Some(shared) = self.shared.get() else { return };
         shared.is_stopping.store(true, Ordering::Release);
         // A worker registers its waker before it reads the flag.
-        shared.handles.iter().for_each(|handle| handle.waker.wake());
+        for handle in &shared.handles {
+            handle.waker.wake();
+        }
     }
 }
 
@@ -269,16 +273,19 @@ fn run_on_task(process: Runnable, now: Instant, cx: &mut Context<'_>) {
     let shared =
         process.process().scheduler().shared.get().filter(|shared| ptr::eq(Arc::as_ptr(shared), LAST_POOL.get()));
     let Some(shared) = shared.cloned() else { return schedule(process) };
+
     // A task whose calls are all answered at once would never yield, so each call counts against its cooperative
     // budget. Tasks that belong to an actor always use the workers.
     let has_budget = std::pin::pin!(tokio::task::consume_budget()).poll(cx).is_ready();
     if !has_budget || current::with(|running| running.is_some()) || !shared.join() {
         return schedule(process);
     }
+
     if catch_unwind(AssertUnwindSafe(|| process.run_turn())).is_err() {
         tracing::error!("a panic in the runtime ended a process");
     }
     shared.leave();
+
     let ended = tiebeam_world::now();
     let took = ended.since(now);
     if took > BRIEF_TURN_MAX {
@@ -342,6 +349,7 @@ fn push_injector(process: Runnable) {
 fn start(hooks: Box<dyn Hooks>) -> Arc<Shared> {
     let count = tokio::runtime::Handle::current().metrics().num_workers().max(1);
     let queues: Vec<Queue<Runnable>> = (0..count).map(|_| Queue::new_fifo()).collect();
+
     let handle = |queue: &Queue<Runnable>| WorkerHandle {
         stealer: queue.stealer(),
         waker: AtomicWaker::new(),
@@ -359,8 +367,10 @@ fn start(hooks: Box<dyn Hooks>) -> Arc<Shared> {
         hooks,
         is_network_polled: AtomicBool::new(false),
         is_stopping: AtomicBool::new(false),
-        stopped: (Mutex::new(false), Condvar::new()),
+        is_stopped: Mutex::new(false),
+        watchdog_signal: Condvar::new(),
     });
+
     for (index, queue) in queues.into_iter().enumerate() {
         let worker_queue = Some(WorkerQueue { shared: Arc::clone(&shared), queue, brief: Cell::new(0) });
         // Exempt from tokio's cooperative budget, which is meant for a single task. Once it is used up, every process
@@ -396,29 +406,25 @@ impl Shared {
     pub(crate) fn assist(&self, timeout: Duration) -> bool {
         let end = tiebeam_world::now() + timeout;
         let mut idle_checks = 0;
-        let mut stopped = lock(&self.stopped.0);
+        let mut stopped = lock(&self.is_stopped);
+
         while !*stopped {
             let left = end.since(tiebeam_world::now());
             if left.is_zero() {
                 return true;
             }
+
             if !self.is_watched.load(Ordering::Acquire) {
                 let keeps_waiting = |stopped: &mut bool| !*stopped && !self.is_watched.load(Ordering::Acquire);
-                stopped = self
-                    .stopped
-                    .1
-                    .wait_timeout_while(stopped, left, keeps_waiting)
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .0;
+                let waited = self.watchdog_signal.wait_timeout_while(stopped, left, keeps_waiting);
+                (stopped, _) = waited.unwrap_or_else(PoisonError::into_inner);
                 continue;
             }
+
             let pause = left.min(ASSIST_PAUSE);
-            stopped = self
-                .stopped
-                .1
-                .wait_timeout_while(stopped, pause, |stopped| !*stopped)
-                .unwrap_or_else(PoisonError::into_inner)
-                .0;
+            let waited = self.watchdog_signal.wait_timeout_while(stopped, pause, |stopped| !*stopped);
+            (stopped, _) = waited.unwrap_or_else(PoisonError::into_inner);
+
             idle_checks = if self.wake_deferred() { 0 } else { idle_checks + 1 };
             if idle_checks == ASSIST_CHECKS {
                 idle_checks = 0;
@@ -438,17 +444,19 @@ impl Shared {
         if self.sleepers.load(Ordering::Relaxed) == 0 {
             return;
         }
+
         let Some(handle) = self.handles.iter().find(|handle| self.end_sleep(handle)) else { return };
         if !ptr::eq(CURRENT_POOL.get(), self) {
             return handle.waker.wake();
         }
+
         // Tokio runs a task on the thread that woke it, even if others are idle. So this worker wakes the other one
         // only when it yields. If a handler computes for long before that, the watchdog wakes it.
         handle.is_wake_deferred.store(true, Ordering::SeqCst);
         if !self.is_watched.load(Ordering::SeqCst) && !self.is_watched.swap(true, Ordering::AcqRel) {
             // With the lock, so that the watchdog can't miss it.
-            drop(lock(&self.stopped.0));
-            self.stopped.1.notify_all();
+            drop(lock(&self.is_stopped));
+            self.watchdog_signal.notify_all();
         }
     }
 
@@ -472,8 +480,8 @@ impl Shared {
         if self.workers.fetch_sub(1, Ordering::AcqRel) == 1 {
             while retry(|| self.injector.steal()).is_some() {}
             self.hooks.abandon();
-            *lock(&self.stopped.0) = true;
-            self.stopped.1.notify_all();
+            *lock(&self.is_stopped) = true;
+            self.watchdog_signal.notify_all();
         }
     }
 
@@ -547,19 +555,18 @@ impl Future for Worker {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        let worker_queue = self.worker_queue.take();
-        let lifo_slot = self.lifo_slot.take();
-        let previous = (
-            WORKER_QUEUE.replace(worker_queue),
-            LIFO_SLOT.replace(lifo_slot),
-            CURRENT_POOL.replace(Arc::as_ptr(&self.shared)),
-        );
+        let outer_queue = WORKER_QUEUE.replace(self.worker_queue.take());
+        let outer_lifo_slot = LIFO_SLOT.replace(self.lifo_slot.take());
+        let outer_pool = CURRENT_POOL.replace(Arc::as_ptr(&self.shared));
         LAST_POOL.set(Arc::as_ptr(&self.shared));
+
         self.work(cx);
         self.shared.wake_deferred();
-        self.worker_queue = WORKER_QUEUE.replace(previous.0);
-        self.lifo_slot = LIFO_SLOT.replace(previous.1);
-        CURRENT_POOL.set(previous.2);
+
+        self.worker_queue = WORKER_QUEUE.replace(outer_queue);
+        self.lifo_slot = LIFO_SLOT.replace(outer_lifo_slot);
+        CURRENT_POOL.set(outer_pool);
+
         if self.shared.is_stopping.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
     }
 }
@@ -573,6 +580,7 @@ impl Worker {
         let budget = TurnBudget::enter();
         // Tokio's other tasks have run since, and may have woken processes.
         self.is_injector_due = true;
+
         loop {
             let is_time_up = || tiebeam_world::now().since(started) > TURN_TIME_MAX;
             let process = match self.next_runnable(&mut lifo_turns) {
@@ -586,6 +594,7 @@ impl Worker {
                     },
                 },
             };
+
             budget.refill();
             // A process catches the panics of its actor. This catches faults of the runtime itself, so that the other
             // processes survive them.
@@ -597,6 +606,7 @@ impl Worker {
             }
             self.shared.handles[self.index].serial.store(0, Ordering::Relaxed);
             turns += 1;
+
             let is_buffer_full = UNFLUSHED_BYTES.get() >= UNFLUSHED_BYTES_MAX;
             if is_buffer_full
                 || UNFLUSHED_SINCE.get().is_some_and(|since| tiebeam_world::now().since(since) > FLUSH_DELAY_MAX)
@@ -608,6 +618,7 @@ impl Worker {
                 note_unflushed();
                 self.is_injector_due = true;
             }
+
             if turns >= TURNS_MAX || (turns % TURNS_PER_CLOCK_CHECK == 0 && is_time_up()) {
                 self.flush();
                 return yield_to_tokio(cx);
@@ -639,6 +650,7 @@ impl Worker {
         if shared.is_network_polled.swap(true, Ordering::Acquire) {
             return IdleSearch::Nothing;
         }
+
         let found = loop {
             let polled = shared.hooks.poll();
             if polled == Polled::Arrived {
@@ -656,6 +668,7 @@ impl Worker {
             }
             std::hint::spin_loop();
         };
+
         shared.is_network_polled.store(false, Ordering::Release);
         found
     }

@@ -91,6 +91,7 @@ impl Starter {
 
     pub(crate) async fn spawn_with<A: Actor>(self, initializer: impl Initialize<A>) -> Result<Addr<A>, ExitReason> {
         tiebeam_world::consume_budget().await;
+
         let (started, start) = channel();
         let parent = self.parent();
         let mailbox = (self.mailbox_messages_max, self.overflow);
@@ -100,10 +101,12 @@ impl Starter {
             cell.abandon();
             return Err(reason);
         }
+
         let parent_link = ParentLink::new(self.parent, Arc::<ActorCell<A>>::clone(&cell));
         if let Some(remote_spawner) = self.remote_spawner {
             attach_to_spawner(&*cell, remote_spawner);
         }
+
         run_first_turn(&cell);
         let result = start.await.unwrap_or(Err(ExitReason::NoProc));
         parent_link.conclude(result.is_ok());

@@ -1,4 +1,8 @@
 //! Supervisors start other actors and restart them when they crash.
+//!
+//! A supervisor is an actor that traps exits and is linked to its children, so the end of a child arrives as
+//! [`Info::Exit`]. `Supervisor::child_exited` begins there. The decisions are pure logic in `plan`, `intensity` and
+//! `failures`; `child` starts and stops one child; `addr` has the requests that other actors can make.
 
 mod addr;
 mod child;
@@ -12,6 +16,7 @@ mod spec;
 
 use std::fmt;
 use std::ops::Range;
+use std::time::Duration;
 
 use tiebeam_resilience::Backoff;
 use tiebeam_world::now;
@@ -64,6 +69,7 @@ pub struct Supervisor {
     strategy: Strategy,
     auto_shutdown: AutoShutdown,
     limiter: Limiter,
+    /// In the order in which they start.
     children: Vec<Child>,
 }
 
@@ -75,6 +81,14 @@ enum Limiter {
         /// The number of pauses so far. It is the tag of the last timer.
         pauses: u64,
     },
+}
+
+/// A wait before a restart.
+#[derive(Clone, Copy)]
+struct Pause {
+    duration: Duration,
+    /// The tag of the timer that ends it. The children that wait for it store the same tag.
+    tag: u64,
 }
 
 impl Supervisor {
@@ -89,14 +103,18 @@ impl Supervisor {
         tracing::info!(supervisor = %ctx.pid(), child = child.spec.id, %reason, "child ended");
         child.state = ChildState::Stopped;
         let is_significant = child.spec.is_significant;
+
         match plan::restart_decision(child.spec.restart, reason) {
             RestartDecision::Restart => {
-                child.failed(reason.clone());
+                child.record_failure(reason.clone());
                 return self.restart(index, ctx).await;
             }
             RestartDecision::KeepSpec => {}
-            RestartDecision::RemoveSpec => drop(self.children.remove(index)),
+            RestartDecision::RemoveSpec => {
+                self.children.remove(index);
+            }
         }
+
         let others = self.children.iter().filter(|child| child.spec.is_significant).map(|child| child.state);
         if is_significant && plan::shuts_down(self.auto_shutdown, others) {
             tracing::info!(supervisor = %ctx.pid(), "significant children have ended: the supervisor ends");
@@ -120,18 +138,17 @@ impl Supervisor {
             }
             Limiter::Backoff { backoff, pauses } => {
                 *pauses += 1;
-                child.failures.pause(*backoff, tiebeam_world::random()).map(|pause| (pause, *pauses))
+                let tag = *pauses;
+                child.failures.pause(*backoff, tiebeam_world::random()).map(|duration| Pause { duration, tag })
             }
         };
+
         ctx.system().count_restart(ctx.pid(), &child.spec.id);
         child.failures.restarts += 1;
         let scope = self.stop_scope(index, ctx).await;
-        let Some((pause, tag)) = pause else { return self.start_scope(scope, ctx).await };
-        // The timer of a child that was stopped meanwhile finds nothing to do.
-        ctx.send_after(pause, tag);
-        for child in &mut self.children[scope] {
-            child.state = ChildState::Restarting;
-            child.pause = Some(tag);
+        match pause {
+            None => self.start_scope(scope, ctx).await,
+            Some(pause) => self.start_scope_after(pause, scope, ctx),
         }
     }
 
@@ -141,6 +158,7 @@ impl Supervisor {
         for position in scope.clone().rev().filter(|position| *position != index) {
             self.children[position].stop(ctx.system()).await;
         }
+
         // Temporary children are stopped with the others but never restarted.
         let removed = self.children.extract_if(scope.clone(), |child| child.spec.restart == Restart::Temporary).count();
         scope.start..scope.end - removed
@@ -152,30 +170,47 @@ impl Supervisor {
         while let Some(position) = positions.next() {
             self.publish_start(position, ctx);
             let child = &mut self.children[position];
-            if let Err(reason) = child.start(ctx.starter()).await
-                && reason != ExitReason::Ignore
-            {
-                tracing::warn!(supervisor = %ctx.pid(), child = child.spec.id, %reason, "child failed to restart");
-                child.failed(reason);
-                let retry = RetryRestart(child.spec.id.clone());
-                // The retry starts the others, too.
-                for later in positions {
-                    (self.children[later].state, self.children[later].pause) = (ChildState::Stopped, None);
-                }
-                return ctx.addr().cast(retry).await;
+            let reason = match child.start(ctx.starter()).await {
+                Ok(_) | Err(ExitReason::Ignore) => continue,
+                Err(reason) => reason,
+            };
+
+            tracing::warn!(supervisor = %ctx.pid(), child = child.spec.id, %reason, "child failed to restart");
+            child.record_failure(reason);
+            let retry = RetryRestart(child.spec.id.clone());
+
+            // The retry starts the others, too.
+            for later in positions {
+                self.children[later].state = ChildState::Stopped;
+                self.children[later].pause_tag = None;
             }
+
+            // The retry goes through the mailbox, so that the supervisor handles other requests in between.
+            return ctx.addr().cast(retry).await;
+        }
+    }
+
+    /// Lets the children in `scope` wait for `pause`. [`Self::pause_ended`] starts them.
+    fn start_scope_after(&mut self, pause: Pause, scope: Range<usize>, ctx: &mut Ctx<Self>) {
+        // The timer of a child that was stopped meanwhile finds nothing to do.
+        ctx.send_after(pause.duration, pause.tag);
+        for child in &mut self.children[scope] {
+            child.state = ChildState::Restarting;
+            child.pause_tag = Some(pause.tag);
         }
     }
 
     /// Starts the children that waited for the timer `tag`.
     async fn pause_ended(&mut self, tag: u64, ctx: &mut Ctx<Self>) {
-        let waiting: Vec<usize> = (0..self.children.len()).filter(|at| self.children[*at].pause == Some(tag)).collect();
+        let is_waiting = |position: &usize| self.children[*position].pause_tag == Some(tag);
+        let waiting: Vec<usize> = (0..self.children.len()).filter(is_waiting).collect();
         self.start_scope(waiting, ctx).await;
     }
 
     /// Starts the children of a supervisor that backs off. Those that fail are tried again.
     async fn start_with_retries(&mut self, specs: Vec<ChildSpec>, ctx: &mut Ctx<Self>) {
         self.children = specs.into_iter().map(Child::new).collect();
+
         let all = 0..self.children.len();
         match self.strategy {
             Strategy::OneForOne => {
@@ -185,8 +220,25 @@ impl Supervisor {
             }
             Strategy::OneForAll | Strategy::RestForOne => self.start_scope(all, ctx).await,
         }
+
         // As without backoff, a temporary child that isn't needed is forgotten.
         self.children.retain(|child| child.spec.restart != Restart::Temporary || child.state != ChildState::Stopped);
+    }
+
+    /// Starts the children of a supervisor without backoff. If one fails, stops the others and returns the reason.
+    async fn start_or_fail(&mut self, specs: Vec<ChildSpec>, ctx: &mut Ctx<Self>) -> Result<(), ExitReason> {
+        for spec in specs {
+            let mut child = Child::new(spec);
+            match child.start(ctx.starter()).await {
+                Ok(_) => self.children.push(child),
+                Err(ExitReason::Ignore) => self.keep_ignored(child),
+                Err(reason) => {
+                    self.stop_all(ctx).await;
+                    return Err(ExitReason::Other(format!("child {:?} did not start: {reason}", child.spec.id)));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Keeps the spec of a child whose `init` returned [`ExitReason::Ignore`], for
@@ -197,6 +249,7 @@ impl Supervisor {
         }
     }
 
+    /// Stops the children in reverse order, each after the end of the one before.
     async fn stop_all(&mut self, ctx: &Ctx<Self>) {
         for child in self.children.iter_mut().rev() {
             child.stop(ctx.system()).await;
@@ -204,6 +257,7 @@ impl Supervisor {
         self.publish(ctx);
     }
 
+    /// Stores the state of the children where [`System::children`](crate::System::children) reads it without a call.
     fn publish(&self, ctx: &Ctx<Self>) {
         ctx.publish_children(self.children.iter().map(Child::status).collect());
     }
@@ -213,7 +267,8 @@ impl Supervisor {
     fn publish_start(&self, index: usize, ctx: &Ctx<Self>) {
         if matches!(self.limiter, Limiter::Backoff { .. }) {
             let mut children: Vec<ChildStatus> = self.children.iter().map(Child::status).collect();
-            (children[index].info.state, children[index].starting) = (ChildState::Restarting, Some(now()));
+            children[index].info.state = ChildState::Restarting;
+            children[index].starting = Some(now());
             ctx.publish_children(children);
         }
     }
@@ -229,28 +284,18 @@ impl Actor for Supervisor {
     async fn init(spec: SupervisorSpec, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         ctx.trap_exit();
         spec.check()?;
-        let limiter = match spec.limit {
+        let SupervisorSpec { strategy, auto_shutdown, limit, children } = spec;
+        let limiter = match limit {
             RestartLimit::Intensity(intensity) => Limiter::Intensity(Restarts::new(intensity)),
             RestartLimit::Backoff(backoff) => Limiter::Backoff { backoff, pauses: 0 },
         };
-        let SupervisorSpec { strategy, auto_shutdown, .. } = spec;
         let mut supervisor = Self { strategy, auto_shutdown, limiter, children: Vec::new() };
-        if let RestartLimit::Backoff(_) = spec.limit {
-            supervisor.start_with_retries(spec.children, ctx).await;
-            supervisor.publish(ctx);
-            return Ok(supervisor);
+
+        match limit {
+            RestartLimit::Intensity(_) => supervisor.start_or_fail(children, ctx).await?,
+            RestartLimit::Backoff(_) => supervisor.start_with_retries(children, ctx).await,
         }
-        for spec in spec.children {
-            let mut child = Child::new(spec);
-            match child.start(ctx.starter()).await {
-                Ok(_) => supervisor.children.push(child),
-                Err(ExitReason::Ignore) => supervisor.keep_ignored(child),
-                Err(reason) => {
-                    supervisor.stop_all(ctx).await;
-                    return Err(ExitReason::Other(format!("child {:?} did not start: {reason}", child.spec.id)));
-                }
-            }
-        }
+
         supervisor.publish(ctx);
         Ok(supervisor)
     }

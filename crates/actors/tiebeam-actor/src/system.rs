@@ -406,7 +406,9 @@ impl scheduler::Hooks for Hooks {
     fn abandon(&self) {
         let Some(inner) = self.0.upgrade() else { return };
         // Breaks the reference cycle: each process refers to the system, and the system to its processes.
-        inner.processes.take_all().into_iter().for_each(Process::abandon);
+        for process in inner.processes.take_all() {
+            process.abandon();
+        }
         // The router may refer to the system too.
         drop(write_lock(&inner.router).take());
     }

@@ -32,9 +32,9 @@ impl Default for TraceLimits {
 pub struct TraceEvent {
     /// The time, by the node's monotonic clock.
     pub at: Instant,
-    /// The process.
+    /// The process that is traced.
     pub pid: Pid,
-    /// The event.
+    /// What the process did or received.
     pub kind: TraceKind,
 }
 
@@ -46,7 +46,7 @@ pub enum TraceKind {
     Handles(&'static str),
     /// The process received a signal.
     Signal(String),
-    /// The process ended.
+    /// The process ended for this reason. It is the last event of the trace.
     Ended(ExitReason),
 }
 

@@ -52,6 +52,7 @@ impl<A: Actor> Turn<'_, A> {
     pub(crate) fn run(&mut self, cx: &mut Context<'_>) -> TurnOutcome {
         let mut since = None;
         let mut step = self.receive_before_init();
+
         let after = loop {
             if let Step::Break(after) = step {
                 break after;
@@ -65,6 +66,7 @@ impl<A: Actor> Turn<'_, A> {
                 self.handle_slice(cx, &mut since)
             };
         };
+
         if after == TurnOutcome::Reschedule {
             self.cell.current_message.set(None);
         }
@@ -84,18 +86,18 @@ impl<A: Actor> Turn<'_, A> {
         }
         // The next turn handles what `init` queued and what other processes have sent meanwhile.
         let has_work = self.ctx().has_extras() || self.state().extras.is_some();
-        match !has_work && self.state().pending.is_empty() && self.cell.mailbox.park() {
-            true => TurnOutcome::Sleep,
-            false => TurnOutcome::Reschedule,
-        }
+        let is_idle = !has_work && self.state().pending.is_empty();
+        if is_idle && self.cell.mailbox.park() { TurnOutcome::Sleep } else { TurnOutcome::Reschedule }
     }
 
     /// Receives signals before `init` starts or continues. An exit signal may arrive even before `init`.
     fn receive_before_init(&mut self) -> Step {
-        match matches!(self.state().stage, Stage::Init).then(|| self.receive_all()) {
-            Some(Err(reason)) => self.exit_by_signal(reason),
-            _ => Step::Continue(()),
+        if matches!(self.state().stage, Stage::Init)
+            && let Err(reason) = self.receive_all()
+        {
+            return self.exit_by_signal(reason);
         }
+        Step::Continue(())
     }
 
     /// Returns whether the deadline of the process has passed. Cleanup after the end of the actor continues in any
@@ -216,10 +218,12 @@ impl<A: Actor> Turn<'_, A> {
             self.cell.current_message.set(None);
             return self.exit_by_signal(reason);
         }
+
         if self.is_past_deadline() {
             self.cell.current_message.set(None);
             return self.exit_by_signal(ExitReason::Other(DEADLINE_EXCEEDED.to_owned()));
         }
+
         let Some(next) = self.next_envelope() else {
             self.cell.current_message.set(None);
             self.return_credits();
@@ -229,6 +233,7 @@ impl<A: Actor> Turn<'_, A> {
             }
             return if self.cell.mailbox.park() { Step::Break(TurnOutcome::Sleep) } else { Step::Continue(()) };
         };
+
         match next.into_local_message() {
             Ok(message) => self.handle_message(message, cx),
             Err(other) => self.handle_other(other, cx),
@@ -256,16 +261,19 @@ impl<A: Actor> Turn<'_, A> {
         {
             return Some(request);
         }
+
         if self.cell.flags.is_suspended.load(Ordering::Relaxed) {
             // A suspended process still handles requests to stop, as with `sys` in OTP.
             let parent = self.cell.parent();
             return self.state().pending.remove_first(|envelope| envelope.is_stop(parent));
         }
+
         if self.ctx().has_extras()
             && let Some(continued) = self.ctx().next_continuation()
         {
             return Some(continued);
         }
+
         let state = self.state();
         let priority = state.extras.as_mut().and_then(|extras| extras.priority.next());
         let next = priority.or_else(|| state.pending.next())?;
@@ -285,11 +293,13 @@ impl<A: Actor> Turn<'_, A> {
             contain_panic(|| drop(message));
             return Step::Continue(());
         }
+
         self.trace(|| TraceKind::Handles(message.name()));
         // Not reset if the handler panics, because the crash report names the message.
         self.cell.current_message.set(Some(message.vtable()));
         let handled = &self.cell.handled;
         handled.store(handled.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
+
         match self.handle(message, cx) {
             // `current_message` is not reset here: the next message overwrites it, or an empty queue resets it.
             Poll::Ready(Ok(())) if !self.ctx().is_stopping() => Step::Continue(()),
@@ -303,6 +313,7 @@ impl<A: Actor> Turn<'_, A> {
             self.cell.credits.count_dropped();
             return Step::Continue(());
         }
+
         // Decoding runs user code, which may panic.
         let EncodedMessage { entry, body, reply_to, trace } = encoded;
         let decoded = catch_unwind(AssertUnwindSafe(|| {
@@ -310,6 +321,7 @@ impl<A: Actor> Turn<'_, A> {
                 (entry.decode)(&body, entry.schemas, reply_to)
             })
         }));
+
         match decoded.map(|decoded| decoded.map(Envelope::open)) {
             Ok(Ok(Contents::Message(message))) => match trace {
                 None => self.handle_message(message, cx),

@@ -104,6 +104,7 @@ impl<A: Dispatch<M, Mode>, M: Send + 'static, Mode: 'static> Future for CallFutu
                 }
                 State::Done => panic!("a call was polled after it completed"),
             };
+
             match std::task::ready!(polled) {
                 Ok(answer) => {
                     self.state = State::Done;
@@ -169,7 +170,9 @@ where
     Mode: 'static,
 {
     let (waiting, process) = enqueue::<A, M, Mode>(cell, message, now, deadline)?;
-    process.into_iter().for_each(scheduler::schedule);
+    if let Some(process) = process {
+        scheduler::schedule(process);
+    }
     Ok(waiting)
 }
 

@@ -70,6 +70,7 @@ impl<'a, A: Dispatch<M, Mode>, M: Send + 'static, Mode: 'static> Cast<'a, A, M, 
             }
             Target::Encoded(receiver) => return receiver.cast::<A, M>(&message).map(Some),
         };
+
         match cell.admit()? {
             Admission::Granted => {}
             // An actor that waited for room in its own mailbox would deadlock.
@@ -106,6 +107,7 @@ impl<A: Dispatch<M, Mode>, M: Send + 'static, Mode: 'static> Future for Cast<'_,
                 std::task::ready!(waiting_for_room.as_mut().poll(cx))
             }
         };
+
         if let Err(error) = sent {
             tracing::trace!(to = ?self.to, message = std::any::type_name::<M>(), %error, "cast dropped");
             return self.poll_dropped(cx);

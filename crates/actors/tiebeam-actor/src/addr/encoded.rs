@@ -39,8 +39,9 @@ impl Receiver {
         let entry = table_of::<A>().entry_of::<M>().ok_or(CallError::Incompatible)?;
         let reply = (self.inbox.call)(self.process, encode(entry.encoder(), message)?, timeout);
         let system = self.system;
-        let decoder = (entry.schemas.reply, entry.decode_reply);
-        Ok(reply.map(move |reply| remote::decode(&system, decoder, &reply?)).boxed())
+        let schema = entry.schemas.reply;
+        let decode_reply = entry.decode_reply;
+        Ok(reply.map(move |reply| remote::decode(&system, schema, decode_reply, &reply?)).boxed())
     }
 
     pub(super) fn cast<A: Actor, M: 'static>(self, message: &M) -> Sending<()> {
@@ -88,12 +89,13 @@ impl System {
         if let Some((inbox, process)) = self.inbox_for(to, &message)? {
             return (inbox.call)(process, message, timeout).await;
         }
+
         let tag = message.tag;
         let body = message.body.into();
         let reply = if self.is_local(to) {
             self.forward_call(to, tag, body, timeout)?.await
         } else {
-            remote::call_encoded(self, to, (tag, body), tiebeam_world::now() + timeout).await
+            remote::call_encoded(self, to, tag, body, tiebeam_world::now() + timeout).await
         };
         reply.map(Vec::from)
     }
@@ -102,6 +104,7 @@ impl System {
     #[doc(hidden)]
     pub async fn cast_encoded(&self, to: Pid, message: Encoded) {
         tiebeam_world::consume_budget().await;
+
         match self.inbox_for(to, &message) {
             Err(_) => {}
             Ok(Some((inbox, process))) => (inbox.cast)(process, message).await,

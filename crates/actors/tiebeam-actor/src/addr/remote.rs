@@ -1,4 +1,7 @@
-//! Messages to actors on other nodes.
+//! Sends casts and calls to actors on other nodes.
+//!
+//! The receiver's message table encodes a message, and the router takes it to the other node. A call is registered
+//! under a new reference first, by which its reply finds the caller. `system/remote.rs` is the receiving side.
 
 use std::any::Any;
 
@@ -33,12 +36,11 @@ fn cast_any(
     message: &dyn Any,
 ) -> Result<Option<RoomFuture>, CallError> {
     let mut encoded = Encoded::new(system, node, encoder, message)?;
-    let from = system.sender();
     let body = std::mem::take(&mut encoded.body);
     let size = body.len();
-    let room =
-        system.route(node, RemoteSignal::message(from, to, encoder.tag, body, None)).map_err(|_| not_sent(size))?;
-    encoded.sent();
+    let signal = RemoteSignal::message(system.sender(), to, encoder.tag, body, None);
+    let room = system.route(node, signal).map_err(|_| not_sent(size))?;
+    encoded.mark_sent();
     Ok(room)
 }
 
@@ -54,6 +56,7 @@ pub(super) const fn not_sent(size: usize) -> CallError {
 struct Encoded<'a> {
     system: &'a System,
     body: Bytes,
+    /// The calls whose [`ReplyTo`](crate::ReplyTo) travels inside the message, so that its receiver replies to them.
     moved_calls: Vec<MovedCall>,
 }
 
@@ -65,12 +68,15 @@ impl<'a> Encoded<'a> {
         // it needs anyway.
         let format = if encoder.schema.is_positional() { Format::Checked } else { system.format_for([node]) };
         let body = transfer::enter(&transfer, || encoder.encode(format, message));
+
+        // Built before the check, so that dropping it fails the moved calls if the message can't be encoded.
         let mut encoded = Self { system, body: Bytes::new(), moved_calls: transfer.moved_calls.into_inner() };
         encoded.body = body.ok_or(CallError::Incompatible)?.into();
         Ok(encoded)
     }
 
-    fn sent(mut self) {
+    /// Leaves the moved calls to the receiver of the message.
+    fn mark_sent(mut self) {
         self.moved_calls.clear();
     }
 }
@@ -85,6 +91,7 @@ impl Drop for Encoded<'_> {
     }
 }
 
+/// Calls an actor on another node, and decodes its reply.
 pub(super) async fn call<A: Actor, M: Send + 'static, R: Send + 'static>(
     system: &System,
     node: NodeId,
@@ -92,60 +99,69 @@ pub(super) async fn call<A: Actor, M: Send + 'static, R: Send + 'static>(
     message: M,
     deadline: Instant,
 ) -> Result<R, CallError> {
-    let (encoded, tag, reply_schema, decode_reply) = {
-        let entry = table_of::<A>().entry_of::<M>().ok_or(CallError::Incompatible)?;
-        (Encoded::new(system, node, entry.encoder(), &message)?, entry.tag, entry.schemas.reply, entry.decode_reply)
-    };
+    let entry = table_of::<A>().entry_of::<M>().ok_or(CallError::Incompatible)?;
+    let encoded = Encoded::new(system, node, entry.encoder(), &message)?;
     drop(message);
-    let body = send_call(system, (node, to), tag, encoded, deadline).await?;
-    decode(system, (reply_schema, decode_reply), &body)
+
+    let reply = send_call(system, node, to, entry.tag, encoded, deadline).await?;
+    decode(system, entry.schemas.reply, entry.decode_reply, &reply)
 }
 
 /// Calls with a message that its sender has encoded, and returns the encoded reply.
 pub(super) async fn call_encoded(
     system: &System,
     to: Pid,
-    (tag, body): (u32, Bytes),
+    tag: u32,
+    body: Bytes,
     deadline: Instant,
 ) -> Result<Bytes, CallError> {
     let encoded = Encoded { system, body, moved_calls: Vec::new() };
-    send_call(system, (to.node, Dest::Pid(to)), tag, encoded, deadline).await
+    send_call(system, to.node, Dest::Pid(to), tag, encoded, deadline).await
 }
 
+/// Sends a call once the receiver's mailbox has room, and waits for the encoded reply. Both waits end at `deadline`.
 async fn send_call(
     system: &System,
-    (node, to): (NodeId, Dest),
+    node: NodeId,
+    to: Dest,
     tag: u32,
     mut encoded: Encoded<'_>,
     deadline: Instant,
 ) -> Result<Bytes, CallError> {
+    // Nothing is sent yet, so a timeout is `Overloaded`: the caller may retry.
     if system.room_at(node, &to) != RemoteRoom::Available {
         let left = deadline.since(tiebeam_world::now());
         let room = system.wait_for_room_at(node, &to);
         tiebeam_world::timeout(left, room).await.map_err(|_| CallError::Overloaded)?;
     }
+    // Registered before it is sent, since the reply may arrive at once.
     let mut pending = system.begin_call(node, &to)?;
     let left = deadline.since(tiebeam_world::now());
     let deadline_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
+
     let body = std::mem::take(&mut encoded.body);
     let size = body.len();
     let signal = RemoteSignal::message(system.sender(), to, tag, body, Some((pending.call, deadline_ms)));
     system.route(node, signal).map_err(|_| not_sent(size))?;
-    encoded.sent();
+    encoded.mark_sent();
+
     let answer = tiebeam_world::timeout(left, &mut pending.answer).await.map_err(|_| CallError::Timeout)?;
     answer.unwrap_or(Err(CallError::NoConnection))
 }
 
+/// Decodes the reply to a call.
 pub(super) fn decode<R: 'static>(
     system: &System,
-    (schema, decode): (Schema, DecodeReply),
+    schema: Schema,
+    decode_reply: DecodeReply,
     body: &[u8],
 ) -> Result<R, CallError> {
-    let reply: Box<dyn Any + Send> = transfer::enter(&Transfer::received(system, body), || decode(schema, body))
-        .map_err(|error| {
-            tracing::warn!(reply = std::any::type_name::<R>(), %error, "could not decode a reply from another node");
-            // Not `Incompatible`, which promises that the handler didn't run.
-            CallError::Unanswered
-        })?;
+    let decoded = transfer::enter(&Transfer::received(system, body), || decode_reply(schema, body));
+    let reply: Box<dyn Any + Send> = decoded.map_err(|error| {
+        tracing::warn!(reply = std::any::type_name::<R>(), %error, "could not decode a reply from another node");
+        // Not `Incompatible`, which promises that the handler didn't run.
+        CallError::Unanswered
+    })?;
+
     reply.downcast::<R>().map(|reply| *reply).map_err(|_| CallError::Unanswered)
 }

@@ -165,16 +165,19 @@ where
         if old != new && self.position(&new).is_ok() {
             return Err(HandlerError::Exists { id: new });
         }
+
         let (state, owner) = match self.take::<Old>(&old) {
             Ok((state, owner)) => (Some(*state), owner),
             Err(HandlerError::Missing { .. }) => (None, None),
             Err(error) => return Err(error),
         };
+
         let created = catch_panic(async { make(state) }).await;
         if let Some(owner) = &owner {
             let removal = |reason: &ExitReason| Removal::Crashed(reason.clone());
             owner.notify(old, created.as_ref().map_or_else(removal, |_| Removal::Swapped { by: new.clone() }), ctx);
         }
+
         match created {
             Ok(handler) => self.add(InstalledHandler { id: new, handler: Box::new(handler), owner }, ctx),
             Err(reason) => {

@@ -62,26 +62,31 @@ async fn request_start<A: Actor, Q: Serialize>(
     args: Q,
     attach_to: Option<(Arc<dyn Process>, Attachment)>,
 ) -> Result<(Addr<A>, Ref), SpawnError> {
-    let (offer, encoding) = (offer.name(), offer.args);
+    let encoding = offer.args;
+    let offer = offer.name();
     let args = encoding.encode(system.format_for([node]), &args).map(Bytes::from).map_err(|error| {
         tracing::warn!(%node, offer, %error, "could not send the arguments of an actor");
         SpawnError::Incompatible { node, offer }
     })?;
+
     let (process, attachment) = attach_to.unzip();
     let pid = process.as_ref().map_or_else(|| system.sender(), |process| process.pid());
     let is_linked = attachment == Some(Attachment::Link);
     let is_monitored = attachment == Some(Attachment::Monitor);
     let body = Bytes::from(codec::encode(CODEC_VERSION, &SpawnRequest { args, is_linked, is_monitored }));
+
     let size = body.len();
     let limit = VALUE_BYTES_MAX - HEAD_BYTES - offer.len();
     if size > limit {
         return Err(SpawnError::TooLarge { offer, size, limit });
     }
+
     let call = system.next_ref();
     let spawner = RemoteSpawner { pid, call, is_linked, is_monitored };
     let remote_child = RemoteChild { system: system.clone(), process, spawner };
     let (result, started) = oneshot::channel();
     let mut pending = PendingSpawn { remote_child: remote_child.clone(), started };
+
     let on_reply = move |from, answer| {
         let started = decode_start(node, offer, from, answer);
         if let Ok(child) = started {
@@ -91,6 +96,7 @@ async fn request_start<A: Actor, Q: Serialize>(
             remote_child.stop_child(child);
         }
     };
+
     system.call_runtime(call, pid, (node, Dest::Name(offer.to_owned())), (SPAWN_TAG, body), Box::new(on_reply));
     let child = (&mut pending.started).await.unwrap_or(Err(SpawnError::NoConnection(node)))?;
     pending.remote_child.detach(child);
@@ -208,6 +214,7 @@ impl RemoteChild {
         if is_linked && process.is_some_and(|process| process.flags().is_exiting.load(Ordering::Relaxed)) {
             return;
         }
+
         let unlinked = process.and_then(|process| {
             process.with_relations(|relations| {
                 relations.monitors.remove(&call);
@@ -215,6 +222,7 @@ impl RemoteChild {
                 relations.links.unlink(child)
             })
         });
+
         // Stop first and unlink second: if the connection is lost in between, the link ends the child.
         self.system.stop_spawned(pid, child);
         if let Some(id) = unlinked {

@@ -20,6 +20,7 @@ impl<W: Actor> PoolManager<W> {
     async fn rescale(&self, ctx: &mut Ctx<Self>) {
         let Self { pool, supervisor } = self;
         let mut retry_delay = None;
+
         loop {
             let Some(number) = pool.state().next_missing() else { break };
             if let Err(error) = supervisor.start_child(pool.worker_spec(number)).await {
@@ -28,6 +29,7 @@ impl<W: Actor> PoolManager<W> {
                 break;
             }
         }
+
         loop {
             let Some(number) = pool.state().take_surplus(tiebeam_world::now()) else { break };
             let id = number.to_string();
@@ -36,6 +38,7 @@ impl<W: Actor> PoolManager<W> {
             let _ = supervisor.delete_child(&id).await;
             pool.state().stopped(number);
         }
+
         if let Some(pause) = retry_delay.or_else(|| pool.state().next_surplus_in(tiebeam_world::now())) {
             ctx.set_timeout(pause);
         }

@@ -109,6 +109,7 @@ impl<A: Actor> ActorCell<A> {
             current_message: CurrentMessage::none(),
             turn_cell: TurnCell(UnsafeCell::new(None)),
         });
+
         let data = TurnData {
             future: None,
             actor: None,
@@ -117,9 +118,11 @@ impl<A: Actor> ActorCell<A> {
             state,
             timer: current::TimerSlot::default(),
         };
+
         let slot = cell.turn_cell.0.get();
         // SAFETY: no other thread knows of the process yet.
         let data: *mut TurnData<A> = unsafe { (*slot).insert(data) };
+
         // SAFETY: the future that borrows these fields is dropped before them, and has exclusive access until then.
         let (ctx, actor, init_error) = unsafe { (&mut (*data).ctx, &mut (*data).actor, &mut (*data).init_error) };
         let init = async move {
@@ -138,6 +141,7 @@ impl<A: Actor> ActorCell<A> {
         if !self.run_state.begin_turn() {
             return;
         }
+
         // SAFETY: the waker borrows the caller's reference count. `ManuallyDrop` keeps it from being released.
         let waker = ManuallyDrop::new(Waker::from(unsafe { Arc::from_raw(Arc::as_ptr(self)) }));
         let slot = self.turn_cell.0.get();
@@ -145,10 +149,12 @@ impl<A: Actor> ActorCell<A> {
         let data: *mut TurnData<A> = unsafe { (*slot).as_mut() }.expect("a process has its data until it ends");
         // SAFETY: as above; there is no other reference to the timer.
         let timer = unsafe { &mut (*data).timer };
+
         let outcome = current::enter(&**self, timer, || {
             let mut turn = Turn { cell: self, data, spare_block: SpareBlock::default() };
             run(&mut turn, &mut Context::from_waker(&waker))
         });
+
         match outcome {
             // SAFETY: the process was notified during its turn, which has ended.
             TurnOutcome::Sleep if self.run_state.end_turn() => scheduler::reschedule(unsafe { Runnable::new(&**self) }),

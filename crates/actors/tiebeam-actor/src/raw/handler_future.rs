@@ -66,6 +66,7 @@ impl HandlerFuture {
         let layout = Layout::new::<F>();
         let mut memory = spare_block.allocate(layout).cast::<F>();
         let mut is_initialized = false;
+
         let polled = catch_unwind(AssertUnwindSafe(|| {
             // The future is created directly in its memory, so that it need not be moved there. SAFETY: the memory has
             // the future's layout and belongs to nobody else.
@@ -74,16 +75,19 @@ impl HandlerFuture {
             // SAFETY: the future is not moved until it is dropped.
             unsafe { Pin::new_unchecked(memory.as_mut()) }.poll(cx)
         }));
+
         if let Ok(Poll::Pending) = polled {
             // SAFETY: guaranteed by the caller; the memory came from the block pool.
             return HandlerPoll::Pending(unsafe { Self::erase(memory) });
         }
+
         if is_initialized {
             // SAFETY: the future is dropped once.
             contain_panic(|| unsafe { memory.drop_in_place() });
         }
         // SAFETY: allocated with this layout, and its contents were dropped.
         unsafe { spare_block.release(memory.cast(), layout) };
+
         match polled {
             Ok(_) => HandlerPoll::Done,
             Err(panic) => HandlerPoll::Panicked(panic),

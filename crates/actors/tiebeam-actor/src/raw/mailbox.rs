@@ -200,9 +200,11 @@ impl<T: ListNode> Queue<T> {
             // SAFETY: as above.
             rest = unsafe { (*node.as_ptr()).next };
         }
+
         if last.is_null() {
             return;
         }
+
         // SAFETY: `last` is the last node to move.
         unsafe { (*last).next = ptr::null_mut() };
         let front = Self { first: other.first, last, values: PhantomData };

@@ -166,6 +166,7 @@ impl<T> Future for Receiver<T> {
             if let Some(value) = self.try_take() {
                 return Poll::Ready(value);
             }
+
             let Some(end) = &self.0 else { return Poll::Ready(None) };
             let state = &end.shared().state;
             match state.load(Ordering::Relaxed) {

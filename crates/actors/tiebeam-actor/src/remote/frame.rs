@@ -66,15 +66,18 @@ impl Message {
         if frame.len() > VALUE_BYTES_MAX || reader.byte()? != CODEC_VERSION || reader.number()? != MESSAGE {
             return None;
         }
+
         let from = pid(&mut reader)?;
         if reader.number()? != TO_PID {
             return None;
         }
         let to = pid(&mut reader)?;
+
         let tag = u32::try_from(reader.number()?).ok()?;
         let body_bytes = usize::try_from(reader.number()?).ok()?;
         let body_at = frame.len() - reader.left();
         reader.bytes(body_bytes)?;
+
         let reply = match reader.byte()? {
             0 => None,
             1 => Some(reference(&mut reader)?),

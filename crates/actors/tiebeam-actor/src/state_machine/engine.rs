@@ -51,14 +51,21 @@ impl<S: PartialEq, E: From<Timeout<T>>, T: Ord + Clone> Engine<S, E, T> {
     pub(super) fn step(&mut self, step: Step<S, E, T>) -> Vec<Change<T>> {
         let Step { next, postponed, inserted, timeouts } = step;
         let mut changes = Vec::new();
+
         self.postponed.extend(postponed);
         self.cancel(Timeout::Event, &mut changes);
+
         if let Some(next) = next.filter(|next| *next != self.state) {
             self.state = next;
             self.cancel(Timeout::State, &mut changes);
-            self.postponed.drain(..).rev().for_each(|event| self.queue.push_front(event));
+            for event in self.postponed.drain(..).rev() {
+                self.queue.push_front(event);
+            }
         }
-        inserted.into_iter().rev().for_each(|event| self.queue.push_front(event));
+        for event in inserted.into_iter().rev() {
+            self.queue.push_front(event);
+        }
+
         for (index, (timeout, after)) in timeouts.iter().enumerate() {
             let is_last = timeouts[index + 1..].iter().all(|(other, _)| other != timeout);
             if !is_last {
@@ -72,10 +79,13 @@ impl<S: PartialEq, E: From<Timeout<T>>, T: Ord + Clone> Engine<S, E, T> {
                 }
                 after => {
                     self.cancel(timeout.clone(), &mut changes);
-                    self.zero.extend(after.map(|_| timeout.clone()));
+                    if after.is_some() {
+                        self.zero.push_back(timeout.clone());
+                    }
                 }
             }
         }
+
         let waiting = self.queue.len() + self.postponed.len() + self.zero.len();
         let limit = self.events_max;
         assert!(waiting <= limit, "{waiting} events are postponed or inserted, but the limit is {limit}");

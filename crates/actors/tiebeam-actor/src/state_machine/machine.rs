@@ -20,7 +20,7 @@ pub struct Machine<M: StateMachine> {
 /// Describes a running state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MachineStatus<S, T> {
-    /// The current state.
+    /// The state in which the machine handles its next event.
     pub state: S,
     /// The number of postponed events.
     pub postponed: u64,

@@ -90,16 +90,19 @@ impl Handler<StartChild> for Supervisor {
         if self.children.len() >= CHILDREN_MAX {
             return Err(ChildError::TooMany { limit: CHILDREN_MAX as u64 });
         }
+        // The child is in the list only to be published while its `init` runs. It stays there only if it starts.
         let index = self.children.len();
         self.children.push(Child::new(spec));
         self.publish_start(index, ctx);
         let mut child = self.children.remove(index);
+
         let started = child.start(ctx.starter()).await;
         match &started {
             Ok(_) => self.children.push(child),
             Err(ExitReason::Ignore) => self.keep_ignored(child),
             Err(_) => {}
         }
+
         self.publish(ctx);
         started.map_err(|reason| ChildError::Start { reason })
     }
@@ -114,6 +117,7 @@ impl Handler<StopChild> for Supervisor {
         if self.children[index].spec.restart == Restart::Temporary {
             self.children.remove(index);
         }
+
         self.publish(ctx);
         Ok(())
     }
@@ -128,6 +132,7 @@ impl Handler<RestartChild> for Supervisor {
         if child.state != ChildState::Stopped {
             return Err(ChildError::Running { id });
         }
+
         let started = child.start(ctx.starter()).await;
         self.publish(ctx);
         started.map_err(|reason| ChildError::Start { reason })
@@ -142,6 +147,7 @@ impl Handler<DeleteChild> for Supervisor {
         if self.children[index].state != ChildState::Stopped {
             return Err(ChildError::Running { id });
         }
+
         self.children.remove(index);
         self.publish(ctx);
         Ok(())
@@ -162,7 +168,7 @@ impl Handler<RetryRestart> for Supervisor {
     async fn handle(&mut self, RetryRestart(id): RetryRestart, ctx: &mut Ctx<Self>) {
         let Ok(index) = self.position(&id) else { return };
         // The child may have been stopped meanwhile, or wait for the pause of another one.
-        if self.children[index].state == ChildState::Restarting && self.children[index].pause.is_none() {
+        if self.children[index].state == ChildState::Restarting && self.children[index].pause_tag.is_none() {
             self.restart(index, ctx).await;
             self.publish(ctx);
         }

@@ -39,21 +39,22 @@ impl ChildCounts {
     }
 }
 
+/// A child of a [`Supervisor`](super::Supervisor), which outlasts the restarts of its process.
 pub(super) struct Child {
     pub(super) spec: ChildSpec,
     pub(super) state: ChildState,
     pub(super) failures: Failures,
     /// The tag of the timer that ends the pause before its restart.
-    pub(super) pause: Option<u64>,
+    pub(super) pause_tag: Option<u64>,
 }
 
 impl Child {
     pub(super) fn new(spec: ChildSpec) -> Self {
-        Self { spec, state: ChildState::Stopped, failures: Failures::default(), pause: None }
+        Self { spec, state: ChildState::Stopped, failures: Failures::default(), pause_tag: None }
     }
 
     /// Records a failure, after which the child is to be restarted.
-    pub(super) fn failed(&mut self, reason: ExitReason) {
+    pub(super) fn record_failure(&mut self, reason: ExitReason) {
         self.state = ChildState::Restarting;
         self.failures.record(now(), ChildFailure { at_ms: wall_clock_ms(), reason });
     }
@@ -63,10 +64,14 @@ impl Child {
         if let ChildState::Running(pid) = self.state {
             return Ok(pid);
         }
+
         let started = (self.spec.start)(starter).await;
-        self.state = started.as_ref().map_or(ChildState::Stopped, |pid| ChildState::Running(*pid));
-        self.failures.started = started.is_ok().then(now);
-        self.pause = None;
+        self.state = match started {
+            Ok(pid) => ChildState::Running(pid),
+            Err(_) => ChildState::Stopped,
+        };
+        self.failures.started = if started.is_ok() { Some(now()) } else { None };
+        self.pause_tag = None;
         started
     }
 
@@ -74,7 +79,8 @@ impl Child {
     pub(super) async fn stop(&mut self, system: &System) {
         let state = std::mem::replace(&mut self.state, ChildState::Stopped);
         self.failures.started = None;
-        self.pause = None;
+        self.pause_tag = None;
+
         if let ChildState::Running(pid) = state {
             stop(system, pid, self.spec.current_shutdown()).await;
         }
@@ -100,20 +106,20 @@ impl Child {
 
 /// Stops a process according to `shutdown` and waits until it has ended. The supervisor later ignores its exit signal.
 pub(super) async fn stop(system: &System, pid: Pid, shutdown: Shutdown) {
-    let ended = system.wait(pid);
+    let mut ended = std::pin::pin!(system.wait(pid));
+
     match shutdown {
         Shutdown::BrutalKill => system.exit(pid, ExitReason::Kill),
         Shutdown::Infinity => system.exit(pid, ExitReason::Shutdown),
         Shutdown::Timeout(limit) => {
-            let mut ended = std::pin::pin!(ended);
             system.exit(pid, ExitReason::Shutdown);
-            if tiebeam_world::timeout(limit, &mut ended).await.is_err() {
-                tracing::warn!(%pid, ?limit, "child did not stop in time: killed it");
-                system.exit(pid, ExitReason::Kill);
-                ended.await;
+            if tiebeam_world::timeout(limit, &mut ended).await.is_ok() {
+                return;
             }
-            return;
+            tracing::warn!(%pid, ?limit, "child did not stop in time: killed it");
+            system.exit(pid, ExitReason::Kill);
         }
     }
+
     ended.await;
 }

@@ -54,13 +54,20 @@ impl Default for DynamicSpec {
 pub struct DynamicSupervisor<A: Actor> {
     spec: DynamicSpec,
     restarts: Restarts,
+    /// The running children, with the arguments for their restart.
     children: BTreeMap<Pid, A::Args>,
     /// Arguments of children whose restart failed and will be tried again.
     restarting: BTreeMap<u64, A::Args>,
+    /// The number of failed restarts so far. It is the latest key of `restarting`.
     retries: u64,
 }
 
-struct StartChild<Args>(Args, Option<Box<RemoteSpawner>>);
+struct StartChild<Args> {
+    args: Args,
+    /// The process on another node that requested the child, if any.
+    remote_spawner: Option<Box<RemoteSpawner>>,
+}
+
 struct StopChild(Pid);
 struct WhichChildren;
 struct RetryRestart(u64);
@@ -83,7 +90,7 @@ where
         args: A::Args,
         remote_spawner: Option<Box<RemoteSpawner>>,
     ) -> Result<Addr<A>, ChildError> {
-        self.call(StartChild(args, remote_spawner)).await?
+        self.call(StartChild { args, remote_spawner }).await?
     }
 
     /// Stops a child and removes it.
@@ -115,6 +122,7 @@ impl<A: Actor> DynamicSupervisor<A>
 where
     A::Args: Clone + Sync,
 {
+    /// Starts a new child with the arguments of one that has ended. Ends the supervisor if the intensity is exceeded.
     async fn restart(&mut self, args: A::Args, ctx: &mut Ctx<Self>) {
         let child = std::any::type_name::<A>();
         if !self.restarts.record(now()) {
@@ -123,8 +131,11 @@ where
             return ctx.stop(ExitReason::Shutdown);
         }
         ctx.system().count_restart(ctx.pid(), child);
+
         match ctx.spawn_link::<A>(args.clone()).await {
-            Ok(child) => drop(self.children.insert(child.pid(), args)),
+            Ok(child) => {
+                self.children.insert(child.pid(), args);
+            }
             // The child is no longer needed.
             Err(ExitReason::Ignore) => {}
             Err(reason) => {
@@ -159,6 +170,7 @@ where
     async fn info(&mut self, info: Info, ctx: &mut Ctx<Self>) {
         let Info::Exit { from, reason } = info else { return };
         let Some(args) = self.children.remove(&from) else { return };
+
         tracing::debug!(supervisor = %ctx.pid(), child = %from, %reason, "child ended");
         match plan::restart_decision(self.spec.restart, &reason) {
             RestartDecision::Restart => self.restart(args, ctx).await,
@@ -180,12 +192,13 @@ where
 
     async fn handle(
         &mut self,
-        StartChild(args, remote_spawner): StartChild<A::Args>,
+        StartChild { args, remote_spawner }: StartChild<A::Args>,
         ctx: &mut Ctx<Self>,
     ) -> Self::Reply {
         if self.children.len() + self.restarting.len() >= self.spec.children_max as usize {
             return Err(ChildError::TooMany { limit: u64::from(self.spec.children_max) });
         }
+
         let child = ctx.starter().requested_by(remote_spawner).spawn::<A>(args.clone()).await;
         let child = child.map_err(|reason| ChildError::Start { reason })?;
         self.children.insert(child.pid(), args);
@@ -200,7 +213,10 @@ where
     type Reply = Result<(), ChildError>;
 
     async fn handle(&mut self, StopChild(pid): StopChild, ctx: &mut Ctx<Self>) -> Self::Reply {
-        self.children.remove(&pid).ok_or_else(|| ChildError::Missing { id: pid.to_string() })?;
+        if self.children.remove(&pid).is_none() {
+            return Err(ChildError::Missing { id: pid.to_string() });
+        }
+
         stop(ctx.system(), pid, self.spec.shutdown).await;
         Ok(())
     }

@@ -25,7 +25,7 @@ pub enum ChildError {
     /// The supervisor has reached its limit of children.
     #[error("supervisor has reached its limit of {limit} children")]
     TooMany {
-        /// The limit.
+        /// The largest number of children: 1,024, or the `children_max` of a [`DynamicSpec`](crate::DynamicSpec).
         limit: u64,
     },
     /// The child is significant although its restart policy or the supervisor's [`AutoShutdown`](crate::AutoShutdown)
@@ -38,7 +38,7 @@ pub enum ChildError {
     /// The child failed to start, or its `init` returned [`ExitReason::Ignore`].
     #[error("child did not start: {reason}")]
     Start {
-        /// The reason.
+        /// The error or the panic of the child's `init`, or [`ExitReason::Ignore`].
         reason: ExitReason,
     },
     /// The supervisor did not reply.

@@ -8,6 +8,7 @@ use crate::child_info::{ChildFailure, FAST_LOOP, SLOW_LOOP};
 /// The failures of one child. Pure logic; the time is an argument.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Failures {
+    /// How often the supervisor has restarted the child after a failure.
     pub(super) restarts: u64,
     pub(super) last: Option<ChildFailure>,
     /// The failures in a row that count for [`FAST_LOOP`] and for [`SLOW_LOOP`], including the one that ended a stable run.
@@ -28,7 +29,8 @@ impl Failures {
 
     /// Returns how long the next start waits; `None` if it follows at once.
     pub(super) fn pause(&self, backoff: Backoff, random: u64) -> Option<Duration> {
-        let attempt = self.in_a_row[0].checked_sub(FAST_LOOP.tolerated + 1)?;
+        let [fast_failures, _] = self.in_a_row;
+        let attempt = fast_failures.checked_sub(FAST_LOOP.tolerated + 1)?;
         Some(backoff.delay(attempt, random))
     }
 }

@@ -36,6 +36,7 @@ impl Restarts {
         while self.recent.front().is_some_and(|then| now.since(*then) > self.intensity.period) {
             self.recent.pop_front();
         }
+
         if self.recent.len() >= self.intensity.restarts as usize {
             return false;
         }

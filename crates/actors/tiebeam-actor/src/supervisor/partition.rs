@@ -44,6 +44,7 @@ impl<A: Actor> PartitionSupervisor<A> {
     pub fn new(system: &System, count: Option<u32>, args: impl Fn(u32) -> A::Args + Send + Sync + 'static) -> Self {
         let cores = || available_parallelism().map_or(1, |cores| u32::try_from(cores.get()).unwrap_or(u32::MAX));
         let count = count.unwrap_or_else(cores).clamp(1, CHILDREN_MAX as u32);
+
         let args = Arc::new(args);
         let partition = |number| {
             let args = Arc::clone(&args);
@@ -63,11 +64,13 @@ impl<A: Actor> PartitionSupervisor<A> {
     /// [`ChildSpec::is_supervisor`].
     #[must_use]
     pub fn spec_with(&self, change: impl Fn(ChildSpec) -> ChildSpec) -> SupervisorSpec {
-        let children = (0..self.count()).map(|number| {
-            let all = self.clone();
-            change(ChildSpec::new(number.to_string(), move |starter| all.clone().start(starter, number)))
-        });
-        children.fold(SupervisorSpec::one_for_one(), SupervisorSpec::child)
+        let mut spec = SupervisorSpec::one_for_one();
+        for number in 0..self.count() {
+            let handle = self.clone();
+            let child = ChildSpec::new(number.to_string(), move |starter| handle.clone().start(starter, number));
+            spec = spec.child(change(child));
+        }
+        spec
     }
 
     /// Returns the child that currently serves `key`. Call this for each message, because a restarted child has a new
@@ -80,7 +83,8 @@ impl<A: Actor> PartitionSupervisor<A> {
         // `DefaultHasher::new` always uses the same seed, unlike the hasher of a hash map.
         let mut hasher = DefaultHasher::new();
         key.hash(&mut hasher);
-        self.addr_of(&self.partitions[(hasher.finish() % self.partitions.len() as u64) as usize])
+        let index = hasher.finish() % self.partitions.len() as u64;
+        self.addr_of(&self.partitions[index as usize])
     }
 
     /// Returns the child of a partition, as [`addr`](Self::addr) does; `None` if the partition doesn't exist.
@@ -103,6 +107,7 @@ impl<A: Actor> PartitionSupervisor<A> {
         Ok(pid)
     }
 
+    /// Before the first start this is the address of the node's root pid, under which no actor runs.
     fn addr_of(&self, partition: &Partition<A>) -> Addr<A> {
         let addr = lock(&partition.addr);
         addr.clone().unwrap_or_else(|| self.system.addr(self.system.root()))

@@ -1,3 +1,4 @@
+use std::collections::BTreeSet;
 use std::fmt;
 use std::future::Future;
 use std::sync::{Arc, Mutex};
@@ -10,6 +11,7 @@ use tiebeam_world::lock;
 use super::{AutoShutdown, CHILDREN_MAX, ChildError, Intensity, Shutdown, Strategy, Supervisor};
 use crate::{Actor, Addr, ExitReason, Pid, Restart, Starter};
 
+/// Starts a child, and returns its pid once its `init` has returned.
 pub(super) type Start = Arc<dyn Fn(Starter) -> BoxFuture<'static, Result<Pid, ExitReason>> + Send + Sync>;
 
 /// How long a child has to stop by default.
@@ -18,6 +20,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The [`Actor::time_to_stop`] of a child whose arguments are made anew for each start.
 type TimeToStop = Arc<Mutex<Option<Duration>>>;
 
+/// Gives a child the time that it asks for, but at least [`STOP_TIMEOUT`].
 fn shutdown_for(time_to_stop: Option<Duration>) -> Shutdown {
     Shutdown::Timeout(time_to_stop.unwrap_or_default().max(STOP_TIMEOUT))
 }
@@ -47,17 +50,14 @@ impl ChildSpec {
             let started = start(starter);
             Box::pin(async move { started.await.map(Into::into) })
         });
-        let shutdown = Shutdown::Timeout(STOP_TIMEOUT);
-        let is_supervisor = false;
-        let is_significant = false;
         Self {
             id: id.into(),
             start,
             restart: Restart::Permanent,
-            shutdown,
+            shutdown: Shutdown::Timeout(STOP_TIMEOUT),
             time_to_stop: None,
-            is_supervisor,
-            is_significant,
+            is_supervisor: false,
+            is_significant: false,
         }
     }
 
@@ -77,7 +77,10 @@ impl ChildSpec {
 
     /// Returns how the running child is stopped.
     pub(super) fn current_shutdown(&self) -> Shutdown {
-        self.time_to_stop.as_ref().map_or(self.shutdown, |time| shutdown_for(*lock(time)))
+        match &self.time_to_stop {
+            Some(time_to_stop) => shutdown_for(*lock(time_to_stop)),
+            None => self.shutdown,
+        }
     }
 
     /// Describes a child that is a supervisor. It gets unlimited time to stop.
@@ -246,14 +249,16 @@ impl SupervisorSpec {
         if self.children.len() > CHILDREN_MAX {
             return Err(ExitReason::Other(format!("more than {CHILDREN_MAX} children")));
         }
-        let mut ids = std::collections::BTreeSet::new();
-        match self.children.iter().find(|child| !ids.insert(&child.id)) {
-            Some(duplicate) => Err(ExitReason::Other(format!("two children have the id {:?}", duplicate.id))),
-            None => self.children.iter().try_for_each(|child| child.check(self.auto_shutdown)).map_err(refusal),
+        let mut ids = BTreeSet::new();
+        for child in &self.children {
+            if !ids.insert(&child.id) {
+                return Err(ExitReason::Other(format!("two children have the id {:?}", child.id)));
+            }
         }
-    }
-}
 
-fn refusal(error: ChildError) -> ExitReason {
-    ExitReason::Other(error.to_string())
+        for child in &self.children {
+            child.check(self.auto_shutdown).map_err(|error| ExitReason::Other(error.to_string()))?;
+        }
+        Ok(())
+    }
 }

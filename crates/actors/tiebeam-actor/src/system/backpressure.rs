@@ -73,7 +73,9 @@ impl Backpressure {
             remote.names.clear();
         }
         drop(remote);
-        released.iter().for_each(|(_, room)| room.notify_waiters());
+        for (_, room) in released {
+            room.notify_waiters();
+        }
     }
 }
 

@@ -21,9 +21,9 @@ const TEXT_BYTES_MAX: usize = 4 * 1024;
 pub struct Crash {
     /// When it ended, in milliseconds since 1970.
     pub at_ms: i64,
-    /// The process.
+    /// The pid that it had. A restarted actor has another one.
     pub pid: Pid,
-    /// Its registered names.
+    /// The names under which it was registered on its node.
     pub names: Vec<String>,
     /// The path of its type.
     pub kind: &'static str,

@@ -11,7 +11,7 @@ use crate::{ChildInfo, Pid, ProcessStatus};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ProcessInfo {
-    /// The pid.
+    /// Identifies the process in the whole cluster.
     pub pid: Pid,
     /// The registered names, sorted.
     pub names: Vec<String>,
@@ -55,9 +55,9 @@ pub enum Rank {
 /// A process and the running processes that it started with a link, in start order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcessTree {
-    /// The process.
+    /// The process at the root of this tree.
     pub process: ProcessInfo,
-    /// Its children.
+    /// A tree for each running process that it started with a link, in start order.
     pub children: Vec<Self>,
 }
 
@@ -104,12 +104,14 @@ impl System {
         let all = self.inner.processes.all();
         let before: BTreeMap<u64, u64> = all.iter().map(|process| (process.serial(), handled(process))).collect();
         drop(all);
+
         tiebeam_world::sleep(watched).await;
         let handled_since_start = |process: &Arc<dyn Process>| {
             handled(process).saturating_sub(before.get(&process.serial()).copied().unwrap_or(0))
         };
         let mut all: Vec<_> =
             self.inner.processes.all().into_iter().map(|process| (handled_since_start(&process), process)).collect();
+
         all.sort_by_cached_key(|(handled, process)| {
             let queue_len = process.queue_len() as u64;
             Reverse(match rank {
@@ -117,6 +119,7 @@ impl System {
                 Rank::QueueLen => (queue_len, *handled),
             })
         });
+
         all.truncate(count);
         all.iter().map(|(handled, process)| ProcessInfo { handled: *handled, ..self.describe(&**process) }).collect()
     }
@@ -140,6 +143,7 @@ impl System {
         let relations = process.lock_relations();
         let relations = relations.as_deref();
         let MessageCounts { handled, refused, dropped } = process.counts();
+
         ProcessInfo {
             pid,
             names,
@@ -155,7 +159,9 @@ impl System {
             links: relations.map(|relations| relations.links.active().collect()).unwrap_or_default(),
             monitors: relations.map(|relations| relations.monitors.values().copied().collect()).unwrap_or_default(),
             monitored_by: relations.map(|relations| relations.watchers.values().copied().collect()).unwrap_or_default(),
-            children: relations.iter().flat_map(|of| &of.children).map(|child| child.info.clone()).collect(),
+            children: relations
+                .map(|relations| relations.children.iter().map(|child| child.info.clone()).collect())
+                .unwrap_or_default(),
         }
     }
 }

@@ -86,6 +86,7 @@ impl System {
         let Some(call) = call else { return };
         let start = self.offered(offer).map(|offered| offered.start);
         let Some(start) = start else { return self.refuse_start(from, call, &SpawnRefusal::NotOffered) };
+
         {
             let mut starts = self.starts();
             if starts.len() >= STARTS_MAX || self.is_overloaded() {
@@ -94,6 +95,7 @@ impl System {
             }
             starts.insert(call, from);
         }
+
         let system = self.clone();
         drop(tiebeam_world::spawn("actor.start", async move {
             let started = async {
@@ -102,9 +104,11 @@ impl System {
                 let remote_spawner = RemoteSpawner { pid: from, call, is_linked, is_monitored };
                 start(system.clone(), Box::new(remote_spawner), args).await
             };
+
             // The closure that creates the arguments is user code and may panic.
             let started = AssertUnwindSafe(started).catch_unwind().await;
             let started = started.unwrap_or_else(|panic| Err(SpawnRefusal::Start(ExitReason::panicked(panic))));
+
             if let Err(refusal) = started
                 && system.end_start(call)
             {

@@ -1,4 +1,8 @@
 //! Signals to and from other nodes.
+//!
+//! [`System::route`] hands a signal to the router, and the router of the other node passes it to [`System::deliver`].
+//! A message goes into its receiver's mailbox still encoded. Its reply comes back the same way, and completes the call
+//! that waits in [`PendingCalls`]. `addr/remote.rs` is the sending side of casts and calls.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,7 +18,7 @@ use tiebeam_world::{lock, read_lock, write_lock};
 use tokio::sync::oneshot;
 
 use super::System;
-use crate::process::{Delivered, InboundMessage, MailboxLimit, RemoteCaller};
+use crate::process::{Delivered, InboundMessage, MailboxLimit, Rejected, RemoteCaller};
 use crate::remote::TracedMessage;
 use crate::remote::runtime_calls::SPAWN_TAG;
 use crate::scheduler::{Flush, yield_now};
@@ -76,6 +80,20 @@ impl Drop for PendingCall {
     }
 }
 
+/// A call or a cast from another node, before its receiver is looked up.
+struct ArrivedMessage {
+    from: Pid,
+    to: Dest,
+    /// Selects the entry of the receiver's message table that decodes `body`.
+    tag: u32,
+    body: Bytes,
+    /// Identifies the call in its reply; `None` for a cast.
+    reply: Option<Ref>,
+    /// How long the caller still waits, in milliseconds.
+    deadline_ms: u32,
+    trace: Option<Box<TraceContext>>,
+}
+
 impl System {
     /// Installs the router that sends signals to other nodes. Without a router, sending fails with [`NoConnection`].
     #[doc(hidden)]
@@ -99,19 +117,20 @@ impl System {
     /// If the receiver has ended, or belongs to another incarnation of this node, the sender is notified with `NoProc`.
     #[doc(hidden)]
     pub fn deliver(&self, from: NodeId, signal: RemoteSignal) {
-        let sender = signal.pair().0;
+        let (sender, _) = signal.pair();
         if sender.node != from || from == self.node() {
             tracing::warn!(%from, %sender, "dropped a signal whose sender is not on the node that sent it");
             return;
         }
+
         match signal {
             RemoteSignal::Message { from, to, tag, body, reply, deadline_ms } => {
-                self.deliver_message((from, to), tag, body, reply.map(|call| (call, deadline_ms)), None);
+                self.deliver_message(ArrivedMessage { from, to, tag, body, reply, deadline_ms, trace: None });
             }
             RemoteSignal::TracedMessage(message) => {
                 let TracedMessage { trace, from, to, tag, body, reply, deadline_ms } = *message;
-                let call = reply.map(|call| (call, deadline_ms));
-                self.deliver_message((from, to), tag, body, call, Some(Box::new(trace)));
+                let trace = Some(Box::new(trace));
+                self.deliver_message(ArrivedMessage { from, to, tag, body, reply, deadline_ms, trace });
             }
             RemoteSignal::Reply { from, call, result, .. } => self.deliver_reply(from, call, result),
             RemoteSignal::Link { from, to } => self.deliver_signal(to, Signal::Link { from }),
@@ -148,10 +167,12 @@ impl System {
     ) -> Result<impl Future<Output = Result<Bytes, CallError>> + Send + use<>, CallError> {
         let process = self.process(to).ok_or(CallError::NoProc)?;
         let mut pending = self.begin_call(self.node(), &Dest::Pid(to))?;
+
         let deadline = tiebeam_world::now() + timeout;
         let caller = RemoteCaller { callee: to.serial, caller: self.root(), call: pending.call, deadline };
         let inbound = InboundMessage { tag, body, caller: Some(caller), trace: None };
-        process.try_deliver(inbound, MailboxLimit::Normal).map_err(|refused| refused.1)?;
+        process.try_deliver(inbound, MailboxLimit::Normal).map_err(|rejected| rejected.error)?;
+
         Ok(async move {
             let left = deadline.since(tiebeam_world::now());
             let answer = tiebeam_world::timeout(left, &mut pending.answer).await.map_err(|_| CallError::Timeout)?;
@@ -166,9 +187,9 @@ impl System {
     #[doc(hidden)]
     pub fn forward_cast(&self, to: Pid, tag: u32, body: Bytes) -> Result<(), CallError> {
         let process = self.process(to).ok_or(CallError::NoProc)?;
-        let delivered =
-            process.try_deliver(InboundMessage { tag, body, caller: None, trace: None }, MailboxLimit::Normal);
-        delivered.map(drop).map_err(|refused| refused.1)
+        let inbound = InboundMessage { tag, body, caller: None, trace: None };
+        process.try_deliver(inbound, MailboxLimit::Normal).map_err(|rejected| rejected.error)?;
+        Ok(())
     }
 
     /// Declares the connection to an incarnation of `node` lost. All links, monitors and calls across it end once with
@@ -177,14 +198,17 @@ impl System {
     pub fn node_down(&self, node: NodeId, incarnation: Incarnation) {
         let lost: Vec<_> = {
             let mut calls = self.calls();
-            let is_lost = |call: &WaitingCall| call.node == node && call.incarnation.is_none_or(|i| i == incarnation);
+            let is_lost =
+                |call: &WaitingCall| call.node == node && call.incarnation.is_none_or(|called| called == incarnation);
             calls.waiting.extract_if(.., |_, call| is_lost(call)).map(|(_, call)| call.caller).collect()
         };
         for caller in lost {
             caller.complete(Pid { node, incarnation, serial: 0 }, Err(CallError::NoConnection));
         }
+
         self.forget_node_mailboxes(node, incarnation);
         self.cancel_starts_for(node, incarnation);
+
         for process in self.inner.processes.all() {
             // Only processes with relations to other nodes are woken. There may be a million others.
             if process.flags().has_remote_relations.load(Ordering::SeqCst) {
@@ -193,12 +217,13 @@ impl System {
         }
     }
 
-    /// Sends a signal to another node.
+    /// Sends a signal to another node. Returns a future to await before the next one, if too much data is queued.
     pub(crate) fn route(&self, to: NodeId, signal: RemoteSignal) -> Result<Option<RoomFuture>, NoConnection> {
         let router = read_lock(&self.inner.router);
         let router = router.as_ref().ok_or(NoConnection)?;
         let bytes = signal.body_bytes();
         let room = router.route_checked(to, signal)?;
+
         // A worker flushes the signals of several processes together.
         match self.inner.scheduler.note_unflushed_bytes(bytes) {
             Flush::Now => router.flush(),
@@ -257,16 +282,16 @@ impl System {
         if let Err(refused) = self.register_call(call, node, &to, ReplyHandler::Callback(then)) {
             return refused.complete(self.root(), Err(CallError::Overloaded));
         }
+
+        let reply = Some(call);
         let deadline_ms = u32::MAX;
         if node == self.node() {
-            return self.deliver_message((from, to), tag, body, Some((call, deadline_ms)), None);
+            return self.deliver_message(ArrivedMessage { from, to, tag, body, reply, deadline_ms, trace: None });
         }
-        let message = RemoteSignal::Message { from, to, tag, body, reply: Some(call), deadline_ms };
+
+        let message = RemoteSignal::Message { from, to, tag, body, reply, deadline_ms };
         if self.route(node, message).is_err() {
-            let waiting = self.calls().waiting.remove(&call.serial);
-            if let Some(waiting) = waiting {
-                waiting.caller.complete(self.root(), Err(CallError::NoConnection));
-            }
+            self.fail_calls(&[call.serial], &CallError::NoConnection);
         }
     }
 
@@ -276,6 +301,7 @@ impl System {
             Dest::Pid(pid) => Some(pid.incarnation),
             Dest::Name(_) => None,
         };
+
         let mut calls = self.calls();
         if calls.waiting.len() >= self.inner.config.remote_calls_max as usize {
             return Err(caller);
@@ -284,6 +310,7 @@ impl System {
         Ok(())
     }
 
+    /// Sends a signal to a process on another node. If that fails, its sender is told as if the process had ended.
     pub(super) fn send_remote(&self, to: Pid, signal: Signal) {
         let Some(routed) = to_remote_signal(to, &signal) else {
             return self.bounce(to, signal, ExitReason::NoProc);
@@ -311,10 +338,12 @@ impl System {
         if self.is_local(caller) {
             return self.deliver_reply(callee, call, result);
         }
+
         let result = result.map_err(|error| match error {
             CallError::Exit(reason) => CallError::Exit(reason.truncated_for_remote()),
             error => error,
         });
+
         let reply = |result| RemoteSignal::Reply { from: callee, to: caller, call, result };
         if self.route(caller.node, reply(result)).is_err() {
             // If the connection is lost, the caller's node has already failed the call. If the reply was too large to
@@ -323,30 +352,29 @@ impl System {
         }
     }
 
-    fn deliver_message(
-        &self,
-        (from, to): (Pid, Dest),
-        tag: u32,
-        body: Bytes,
-        call: Option<(Ref, u32)>,
-        trace: Option<Box<TraceContext>>,
-    ) {
+    /// Puts a message into the mailbox of its receiver, or tells the caller why that is impossible.
+    fn deliver_message(&self, message: ArrivedMessage) {
+        let ArrivedMessage { from, to, tag, body, reply, deadline_ms, trace } = message;
         let pid = match &to {
             Dest::Pid(pid) => Some(*pid),
-            Dest::Name(offer) if tag == SPAWN_TAG => {
-                return self.spawn_for(from, offer, body, call.map(|(call, _)| call));
-            }
+            Dest::Name(offer) if tag == SPAWN_TAG => return self.spawn_for(from, offer, body, reply),
             Dest::Name(name) => self.whereis(name),
         };
-        let caller = call.map(|(call, deadline_ms)| RemoteCaller {
+
+        let caller = reply.map(|call| RemoteCaller {
             callee: pid.map_or(0, |pid| pid.serial),
             caller: from,
             call,
             deadline: tiebeam_world::now() + Duration::from_millis(u64::from(deadline_ms)),
         });
-        let Some((pid, process)) = pid.and_then(|pid| Some((pid, self.process(pid)?))) else {
-            return caller.into_iter().for_each(|caller| self.answer(caller, Err(CallError::NoProc)));
+        let process = pid.and_then(|pid| self.process(pid));
+        let (Some(pid), Some(process)) = (pid, process) else {
+            if let Some(caller) = caller {
+                self.answer(caller, Err(CallError::NoProc));
+            }
+            return;
         };
+
         // A caller gets an error if the mailbox is full. The sender of a cast can't get one, so casts may exceed the
         // limit.
         let limit = if caller.is_some() { MailboxLimit::Normal } else { MailboxLimit::Extended };
@@ -354,21 +382,27 @@ impl System {
             Ok(Delivered::WithinLimit) => {}
             Ok(Delivered::AboveLimit) => {
                 self.report_full(pid, from);
+                // If the mailbox has emptied meanwhile, nothing else would release the sender.
                 if process.mark_reported_full() {
                     self.report_room(pid);
                 }
             }
-            Err(refused) => {
-                let (Some(caller), error) = *refused else { return };
-                self.answer(caller, Err(error));
+            Err(rejected) => {
+                let Rejected { caller, error } = *rejected;
+                if let Some(caller) = caller {
+                    self.answer(caller, Err(error));
+                }
             }
         }
     }
 
+    /// Completes the call that a reply belongs to. The reply is discarded if the caller no longer waits.
     fn deliver_reply(&self, from: Pid, call: Ref, result: Result<Bytes, CallError>) {
+        // An earlier incarnation of this node may have made the call, with a serial that is in use again.
         if (call.node, call.incarnation) != (self.node(), self.incarnation()) {
             return;
         }
+
         let mut calls = self.calls();
         // Only the node that was called may reply.
         if calls.waiting.get(&call.serial).is_none_or(|waiting| waiting.node != from.node) {
@@ -376,6 +410,7 @@ impl System {
         }
         let waiting = calls.waiting.remove(&call.serial);
         drop(calls);
+
         if let Some(waiting) = waiting {
             waiting.caller.complete(from, result);
         }

@@ -69,7 +69,7 @@ impl System {
         &self,
         process: &dyn Process,
         inbound: InboundMessage,
-    ) -> Result<Delivered, Rejected> {
+    ) -> Result<Delivered, Box<Rejected>> {
         let InboundMessage { tag, body, caller, .. } = inbound;
         match tag {
             STOP_TAG => return self.handle_stop(process, &body, caller),
@@ -83,7 +83,7 @@ impl System {
                 );
             }
         }
-        Err(Box::new((caller, CallError::Incompatible)))
+        Err(Rejected::boxed(caller, CallError::Incompatible))
     }
 
     fn handle_stop(
@@ -91,13 +91,13 @@ impl System {
         process: &dyn Process,
         body: &[u8],
         caller: Option<RemoteCaller>,
-    ) -> Result<Delivered, Rejected> {
+    ) -> Result<Delivered, Box<Rejected>> {
         let Ok(reason) = codec::decode(CODEC_VERSION, body) else {
-            return Err(Box::new((caller, CallError::Incompatible)));
+            return Err(Rejected::boxed(caller, CallError::Incompatible));
         };
         let ended = self.wait(process.pid());
         if process.signal(Signal::Stop { reason }).is_err() {
-            return Err(Box::new((caller, CallError::NoProc)));
+            return Err(Rejected::boxed(caller, CallError::NoProc));
         }
         if let Some(caller) = caller {
             let system = self.clone();

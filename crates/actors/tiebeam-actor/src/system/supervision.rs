@@ -17,7 +17,7 @@ const SAMPLES_TOTAL: usize = 1_000_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Supervised {
-    /// The supervisor.
+    /// The process that starts and restarts the child.
     pub supervisor: Pid,
     /// The child, with its restarts.
     pub child: ChildStatus,
@@ -61,6 +61,7 @@ impl System {
     pub async fn supervised(&self, watched: Duration) -> Vec<Supervised> {
         let all = self.inner.processes.all();
         let busy = busy_percent(&all, watched).await;
+
         let mut loads: BTreeMap<Pid, Load> = BTreeMap::new();
         let mut supervised = Vec::new();
         // Children start after their parents. Going backwards, the sums of a process are complete when it is reached.
@@ -68,12 +69,14 @@ impl System {
             let supervisor = process.pid();
             let children = children(&**process);
             let restarts = children.iter().map(|child| child.restarts).sum();
+
             let total = loads.entry(supervisor).or_default();
             total.add(Load { actors: 1, queue_len: process.queue_len() as u64, busy_percent, restarts });
             let total = *total;
             if let Some(parent) = process.parent() {
                 loads.entry(parent).or_default().add(total);
             }
+
             supervised.extend(children.into_iter().rev().map(|child| {
                 let load = match child.info.state {
                     ChildState::Running(pid) => loads.get(&pid).copied().unwrap_or_default(),
@@ -82,6 +85,7 @@ impl System {
                 Supervised { supervisor, child, load }
             }));
         }
+
         supervised.reverse();
         supervised
     }

@@ -35,7 +35,9 @@ impl<A: Actor> Turn<'_, A> {
     pub(super) fn fail_start(&mut self, reason: ExitReason) -> Step {
         let parent = self.cell.parent();
         self.cell.with_existing_relations(|relations| {
-            parent.into_iter().for_each(|parent| relations.links.forget(parent));
+            if let Some(parent) = parent {
+                relations.links.forget(parent);
+            }
             if let Some(remote_spawner) = relations.remote_spawner.take() {
                 relations.links.forget(remote_spawner.pid);
                 relations.watchers.remove(&remote_spawner.call);
@@ -126,6 +128,7 @@ fn log_exit(process: &dyn Process, system: &System, reason: &ExitReason, describ
         tracing::debug!(%pid, kind, %reason, "actor ended");
         return;
     }
+
     let queue_len = process.queue_len();
     let handling = process.handling();
     let state = describe();
@@ -139,6 +142,7 @@ fn log_exit(process: &dyn Process, system: &System, reason: &ExitReason, describ
         queue_len: queue_len as u64,
         state: state.clone(),
     });
+
     let handling = handling.unwrap_or("nothing");
     let state = state.as_deref().unwrap_or("not described");
     match reason {

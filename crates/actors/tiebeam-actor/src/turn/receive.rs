@@ -33,6 +33,7 @@ impl<A: Actor> Turn<'_, A> {
                     }
                 }
             }
+
             let received = self.cell.mailbox.take();
             if received.is_empty() {
                 self.drop_oldest();

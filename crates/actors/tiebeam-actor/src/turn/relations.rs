@@ -136,20 +136,24 @@ fn node_down(
 pub(super) fn notify_of_exit(process: &dyn Process, system: &System, reason: &ExitReason) {
     let Some(relations) = process.lock_relations().take() else { return };
     let pid = process.pid();
+
     // Otherwise the monitored processes would keep the monitors until they end.
     for (monitor, to) in relations.monitors {
         system.send(to, Signal::Demonitor { from: pid, monitor });
     }
+
     for to in relations.links.active() {
         let exit = Signal::Exit { from: pid, reason: reason.clone(), kind: ExitKind::Link };
         system.send(to, exit);
     }
+
     for (monitor, to) in relations.watchers {
         if tiebeam_world::mutation("lose-monitor") {
             continue;
         }
         system.send(to, Signal::Down { from: pid, monitor, reason: reason.clone() });
     }
+
     for waiter in relations.waiters {
         waiter.send(reason.clone());
     }
