@@ -109,8 +109,11 @@ impl Supervisor {
                 child.record_failure(reason.clone());
                 return self.restart(index, ctx).await;
             }
-            RestartDecision::KeepSpec => {}
+            RestartDecision::KeepSpec => {
+                tracing::debug!(supervisor = %ctx.pid(), child = child.spec.id, "transient child stays stopped");
+            }
             RestartDecision::RemoveSpec => {
+                tracing::debug!(supervisor = %ctx.pid(), child = child.spec.id, "temporary child is removed");
                 self.children.remove(index);
             }
         }
@@ -145,6 +148,14 @@ impl Supervisor {
 
         ctx.system().count_restart(ctx.pid(), &child.spec.id);
         child.failures.restarts += 1;
+        tracing::debug!(
+            supervisor = %ctx.pid(),
+            child = child.spec.id,
+            strategy = ?self.strategy,
+            restarts = child.failures.restarts,
+            pause = ?pause.map(|pause| pause.duration),
+            "restarting a child"
+        );
         let scope = self.stop_scope(index, ctx).await;
         match pause {
             None => self.start_scope(scope, ctx).await,
@@ -233,6 +244,8 @@ impl Supervisor {
                 Ok(_) => self.children.push(child),
                 Err(ExitReason::Ignore) => self.keep_ignored(child),
                 Err(reason) => {
+                    let id = child.spec.id.as_str();
+                    tracing::debug!(supervisor = %ctx.pid(), child = id, "child did not start, stopping the others");
                     self.stop_all(ctx).await;
                     return Err(ExitReason::Other(format!("child {:?} did not start: {reason}", child.spec.id)));
                 }

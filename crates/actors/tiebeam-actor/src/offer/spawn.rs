@@ -223,6 +223,7 @@ impl RemoteChild {
             })
         });
 
+        tracing::debug!(spawner = %pid, %child, "stopping a remote actor whose spawner no longer waits");
         // Stop first and unlink second: if the connection is lost in between, the link ends the child.
         self.system.stop_spawned(pid, child);
         if let Some(id) = unlinked {

@@ -23,6 +23,7 @@ impl<W: Actor> PoolManager<W> {
 
         loop {
             let Some(number) = pool.state().next_missing() else { break };
+            tracing::debug!(pool = pool.shared.name, worker = number, "starting a worker that the pool lacks");
             if let Err(error) = supervisor.start_child(pool.worker_spec(number)).await {
                 tracing::warn!(pool = pool.shared.name, %error, "pool worker failed to start");
                 retry_delay = Some(RETRY_DELAY);
@@ -32,6 +33,7 @@ impl<W: Actor> PoolManager<W> {
 
         loop {
             let Some(number) = pool.state().take_surplus(tiebeam_world::now()) else { break };
+            tracing::debug!(pool = pool.shared.name, worker = number, "stopping a surplus worker");
             let id = number.to_string();
             // An error means that the supervisor is ending, or has already lost the child.
             let _ = supervisor.stop_child(&id).await;

@@ -88,6 +88,7 @@ impl Handler<StartChild> for Supervisor {
             return Err(ChildError::Exists { id: spec.id });
         }
         if self.children.len() >= CHILDREN_MAX {
+            tracing::debug!(supervisor = %ctx.pid(), child = spec.id, "refused to start a child: too many children");
             return Err(ChildError::TooMany { limit: CHILDREN_MAX as u64 });
         }
         // The child is in the list only to be published while its `init` runs. It stays there only if it starts.

@@ -66,6 +66,11 @@ impl Child {
         }
 
         let started = (self.spec.start)(starter).await;
+        match &started {
+            Ok(pid) => tracing::debug!(child = self.spec.id, %pid, "child started"),
+            Err(reason) => tracing::debug!(child = self.spec.id, %reason, "child did not start"),
+        }
+
         self.state = match started {
             Ok(pid) => ChildState::Running(pid),
             Err(_) => ChildState::Stopped,
@@ -82,7 +87,9 @@ impl Child {
         self.pause_tag = None;
 
         if let ChildState::Running(pid) = state {
-            stop(system, pid, self.spec.current_shutdown()).await;
+            let shutdown = self.spec.current_shutdown();
+            tracing::debug!(child = self.spec.id, %pid, ?shutdown, "stopping a child");
+            stop(system, pid, shutdown).await;
         }
     }
 

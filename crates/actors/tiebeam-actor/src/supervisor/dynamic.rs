@@ -134,10 +134,10 @@ where
 
         match ctx.spawn_link::<A>(args.clone()).await {
             Ok(child) => {
+                tracing::debug!(supervisor = %ctx.pid(), child = %child.pid(), "child restarted");
                 self.children.insert(child.pid(), args);
             }
-            // The child is no longer needed.
-            Err(ExitReason::Ignore) => {}
+            Err(ExitReason::Ignore) => tracing::debug!(supervisor = %ctx.pid(), child, "child is no longer needed"),
             Err(reason) => {
                 tracing::warn!(supervisor = %ctx.pid(), %reason, "child failed to restart");
                 self.retries += 1;
@@ -196,7 +196,9 @@ where
         ctx: &mut Ctx<Self>,
     ) -> Self::Reply {
         if self.children.len() + self.restarting.len() >= self.spec.children_max as usize {
-            return Err(ChildError::TooMany { limit: u64::from(self.spec.children_max) });
+            let limit = u64::from(self.spec.children_max);
+            tracing::debug!(supervisor = %ctx.pid(), limit, "refused to start a child: too many children");
+            return Err(ChildError::TooMany { limit });
         }
 
         let child = ctx.starter().requested_by(remote_spawner).spawn::<A>(args.clone()).await;

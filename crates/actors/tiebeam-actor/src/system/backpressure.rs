@@ -85,6 +85,7 @@ impl System {
         // Sent under the lock, so that it can't overtake a later report that there is room.
         let mut reported = self.inner.backpressure.reported();
         if reported.entry(full).or_default().insert(sender.node) {
+            tracing::debug!(pid = %full, node = %sender.node, "mailbox is full, asking a node's senders to wait");
             let to = Pid { serial: 0, ..sender };
             // Without a connection there is no sender to slow down.
             let _ = self.route(sender.node, RemoteSignal::Full { from: full, to });
@@ -96,6 +97,7 @@ impl System {
     pub(crate) fn report_room(&self, pid: Pid) {
         let mut reported = self.inner.backpressure.reported();
         for node in reported.remove(&pid).unwrap_or_default() {
+            tracing::debug!(%pid, %node, "mailbox is no longer full, letting a node's senders continue");
             let to = Pid { node, incarnation: Incarnation(0), serial: 0 };
             let _ = self.route(node, RemoteSignal::Room { from: pid, to });
         }
@@ -103,6 +105,7 @@ impl System {
 
     /// Records that a mailbox on another node is full.
     pub(super) fn mark_full(&self, pid: Pid) {
+        tracing::debug!(%pid, "mailbox on another node is full, so senders wait");
         let backpressure = &self.inner.backpressure;
         let mut remote = backpressure.remote();
         if remote.full.len() < REMOTE_MAILBOXES_MAX || remote.full.contains_key(&pid) {
@@ -114,6 +117,7 @@ impl System {
 
     /// Records that a mailbox on another node has room.
     pub(super) fn mark_room(&self, pid: Pid) {
+        tracing::debug!(%pid, "mailbox on another node has room again");
         self.inner.backpressure.release(|full| *full == pid);
     }
 

@@ -137,6 +137,7 @@ impl System {
     }
 
     fn refuse_start(&self, from: Pid, call: Ref, refusal: &SpawnRefusal) {
+        tracing::debug!(%from, ?refusal, "refused to start an actor for another node");
         self.answer_start(self.root(), from, call, codec::encode(CODEC_VERSION, refusal).into());
     }
 

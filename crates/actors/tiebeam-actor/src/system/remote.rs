@@ -202,6 +202,7 @@ impl System {
                 |call: &WaitingCall| call.node == node && call.incarnation.is_none_or(|called| called == incarnation);
             calls.waiting.extract_if(.., |_, call| is_lost(call)).map(|(_, call)| call.caller).collect()
         };
+        tracing::debug!(%node, %incarnation, calls = lost.len(), "node is lost, ending its calls, links and monitors");
         for caller in lost {
             caller.complete(Pid { node, incarnation, serial: 0 }, Err(CallError::NoConnection));
         }
@@ -316,6 +317,7 @@ impl System {
             return self.bounce(to, signal, ExitReason::NoProc);
         };
         if self.route(to.node, routed).is_err() {
+            tracing::debug!(%to, "signal can't be sent: no connection to its node");
             self.bounce(to, signal, ExitReason::NoConnection);
         }
     }

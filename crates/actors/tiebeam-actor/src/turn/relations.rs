@@ -143,6 +143,7 @@ pub(super) fn notify_of_exit(process: &dyn Process, system: &System, reason: &Ex
     }
 
     for to in relations.links.active() {
+        tracing::debug!(%pid, linked = %to, "reporting the end of an actor to a link");
         let exit = Signal::Exit { from: pid, reason: reason.clone(), kind: ExitKind::Link };
         system.send(to, exit);
     }
@@ -151,6 +152,7 @@ pub(super) fn notify_of_exit(process: &dyn Process, system: &System, reason: &Ex
         if tiebeam_world::mutation("lose-monitor") {
             continue;
         }
+        tracing::debug!(%pid, watcher = %to, %monitor, "reporting the end of an actor to a monitor");
         system.send(to, Signal::Down { from: pid, monitor, reason: reason.clone() });
     }
 

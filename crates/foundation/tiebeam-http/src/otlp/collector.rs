@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hyper::header::{AUTHORIZATION, HeaderName, HeaderValue};
+use hyper::header::{AUTHORIZATION, HeaderName, HeaderValue, MaxSizeReached};
 use hyper::{HeaderMap, Uri};
 use percent_encoding::percent_decode_str;
 
@@ -38,6 +38,27 @@ pub enum InvalidCollector {
     Headers(String),
 }
 
+/// The reason why a header can't be sent to a collector. It never holds the header's value.
+#[derive(Debug, thiserror::Error)]
+enum HeaderError {
+    #[error("expected names of HTTP headers, such as Authorization")]
+    Name,
+    #[error("the node sets header {0} itself")]
+    Reserved(HeaderName),
+    #[error("header {0} has a control character")]
+    Value(HeaderName),
+    #[error("header {0} is set twice; a user in the URL sets authorization too")]
+    Twice(HeaderName),
+    #[error(transparent)]
+    TooMany(MaxSizeReached),
+}
+
+impl From<HeaderError> for InvalidCollector {
+    fn from(error: HeaderError) -> Self {
+        Self::Headers(error.to_string())
+    }
+}
+
 impl std::fmt::Debug for Collector {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Collector").field(&hide_secret_url(&self.endpoint.to_string())).finish()
@@ -56,26 +77,26 @@ impl Collector {
 
         if let Some(user) = user {
             let basic = basic_authorization(&user);
-            collector.add_header(AUTHORIZATION.as_str(), &basic).map_err(InvalidCollector::Headers)?;
+            collector.add_header(AUTHORIZATION.as_str(), &basic)?;
         }
         for (name, value) in headers {
-            collector.add_header(name, value).map_err(InvalidCollector::Headers)?;
+            collector.add_header(name, value)?;
         }
         Ok(collector)
     }
 
-    fn add_header(&mut self, name: &str, value: &str) -> Result<(), String> {
+    fn add_header(&mut self, name: &str, value: &str) -> Result<(), HeaderError> {
         // A wrong name may be a whole line such as `Authorization: Bearer ...`, so it isn't repeated.
-        let name = HeaderName::try_from(name).map_err(|_| "expected names of HTTP headers, such as Authorization")?;
+        let name = HeaderName::try_from(name).map_err(|_| HeaderError::Name)?;
         if RESERVED_HEADERS.contains(&name.as_str()) {
-            return Err(format!("the node sets header {name} itself"));
+            return Err(HeaderError::Reserved(name));
         }
 
-        let mut value = HeaderValue::try_from(value).map_err(|_| format!("header {name} has a control character"))?;
+        let Ok(mut value) = HeaderValue::try_from(value) else { return Err(HeaderError::Value(name)) };
         value.set_sensitive(true);
 
-        match self.headers.try_insert(&name, value).map_err(|error| error.to_string())? {
-            Some(_) => Err(format!("header {name} is set twice; a user in the URL sets authorization too")),
+        match self.headers.try_insert(&name, value).map_err(HeaderError::TooMany)? {
+            Some(_) => Err(HeaderError::Twice(name)),
             None => Ok(()),
         }
     }

@@ -11,7 +11,7 @@ use tiebeam_world::spans::{self, FinishedSpan};
 use tokio::sync::{Mutex, mpsc};
 
 use super::collector::Collector;
-use super::transport::{attributes, post, rejected, resource};
+use super::transport::{PostError, attributes, post, rejected, resource};
 use crate::client::HttpClient;
 
 /// How many spans may wait. Further ones are dropped, so that a slow collector costs no memory.
@@ -95,7 +95,7 @@ impl SpanExport {
 
         let failure = match self.post_with_retries(body.to_string().into(), retry_time).await {
             Ok(answer) => rejected(&answer, "rejectedSpans"),
-            Err(error) => Some((queue.batch.len() as u64, error)),
+            Err(error) => Some((queue.batch.len() as u64, error.reason)),
         };
         queue.batch.clear();
         if let Some((count, _)) = &failure {
@@ -113,7 +113,7 @@ impl SpanExport {
         }
     }
 
-    async fn post_with_retries(&self, body: Bytes, retry_time: Duration) -> Result<Bytes, String> {
+    async fn post_with_retries(&self, body: Bytes, retry_time: Duration) -> Result<Bytes, PostError> {
         let deadline = tiebeam_world::now() + retry_time;
         let mut attempt = 0;
         loop {
@@ -123,8 +123,14 @@ impl SpanExport {
             };
 
             let pause = error.retry_after.map(|asked| asked.max(RETRY.delay(attempt, tiebeam_world::random())));
-            let pause = pause.filter(|pause| *pause < deadline.since(tiebeam_world::now()));
-            tiebeam_world::sleep(pause.ok_or(error.reason)?).await;
+            let left = deadline.since(tiebeam_world::now());
+            let Some(pause) = pause.filter(|pause| *pause < left) else {
+                tracing::debug!(attempt, error = error.reason, "collector didn't take the spans, giving up");
+                return Err(error);
+            };
+
+            tracing::debug!(attempt, ?pause, error = error.reason, "collector didn't take the spans, retrying");
+            tiebeam_world::sleep(pause).await;
             attempt += 1;
         }
     }
@@ -228,7 +234,7 @@ mod tests {
         assert!(first == second && tiebeam_world::now().since(began) >= BATCH_TIME + Duration::from_secs(1));
         for status in ["400 Bad Request", "429 Too Many Requests"] {
             let refused = export.post_with_retries("{}".into(), RETRY_TIME).await;
-            assert_eq!(refused, Err(format!("collector answered {status}")));
+            assert_eq!(refused.map_err(|error| error.reason), Err(format!("collector answered {status}")));
         }
     }
 
