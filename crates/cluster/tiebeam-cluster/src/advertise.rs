@@ -28,19 +28,23 @@ const OUTSIDE_ADDRESSES: [IpAddr; 2] =
 pub(crate) async fn advertised_address(config: &Config) -> Result<Option<SocketAddr>, StartError> {
     let listen = config.net.listen;
     let me = config.net.credentials.identity().node;
+
     if let Some(seed) = &config.advertise {
         let found = retry(|| resolve_first(seed.clone())).await;
         return found.map(Some).ok_or_else(|| StartError::Advertise(format!("{seed} can't be resolved")));
     }
+
     if config.net.advertise.is_some() || !listen.ip().is_unspecified() {
         return Ok(config.net.advertise);
     }
+
     let (own, others): (Vec<_>, Vec<_>) = lookup::targets(config).partition(|target| target.expected == Some(me));
     let [mut own, others] =
         [own, others].map(|targets| targets.into_iter().map(|target| target.seed).collect::<Vec<_>>());
     if let Some(Seed::Address(address)) = own.first() {
         return Ok(Some(*address));
     }
+
     let mut ip = None;
     if !others.is_empty() {
         ip = retry(|| outgoing_ip(listen, others.clone())).await;
@@ -51,10 +55,12 @@ pub(crate) async fn advertised_address(config: &Config) -> Result<Option<SocketA
             );
         }
     }
+
     if ip.is_none() {
         own.extend(OUTSIDE_ADDRESSES.map(|ip| Seed::Address(SocketAddr::new(ip, 1))));
         ip = outgoing_ip(listen, own).await;
     }
+
     let no_route = || format!("there is no network route from {listen} to another node{}", ipv6_hint(listen));
     let ip = ip.ok_or_else(|| StartError::Advertise(no_route()))?;
     Ok(Some(SocketAddr::new(ip, listen.port())))

@@ -179,20 +179,25 @@ impl Cluster {
             if net != (system.node(), system.incarnation()) {
                 return Err(StartError::System { net, system: (system.node(), system.incarnation()) });
             }
+
             let advertise = advertise::advertised_address(&config).await?;
             let endpoint = Endpoint::bind(tiebeam_net::Config { advertise, ..config.net.clone() })?;
             if let Some(first) = first_epoch {
                 endpoint.set_first_epoch(first);
             }
+
             let address = endpoint.address();
             let incarnation = config.net.incarnation;
             let me = Member::new(identity.node, identity.name, identity.role, address, incarnation);
             let me = Member { live: true, reach: Reach::Connected, ..me };
+
             let (gossip_in, gossip_out) = mpsc::channel(gossip::MESSAGES_MAX);
             let node = Arc::new(Node::new(config, me, endpoint, system, gossip_in));
             node.system.install_router(Arc::new(LaneRouter { node: Arc::downgrade(&node) }));
+
             let cluster = Self { node: Arc::new(Box::new(node)) };
             cluster.run();
+
             // An edge that connects to cores only learns of all members from them. Its gossip would only make their
             // digests longer.
             if !cluster.node.connects_on_demand(Role::Edge)
@@ -226,6 +231,7 @@ impl Cluster {
         let context = Arc::<Node>::clone(node) as Arc<dyn LeasesContext>;
         node.tasks.adopt(tiebeam_placement::leases::start(&context));
         self.run_registries();
+
         node.tasks.spawn("cluster.accept", mesh::accept(Arc::clone(node)));
         node.tasks.spawn("cluster.dial", mesh::dial(Arc::clone(node)));
         node.tasks.spawn("cluster.departures", crate::departures::run(Arc::clone(node)));
@@ -233,12 +239,14 @@ impl Cluster {
         node.tasks.spawn("cluster.quorum", quorum::run(Arc::clone(node)));
         node.tasks.spawn("cluster.relay", mesh::relay::forward_outgoing(Arc::clone(node)));
         node.tasks.spawn("cluster.links", crate::links::gossip::run(Arc::clone(node)));
+
         let fixed = lookup::addresses(&node.config).map(|(address, _)| address).collect();
         let addresses_by_seed = Arc::new(Mutex::new(SeedAddresses::new(fixed)));
         for (index, target) in lookup::lookups(&node.config).enumerate() {
             let resolving = lookup::run(Arc::clone(node), Arc::clone(&addresses_by_seed), index, target);
             node.tasks.spawn("cluster.seed", resolving);
         }
+
         let me = &node.me;
         tracing::info!(node = %me.node, incarnation = %me.incarnation, address = %me.address, "listening");
     }
@@ -655,12 +663,14 @@ impl Cluster {
             tiebeam_placement::virtual_actors::close_all(&(Arc::<Node>::clone(node) as _)).await;
             tiebeam_placement::leases::release_all(&(Arc::<Node>::clone(node) as _)).await;
             mesh::paths::close_relayed(node).await;
+
             node.tasks.stop();
             node.registries.local_instances.clear();
             let gossip = lock(&node.chitchat).take();
             if let Some(gossip) = gossip {
                 let _ = gossip.initiate_shutdown();
             }
+
             node.endpoint.close();
             let mut version = node.version.subscribe();
             let ended = async {
@@ -673,10 +683,12 @@ impl Cluster {
                 tracing::info!(node = %node.me.node, "stopping while connections are still being closed");
             }
             node.endpoint.release_port();
+
             tiebeam_placement::virtual_actors::stop_gateway(&**self.inner()).await;
             TasksContext::tasks(&**self.inner()).stop(&node.system).await;
             reach::clear(node);
             node.version.send_modify(|version| version.stopped = true);
+
             // Handlers may hold this cluster, which would then never be dropped.
             write_lock(&node.handlers).clear();
             write_lock(&node.frame_handlers).clear();
@@ -694,6 +706,7 @@ impl Node {
     ) -> Self {
         // Other nodes see the truncated zone, so this node must compare with the same text.
         config.zone = node_info::truncate(&config.zone, ZONE_BYTES_MAX);
+
         let mut dialler = Dialler::new(config.dial_backoff);
         let now = tiebeam_world::now();
         config.peers.retain(|(node, _)| *node != me.node);
@@ -701,6 +714,7 @@ impl Node {
             dialler.configure(now, address, expected);
         }
         let config = Config { lease_time: config.lease_time.max(LEASE_TIME_MIN), ..config };
+
         let connects_to_cores_only = me.role == Role::Edge && config.edges == EdgeTopology::CoresOnly;
         let sync_fanout = if connects_to_cores_only { SyncFanout::One } else { SyncFanout::Default };
         let registries = Registries::new(ReplicaId::new(me.node, me.incarnation), sync_fanout);

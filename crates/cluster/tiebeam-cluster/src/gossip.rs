@@ -10,7 +10,7 @@
 
 mod validate;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -26,6 +26,7 @@ use tiebeam_wire::{Incarnation, NodeId, Role};
 use tiebeam_world::lock;
 use tokio::sync::{Mutex, mpsc};
 
+use self::validate::PeerIncarnation;
 use crate::member::Member;
 use crate::node::Node;
 use crate::seed::lookup;
@@ -44,6 +45,7 @@ const DEAD_GRACE: Duration = Duration::from_secs(120);
 pub(crate) async fn start(node: &Arc<Node>, inbound: Inbox) -> anyhow::Result<ChitchatHandle> {
     let me = &node.me;
     let interval = node.config.gossip_interval;
+
     let config = ChitchatConfig {
         chitchat_id: ChitchatId::new(me.node.0.to_string(), me.incarnation.0, me.address),
         cluster_id: node.endpoint.identity().cluster.clone(),
@@ -62,6 +64,7 @@ pub(crate) async fn start(node: &Arc<Node>, inbound: Inbox) -> anyhow::Result<Ch
         catchup_callback: None,
         extra_liveness_predicate: None,
     };
+
     let state = vec![("name".to_owned(), me.name.clone()), ("role".to_owned(), me.role.to_string())];
     let transport = LaneTransport { node: Arc::downgrade(node), inbound: Arc::new(Mutex::new(Some(inbound))) };
     chitchat::spawn_chitchat(config, state, &transport).await
@@ -82,18 +85,22 @@ pub(crate) fn gossip_with(node: &Node, address: SocketAddr) {
 }
 
 /// Adds the nodes that gossip finds to the membership view. Runs for ever.
-pub(crate) async fn watch(
-    node: Arc<Node>,
-    mut nodes: tokio::sync::watch::Receiver<std::collections::BTreeMap<ChitchatId, NodeState>>,
-) {
+pub(crate) async fn watch(node: Arc<Node>, mut nodes: tokio::sync::watch::Receiver<BTreeMap<ChitchatId, NodeState>>) {
     while nodes.changed().await.is_ok() {
         let members: Vec<Member> =
             nodes.borrow_and_update().iter().filter_map(|(id, state)| member(id, state)).collect();
         for member in members {
             // A handshake proves a node's id, incarnation and address. Gossip doesn't.
-            let connected =
-                node.sessions().get(&member.node).is_some_and(|s| s.peer.incarnation() >= member.incarnation);
-            if member.node != node.me.node && !connected && node.learn(member.clone()) {
+            let is_connected = node
+                .sessions()
+                .get(&member.node)
+                .is_some_and(|session| session.peer.incarnation() >= member.incarnation);
+            if member.node == node.me.node || is_connected {
+                continue;
+            }
+
+            let is_new = node.learn(member.clone());
+            if is_new {
                 tracing::info!(
                     peer = %member.node, incarnation = %member.incarnation, address = %member.address,
                     "node found by gossip"
@@ -148,6 +155,7 @@ impl Socket for LaneSocket {
         if matches!(message, ChitchatMessage::Syn { .. }) && !should_gossip(&node) {
             return Ok(());
         }
+
         let sessions = node.sessions();
         let addressed = sessions.values().find(|session| session.peer.address() == to);
         // A response goes to the sender of the message, which has a session. Any other address is an unconnected seed,
@@ -157,6 +165,7 @@ impl Socket for LaneSocket {
             let index = tiebeam_world::random() % (cores().count() as u64).max(1);
             cores().nth(usize::try_from(index).unwrap_or(0))
         });
+
         if let Some(session) = session {
             // If the connection is lost, gossip continues with other nodes.
             let _ = session.gossip_lane.send(message.serialize_to_vec().into());
@@ -173,6 +182,7 @@ impl Socket for LaneSocket {
                 tracing::debug!(%from, "gossip message dropped: its sender is no longer connected");
                 continue;
             };
+
             match decode_from(&node, sender, &frame) {
                 Ok(message) => return Ok((from, message)),
                 // Log each sender once, so that it can't fill this node's log.
@@ -187,11 +197,11 @@ impl Socket for LaneSocket {
 
 /// Returns whether this node sends the gossip message that chitchat has scheduled.
 fn should_gossip(node: &Node) -> bool {
-    let (members, changed) = {
+    let (members, changed_at) = {
         let view = node.view();
         (view.known.len(), view.changed_at)
     };
-    let is_quiet = tiebeam_world::now().since(changed) > QUIET_AFTER;
+    let is_quiet = tiebeam_world::now().since(changed_at) > QUIET_AFTER;
     tiebeam_world::random().is_multiple_of(rounds_per_message(members, is_quiet))
 }
 
@@ -219,8 +229,8 @@ const LOGGED_SENDERS_MAX: usize = 1000;
 /// Validates and decodes a message as if it came from a peer, for fuzzing.
 #[cfg(feature = "testkit")]
 pub(crate) fn decode(frame: &[u8]) {
-    let at = SocketAddr::from(([127, 0, 0, 1], 4400));
-    let peer = |node| (NodeId(node), Incarnation(1), at);
+    let address = SocketAddr::from(([127, 0, 0, 1], 4400));
+    let peer = |node| PeerIncarnation { node: NodeId(node), incarnation: Incarnation(1), address };
     if validate::check(frame, peer(2), peer(1), 500).is_ok() {
         let _ = ChitchatMessage::deserialize(&mut &frame[..]);
     }
@@ -228,17 +238,16 @@ pub(crate) fn decode(frame: &[u8]) {
 
 /// Decodes a message, unless it contradicts what the sender's or this node's handshake proved.
 fn decode_from(node: &Node, sender: PeerIncarnation, frame: &[u8]) -> anyhow::Result<ChitchatMessage> {
-    validate::check(frame, sender, (node.me.node, node.me.incarnation, node.me.address), node.config.members_max)?;
+    let me = PeerIncarnation { node: node.me.node, incarnation: node.me.incarnation, address: node.me.address };
+    validate::check(frame, sender, me, node.config.members_max)?;
     ChitchatMessage::deserialize(&mut &frame[..])
 }
-
-type PeerIncarnation = (NodeId, Incarnation, SocketAddr);
 
 /// Finds the connected node that has this address.
 fn sender(node: &Node, from: SocketAddr) -> Option<PeerIncarnation> {
     let sessions = node.sessions();
     let session = sessions.values().find(|session| session.peer.address() == from)?;
-    Some((session.peer.node(), session.peer.incarnation(), from))
+    Some(PeerIncarnation { node: session.peer.node(), incarnation: session.peer.incarnation(), address: from })
 }
 
 #[cfg(test)]

@@ -10,9 +10,9 @@ use tiebeam_wire::NodeId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Link {
-    /// The sending node.
+    /// The node that sends on this link.
     pub from: NodeId,
-    /// The receiving node.
+    /// The node that receives. The opposite direction is a link of its own.
     pub to: NodeId,
     /// The path in use. The opposite direction may use another relay.
     pub state: LinkState,
@@ -38,7 +38,7 @@ pub enum LinkState {
     Direct,
     /// The direct path fails in at least one direction, and a core carries the datagrams.
     Relayed {
-        /// The relaying core.
+        /// The core that carries the datagrams. It can't read them.
         via: NodeId,
     },
     /// Both nodes run, but have no working connection. This is normal for a few seconds while a node joins or dies.

@@ -5,6 +5,14 @@
 //! kept (see [`Candidate`]). A connection in use is never replaced by another one between the same incarnations, so
 //! that links and monitors don't break when both nodes dial. A later incarnation replaces the earlier one, whose end
 //! is reported first, unless it is a clone ([`clones`]).
+//!
+//! A connection passes these steps:
+//!
+//! 1. [`dial`] or [`accept`] creates it, and the endpoint authenticates the peer. The result is a [`Candidate`].
+//! 2. [`establish`] refuses clones and outdated incarnations, and agrees with the peer on one connection.
+//! 3. [`lifecycle`] starts its [`session`] and reports the node as up. [`inbound`] dispatches what arrives.
+//! 4. While it lasts, [`paths`] moves it to a [`relay`] if the direct path fails.
+//! 5. When it ends, [`lifecycle`] reports the node as down, and the [`dialler`] schedules the next dial.
 
 pub(crate) mod clones;
 pub(crate) mod dialler;
@@ -15,6 +23,7 @@ mod loss;
 pub(crate) mod on_demand;
 pub(crate) mod paths;
 pub(crate) mod pending;
+mod rejection;
 pub(crate) mod relay;
 pub(crate) mod session;
 
@@ -28,22 +37,29 @@ use tiebeam_wire::{Incarnation, NodeId, Role};
 use tiebeam_world::lock;
 
 use self::dialler::{Dial, Outcome};
+use self::rejection::Rejection;
 use crate::node::Node;
 
 /// The maximum number of connected administrators. They are not members: they don't replace each other's connections,
 /// and don't gossip.
 pub(crate) const ADMINS_MAX: usize = 64;
 
+/// Held while the connection to one peer is chosen or ended, so that the two never overlap.
+type PairLock = tokio::sync::Mutex<()>;
+
 /// Dials every address that is due. Runs for ever.
 pub(crate) async fn dial(node: Arc<Node>) {
     loop {
         let (due, deadline) = {
             let mut view = node.view();
-            (view.dialler.take_due(tiebeam_world::now()), view.dialler.deadline())
+            let due = view.dialler.take_due(tiebeam_world::now());
+            (due, view.dialler.deadline())
         };
+
         for dial in due {
             drop(tiebeam_world::spawn("cluster.dial", dial_one(Arc::clone(&node), dial)));
         }
+
         tokio::select! {
             () = tiebeam_world::sleep_until_deadline(deadline) => {}
             () = node.dial_due.notified() => {}
@@ -51,11 +67,15 @@ pub(crate) async fn dial(node: Arc<Node>) {
     }
 }
 
+/// Dials one address, and tells the dialler the outcome, from which it computes the time of the next attempt.
 async fn dial_one(node: Arc<Node>, dial: Dial) {
     if let Some(to) = dial.expected {
         spawn_relayed_dial(&node, to, dial.address);
     }
-    let outcome = finish_dial(&node, node.endpoint.dial(dial.address, dial.expected).await).await;
+
+    let dialled = node.endpoint.dial(dial.address, dial.expected).await;
+    let outcome = finish_dial(&node, dialled).await;
+
     node.view().dialler.ended(tiebeam_world::now(), dial.address, outcome, tiebeam_world::random());
     node.dial_due.notify_one();
 }
@@ -66,14 +86,21 @@ fn spawn_relayed_dial(node: &Arc<Node>, to: NodeId, address: SocketAddr) {
     let may_run = node.config.peers.iter().any(|(peer, _)| *peer == to)
         || node.links.fault(to).is_some()
         || node.latest_incarnation(to).is_some_and(|latest| node.is_reached_by_a_core(ReplicaId::new(to, latest)));
-    if !may_run || !lock(&node.links.dialling).insert(to) {
+    if !may_run {
         return;
     }
+
+    let is_only_search = lock(&node.links.dialling).insert(to);
+    if !is_only_search {
+        return;
+    }
+
     let node = Arc::clone(node);
     drop(tiebeam_world::spawn("cluster.dial", async move {
         if paths::needs_relay(&node, to, address).await {
             finish_dial(&node, node.endpoint.dial_relayed(to).await).await;
         }
+
         if node.links.fault(to).is_some() {
             // Only a later dial can clear the fault.
             node.view().dialler.keep(tiebeam_world::now(), address);
@@ -125,56 +152,60 @@ pub(crate) async fn accept(node: Arc<Node>) {
 }
 
 /// Makes a candidate the connection to its node, or refuses it.
-async fn establish(node: &Arc<Node>, mut candidate: Candidate) -> Result<(), Refusal> {
+async fn establish(node: &Arc<Node>, candidate: Candidate) -> Result<(), Refusal> {
     if candidate.identity().role == Role::Admin {
         return admit_admin(node, candidate).await;
     }
+
     let peer = candidate.identity().node;
     let pair = pair_lock(node, peer);
-    let core = (candidate.identity().role == Role::Core).then(|| ReplicaId::new(peer, candidate.incarnation()));
-    let joined = if let Err((reason, detail)) = clones::check(node, &candidate).await {
-        Err(candidate.reject(reason, &detail))
-    } else if candidate.decides() {
-        // Don't hold the lock while waiting for the offer: a silent connection would block a good one.
-        match candidate.wait_for_offer().await {
-            Ok(()) => {
-                let _chosen = pair.lock().await;
-                match check_admission(node, &candidate) {
-                    Ok(()) => {
-                        // An offer means that the peer has no connection, so that any existing session here is dead.
-                        close_existing(node, peer).await;
-                        keep_candidate(node, candidate).await
-                    }
-                    Err((reason, detail)) => Err(candidate.reject(reason, &detail)),
-                }
-            }
-            Err(refusal) => Err(refusal),
-        }
-    } else {
-        let _chosen = pair.lock().await;
-        match check_admission(node, &candidate).and_then(|()| check_not_connected(node, &candidate)) {
-            Ok(()) => {
-                close_existing(node, peer).await;
-                match candidate.offer().await {
-                    Ok(peer) => start_session(node, peer).await,
-                    Err(refusal) => Err(refusal),
-                }
-            }
-            Err((reason, detail)) => Err(candidate.reject(reason, &detail)),
-        }
+    let is_core = candidate.identity().role == Role::Core;
+    let replica = ReplicaId::new(peer, candidate.incarnation());
+
+    let checked = clones::check(node, &candidate).await;
+    let joined = match checked {
+        Err(rejection) => Err(rejection.close(candidate)),
+        Ok(()) if candidate.decides() => keep_when_offered(node, &pair, candidate).await,
+        Ok(()) => offer_unless_connected(node, &pair, candidate).await,
     };
-    if let Some(core) = core {
-        clones::note_verdict(node, core, &joined);
+
+    if is_core {
+        clones::note_verdict(node, replica, &joined);
         displaced::note_verdict(node, peer, joined.as_ref().copied());
     }
+
     if let Err(refusal) = &joined {
         log_refusal(peer, refusal);
     }
     joined
 }
 
-async fn keep_candidate(node: &Arc<Node>, candidate: Candidate) -> Result<(), Refusal> {
-    start_session(node, candidate.keep().await?).await
+/// Plays the part of the node that decides: waits for the peer's offer, and keeps the connection if it is admitted.
+async fn keep_when_offered(node: &Arc<Node>, pair: &PairLock, mut candidate: Candidate) -> Result<(), Refusal> {
+    // Don't hold the lock while waiting for the offer: a silent connection would block a good one.
+    candidate.wait_for_offer().await?;
+
+    let _chosen = pair.lock().await;
+    if let Err(rejection) = check_admission(node, &candidate) {
+        return Err(rejection.close(candidate));
+    }
+
+    // An offer means that the peer has no connection, so that any existing session here is dead.
+    close_existing(node, candidate.identity().node).await;
+    let peer = candidate.keep().await?;
+    start_session(node, peer).await
+}
+
+/// Plays the part of the node that doesn't decide: offers the connection, unless another one is in use.
+async fn offer_unless_connected(node: &Arc<Node>, pair: &PairLock, candidate: Candidate) -> Result<(), Refusal> {
+    let _chosen = pair.lock().await;
+    if let Err(rejection) = check_admission(node, &candidate).and_then(|()| check_not_connected(node, &candidate)) {
+        return Err(rejection.close(candidate));
+    }
+
+    close_existing(node, candidate.identity().node).await;
+    let peer = candidate.offer().await?;
+    start_session(node, peer).await
 }
 
 /// Starts the session of a peer, unless a later incarnation was reported since the admission check: the last step of a
@@ -188,6 +219,7 @@ async fn start_session(node: &Arc<Node>, peer: Peer) -> Result<(), Refusal> {
     if node.close_if_outdated(&peer) {
         return Err(peer.closed().await);
     }
+
     lifecycle::start(node, peer);
     Ok(())
 }
@@ -198,32 +230,36 @@ fn superseded_by(node: &Node, peer: NodeId, incarnation: Incarnation) -> Option<
     Some(format!("{peer} {incarnation} is outdated, {latest} is known"))
 }
 
-fn pair_lock(node: &Node, peer: NodeId) -> Arc<tokio::sync::Mutex<()>> {
+fn pair_lock(node: &Node, peer: NodeId) -> Arc<PairLock> {
     // There is one entry for each node that has proved its id and hasn't departed.
     Arc::clone(lock(&node.pair_locks).entry(peer).or_default())
 }
 
 /// Refuses outdated incarnations, and members beyond the limit.
-fn check_admission(node: &Node, candidate: &Candidate) -> Result<(), (Reason, String)> {
+fn check_admission(node: &Node, candidate: &Candidate) -> Result<(), Rejection> {
     let peer = candidate.identity().node;
     let incarnation = candidate.incarnation();
     if let Some(detail) = superseded_by(node, peer, incarnation) {
-        return Err((Reason::StaleIncarnation, detail));
+        return Err(Rejection::new(Reason::StaleIncarnation, detail));
     }
+
     let sessions = node.sessions();
     if !sessions.contains_key(&peer) && sessions.len() + 1 >= node.config.members_max {
-        return Err((Reason::Full, format!("cluster has {} members, the limit", node.config.members_max)));
+        return Err(Rejection::new(
+            Reason::Full,
+            format!("cluster has {} members, the limit", node.config.members_max),
+        ));
     }
     Ok(())
 }
 
 /// Refuses a second connection to the same incarnation while the first one is in use.
-fn check_not_connected(node: &Node, candidate: &Candidate) -> Result<(), (Reason, String)> {
+fn check_not_connected(node: &Node, candidate: &Candidate) -> Result<(), Rejection> {
     let sessions = node.sessions();
     let used = sessions.get(&candidate.identity().node).filter(|session| session.peer.close_reason().is_none());
     match used {
         Some(session) if session.peer.incarnation() == candidate.incarnation() => {
-            Err((Reason::Duplicate, "another connection to the node is in use".to_owned()))
+            Err(Rejection::new(Reason::Duplicate, "another connection to the node is in use".to_owned()))
         }
         _ => Ok(()),
     }
@@ -239,11 +275,13 @@ async fn close_existing(node: &Arc<Node>, peer: NodeId) {
     }
 }
 
+/// Serves an administrator until its connection ends, unless [`ADMINS_MAX`] are connected.
 async fn admit_admin(node: &Arc<Node>, candidate: Candidate) -> Result<(), Refusal> {
     if node.admin_count.fetch_add(1, Ordering::Relaxed) >= ADMINS_MAX {
         node.admin_count.fetch_sub(1, Ordering::Relaxed);
         return Err(candidate.reject(Reason::Full, &format!("{ADMINS_MAX} admins are connected, the limit")));
     }
+
     let confirmed = candidate.settle().await;
     if let Ok(peer) = &confirmed {
         serve_admin(node, peer).await;

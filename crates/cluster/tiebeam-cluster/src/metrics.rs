@@ -15,6 +15,7 @@ impl Cluster {
         let node = self.inner();
         node.system.measure(scrape);
         node.endpoint.measure(scrape);
+
         let members = node.view().live.len() + 1;
         scrape.gauge("tiebeam_cluster_members", "Members that are up, this node included.", members);
         let has_majority = u32::from(self.quorum_status() == QuorumStatus::Majority);
@@ -23,10 +24,12 @@ impl Cluster {
         scrape.gauge("tiebeam_cluster_voters", "Core nodes whose majority decides.", self.voters().nodes.len());
         let reached = self.voters_reached().reached.len();
         scrape.gauge("tiebeam_cluster_voters_reached", "Voters that this node reaches, itself included.", reached);
+
         scrape.gauge("tiebeam_cluster_leases_held", "Leases that this node holds.", node.leases.held());
         let activations = node.virtual_actors.activations().into_iter().map(|(kind, count)| ([kind], count));
         let help = "Virtual actors and singletons that run on this node.";
         scrape.gauges("tiebeam_cluster_virtual_actors", help, ["kind"], activations);
+
         let relayed = lock(&node.links.faults).values().filter(|fault| fault.relay.is_some()).count();
         scrape.gauge("tiebeam_cluster_links_relayed", "Connections of this node that go through a relay.", relayed);
         let help = "Bytes that this core has relayed between other nodes.";
@@ -35,6 +38,7 @@ impl Cluster {
         let help = "Datagrams that were dropped because the queue to or from a relay was full.";
         let dropped = node.links.dropped_datagrams.load(Ordering::Relaxed);
         scrape.counter("tiebeam_cluster_relay_dropped_total", help, dropped);
+
         node.registries.call_metrics.measure(scrape);
     }
 }

@@ -69,6 +69,7 @@ where
     let slot = MonitorSlot::take(node)?;
     let watcher = watcher.clone();
     let ended = node.system.wait(watcher.pid());
+
     let task = spawn(&node.runtime, "cluster.monitor", async move {
         tokio::select! {
             () = report(&slot.0, &watcher) => {}
@@ -83,9 +84,11 @@ where
 async fn report<A: Handler<NodeEvent, Reply = ()>>(node: &Node, watcher: &Addr<A>) {
     let silence_max = node.config.net.idle_timeout / 2;
     let period = (silence_max / 4).max(Duration::from_millis(1));
+
     let mut version = node.version.subscribe();
     let mut reported = ReportedNodes::default();
     let mut detector = SilenceDetector::new(silence_max, period);
+
     loop {
         // Mark the version as seen before reading the state, so that a concurrent change triggers another read.
         let stopped = version.borrow_and_update().stopped;
@@ -96,6 +99,7 @@ async fn report<A: Handler<NodeEvent, Reply = ()>>(node: &Node, watcher: &Addr<A
         if stopped {
             return;
         }
+
         tokio::select! {
             () = tiebeam_world::sleep(period) => {}
             changed = version.changed() => if changed.is_err() { return },

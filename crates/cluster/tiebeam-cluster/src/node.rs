@@ -84,8 +84,11 @@ pub(crate) type SharedNode = Arc<dyn Deref<Target = Arc<Node>> + Send + Sync>;
 
 pub(crate) type FrameHandler = Arc<dyn Fn(&Peer, Bytes) + Send + Sync>;
 
+/// The state of this node as a member of its cluster. [`crate::mesh`] maintains the connections in it, and
+/// [`crate::gossip`] finds the nodes to connect to.
 pub(crate) struct Node {
     pub(crate) config: Config,
+    /// This node, as the other members see it.
     pub(crate) me: Member,
     /// The identity in `me`, as handlers of requests get it.
     pub(crate) identity: PeerIdentity,
@@ -93,45 +96,64 @@ pub(crate) struct Node {
     pub(crate) runtime: Handle,
     pub(crate) endpoint: Endpoint,
     pub(crate) system: System,
+
+    /// The handlers of other nodes' requests.
     pub(crate) handlers: RwLock<BTreeMap<Service, RequestHandler>>,
+    /// The handlers of other nodes' frames, for services that this crate doesn't implement itself.
     pub(crate) frame_handlers: RwLock<BTreeMap<Service, FrameHandler>>,
-    /// Held for reading while a frame is queued, so that nothing is queued on a session after its removal.
+
+    /// The connection to each connected member. Held for reading while a frame is queued, so that nothing is queued on
+    /// a session after its removal.
     pub(crate) sessions: RwLock<BTreeMap<NodeId, Arc<Session>>>,
     pub(crate) view: Mutex<MembershipView>,
+    /// Changes whenever subscribers must read `view` again.
     pub(crate) version: watch::Sender<MembershipVersion>,
     /// One lock for each peer. Held while its connection is chosen or ended, so that the two never overlap.
     pub(crate) pair_locks: Mutex<BTreeMap<NodeId, Arc<tokio::sync::Mutex<()>>>>,
+    /// The serial of the next [`Session`].
     pub(crate) next_serial: AtomicU64,
+    /// The number of connected administrators, which have no sessions.
     pub(crate) admin_count: AtomicUsize,
+
+    /// Wakes the task that dials, because an address may be due.
     pub(crate) dial_due: Notify,
+    /// Passes received gossip to chitchat, each message with the address of its sender.
     pub(crate) gossip_inbox: mpsc::Sender<(SocketAddr, Bytes)>,
+    /// `None` on an edge that connects to cores only, and after the shutdown.
     pub(crate) chitchat: Mutex<Option<chitchat::ChitchatHandle>>,
+
     pub(crate) tasks: Background,
     pub(crate) registries: Registries,
     pub(crate) traces: Traces,
     pub(crate) voters: VotersCell,
     pub(crate) quorum: QuorumState,
     pub(crate) info: LocalNodeInfo,
+
     /// The number of the [`ClusterVersion`].
     pub(crate) cluster_version: AtomicU32,
+    /// The first epochs that cores have named in their handshakes. They tell the data of two clusters apart.
     pub(crate) first_epochs: RwLock<FirstEpochs>,
-    /// Whether that number is only the default, and a core is about to tell the real one.
+    /// Whether `cluster_version` is only the default, and a core is about to tell the real one.
     pub(crate) expects_version: watch::Sender<bool>,
     pub(crate) clock: ClusterClock,
+
     /// The number of actors that monitor nodes.
     pub(crate) node_monitors: AtomicUsize,
     pub(crate) leases: LeaseManager,
     pub(crate) virtual_actors: VirtualActorHosts,
+
     /// The signals that wait for connections.
     pub(crate) pending: Mutex<PendingConnections>,
     pub(crate) on_demand_limits: OnDemandLimits,
     /// How the registries see each node. Held while they are updated, so that concurrent updates can't be applied in
     /// the wrong order.
     pub(crate) visibility: Mutex<BTreeMap<NodeId, Visibility>>,
+
     /// Nodes that were removed permanently.
     pub(crate) forgotten: Mutex<BTreeSet<NodeId>>,
     pub(crate) removal: Mutex<Removal>,
     pub(crate) exclusions: Exclusions,
+
     pub(crate) links: Links,
     /// The clones of nodes, each with the time of its last attempt to connect.
     pub(crate) clones: Mutex<BTreeMap<NodeId, (RefusedClone, Instant)>>,
@@ -195,6 +217,7 @@ impl Node {
     /// Closes the connection to a member that would skip commands of the cluster's version. Returns whether it did.
     pub(crate) fn close_if_outdated(&self, peer: &Peer) -> bool {
         let version = ClusterVersion(self.cluster_version.load(Ordering::Acquire));
+
         let is_outdated = supported_version(peer.agreed().features) < version;
         if is_outdated {
             let detail =
@@ -222,12 +245,14 @@ impl Node {
     /// Updates the registries and then the subscribers with the current reachability of a node.
     pub(crate) fn publish_reachability(&self, node: NodeId) {
         let mut visibility = lock(&self.visibility);
+
         // Read the state once, so that subscribers never see something that the registries don't know yet.
         let member = self.view().reachable(node);
         let now = member.as_ref().map(|member| match member.reach {
             Reach::Connected => Visibility::Connected(member.incarnation),
             Reach::ThroughCores | Reach::Known => Visibility::ThroughCores(member.incarnation),
         });
+
         let before = visibility.get(&node).copied();
         if before != now {
             self.registries.set_visibility(self, node, before, now);
@@ -237,6 +262,7 @@ impl Node {
             };
             self.view().changed_at = tiebeam_world::now();
         }
+
         self.view().update_live(node, member);
         self.notify_subscribers();
     }
@@ -273,28 +299,34 @@ impl Node {
         if lock(&self.forgotten).contains(&member.node) {
             return false;
         }
+
         let mut view = self.view();
         let address = member.address;
         let node = member.node;
         let now = tiebeam_world::now();
+
         let latest = view.known.get(&node).map(|known| known.member.incarnation);
         if latest.is_some_and(|latest| latest > member.incarnation) {
             return false;
         }
-        if latest.is_none() && view.known.len() + 1 >= self.config.members_max && !view.evict_oldest() {
+        let is_at_limit = latest.is_none() && view.known.len() + 1 >= self.config.members_max;
+        if is_at_limit && !view.evict_oldest() {
             return false;
         }
+
         let is_new = latest.is_none_or(|latest| latest < member.incarnation);
         let on_demand = self.connects_on_demand(member.role);
         view.known.insert(node, KnownMember { member, last_heard: now });
         if !on_demand {
             view.dialler.add(now, address, Some(node));
         }
+
         if is_new {
             view.changed_at = now;
             view.dialler.retry_now(now, address);
         }
         drop(view);
+
         if is_new {
             self.dial_due.notify_one();
         }
@@ -354,7 +386,11 @@ impl MembershipView {
     /// Updates the member that subscribers see. A member that remains in the same incarnation keeps its serial, even
     /// if it is reached in another way.
     fn update_live(&mut self, node: NodeId, member: Option<Member>) {
-        let Some(member) = member else { return drop(self.live.remove(&node)) };
+        let Some(member) = member else {
+            self.live.remove(&node);
+            return;
+        };
+
         match self.live.get_mut(&node).filter(|live| live.member.incarnation == member.incarnation) {
             Some(live) => live.member = member,
             None => {
@@ -367,6 +403,7 @@ impl MembershipView {
     /// Removes the unreachable member with the oldest news. Returns whether there was one.
     fn evict_oldest(&mut self) -> bool {
         let absent = self.known.iter().filter(|(node, _)| !self.live.contains_key(node));
+
         let oldest = absent.min_by_key(|(_, known)| known.last_heard).map(|(node, _)| *node);
         oldest.is_some_and(|node| self.known.remove(&node).is_some())
     }

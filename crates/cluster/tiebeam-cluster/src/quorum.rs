@@ -44,6 +44,7 @@ pub(crate) fn voters_reached(node: &Node) -> VotersReached {
             is_majority: reports.values().any(|report| report.is_majority),
         };
     }
+
     let voters = node.voters.now();
     let view = node.view();
     let is_reached = |voter: &&NodeId| **voter == node.me.node || view.live.contains_key(*voter);
@@ -57,17 +58,21 @@ pub(crate) async fn run(node: Arc<Node>) {
     let mut voters = node.voters.watch();
     let mut detector = QuorumDetector::new(&node.config.quorum);
     let mut sent = BTreeMap::new();
+
     loop {
         // Mark the versions as seen before reading the state, so that a concurrent change triggers another read.
         version.borrow_and_update();
         voters.borrow_and_update();
+
         let now = tiebeam_world::now();
         let reach = voters_reached(&node);
         if node.me.role == Role::Core {
             report_to_edges(&node, &reach, &mut sent);
         }
+
         detector.observe(now, reach.is_majority);
         publish_status(&node, detector.status(), &reach);
+
         tokio::select! {
             () = tiebeam_world::sleep_until_deadline(detector.deadline()) => {}
             () = node.quorum.report_changed.notified() => {}
@@ -78,25 +83,47 @@ pub(crate) async fn run(node: Arc<Node>) {
     }
 }
 
+/// The connection to an edge.
+struct EdgeSession {
+    serial: u64,
+    replica: ReplicaId,
+}
+
+/// The latest report to an edge. It counts only for the session on which it was sent.
+struct SentReport {
+    session_serial: u64,
+    voters: VotersReached,
+}
+
 /// Reports to each connected edge which voters this core reaches, once and after each change.
-fn report_to_edges(node: &Node, reach: &VotersReached, sent: &mut BTreeMap<NodeId, (u64, VotersReached)>) {
-    let edges: BTreeMap<NodeId, (u64, ReplicaId)> = {
-        let sessions = node.sessions();
-        let edges = sessions.values().filter(|session| session.peer.identity().role == Role::Edge);
-        edges.map(|s| (s.peer.node(), (s.serial, ReplicaId::new(s.peer.node(), s.peer.incarnation())))).collect()
-    };
-    sent.retain(|edge, (serial, _)| edges.get(edge).is_some_and(|(current, _)| current == serial));
-    let outdated = edges.into_iter().filter(|(edge, _)| sent.get(edge).is_none_or(|(_, last)| last != reach));
+fn report_to_edges(node: &Node, reach: &VotersReached, sent: &mut BTreeMap<NodeId, SentReport>) {
+    let edges = edge_sessions(node);
+    sent.retain(|edge, report| edges.get(edge).is_some_and(|session| session.serial == report.session_serial));
+
     let from = Pid { node: node.me.node, incarnation: node.me.incarnation, serial: 0 };
-    let is_majority = reach.is_majority;
     let reached = reach.reached.iter().copied().collect();
-    let frame = Multicast::VotersReached { from, is_majority, reached };
-    for (edge, (serial, replica)) in outdated.collect::<Vec<_>>() {
+    let frame = Multicast::VotersReached { from, is_majority: reach.is_majority, reached };
+
+    for (edge, session) in edges {
+        if sent.get(&edge).is_some_and(|report| report.voters == *reach) {
+            continue;
+        }
+
         // If this fails the connection is ending, and its end triggers another round.
-        if node.multicast(std::iter::once(replica), from, &frame) > 0 {
-            sent.insert(edge, (serial, reach.clone()));
+        if node.multicast(std::iter::once(session.replica), from, &frame) > 0 {
+            sent.insert(edge, SentReport { session_serial: session.serial, voters: reach.clone() });
         }
     }
+}
+
+fn edge_sessions(node: &Node) -> BTreeMap<NodeId, EdgeSession> {
+    let sessions = node.sessions();
+    let mut edges = BTreeMap::new();
+    for session in sessions.values().filter(|session| session.peer.identity().role == Role::Edge) {
+        let replica = ReplicaId::new(session.peer.node(), session.peer.incarnation());
+        edges.insert(replica.node, EdgeSession { serial: session.serial, replica });
+    }
+    edges
 }
 
 /// Publishes and logs a changed status.
@@ -105,6 +132,7 @@ fn publish_status(node: &Node, status: QuorumStatus, reach: &VotersReached) {
     if !changed {
         return;
     }
+
     node.quorum.has_majority.send_replace(status == QuorumStatus::Majority);
     let reached = reach.reached.len();
     let voters = node.voters.now().nodes.len();

@@ -81,38 +81,42 @@ pub(crate) async fn watch(node: Arc<Node>) {
 }
 
 /// Updates the member that cores reach, or removes it if no core does.
-fn update_member(node: &Arc<Node>, of: NodeId, latest: Option<(Incarnation, &NodeProfile)>) {
+fn update_member(node: &Arc<Node>, id: NodeId, latest: Option<(Incarnation, &NodeProfile)>) {
     let member = latest.map(|(incarnation, profile)| {
-        Member::new(of, profile.name.clone(), profile.role, profile.address, incarnation)
+        Member::new(id, profile.name.clone(), profile.role, profile.address, incarnation)
     });
-    let connected = node.sessions().get(&of).map(|session| session.peer.clone());
+
+    let connected = node.sessions().get(&id).map(|session| session.peer.clone());
     if let Some(member) = &member
         && connected.as_ref().is_none_or(|peer| peer.incarnation() < member.incarnation)
     {
         node.learn(member.clone());
     }
+
     // Ignore an incarnation that this node knows to be outdated, or that exceeds the member limit.
-    let known = node.latest_incarnation(of);
+    let known = node.latest_incarnation(id);
     let member = member.filter(|member| node.connects_on_demand(member.role) && known == Some(member.incarnation));
     if let (Some(member), Some(peer)) = (&member, connected)
         && peer.incarnation() < member.incarnation
     {
         peer.close(Reason::Replaced, "a later incarnation of the node is running");
     }
+
     let is_gone = member.is_none();
     let before = {
         let mut view = node.view();
         match member {
-            Some(member) => view.through_cores.insert(of, member),
-            None => view.through_cores.remove(&of),
+            Some(member) => view.through_cores.insert(id, member),
+            None => view.through_cores.remove(&id),
         }
     };
     if is_gone && before.is_none() {
         return;
     }
-    node.publish_reachability(of);
+
+    node.publish_reachability(id);
     if is_gone {
-        on_demand::abandon(node, of);
+        on_demand::abandon(node, id);
     }
 }
 

@@ -72,6 +72,7 @@ impl Registries {
             SyncFanout::Default => defaults,
             SyncFanout::One => Config { digest_peers_max: 1, ..defaults },
         };
+
         Self {
             groups: ReplicatedRegistry::new(me, config),
             names: ReplicatedRegistry::new(me, config),
@@ -101,15 +102,23 @@ impl Registries {
 
     /// Changes how the registries see a node. This happens before the first frame of a new connection is handled,
     /// after the last one of a lost connection, or when cores begin or cease to reach the node.
-    pub(crate) fn set_visibility(&self, node: &Node, of: NodeId, before: Option<Visibility>, now: Option<Visibility>) {
+    pub(crate) fn set_visibility(
+        &self,
+        node: &Node,
+        peer: NodeId,
+        before: Option<Visibility>,
+        now: Option<Visibility>,
+    ) {
         let replica = |visibility| match visibility {
             Visibility::Connected(incarnation) | Visibility::ThroughCores(incarnation) => {
-                ReplicaId::new(of, incarnation)
+                ReplicaId::new(peer, incarnation)
             }
         };
+
         if before.map(replica) != now.map(replica) {
-            self.forwarding.forget_sender(of);
+            self.forwarding.forget_sender(peer);
         }
+
         match (before, now) {
             (_, Some(now @ Visibility::Connected(_))) => {
                 self.add_incarnation(node, replica(now), Event::Up);
@@ -120,6 +129,7 @@ impl Registries {
             (Some(before), None) => self.handle_event(node, &Event::Down(replica(before))),
             (None, None) => {}
         }
+
         if let Some(by) = self.forwarding.choose_core(node) {
             self.handle_event(node, &Event::ForwardedBy(by));
         }
@@ -178,6 +188,7 @@ impl Registries {
         if !(FIRST_MESSAGE_LANE..FIRST_MESSAGE_LANE + MESSAGE_LANES).contains(&lane) {
             return Err(format!("message on unused lane {lane}"));
         }
+
         match codec::decode::<Multicast>(MULTICAST_VERSION, bytes).map_err(|error| error.to_string())? {
             Multicast::Forward { to, number, message } => {
                 self.forwarding.forward(node, peer, lane, (&to, number, message))

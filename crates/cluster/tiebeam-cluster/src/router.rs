@@ -1,19 +1,23 @@
 //! Routes signals between actors of different nodes. Each pair of actors uses one lane, so that its signals stay in
 //! order.
+//!
+//! [`LaneRouter::route`] only queues a signal. The lane's frames are sent together when the actor system calls
+//! [`LaneRouter::flush`], and the other node hands them to its actors in `mesh/inbound.rs`.
 
 use std::sync::Weak;
 use std::sync::atomic::Ordering;
 
 use tiebeam_actor::{NoConnection, Pid, Polled, RemoteSignal, RoomFuture, Router};
-use tiebeam_net::{Features, LANES};
+use tiebeam_net::{Features, LANES, LaneSender};
 use tiebeam_wire::message::Format;
 use tiebeam_wire::{ClusterVersion, NodeId};
 
 use crate::mesh::on_demand;
 use crate::node::Node;
 
-/// Weak, because the node owns the system that owns the router.
+/// Connects the actor system to the sessions of its node.
 pub(crate) struct LaneRouter {
+    /// Weak, because the node owns the system that owns the router.
     pub(crate) node: Weak<Node>,
 }
 
@@ -22,6 +26,7 @@ impl Router for LaneRouter {
         let node = self.node.upgrade().ok_or(NoConnection)?;
         let (sender, receiver) = signal.pair();
         let lane = lane_of(sender, receiver);
+
         // Keep the lock until the frame is queued: see `Node::sessions`.
         let sessions = node.sessions();
         let Some(session) = sessions.get(&to) else {
@@ -32,28 +37,20 @@ impl Router for LaneRouter {
             }
             return on_demand::queue_signal(&node, to, lane, &signal).map(|()| None);
         };
-        if !session.peer.agreed().features.contains(Features::TRACES) {
+        // A node of an earlier release must get nothing that it can't decode.
+        let features = session.peer.agreed().features;
+        if !features.contains(Features::TRACES) {
             signal.remove_trace();
         }
-        if !session.peer.agreed().features.contains(Features::CHECKED_MESSAGES) {
+        if !features.contains(Features::CHECKED_MESSAGES) {
             signal.remove_fingerprint();
         }
         let is_pressure = matches!(signal, RemoteSignal::Full { .. } | RemoteSignal::Room { .. });
-        if is_pressure && !session.peer.agreed().features.contains(Features::PRESSURE) {
+        if is_pressure && !features.contains(Features::PRESSURE) {
             return Ok(None);
         }
-        let lane = &session.signal_lanes[lane];
-        match lane.queue(HEADER_BYTES + signal.body_bytes(), |buffer| signal.write(buffer)) {
-            Ok(waiting) if waiting > BUSY_BYTES => {
-                let lane = lane.clone();
-                Ok(Some(Box::pin(async move { lane.wait_until_below(BUSY_BYTES / 2).await })))
-            }
-            Ok(_) => Ok(None),
-            Err(error) => {
-                tracing::debug!(%to, %error, "signal not sent");
-                Err(NoConnection)
-            }
-        }
+
+        queue_on_lane(&session.signal_lanes[lane], to, &signal)
     }
 
     fn route_checked(&self, to: NodeId, signal: RemoteSignal) -> Result<Option<RoomFuture>, NoConnection> {
@@ -88,6 +85,22 @@ impl Router for LaneRouter {
             Some(tiebeam_net::Polled::Arrived) => Polled::Arrived,
             Some(tiebeam_net::Polled::Hot) => Polled::Hot,
             Some(tiebeam_net::Polled::Quiet) | None => Polled::Quiet,
+        }
+    }
+}
+
+/// Queues a signal. If the lane is congested, returns a future that the sender awaits before its next signal.
+#[inline]
+fn queue_on_lane(lane: &LaneSender, to: NodeId, signal: &RemoteSignal) -> Result<Option<RoomFuture>, NoConnection> {
+    match lane.queue(HEADER_BYTES + signal.body_bytes(), |buffer| signal.write(buffer)) {
+        Ok(waiting_bytes) if waiting_bytes > BUSY_BYTES => {
+            let lane = lane.clone();
+            Ok(Some(Box::pin(async move { lane.wait_until_below(BUSY_BYTES / 2).await })))
+        }
+        Ok(_) => Ok(None),
+        Err(error) => {
+            tracing::debug!(%to, %error, "signal not sent");
+            Err(NoConnection)
         }
     }
 }

@@ -34,9 +34,9 @@ pub enum Seed {
     Address(SocketAddr),
     /// A DNS name, which is resolved periodically.
     Name {
-        /// The host.
+        /// The name to resolve, without a port.
         host: String,
-        /// The port.
+        /// The UDP port that is dialled at each of the name's addresses.
         port: u16,
     },
     /// A file, which is read periodically.
@@ -47,7 +47,7 @@ pub enum Seed {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("seed {seed:?}: {why}")]
 pub struct ParseSeedError {
-    /// The text.
+    /// The text that was refused.
     pub seed: String,
     /// The problem, and the expected form.
     pub why: &'static str,

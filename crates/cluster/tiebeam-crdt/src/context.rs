@@ -13,13 +13,13 @@ pub enum WriteError {
     /// The replica was forgotten. Its writes would count as removed before anybody saw them.
     #[error("replica {replica} was forgotten and can't write any more")]
     Forgotten {
-        /// The replica.
+        /// The replica that tried to write.
         replica: ReplicaId,
     },
     /// The replica's counter has reached its maximum, which doesn't happen in normal operation.
     #[error("replica {replica} has used all its write numbers")]
     Exhausted {
-        /// The replica.
+        /// The replica that tried to write.
         replica: ReplicaId,
     },
 }

@@ -7,7 +7,7 @@ use crate::{DotStore, ReplicaId, Timestamp, Value, WriteError};
 pub struct Timestamped<V> {
     /// The time of the write, by the clock of its replica.
     pub timestamp: Timestamp,
-    /// The value.
+    /// The value as its writer has set it.
     pub value: V,
 }
 

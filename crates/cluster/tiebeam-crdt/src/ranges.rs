@@ -17,7 +17,7 @@ impl Ranges {
     /// Adds all numbers from `first` to `last`, and merges touching ranges.
     pub(crate) fn insert(&mut self, first: u64, last: u64) {
         debug_assert!(1 <= first && first <= last, "range {first}..={last}");
-        let begin = self.0.partition_point(|range| range.1.saturating_add(1) < first);
+        let begin = self.0.partition_point(|(_, high)| high.saturating_add(1) < first);
         let end = self.0.partition_point(|range| range.0 <= last.saturating_add(1));
         if begin == end {
             return self.0.insert(begin, (first, last));
@@ -36,8 +36,8 @@ impl Ranges {
 
     /// Returns the part between `first` and `last`, both included.
     pub(crate) fn intersection(&self, first: u64, last: u64) -> Self {
-        let within = self.0.iter().filter(|range| range.1 >= first && range.0 <= last);
-        Self(within.map(|range| (range.0.max(first), range.1.min(last))).collect())
+        let within = self.0.iter().filter(|&&(low, high)| high >= first && low <= last);
+        Self(within.map(|&(low, high)| (low.max(first), high.min(last))).collect())
     }
 
     pub(crate) fn contains(&self, counter: u64) -> bool {
@@ -51,12 +51,12 @@ impl Ranges {
 
     /// Returns the highest number; 0 if the set is empty.
     pub(crate) fn last(&self) -> u64 {
-        self.0.last().map_or(0, |range| range.1)
+        self.0.last().map_or(0, |&(_, high)| high)
     }
 
     /// Returns the highest number up to which none is missing; 0 if the first is missing.
     pub(crate) fn contiguous(&self) -> u64 {
-        self.0.first().filter(|range| range.0 == 1).map_or(0, |range| range.1)
+        self.0.first().filter(|&&(low, _)| low == 1).map_or(0, |&(_, high)| high)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -68,8 +68,8 @@ impl Ranges {
     }
 
     fn contains_range(&self, first: u64, last: u64) -> bool {
-        let at = self.0.partition_point(|range| range.1 < first);
-        self.0.get(at).is_some_and(|range| range.0 <= first && last <= range.1)
+        let index = self.0.partition_point(|&(_, high)| high < first);
+        self.0.get(index).is_some_and(|&(low, high)| low <= first && last <= high)
     }
 }
 

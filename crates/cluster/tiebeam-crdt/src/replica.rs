@@ -6,7 +6,7 @@ use tiebeam_wire::{Incarnation, NodeId};
 /// Identifies a replica: one incarnation of a node. A restarted node is a new replica.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ReplicaId {
-    /// The node.
+    /// The id that all incarnations of the node share.
     pub node: NodeId,
     /// The node's incarnation.
     pub incarnation: Incarnation,

@@ -84,7 +84,7 @@ pub enum Event {
 pub enum Output<K, V> {
     /// Send `bytes` to a peer. The message may be dropped if the connection is full or lost.
     Send {
-        /// The peer.
+        /// The peer that is to get the bytes as [`Event::Received`].
         to: ReplicaId,
         /// The message with its version byte.
         bytes: Bytes,
@@ -161,6 +161,7 @@ where
     #[must_use]
     pub fn new(now: Instant, me: ReplicaId, config: Config, seed: u64) -> Self {
         config.check();
+
         let shards: Vec<_> = std::iter::repeat_with(DotStore::default).take(usize::from(config.shards)).collect();
         Self {
             me,
@@ -198,6 +199,7 @@ where
         if self.expelled {
             return Err(EventError::Expelled);
         }
+
         match event {
             Event::Up(replica) => self.up(replica),
             Event::Down(replica) => {
@@ -306,7 +308,9 @@ where
     /// # Panics
     /// If one is violated.
     pub fn check(&self) {
-        self.shards.iter().for_each(DotStore::check);
+        for shard in &self.shards {
+            shard.check();
+        }
         assert!(self.digests.iter().copied().eq(self.shards.iter().map(DotStore::digest)), "digests of the shards");
         assert!(self.visible.contains(self.me), "this replica is visible to itself");
         assert!(self.peers.keys().all(|peer| self.visible.contains(*peer)), "peers are visible");
@@ -350,13 +354,16 @@ where
             }
             return Err(EventError::UnknownSender { from });
         }
+
         let message = codec::decode::<Message<K, V>>(MESSAGE_VERSION, bytes);
         let message = message.map_err(|source| EventError::Decode { from, source })?;
+
         let shards = self.shards.len();
         let found = message.min_shard_count();
         if found > shards || matches!(message, Message::Digest(_)) && found != shards {
             return Err(EventError::ShardCount { from, found, shards });
         }
+
         match message {
             Message::Deltas(deltas) => self.on_deltas(now, from, &deltas),
             Message::Forward(deltas) => self.on_forward(now, from, deltas),

@@ -134,7 +134,9 @@ impl<K: Ord + Clone, V: Value> DotStore<K, V> {
     /// Returns the delta that removes the writes in `dots`, but no concurrent ones.
     pub(crate) fn remove_delta(dots: impl IntoIterator<Item = Dot>) -> Self {
         let mut delta = Self::default();
-        dots.into_iter().for_each(|dot| delta.context.insert(dot));
+        for dot in dots {
+            delta.context.insert(dot);
+        }
         delta
     }
 

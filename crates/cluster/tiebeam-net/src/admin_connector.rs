@@ -61,6 +61,7 @@ impl AdminConnector {
         if credentials.identity().role != Role::Admin {
             return Err(AdminConnectorError::Role(credentials.identity().clone()));
         }
+
         // Nobody dials this program, so any port will do.
         let v4: (SocketAddr, SocketAddr) = ((Ipv4Addr::UNSPECIFIED, 0).into(), (Ipv4Addr::LOCALHOST, 0).into());
         let v6: (SocketAddr, SocketAddr) = ((Ipv6Addr::UNSPECIFIED, 0).into(), (Ipv6Addr::LOCALHOST, 0).into());
@@ -72,6 +73,7 @@ impl AdminConnector {
                 ..Config::new(any, Incarnation(1), credentials, cookie)
             })
         };
+
         let endpoint = if addresses.iter().any(SocketAddr::is_ipv6) {
             // A name such as localhost has an IPv6 address even on machines without IPv6.
             bind(v6).or_else(|error| if addresses.iter().any(SocketAddr::is_ipv4) { bind(v4) } else { Err(error) })?
@@ -93,12 +95,14 @@ impl AdminConnector {
             if let Some(peer) = state.peer.as_ref().filter(|peer| peer.close_reason().is_none()) {
                 return Ok(peer.clone());
             }
+
             let mut last_refusal = Refusal::local(Reason::Lost, "there is no address to dial");
             for _ in &self.addresses {
                 let address = self.addresses[state.next % self.addresses.len()];
                 // Count before dialling: if the caller gives up while a node doesn't answer, the next call must try
                 // another one.
                 state.next += 1;
+
                 if let Some((peer, _)) = state.recent.get(&address).cloned() {
                     return Ok(state.peer.insert(peer).clone());
                 }

@@ -45,7 +45,7 @@ pub enum AuthorityError {
     /// A file can't be read or written.
     #[error("file {path} can't be read or written")]
     File {
-        /// The file.
+        /// The path for which the operating system has reported the error.
         path: PathBuf,
         /// The error of the file system.
         #[source]
@@ -86,9 +86,9 @@ pub struct Authority {
 pub struct Issued {
     /// The identity that the certificate names.
     pub identity: Identity,
-    /// The certificate.
+    /// The node's certificate, signed by the authority. It isn't secret.
     pub certificate: String,
-    /// The private key.
+    /// The certificate's private key, not encrypted. Only its node may get it.
     pub key: String,
 }
 

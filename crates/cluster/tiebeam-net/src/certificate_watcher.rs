@@ -64,9 +64,11 @@ impl CertificateWatcher {
         // Changes between the handshake and now must be processed, too.
         denied.mark_changed();
         current.mark_changed();
+
         let mut inbox = Some(BytesMut::new());
         let mut theirs = self.leaf().validity.end();
         let mut ours = self.handshake_config.credentials.leaf.validity.end();
+
         loop {
             tokio::select! {
                 _ = self.connection.closed() => return,
@@ -109,12 +111,14 @@ impl CertificateWatcher {
         if *leaf == self.handshake_config.credentials.leaf {
             return Some(ours);
         }
+
         if !self.agreed.features.contains(Features::RENEWAL) {
             let left = ours.since(tiebeam_world::now());
             let spread = EARLY_END_MAX.min(left / 20);
             let early = spread.mul_f64(f64::from(u32::try_from(tiebeam_world::random() >> 32).unwrap_or(0)) / 4.3e9);
             return Some(tiebeam_world::now() + left.saturating_sub(early));
         }
+
         let message = match encode_renewal(&latest.credentials, &self.binding, self.end, self.agreed.features) {
             Ok(message) => message,
             Err(error) => {
@@ -122,6 +126,7 @@ impl CertificateWatcher {
                 return Some(ours);
             }
         };
+
         let written = tiebeam_world::timeout(self.local.config.handshake_timeout, self.send.write_all(&message)).await;
         match written {
             Ok(Ok(())) => {
@@ -144,10 +149,12 @@ impl CertificateWatcher {
             ConnectionEnd::Dialler => ConnectionEnd::Acceptor,
             ConnectionEnd::Acceptor => ConnectionEnd::Dialler,
         };
+
         let new = decode_renewal(message, authorities, &self.binding, other)?;
         if new.identity != leaf.identity {
             return Err(format!("{} renews with a certificate of {}", leaf.identity, new.identity));
         }
+
         tracing::info!(peer = %new.identity, serial = %new.serial, "peer has a new certificate");
         let end = new.validity.end();
         *lock(&self.peer) = new;
@@ -211,6 +218,7 @@ fn encode_renewal(
         .choose_scheme(&schemes)
         .ok_or_else(|| rustls::Error::General("key supports no signature scheme".to_owned()))?;
     let signature = signer.sign(&signed_data(&credentials.certificate, binding, end))?;
+
     let too_large = || rustls::Error::General("certificate is too large for a renewal message".to_owned());
     let length = |bytes: &[u8]| u16::try_from(bytes.len()).map(u16::to_be_bytes).map_err(|_| too_large());
     let has_chain = !credentials.intermediates.is_empty() && features.contains(Features::CHAINS);
@@ -218,6 +226,7 @@ fn encode_renewal(
     body.extend(u16::from(signer.scheme()).to_be_bytes());
     body.extend(length(&signature)?);
     body.extend(signature);
+
     if has_chain {
         for certificate in credentials.chain() {
             body.extend(length(&certificate)?);
@@ -226,6 +235,7 @@ fn encode_renewal(
     } else {
         body.extend(credentials.certificate.as_ref());
     }
+
     let max = if features.contains(Features::CHAINS) { MESSAGE_BYTES_MAX } else { MESSAGE_BYTES_MAX_WITHOUT_CHAINS };
     if body.len() > max {
         return Err(too_large());
@@ -250,12 +260,14 @@ pub(crate) fn decode_renewal(
         RENEW_CHAIN => read_chain(rest.get(size..).ok_or_else(truncated)?).ok_or_else(truncated)?,
         _ => return Err(format!("message has unknown kind {kind}")),
     };
+
     let signature = &rest[..size];
     let certificate = chain.remove(0);
     let roots = tls::roots(authorities).map_err(|error| error.to_string())?;
     let algorithms = tls::crypto_provider().signature_verification_algorithms;
     let verified = tls::verify(&certificate, &chain, &roots, tls::now(), algorithms);
     verified.map_err(|error| format!("renewal: {error}"))?;
+
     let scheme = SignatureScheme::from(u16::from_be_bytes(scheme));
     if !is_signed(&certificate, &signed_data(&certificate, binding, end), scheme, signature, algorithms) {
         return Err("renewal isn't signed by its certificate's key for this connection".to_owned());

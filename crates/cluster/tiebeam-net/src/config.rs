@@ -114,16 +114,20 @@ impl Credentials {
         if authorities.len() > AUTHORITIES_MAX {
             return Err(CredentialsError::Authorities(authorities.len()));
         }
+
         let mut chain = pem::certificates(certificate).map_err(pem(CERTIFICATE))?;
         if chain.len() > 1 + INTERMEDIATES_MAX {
             return Err(CredentialsError::Intermediates(chain.len() - 1));
         }
+
         let key = pem::private_key(key).map_err(pem(KEY))?;
         tls::signing_key(&key).map_err(|_| CredentialsError::Key)?;
+
         // It is usually the first one.
         let own = chain.iter().position(|certificate| LeafCertificate::parse(certificate).is_ok()).unwrap_or(0);
         let certificate = chain.remove(own);
         let leaf = LeafCertificate::parse(&certificate)?;
+
         let intermediates = tls::complete_chain(&certificate, chain, &authorities);
         let credentials = Self { authorities, certificate, intermediates, key, leaf };
         tls::server(&credentials, Versions::OURS).map_err(CredentialsError::Unusable)?;
@@ -227,7 +231,7 @@ pub enum CredentialsError {
     /// A file can't be read.
     #[error("file {path} can't be read")]
     Read {
-        /// The file.
+        /// The path for which the operating system has reported the error.
         path: PathBuf,
         /// The error of the file system.
         #[source]
@@ -244,7 +248,7 @@ pub enum CredentialsError {
     /// A file doesn't contain the required item.
     #[error("{what} file {} can't be used: {cause}", path.display())]
     File {
-        /// The file.
+        /// The path of the file with the wrong content.
         path: PathBuf,
         /// `authority`, `certificate` or `key`.
         what: &'static str,

@@ -38,7 +38,7 @@ pub enum DenyListEntry {
 pub struct DenyListFull;
 
 impl DenyList {
-    /// The empty list.
+    /// The list that denies no node and no certificate.
     pub const EMPTY: Self = Self { nodes: BTreeSet::new(), removed: BTreeSet::new(), serials: BTreeSet::new() };
 
     /// Adds an entry, unless it is already present.

@@ -29,7 +29,7 @@ pub enum BindError {
     /// The address is in use, or doesn't belong to this machine.
     #[error("udp address {address} can't be bound")]
     Socket {
-        /// The address.
+        /// The configured address to listen on.
         address: SocketAddr,
         /// The error of the operating system.
         #[source]
@@ -58,7 +58,7 @@ pub enum RotateError {
     /// The new certificate isn't valid now, so peers would refuse it.
     #[error("new certificate {serial} has expired or isn't valid yet")]
     Expired {
-        /// Its serial number.
+        /// The serial number of the refused certificate.
         serial: Serial,
     },
     /// The certificate, the key and the authority don't belong together.
@@ -122,6 +122,7 @@ impl Endpoint {
         if address.ip().is_unspecified() {
             return Err(BindError::Advertise(address));
         }
+
         let relayed = RelayedDatagrams::new();
         let socket = Arc::new(SocketWithRelay::new(socket, Arc::clone(&relayed)));
         let settings = transport::endpoint(&config);
@@ -131,6 +132,7 @@ impl Endpoint {
         };
         let probes = PathProbes::new(config.credentials.identity().node);
         let quic = quic::Endpoint::new(settings, Arc::clone(&handshake_config.server), socket, silence, probes);
+
         let handshake_limiter = Arc::new(HandshakeLimiter::new(config.handshakes_max));
         let mut local = LocalNode::new(config, address, handshake_config, support);
         modify_hello(&mut local.hello);
@@ -148,7 +150,8 @@ impl Endpoint {
     pub fn rotate(&self, credentials: Credentials) -> Result<(), RotateError> {
         let local = &*self.local;
         if *credentials.identity() != local.identity {
-            let (new, node) = (Box::new(credentials.identity().clone()), Box::new(local.identity.clone()));
+            let new = Box::new(credentials.identity().clone());
+            let node = Box::new(local.identity.clone());
             return Err(RotateError::Identity { new, node });
         }
         if !credentials.validity().contains(tiebeam_world::wall_clock_ms()) {
@@ -157,6 +160,7 @@ impl Endpoint {
         if credentials.is_same(&local.handshake_config().credentials) {
             return Ok(());
         }
+
         let serial = credentials.serial().clone();
         self.update(|old| (credentials, (old.cookie.clone(), old.cookie_previous.clone())))?;
         tracing::info!(node = %local.identity.node, %serial, "using a new certificate");
@@ -412,6 +416,7 @@ impl Incoming {
         let Self { local, incoming, slot } = self;
         let address = incoming.remote_address();
         let handshake_config = local.handshake_config();
+
         let attempt = async {
             let connection = incoming.accept(&handshake_config.server).map_err(|error| Refusal::from_quic(&error))?;
             connection.established().await.map_err(|error| Refusal::from_quic(&error))?;
@@ -424,6 +429,7 @@ impl Incoming {
             )
             .await
         };
+
         let result = with_handshake_timeout(&local, attempt).await;
         drop(slot);
         result.inspect_err(|refusal| local.log(refusal, address, false))

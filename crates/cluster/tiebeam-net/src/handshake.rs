@@ -85,6 +85,7 @@ impl Candidate {
             let result =
                 Self::exchange(&local, &handshake_config, &connection, end, (&leaf, expected), &mut streams).await;
             let refuse_peer = |refusal| refuse(&connection, refusal).with_peer(Some(&leaf.identity));
+
             let (binding, hello, agreed) = result.map_err(refuse_peer)?;
             let (send, recv) = streams.expect("the hello exchange opened the streams");
             Ok(Self {
@@ -111,16 +112,19 @@ impl Candidate {
         check_certificate(local, leaf, expected)?;
         let layout = layout_of(connection)?;
         let binding = binding(local, connection, end, &leaf.identity)?;
+
         let opened = match end {
             ConnectionEnd::Dialler => connection.open_bi().await,
             ConnectionEnd::Acceptor => connection.accept_bi().await,
         };
         let (send, recv) = streams.insert(opened.map_err(|error| Refusal::from_quic(&error))?);
+
         let message = local.hello.encode((layout, local.support), &binding, end, handshake_config.cookies());
         let receive = async |recv: &mut RecvStream, from: ConnectionEnd| -> Result<(Hello, AgreedProtocol), Refusal> {
             let message = read_hello(recv).await?;
             Hello::decode(&message, (layout, local.support), &leaf.identity, &binding, from, handshake_config.cookies())
         };
+
         let (hello, agreed) = match end {
             ConnectionEnd::Dialler => {
                 write(send, &message).await?;
@@ -132,6 +136,7 @@ impl Candidate {
                 received
             }
         };
+
         local.config.tier.check_peer(&local.identity, &leaf.identity, agreed.features)?;
         Ok((binding, hello, agreed))
     }
@@ -181,6 +186,7 @@ impl Candidate {
             write(&mut self.send, &offer).await?;
             read_choice(&mut self.recv, KEEP).await
         };
+
         let result = with_handshake_timeout(&self.local, choice).await.map_err(|refusal| self.refuse(refusal));
         self.peer_first_epoch = result?;
         Ok(self.into_peer())
@@ -246,6 +252,7 @@ impl Candidate {
             peer_first_epoch,
         } = self;
         local.accepted(&leaf.identity);
+
         let peer = Arc::new(Mutex::new(leaf));
         let certificate_watcher = CertificateWatcher {
             ended: Arc::default(),
@@ -304,9 +311,11 @@ fn check_certificate(local: &LocalNode, leaf: &LeafCertificate, expected: Option
         let detail = format!("{peer} does not belong to cluster {:?}", local.identity.cluster);
         return Err(Refusal::local(Reason::WrongCluster, detail));
     }
+
     if let Some(refusal) = local.denied.borrow().denies(leaf, local.first_epoch()) {
         return Err(refusal);
     }
+
     if let Some(expected) = expected.filter(|expected| *expected != peer.node) {
         let detail = format!("dialled {expected}, the certificate names {}", peer.node);
         return Err(Refusal::local(Reason::NodeIdMismatch, detail));
@@ -330,6 +339,7 @@ fn binding(
     if !connection.export_keying_material(&mut exporter, b"EXPORTER-Channel-Binding", b"") {
         return Err(Refusal::local(Reason::Protocol, "no keying material to bind to"));
     }
+
     let (dialler, acceptor) = match end {
         ConnectionEnd::Dialler => (local.identity.node, peer.node),
         ConnectionEnd::Acceptor => (peer.node, local.identity.node),
@@ -345,6 +355,7 @@ async fn read_hello(recv: &mut RecvStream) -> Result<Vec<u8>, Refusal> {
         let detail = format!("hello has {length} bytes, more than {HELLO_BYTES_MAX}");
         return Err(Refusal::local(Reason::Protocol, detail));
     }
+
     let mut message = vec![0; length];
     recv.read_exact(&mut message).await.map_err(|error| read_refusal(&error))?;
     Ok(message)

@@ -126,6 +126,7 @@ impl Hello {
         cookies: impl IntoIterator<Item = &'a Cookie>,
     ) -> Result<(Self, AgreedProtocol), Refusal> {
         let protocol = || Refusal::local(Reason::Protocol, "hello is truncated");
+
         // Check the version before reading further, because it defines the rest.
         let (theirs, message) = read_support(message, layout)?;
         let support = match layout {
@@ -141,12 +142,14 @@ impl Hello {
             let detail = format!("{peer} speaks versions {theirs}, {local} {ours}");
             Refusal::local(Reason::VersionMismatch, detail)
         })?;
+
         let (count, rest) = message.split_last().ok_or_else(protocol)?;
         let proofs_size = usize::from(*count) * PROOF_BYTES;
         let (hello, proofs) = rest.split_at_checked(rest.len().wrapping_sub(proofs_size)).ok_or_else(protocol)?;
         let hello: Self = codec::decode(HELLO_VERSION, hello)
             .map_err(|error: DecodeError| Refusal::local(Reason::Protocol, format!("hello: {error}")))?;
         hello.matches(certificate)?;
+
         let proven = cookies
             .into_iter()
             .flat_map(|cookie| proofs.chunks_exact(PROOF_BYTES).map(move |proof| binding.proves(cookie, end, proof)))

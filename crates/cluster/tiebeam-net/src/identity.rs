@@ -34,7 +34,7 @@ pub enum IdentityError {
     Name {
         /// `node name` or `cluster name`.
         what: &'static str,
-        /// The name.
+        /// The name that was refused.
         name: String,
     },
     /// The node id is 0, which no node can have.

@@ -27,7 +27,7 @@ pub enum ReadError {
     /// The file can't be opened or read.
     #[error("file {} can't be read", path.display())]
     File {
-        /// The file.
+        /// The path that was to be read.
         path: PathBuf,
         /// The error of the operating system.
         #[source]
@@ -36,13 +36,13 @@ pub enum ReadError {
     /// The file has more than [`FILE_BYTES_MAX`] bytes.
     #[error("file {} has more than {FILE_BYTES_MAX} bytes", path.display())]
     TooLarge {
-        /// The file.
+        /// The path of the file that exceeds the limit.
         path: PathBuf,
     },
     /// The file isn't text.
     #[error("file {} is not text: {cause}", path.display())]
     Text {
-        /// The file.
+        /// The path of the file with the invalid bytes.
         path: PathBuf,
         /// The position and the cause.
         cause: TextError,

@@ -34,7 +34,7 @@ pub enum SendError {
     /// The peer doesn't admit this node's role to the service.
     #[error("peer forbids {service} to this node's role")]
     Forbidden {
-        /// The service.
+        /// The service to which the lane belongs.
         service: Service,
     },
     /// The frame exceeds the limit. The lane remains usable.
@@ -88,17 +88,21 @@ impl LaneBuffer {
             self.end(overflow);
             return Err(overflow);
         }
+
         if self.buffer.capacity() - self.buffer.len() < size + LENGTH_BYTES {
             self.grow(size);
         }
+        // The length is known only after `write`, so reserve its place.
         let start = self.buffer.len();
         self.buffer.put_u32(0);
         write(&mut self.buffer);
+
         let size = self.buffer.len() - start - LENGTH_BYTES;
         if size > FRAME_BYTES_MAX {
             self.buffer.truncate(start);
             return Err(SendError::TooLarge { size });
         }
+
         let length = u32::try_from(size).expect("frames are below 16 MiB");
         self.buffer[start..start + LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
         self.bytes += LENGTH_BYTES + size;

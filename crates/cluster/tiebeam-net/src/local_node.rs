@@ -73,6 +73,7 @@ impl LocalNode {
             address,
             cluster: identity.cluster.clone(),
         };
+
         let denied = watch::Sender::new(Arc::new(config.denied.clone()));
         let current = watch::Sender::new(Arc::new(handshake_config));
         Self {

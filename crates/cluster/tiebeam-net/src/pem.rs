@@ -26,7 +26,7 @@ pub enum PemError {
     /// There are PEM blocks, but none of the required type.
     #[error("expected {expected}, found {found}")]
     OtherKind {
-        /// The required type.
+        /// The type of PEM block that was required, in words.
         expected: &'static str,
         /// The labels of all blocks.
         found: String,
@@ -148,6 +148,7 @@ fn blocks(text: &str) -> Result<Vec<Block<'_>>, PemError> {
             open = Some(Block { label, line: index + 1, content: String::new(), is_encrypted: false });
         }
     }
+
     match open {
         Some(block) => Err(block.damaged("it has no end")),
         None if blocks.is_empty() => Err(PemError::NoBlock),

@@ -162,7 +162,7 @@ pub enum Side {
 /// Describes the end of a connection, or of an attempt to create one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct Refusal {
-    /// The reason.
+    /// The kind of cause, which tells whether a retry can help.
     pub reason: Reason,
     /// The side that ended it.
     pub by: Side,

@@ -63,6 +63,7 @@ impl RefusalLog {
     /// Records a refusal. Returns the counters to log, or `None` if it isn't logged.
     pub(crate) fn record(&mut self, now: Instant, peer: RefusalPeer, reason: Reason) -> Option<LogLine> {
         *self.counts.entry(reason).or_default() += 1;
+
         let key = (peer, reason);
         let due = self.known.get(&key).is_none_or(|logged| now.since(logged.at) >= REPEAT_AFTER);
         if !due {
@@ -70,13 +71,17 @@ impl RefusalLog {
             logged.repeated += 1;
             return None;
         }
+
         if matches!(peer, RefusalPeer::Unauthenticated(_)) && !self.has_room(now) {
             self.unlogged += 1;
             return None;
         }
+
         if self.known.len() >= KNOWN_MAX && !self.known.contains_key(&key) {
             let oldest = self.known.iter().min_by_key(|(_, logged)| logged.at).map(|(key, _)| *key);
-            oldest.map(|key| self.known.remove(&key));
+            if let Some(oldest) = oldest {
+                self.known.remove(&oldest);
+            }
         }
         let repeated = self.known.insert(key, LastLogged { at: now, repeated: 0 }).map_or(0, |logged| logged.repeated);
         Some(LogLine { repeated, unlogged: std::mem::take(&mut self.unlogged) })

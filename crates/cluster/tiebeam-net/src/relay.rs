@@ -62,7 +62,9 @@ impl RelayedDatagrams {
         inbox.waiting.push_back((from, datagram));
         let waker = inbox.waker.take();
         drop(inbox);
-        waker.into_iter().for_each(Waker::wake);
+        if let Some(waker) = waker {
+            waker.wake();
+        }
     }
 
     /// Fills as many buffers as possible. Returns `None` if no datagram is waiting.

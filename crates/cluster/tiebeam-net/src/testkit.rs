@@ -56,7 +56,9 @@ pub fn hello(connection: &quinn::Connection, credentials: &Credentials, cookie: 
 #[must_use]
 pub fn deny(nodes: impl IntoIterator<Item = NodeId>) -> DenyList {
     let mut list = DenyList::default();
-    nodes.into_iter().for_each(|node| list.insert(DenyListEntry::Node(node)).expect("the deny list has room"));
+    for node in nodes {
+        list.insert(DenyListEntry::Node(node)).expect("the deny list has room");
+    }
     list
 }
 

@@ -74,7 +74,9 @@ pub fn crypto_provider() -> Arc<CryptoProvider> {
 
 pub(crate) fn roots(authorities: &[CertificateDer<'static>]) -> Result<RootCertStore, Error> {
     let mut roots = RootCertStore::empty();
-    authorities.iter().try_for_each(|authority| roots.add(authority.clone()))?;
+    for authority in authorities {
+        roots.add(authority.clone())?;
+    }
     Ok(roots)
 }
 

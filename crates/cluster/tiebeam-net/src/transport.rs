@@ -40,8 +40,10 @@ pub(crate) fn config(config: &Config) -> Arc<TransportConfig> {
     let mut ack = AckFrequencyConfig::default();
     // A lost last packet is repaired after a few round trips plus this delay. The default of peers is 25 ms.
     ack.max_ack_delay(Some(Duration::from_millis(4)));
+
     let mut discovery = MtuDiscoveryConfig::default();
     discovery.upper_bound(DATAGRAM_BYTES_MAX);
+
     let mut transport = TransportConfig::default();
     transport
         .max_idle_timeout(Some(idle))
@@ -81,6 +83,7 @@ pub(crate) fn bind(address: SocketAddr, buffer_bytes: usize) -> io::Result<UdpSo
         let _ = socket.set_only_v6(false);
     }
     socket.bind(&address.into())?;
+
     // Some kernels return an error when they grant less, so only the resulting size matters.
     let _ = socket.set_recv_buffer_size(buffer_bytes);
     let _ = socket.set_send_buffer_size(buffer_bytes);
@@ -94,6 +97,7 @@ pub(crate) fn bind(address: SocketAddr, buffer_bytes: usize) -> io::Result<UdpSo
             "udp buffers are smaller than asked; raise net.core.rmem_max and net.core.wmem_max"
         );
     }
+
     Ok(socket.into())
 }
 

@@ -63,7 +63,7 @@ pub enum LeaseError {
     /// The timeout expired.
     #[error("resource {resource:?} could not be acquired in time, last known holder is {holder:?}")]
     Timeout {
-        /// The resource.
+        /// The name that was passed to [`Leases::acquire`].
         resource: String,
         /// The holder, as a voter reported last. `None` if no voter responded, or none grants leases yet.
         holder: Option<NodeId>,
@@ -71,7 +71,7 @@ pub enum LeaseError {
     /// The node already requests its maximum number of resources.
     #[error("node already requests {limit} resources, the limit")]
     TooMany {
-        /// The limit.
+        /// How many resources a node may hold and request together.
         limit: usize,
     },
     /// The resource name is too long.
@@ -206,8 +206,10 @@ impl Claim {
         if node.voters().now().nodes.is_empty() {
             return Err(LeaseError::NoVoters);
         }
+
         let (state, watch) = watch::channel(ClaimState::Pending { holder: None });
         let entry = Arc::new(Entry { deadline: Deadline::new(Instant::default()), state });
+
         node.leases().apply_and_wake(node, |local| {
             if local.has_left {
                 return Err(LeaseError::Left);
@@ -221,6 +223,7 @@ impl Claim {
             local.entries.insert(resource.to_owned(), Arc::clone(&entry));
             Ok(())
         })?;
+
         Ok(Self { node: Arc::clone(node), resource: resource.to_owned(), entry, watch })
     }
 
@@ -330,6 +333,7 @@ impl LeaseManager {
     fn apply<T>(&self, node: &Arc<dyn LeasesContext>, change: impl FnOnce(&mut LocalLeases) -> T) -> T {
         let mut local = lock(&self.local);
         let result = change(&mut local);
+
         while let Some(output) = local.holder.next_output() {
             match output {
                 Output::Send { to, round, request } => {
@@ -356,6 +360,7 @@ impl LeaseManager {
                 }
             }
         }
+
         result
     }
 
@@ -375,6 +380,7 @@ async fn send(node: Arc<dyn LeasesContext>, to: NodeId, round: Option<u64>, requ
     if let Some(Response::Refused(Refusal::Voters { version })) = answer {
         node.voters().report_version(version);
     }
+
     node.leases().apply_and_wake(&node, |local| {
         local.releases_pending -= usize::from(is_release);
         if let Some(round) = round {
@@ -416,6 +422,7 @@ pub fn start(node: &Arc<dyn LeasesContext>) -> [TaskGuard; 2] {
         .boxed()
     };
     node.serve(Service::LEASE, Arc::new(serve));
+
     [
         spawn(node.runtime(), "cluster.leases", run_holder(Arc::clone(node))).into_guard(),
         spawn(node.runtime(), "cluster.voter", run_acceptor(Arc::clone(node))).into_guard(),
@@ -426,6 +433,7 @@ fn handle_request(node: &Arc<dyn LeasesContext>, from: &PeerIdentity, request: R
     let leases = node.leases();
     let now = tiebeam_world::now();
     let holder = (from.node, from.incarnation);
+
     let answer = match request {
         Request::Acquire(acquire) => lock(&leases.acceptor).handle_acquire(now, holder, &acquire),
         Request::Release { were_held, lease_ids } => {
@@ -442,6 +450,7 @@ fn handle_request(node: &Arc<dyn LeasesContext>, from: &PeerIdentity, request: R
         }
         Request::QueryFences => lock(&leases.acceptor).highest_fence(),
     };
+
     leases.acceptor_due.notify_one();
     answer
 }
@@ -474,6 +483,7 @@ async fn run_holder(node: Arc<dyn LeasesContext>) {
             local.holder.handle_timeout(now, wall_ms);
             local.holder.deadline()
         });
+
         tokio::select! {
             () = tiebeam_world::sleep_until_deadline(deadline) => {}
             () = node.leases().holder_due.notified() => {}
@@ -496,6 +506,7 @@ async fn run_acceptor(node: Arc<dyn LeasesContext>) {
             let deadline = acceptor.deadline().map(|deadline| deadline.min(tiebeam_world::next_tick(acceptor::TICK)));
             (deadline, acceptor.voters_to_query())
         };
+
         if !others.is_empty() {
             if query_at <= now {
                 query_at = now + FENCE_QUERY_INTERVAL;
@@ -505,6 +516,7 @@ async fn run_acceptor(node: Arc<dyn LeasesContext>) {
             }
             deadline = Some(deadline.map_or(query_at, |deadline| deadline.min(query_at)));
         }
+
         tokio::select! {
             () = tiebeam_world::sleep_until_deadline(deadline) => {}
             () = node.leases().acceptor_due.notified() => {}
@@ -540,6 +552,7 @@ pub fn release_all(node: &Arc<dyn LeasesContext>) -> BoxFuture<'_, ()> {
                 entry.state.send_replace(ClaimState::Ended);
             }
         });
+
         let all_released = async {
             loop {
                 // Register for the notification before the check, so that none is missed.
@@ -550,6 +563,7 @@ pub fn release_all(node: &Arc<dyn LeasesContext>) -> BoxFuture<'_, ()> {
                 answered.await;
             }
         };
+
         let _ = tiebeam_world::timeout(LEAVE_MAX, all_released).await;
     })
 }

@@ -112,7 +112,7 @@ pub enum VirtualError {
     /// being moved.
     #[error("no host took the message in time")]
     NotTaken,
-    /// The timeout expired.
+    /// The timeout expired before a response arrived. The actor may have handled the message.
     #[error("virtual actor didn't answer in time")]
     Timeout,
     /// The connection to the host was lost.

@@ -62,22 +62,22 @@ pub struct Broadcast {
 pub enum GroupEvent {
     /// An actor joined, or its node is connected again.
     Joined {
-        /// The scope.
+        /// The namespace of the group.
         scope: String,
-        /// The group.
+        /// The name of the group within its scope.
         group: String,
-        /// The actor.
+        /// The actor that is a member now.
         member: Pid,
         /// How many times it joined since the last event about it.
         times: u32,
     },
     /// An actor left or ended, or its node was lost.
     Left {
-        /// The scope.
+        /// The namespace of the group.
         scope: String,
-        /// The group.
+        /// The name of the group within its scope.
         group: String,
-        /// The actor.
+        /// The actor that was a member.
         member: Pid,
         /// How many times it left since the last event about it.
         times: u32,
@@ -99,9 +99,9 @@ pub enum LeaveError {
     /// The actor is not a member, or belongs to another node.
     #[error("{pid} is not a member of group {group:?} on this node")]
     NotMember {
-        /// The actor.
+        /// The actor that was to leave.
         pid: Pid,
-        /// The group.
+        /// The name of the group within its scope.
         group: String,
     },
     /// The registry refused the change.
@@ -240,6 +240,7 @@ impl<A: Actor> Group<A> {
         let system = &self.node.system();
         let pids = self.pids();
         let mut sent = Broadcast::default();
+
         let nodes: BTreeSet<ReplicaId> = pids
             .iter()
             .filter(|(pid, _)| pid.node != me)
@@ -254,6 +255,7 @@ impl<A: Actor> Group<A> {
             });
             sent.missed_nodes = nodes.len() - sent.nodes;
         }
+
         for (pid, _) in pids.iter().filter(|(pid, _)| pid.node == me) {
             match system.addr::<A>(*pid).try_cast(message.clone()) {
                 Ok(()) => sent.here += 1,
@@ -352,11 +354,11 @@ pub trait GroupsContext: NodeContext {
 /// A membership of one actor in one group. The order of fields is part of the wire format.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Membership {
-    /// The scope.
+    /// The namespace of the group.
     pub scope: String,
-    /// The group.
+    /// The name of the group within its scope.
     pub group: String,
-    /// The actor.
+    /// The actor that has joined.
     pub member: Pid,
 }
 

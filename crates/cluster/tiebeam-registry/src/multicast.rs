@@ -14,24 +14,24 @@ pub const MULTICAST_VERSION: u8 = 1;
 pub enum Multicast {
     /// Delivers a message to all members of a group on the receiving node. An actor's table has encoded it.
     Broadcast {
-        /// The sending actor.
+        /// The sending actor. The receiver refuses the frame if it belongs to another node than the sender.
         from: Pid,
         /// The group's scope.
         scope: String,
-        /// The group.
+        /// The name of the group within its scope.
         group: String,
         /// The message's tag in the table of the members.
         tag: u32,
-        /// The encoded message.
+        /// The message, encoded once for all members.
         body: Bytes,
     },
     /// Delivers a message to all subscribers of a topic on the receiving node.
     Publish {
-        /// The sending actor.
+        /// The sending actor. The receiver refuses the frame if it belongs to another node than the sender.
         from: Pid,
-        /// The topic.
+        /// The name of the topic whose subscribers get the message.
         topic: String,
-        /// The encoded message.
+        /// The message, encoded once for all subscribers.
         body: Bytes,
     },
     /// Reports to an edge which voters a core reaches, and whether they are a majority.
@@ -49,7 +49,7 @@ pub enum Multicast {
         to: Vec<ReplicaId>,
         /// Counts the messages of an edge on this lane.
         number: u64,
-        /// The encoded message.
+        /// An encoded [`Multicast::Broadcast`] or [`Multicast::Publish`].
         message: Bytes,
     },
     /// Delivers a message that a core forwards for an edge.
@@ -58,7 +58,7 @@ pub enum Multicast {
         from: ReplicaId,
         /// Its number, as in [`Multicast::Forward`].
         number: u64,
-        /// The encoded message.
+        /// The `message` of the edge's [`Multicast::Forward`], unchanged.
         message: Bytes,
     },
 }

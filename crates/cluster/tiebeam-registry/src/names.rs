@@ -43,7 +43,7 @@ type Notify = dyn Fn(&dyn NamesContext, NameConflict) + Send + Sync;
 /// Reports that an actor lost its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NameConflict {
-    /// The name.
+    /// The name that another actor has now.
     pub name: String,
     /// The actor that lost the name.
     pub loser: Pid,
@@ -58,7 +58,7 @@ pub enum RegisterNameError {
     /// Another actor has the name, as far as this node knows.
     #[error("name {name:?} is taken by {holder}")]
     Taken {
-        /// The name.
+        /// The name that was to be registered.
         name: String,
         /// The actor that has it.
         holder: Pid,
@@ -82,11 +82,11 @@ impl RegisterNameError {
 /// Reports a change of a name's owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NameEvent {
-    /// The name.
+    /// The name whose owner has changed.
     pub name: String,
-    /// The former owner.
+    /// The former owner; `None` if the name was free.
     pub before: Option<Pid>,
-    /// The new owner.
+    /// The new owner; `None` if the name is free now.
     pub after: Option<Pid>,
 }
 
@@ -144,6 +144,7 @@ impl Names {
         if !self.node.system().is_alive(pid) {
             return Err(ClusterRegistryError::NoProc { pid }.into());
         }
+
         // Store this before the registration, because a conflict may follow immediately.
         let former = lock(self.node.conflicts()).insert((pid, key.clone()), on_conflict);
         let system = &self.node.system();
@@ -156,6 +157,7 @@ impl Names {
                 None => Ok(Some(pid)),
             }
         });
+
         if registered.is_err() {
             let mut on_conflict = lock(self.node.conflicts());
             match former {

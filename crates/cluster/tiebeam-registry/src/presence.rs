@@ -82,23 +82,23 @@ pub enum TrackError {
     /// The actor is already tracked under this key.
     #[error("{pid} is tracked under key {key:?} already")]
     AlreadyTracked {
-        /// The actor.
+        /// The actor that was to be tracked.
         pid: Pid,
-        /// The key.
+        /// The key under which it is tracked already.
         key: String,
     },
     /// This node doesn't track the actor under this key.
     #[error("{pid} is not tracked under key {key:?}")]
     NotTracked {
-        /// The actor.
+        /// The actor that the caller has named.
         pid: Pid,
-        /// The key.
+        /// The key that has no entry for that actor.
         key: String,
     },
     /// The metadata's `Serialize` failed.
     #[error("metadata under key {key:?} is invalid: {reason}")]
     Encode {
-        /// The key.
+        /// The key whose metadata was refused.
         key: String,
         /// Why it can't be encoded.
         reason: String,
@@ -281,11 +281,11 @@ impl fmt::Debug for PresenceEvents {
 /// One actor under one key. The order of fields is part of the wire format.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PresenceKey {
-    /// The topic.
+    /// The presence topic that lists the actor.
     pub topic: String,
     /// The key within the topic.
     pub key: String,
-    /// The actor.
+    /// The tracked actor. Several actors may share a key.
     pub pid: Pid,
 }
 

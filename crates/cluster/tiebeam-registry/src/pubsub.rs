@@ -129,6 +129,7 @@ impl<M: Message> Topic<M> {
         let subscribed = groups::members(&**node, &(SCOPE.to_owned(), self.name.clone()));
         let others = subscribed.iter().filter(|(pid, _)| pid.node != me);
         let others: BTreeSet<ReplicaId> = others.map(|(pid, _)| ReplicaId::new(pid.node, pid.incarnation)).collect();
+
         let mut published = Published::default();
         if !others.is_empty() {
             let from = node.system().sender();
@@ -142,6 +143,7 @@ impl<M: Message> Topic<M> {
             }
             published.missed_nodes = others.len() - published.nodes;
         }
+
         let (here, missed_here) = node.subscriptions().publish_here(&self.name, message);
         Published { here, missed_here, ..published }
     }
@@ -331,16 +333,19 @@ impl Subscriptions {
         if self.count.load(Ordering::Relaxed) >= SUBSCRIPTIONS_MAX as u64 {
             return Err(SubscribeError::TooMany { limit: SUBSCRIPTIONS_MAX });
         }
+
         if !by_name.contains_key(topic) {
             let (root, key) = membership(&**node, topic);
             let groups: Arc<dyn GroupsContext> = Arc::<dyn PubSubContext>::clone(node);
             groups.groups().change(&groups, root, &key, |_| Ok::<_, ClusterRegistryError>(Some(1)))?;
         }
+
         if let Some(pid) = actor {
             let name = topic.to_owned();
             let ended = on_actor_exit(node, pid, move |node| node.subscriptions().unsubscribe(&**node, &name, id));
             sink._end = Some(ended.into_guard());
         }
+
         lock(by_name.entry(topic.to_owned()).or_default()).insert(id, sink);
         self.count.fetch_add(1, Ordering::Relaxed);
         Ok(id)

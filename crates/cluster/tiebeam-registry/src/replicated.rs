@@ -31,7 +31,7 @@ pub const NAME_BYTES_MAX: usize = 255;
 pub trait RegistrySchema: Send + Sync + 'static {
     /// Identifies an entry in the replicated state.
     type Key: RegistryKey + fmt::Debug + Serialize + DeserializeOwned;
-    /// The registered value.
+    /// The value that is registered under a key, and replicated with it.
     type Value: Clone + PartialEq + fmt::Debug + Send + Serialize + DeserializeOwned + 'static;
     /// Identifies a set of entries that can be watched together.
     type Topic: RegistryKey;
@@ -76,7 +76,7 @@ pub enum ClusterRegistryError {
     /// The actor has ended, or belongs to another node. Only its own node can register an actor.
     #[error("{pid} is not a process of this node")]
     NoProc {
-        /// The actor.
+        /// The actor that was to be registered.
         pid: Pid,
     },
     /// A name or the metadata is too long.
@@ -114,7 +114,7 @@ impl ClusterRegistryError {
 /// Reports that an actor of this node lost an entry, because the entry of another one replaced it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EntryLoss<K> {
-    /// The entry.
+    /// The key of the lost entry.
     pub key: K,
     /// The actor that lost it.
     pub pid: Pid,
@@ -296,6 +296,7 @@ impl<S: RegistrySchema> RegistryState<S> {
                         let _ = self.clock.observe(wall_ms, after.timestamp);
                         self.record_loss(&key, &after.value);
                     }
+
                     let (topic, entry) = S::locate(&key);
                     self.entries.set(&topic, &entry, after.map(|after| after.value));
                 }

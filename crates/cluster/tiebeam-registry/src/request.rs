@@ -40,7 +40,7 @@ pub enum RequestError {
     Forbidden {
         /// The node that refused.
         node: NodeId,
-        /// The requested service.
+        /// The service that the request was for.
         service: Service,
     },
     /// The node doesn't serve this service. Nothing was done.
@@ -48,7 +48,7 @@ pub enum RequestError {
     NoService {
         /// The node that refused.
         node: NodeId,
-        /// The requested service.
+        /// The service that has no handler there.
         service: Service,
     },
     /// The handler failed with this message.

@@ -55,9 +55,9 @@ pub enum RpcError {
     /// The node offers no such function. `undef` in `erpc`.
     #[error("node {node} offers no function {function:?}")]
     NoFunction {
-        /// The node.
+        /// The node that was called.
         node: NodeId,
-        /// The function.
+        /// The name under which the function was called.
         function: String,
     },
     /// The function panicked. `exception` in `erpc`.
@@ -404,6 +404,7 @@ async fn run(node: &Arc<dyn RpcContext>, caller: PeerIdentity, request: Request)
     let entry = read_lock(&functions.by_name).get(&*request.function).cloned();
     let entry = entry.ok_or(Refusal::NoFunction)?;
     let permit = Arc::clone(&functions.running).try_acquire_owned().map_err(|_| Refusal::Overloaded)?;
+
     let name = request.function;
     let work = async move {
         // `entry` runs the user's code before its first await, so it must be inside as well.
@@ -415,6 +416,7 @@ async fn run(node: &Arc<dyn RpcContext>, caller: PeerIdentity, request: Request)
             Err(Refusal::Panicked(panic))
         })
     };
+
     match request.mode {
         Mode::Call => work.await,
         Mode::Cast => {

@@ -163,6 +163,7 @@ impl RemoteTasks {
     {
         let node = &self.node;
         let host = TaskHost::start(node).await.map_err(OfferError::Start)?;
+
         let function = *function;
         let entry: Entry = Arc::new(move |body| {
             let argument = decode_value(function.name(), function.argument, &body)?;
@@ -170,6 +171,7 @@ impl RemoteTasks {
             let format = Format::of(&body);
             Some(work.map(move |result| encode_value(function.name(), function.result, format, &result)).boxed())
         });
+
         let functions = &node.tasks().functions;
         let former = write_lock(functions).insert(function.name(), entry);
         if former.is_none() {
@@ -259,6 +261,7 @@ impl RemoteTasks {
             let of_role = node.nodes_of_role(role);
             hosts.retain(|node, _| of_role.contains(node));
         }
+
         let start = usize::try_from(tiebeam_world::random() % (hosts.len() as u64).max(1)).unwrap_or(0);
         // Begin at a random position, so that callers don't all select the same of several equal nodes.
         let mut rotated = hosts.iter().cycle().skip(start).take(hosts.len());
@@ -270,6 +273,7 @@ impl RemoteTasks {
                 rotated.min_by_key(|(node, _)| in_flight.get(node).copied().unwrap_or(0))
             }
         };
+
         chosen.map(|(_, pid)| *pid).ok_or_else(|| RemoteTaskError::NoNode(function.to_owned()))
     }
 }

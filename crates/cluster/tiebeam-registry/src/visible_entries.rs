@@ -22,7 +22,7 @@ impl<T: Ord + Clone + Send + 'static> RegistryKey for T {}
 pub struct EntryChange<T, K, V> {
     /// The set of entries.
     pub topic: T,
-    /// The entry.
+    /// The key of the changed entry within its topic.
     pub key: K,
     /// The value before the change.
     pub before: Option<V>,
@@ -74,6 +74,7 @@ impl<T: RegistryKey, K: RegistryKey, V: Clone + PartialEq> VisibleEntries<T, K, 
     pub(crate) fn set(&mut self, topic: &T, key: &K, value: Option<V>) {
         self.serial += 1;
         let serial = self.serial;
+
         match value {
             Some(value) => {
                 let entries = self.topics.entry(topic.clone()).or_default();
@@ -89,6 +90,7 @@ impl<T: RegistryKey, K: RegistryKey, V: Clone + PartialEq> VisibleEntries<T, K, 
                 }
             }
         }
+
         let is_visible = self.get(topic, key).is_some();
         for watcher in self.watchers.values_mut().filter(|watcher| (watcher.filter)(topic)) {
             watcher.entry_changed(serial, (topic.clone(), key.clone()), is_visible);
@@ -121,23 +123,27 @@ impl<T: RegistryKey, K: RegistryKey, V: Clone + PartialEq> VisibleEntries<T, K, 
     /// Returns the next change for a watcher, or `None` if it has seen all.
     pub(crate) fn next_change(&mut self, id: u64) -> Option<EntryChange<T, K, V>> {
         let watcher = self.watchers.get_mut(&id)?;
-        while let Some((_, at)) = watcher.changed.first_key_value() {
-            let at = at.clone();
-            let seen = self.topics.get(&at.0).and_then(|entries| entries.get(&at.1));
-            let reported = watcher.reported.remove(&at);
+        while let Some((_, location)) = watcher.changed.first_key_value() {
+            let location = location.clone();
+            let (topic, key) = &location;
+            let seen = self.topics.get(topic).and_then(|entries| entries.get(key));
+            let reported = watcher.reported.remove(&location);
+
             let (before, after) = match (reported, seen) {
                 // The entry disappeared and returned in the meantime: report both changes, one after the other.
                 (Some(reported), Some(seen)) if reported.appearance != seen.appearance => (Some(reported.value), None),
                 (reported, seen) => {
-                    watcher.dequeue(&at);
+                    watcher.dequeue(&location);
                     if let Some(seen) = seen {
-                        watcher.reported.insert(at.clone(), seen.clone());
+                        watcher.reported.insert(location.clone(), seen.clone());
                     }
                     (reported.map(|reported| reported.value), seen.map(|seen| seen.value.clone()))
                 }
             };
+
             if before != after {
-                return Some(EntryChange { topic: at.0, key: at.1, before, after });
+                let (topic, key) = location;
+                return Some(EntryChange { topic, key, before, after });
             }
         }
         None

@@ -24,7 +24,7 @@ pub enum WatchError {
     /// This node has its maximum number of monitors and streams.
     #[error("node already has {limit} monitors and streams, the limit")]
     TooMany {
-        /// The limit.
+        /// How many monitors and streams of this kind a node may have at once.
         limit: usize,
     },
 }

@@ -155,11 +155,13 @@ impl Balancer {
         self.prune(candidates);
         let mut refused = BTreeSet::new();
         let mut retry_in: Option<Duration> = None;
+
         loop {
             let usable = self.usable(candidates, request, &refused);
             if usable.is_empty() {
                 return Err(NoneAvailable { retry_in: retry_in.or_else(|| self.retry_in(candidates, request)) });
             }
+
             let chosen = self.choose(candidates, &usable, request);
             let known = self.state_mut(&candidates[chosen].name);
             match known.breaker.try_call(request.now) {
@@ -215,6 +217,7 @@ impl Balancer {
                     && !self.is_open(request.now, &candidate.name)
             })
             .collect();
+
         let of_proximity =
             |proximity| candidates.iter().enumerate().filter(move |(_, candidate)| candidate.proximity == proximity);
         let mut usable = Vec::new();
@@ -222,6 +225,7 @@ impl Balancer {
             let all = of_proximity(proximity).count();
             let before = usable.len();
             usable.extend(of_proximity(proximity).map(|(index, _)| index).filter(|index| can_be_called[*index]));
+
             let callable = (usable.len() - before) as u64;
             let Some(percent) = self.policy.near_percent_min else { continue };
             if callable > 0 && callable * 100 >= all as u64 * u64::from(percent) {

@@ -57,23 +57,29 @@ impl ServiceCallMetrics {
     /// Writes all metrics.
     pub fn measure(&self, scrape: &mut Scrape) {
         let by_service = lock(&self.0).clone();
-        let rows =
-            |of: fn(&CallMetrics) -> u64| by_service.iter().map(move |(service, metrics)| ([service], of(metrics)));
-        let mut count =
-            |name: &str, help: &str, of: fn(&CallMetrics) -> u64| scrape.counters(name, help, ["service"], rows(of));
+        let rows = |value: fn(&CallMetrics) -> u64| {
+            by_service.iter().map(move |(service, metrics)| ([service], value(metrics)))
+        };
+        let mut count = |name: &str, help: &str, value: fn(&CallMetrics) -> u64| {
+            scrape.counters(name, help, ["service"], rows(value))
+        };
+
         let help = "Calls from this node to instances of a service; a call that tried two instances counts twice.";
         count("tiebeam_cluster_service_attempts_total", help, |metrics| read(&metrics.attempts));
         let help = "Calls from this node to instances of a service that failed.";
         count("tiebeam_cluster_service_failures_total", help, |metrics| read(&metrics.failures));
+
         let help = "Calls to a service that were repeated with another instance.";
         count("tiebeam_cluster_service_retries_total", help, |metrics| read(&metrics.retries));
         let help = "Repetitions of a call that the retry budget refused.";
         count("tiebeam_cluster_service_retries_refused_total", help, |metrics| read(&metrics.retries_refused));
         let help = "Calls from this node to a service that ended without an answer.";
         count("tiebeam_cluster_service_in_vain_total", help, |metrics| read(&metrics.unanswered));
+
         let latency = by_service.iter().map(|(service, metrics)| ([service], &metrics.latency));
         let help = "Time until a call to a service was answered.";
         scrape.histograms("tiebeam_cluster_service_seconds", help, ["service"], latency);
+
         let help = "Instances of a service whose circuit breakers on this node are open.";
         scrape.gauges("tiebeam_cluster_service_breakers_open", help, ["service"], rows(CallMetrics::breakers_open));
     }

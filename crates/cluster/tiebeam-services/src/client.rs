@@ -76,7 +76,7 @@ pub enum ServiceError {
     /// No instance can be called: there is none, or none passes its checks and has a weight. Nothing was done.
     #[error("service {service:?} has no instance that can be called, {known} are known")]
     NoInstance {
-        /// The service.
+        /// The name of the service that was called.
         service: String,
         /// How many instances are known, healthy or not.
         known: usize,
@@ -84,7 +84,7 @@ pub enum ServiceError {
     /// The breakers of all healthy instances are open after recent failures. Nothing was done.
     #[error("all instances of service {service:?} failed recently")]
     Broken {
-        /// The service.
+        /// The name of the service that was called.
         service: String,
         /// When a retry may succeed.
         retry_in: Duration,
@@ -92,7 +92,7 @@ pub enum ServiceError {
     /// The last instance that was called failed.
     #[error("instance {id:?} of service {service:?} on node {node}: {error}")]
     Call {
-        /// The service.
+        /// The name of the service that was called.
         service: String,
         /// The instance's id.
         id: String,
@@ -185,6 +185,7 @@ impl<A: Actor> ServiceClient<A> {
         let Inner { node, policy, .. } = &*self.inner;
         let deadline = tiebeam_world::now() + timeout;
         lock(&self.inner.state).budget.request(tiebeam_world::now());
+
         let mut tried = BTreeSet::new();
         let mut failed = None;
         let mut may_have_run = false;
@@ -194,6 +195,7 @@ impl<A: Actor> ServiceClient<A> {
                 // The error of the last instance is more useful than the fact that none is left.
                 Err(none) => return Err(failed.unwrap_or(none)),
             };
+
             let name = chosen.name.clone();
             let actor = node.system().addr::<A>(chosen.name.1);
             let left = deadline.since(tiebeam_world::now());
@@ -205,6 +207,7 @@ impl<A: Actor> ServiceClient<A> {
                 }
                 Err(error) => error,
             };
+
             chosen.report(outcome_of(&error));
             let is_over = is_last || deadline <= tiebeam_world::now() || !policy.retries_after(&error);
             may_have_run |= error.may_have_been_done();
@@ -212,6 +215,7 @@ impl<A: Actor> ServiceClient<A> {
             let (id, pid) = name.clone();
             failed = Some(ServiceError::Call { service, id, node: pid.node, error, may_have_run });
             tried.insert(name);
+
             if is_over || !self.inner.may_retry() {
                 return Err(failed.expect("the error was just stored"));
             }
@@ -280,23 +284,26 @@ impl Inner {
         let load = |node| inner.node.load_of(node);
         let request =
             PickRequest { now: tiebeam_world::now(), key, tried, load: &load, random: tiebeam_world::random() };
+
         let mut state = lock(&inner.state);
         inner.refresh_cache(&mut state.cached);
         let State { balancer, cached, .. } = &mut *state;
+
         let actors: Option<Vec<Candidate>> = (filter == CandidateFilter::Actors && cached.has_non_actors())
             .then(|| cached.candidates.iter().filter(|candidate| is_actor(candidate)).cloned().collect());
         let candidates = actors.as_deref().unwrap_or(&cached.candidates);
+
         match balancer.pick(candidates, &request) {
             Ok((index, permit)) => {
                 let name = candidates[index].name.clone();
-                let at = match actors {
+                let position = match actors {
                     None => index,
                     Some(_) => {
                         let among_all = cached.candidates.iter().position(|candidate| candidate.name == name);
                         among_all.expect("the instance was chosen among these candidates")
                     }
                 };
-                let details = cached.details[at].clone();
+                let details = cached.details[position].clone();
                 Ok(SelectedInstance { inner: Arc::clone(inner), name, details, permit: Some(permit) })
             }
             Err(NoneAvailable { retry_in: Some(retry_in) }) => {
@@ -322,16 +329,18 @@ impl Inner {
             })
         });
         let Some((serial, entries)) = update else { return };
+
         let candidate = |(name, details): &(InstanceName, SharedDetails)| Candidate {
             name: name.clone(),
             proximity: match &details.0.zone {
                 _ if name.1.node == me => Proximity::Node,
-                of if !of.is_empty() && of == zone => Proximity::Zone,
+                other if !other.is_empty() && other == zone => Proximity::Zone,
                 _ => Proximity::Cluster,
             },
             weight: details.0.weight,
             is_passing: details.0.health.condition == Condition::Passing,
         };
+
         let candidates = entries.iter().map(candidate).collect();
         let details = entries.into_iter().map(|(_, details)| details).collect();
         *cached = CachedInstances { serial: Some(serial), candidates, details };

@@ -27,6 +27,7 @@ pub fn run(node: Arc<dyn ServicesContext>, mut majority: watch::Receiver<bool>) 
         // restarted before more are stopped.
         let mut stopped = Children::new();
         let mut failures = 0;
+
         loop {
             let is_majority = *majority.borrow_and_update();
             if is_majority {
@@ -36,6 +37,7 @@ pub fn run(node: Arc<dyn ServicesContext>, mut majority: watch::Receiver<bool>) 
                 // Forget the children of a supervisor that was itself restarted: the new one starts its own.
                 stopped.retain(|(supervisor, _), _| node.system().is_alive(*supervisor));
             }
+
             failures = if is_majority && !stopped.is_empty() { failures + 1 } else { 0 };
             let again = async {
                 match failures {
@@ -43,6 +45,7 @@ pub fn run(node: Arc<dyn ServicesContext>, mut majority: watch::Receiver<bool>) 
                     _ => tiebeam_world::sleep(RESTART_BACKOFF.delay(failures - 1, tiebeam_world::random())).await,
                 }
             };
+
             tokio::select! {
                 // The sender lives as long as the node.
                 _ = majority.changed() => {}

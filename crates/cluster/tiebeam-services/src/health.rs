@@ -16,7 +16,7 @@ pub enum Condition {
 /// Describes the condition of an instance, its reason, and since when it lasts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Health {
-    /// The condition.
+    /// The worst condition among the instance's checks. Only passing instances are called.
     pub condition: Condition,
     /// The message of the worst check when the condition changed. Empty if the instance passes.
     pub reason: String,
@@ -95,6 +95,7 @@ impl CheckState {
             }
             return;
         }
+
         self.contrary_results += 1;
         let needed = if is_passing { self.rise } else { self.fall };
         if self.contrary_results >= needed {

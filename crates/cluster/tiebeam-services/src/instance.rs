@@ -54,7 +54,7 @@ pub struct Details {
 /// Describes an instance as this node sees it. Cloning is cheap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Instance {
-    /// The service.
+    /// The name of the service that the instance provides.
     pub service: Arc<str>,
     /// The instance's id. Instances with the same id on different nodes are distinct.
     pub id: String,
@@ -75,17 +75,17 @@ pub enum RegisterError {
     /// The id is already registered on this node by another living owner.
     #[error("instance {id:?} of service {service:?} is registered on this node already")]
     Taken {
-        /// The service.
+        /// The name of the service that was to get the instance.
         service: String,
-        /// The id.
+        /// The instance id that is in use.
         id: String,
     },
     /// A part of the description is invalid.
     #[error("instance {id:?} of service {service:?} can't be registered: {why}")]
     Unusable {
-        /// The service.
+        /// The name of the service that was to get the instance.
         service: String,
-        /// The id.
+        /// The id of the refused instance.
         id: String,
         /// The problem, and the permitted values.
         why: &'static str,
@@ -93,7 +93,7 @@ pub enum RegisterError {
     /// This node has its maximum number of instances.
     #[error("this node already has {limit} instances, the limit")]
     TooMany {
-        /// The limit.
+        /// How many instances a node may register, of all services together.
         limit: usize,
     },
     /// The registry refused the instance.
@@ -197,7 +197,7 @@ pub enum WhenCutOff {
 /// serial 0 and names its node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct InstanceKey {
-    /// The service.
+    /// The name of the service, which is the entry's topic in the registry.
     pub service: String,
     /// The instance's id.
     pub id: String,

@@ -22,7 +22,6 @@ use crate::instance::{
 
 /// The maximum size of a version or zone in bytes.
 const TEXT_BYTES_MAX: usize = 64;
-/// The maximum weight.
 const WEIGHT_MAX: u32 = 1_000;
 
 /// Determines when a registration ends, apart from the end of its node.
@@ -49,9 +48,27 @@ impl fmt::Debug for LocalInstances {
 
 #[derive(Default)]
 struct State {
-    instances: BTreeMap<(String, String), LocalInstance>,
+    instances: BTreeMap<LocalKey, LocalInstance>,
     /// Numbers registrations, so that tasks of an earlier one don't affect a later one.
     serial: u64,
+}
+
+/// Identifies an instance among those of this node.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct LocalKey {
+    service: String,
+    id: String,
+}
+
+impl LocalKey {
+    fn new(service: &str, id: &str) -> Self {
+        Self { service: service.to_owned(), id: id.to_owned() }
+    }
+
+    /// Returns the key of the instance in the registry of the cluster.
+    fn in_registry(&self, holder: Pid) -> InstanceKey {
+        InstanceKey { service: self.service.clone(), id: self.id.clone(), holder }
+    }
 }
 
 struct LocalInstance {
@@ -106,6 +123,7 @@ impl LocalInstances {
                 Pid { node: node.me().node, incarnation: node.me().incarnation, serial: 0 }
             }
         };
+
         let InstanceSpec { service, id, mut details, zone, checks, when_cut_off } = spec;
         details.zone = zone.unwrap_or_else(|| node.zone().to_owned());
         let should_stop = when_cut_off.unwrap_or_else(|| node.when_cut_off()) == WhenCutOff::Stop;
@@ -114,39 +132,44 @@ impl LocalInstances {
             let why = "no supervisor can stop it and start it again";
             return Err(RegisterError::Unusable { service, id, why });
         }
-        let at = (service, id);
+
+        let local_key = LocalKey { service, id };
         let mut state = lock(&self.state);
-        if let Some(instance) = state.instances.get(&at) {
+        if let Some(instance) = state.instances.get(&local_key) {
             if !instance.can_be_replaced_by(&**node, lifetime, former) {
-                return Err(RegisterError::Taken { service: at.0, id: at.1 });
+                return Err(RegisterError::Taken { service: local_key.service, id: local_key.id });
             }
         } else if state.instances.len() >= INSTANCES_MAX {
             return Err(RegisterError::TooMany { limit: INSTANCES_MAX });
         }
-        let former = state.instances.get(&at);
+
+        let former = state.instances.get(&local_key);
         let passed = former
             .is_some_and(|instance| instance.pid == pid && instance.details.health.condition == Condition::Passing);
         let begin = if passed { CheckState::assume_passing } else { CheckState::new };
         let check_states: Vec<CheckState> = checks.iter().map(|check| begin(check.rise, check.fall)).collect();
         let (condition, reason) = health::worst(&check_states);
         details.health = health_now(condition, reason);
-        let key = InstanceKey { service: at.0.clone(), id: at.1.clone(), holder: pid };
+
+        let key = local_key.in_registry(pid);
         let shared = SharedDetails(Arc::new(details.clone()));
         // Keep the lock, so that the registry and the local state are updated in the same order.
         node.services().change(node, pid, &key, |_| Ok::<_, ClusterRegistryError>(Some(shared)))?;
+
         state.serial += 1;
         let serial = state.serial;
         let until = if let Lifetime::Ttl(ttl) = lifetime { tiebeam_world::now() + ttl } else { Instant { nanos: 0 } };
         let mut tasks: Vec<TaskGuard> = checks
             .into_iter()
             .enumerate()
-            .map(|(index, check)| run_check(node, at.clone(), serial, index, check))
+            .map(|(index, check)| run_check(node, local_key.clone(), serial, index, check))
             .collect();
         if matches!(lifetime, Lifetime::Ttl(_)) {
-            tasks.push(expire_ttl(node, at.clone(), serial));
+            tasks.push(expire_ttl(node, local_key.clone(), serial));
         }
+
         let instance = LocalInstance { serial, lifetime, pid, details, stopped_by, check_states, until, _tasks: tasks };
-        if let Some(former) = state.instances.insert(at, instance).filter(|former| former.pid != pid) {
+        if let Some(former) = state.instances.insert(local_key, instance).filter(|former| former.pid != pid) {
             node.services().withdraw(&**node, &InstanceKey { holder: former.pid, ..key });
         }
         self.registered.notify_one();
@@ -156,40 +179,37 @@ impl LocalInstances {
     /// Restarts the TTL of a registration. Returns whether there was one.
     pub(crate) fn renew(&self, service: &str, id: &str) -> bool {
         let mut state = lock(&self.state);
-        let instance = state.instances.get_mut(&(service.to_owned(), id.to_owned()));
-        let Some((instance, ttl)) = instance
-            .and_then(|instance| if let Lifetime::Ttl(ttl) = instance.lifetime { Some((instance, ttl)) } else { None })
-        else {
-            return false;
-        };
+        let Some(instance) = state.instances.get_mut(&LocalKey::new(service, id)) else { return false };
+        let Lifetime::Ttl(ttl) = instance.lifetime else { return false };
         instance.until = tiebeam_world::now() + ttl;
         true
     }
 
     /// Ends a registration, only the one with this number if one is given. Returns whether there was one.
     pub(crate) fn remove(&self, node: &dyn ServicesContext, service: &str, id: &str, serial: Option<u64>) -> bool {
-        let at = (service.to_owned(), id.to_owned());
+        let local_key = LocalKey::new(service, id);
         let mut state = lock(&self.state);
-        if state.instances.get(&at).is_none_or(|instance| serial.is_some_and(|serial| serial != instance.serial)) {
+        if state.instances.get(&local_key).is_none_or(|instance| serial.is_some_and(|serial| serial != instance.serial))
+        {
             return false;
         }
-        let Some(instance) = state.instances.remove(&at) else { return false };
-        let (service, id) = at;
-        node.services().withdraw(node, &InstanceKey { service, id, holder: instance.pid });
+
+        let Some(instance) = state.instances.remove(&local_key) else { return false };
+        node.services().withdraw(node, &local_key.in_registry(instance.pid));
         true
     }
 
     /// Ends a registration whose TTL has expired, unless it was renewed at the last moment. Returns whether it ended.
-    fn remove_expired(&self, node: &dyn ServicesContext, at: &(String, String), serial: u64) -> bool {
+    fn remove_expired(&self, node: &dyn ServicesContext, local_key: &LocalKey, serial: u64) -> bool {
         let now = tiebeam_world::now();
         let is_over = |instance: &LocalInstance| instance.serial == serial && instance.until <= now;
         let mut state = lock(&self.state);
-        if !state.instances.get(at).is_some_and(is_over) {
+        if !state.instances.get(local_key).is_some_and(is_over) {
             return false;
         }
-        let Some(instance) = state.instances.remove(at) else { return false };
-        let key = InstanceKey { service: at.0.clone(), id: at.1.clone(), holder: instance.pid };
-        node.services().withdraw(node, &key);
+
+        let Some(instance) = state.instances.remove(local_key) else { return false };
+        node.services().withdraw(node, &local_key.in_registry(instance.pid));
         true
     }
 
@@ -221,24 +241,34 @@ impl LocalInstances {
     fn record(
         &self,
         node: &Arc<dyn ServicesContext>,
-        at: &(String, String),
+        local_key: &LocalKey,
         serial: u64,
         index: usize,
         result: CheckResult,
     ) -> bool {
         let mut state = lock(&self.state);
-        let Some(instance) = state.instances.get_mut(at).filter(|instance| instance.serial == serial) else {
+        let Some(instance) = state.instances.get_mut(local_key).filter(|instance| instance.serial == serial) else {
             return false;
         };
+
         instance.check_states[index].record(result);
         let (condition, reason) = health::worst(&instance.check_states);
         let before = instance.details.health.condition;
         if condition == before {
             return true;
         }
-        tracing::info!(service = at.0, instance = at.1, ?before, ?condition, reason, "condition of instance changed");
+
+        tracing::info!(
+            service = local_key.service,
+            instance = local_key.id,
+            ?before,
+            ?condition,
+            reason,
+            "condition of instance changed"
+        );
         instance.details.health = health_now(condition, reason);
-        let key = InstanceKey { service: at.0.clone(), id: at.1.clone(), holder: instance.pid };
+
+        let key = local_key.in_registry(instance.pid);
         let pid = instance.pid;
         let shared = SharedDetails(Arc::new(instance.details.clone()));
         // Keep the lock, as for a new registration. An instance that ended in the meantime must not be registered
@@ -248,14 +278,18 @@ impl LocalInstances {
             None => Err(ClusterRegistryError::NoProc { pid }),
         });
         if let Err(error) = shared {
-            tracing::debug!(service = at.0, instance = at.1, %error, "condition not published");
+            tracing::debug!(service = local_key.service, instance = local_key.id, %error, "condition not published");
         }
         true
     }
 
     /// Returns when a TTL registration expires, or `None` if the registration no longer exists.
-    fn until(&self, at: &(String, String), serial: u64) -> Option<Instant> {
-        lock(&self.state).instances.get(at).filter(|instance| instance.serial == serial).map(|instance| instance.until)
+    fn until(&self, local_key: &LocalKey, serial: u64) -> Option<Instant> {
+        lock(&self.state)
+            .instances
+            .get(local_key)
+            .filter(|instance| instance.serial == serial)
+            .map(|instance| instance.until)
     }
 }
 
@@ -275,6 +309,7 @@ impl LocalInstance {
 fn validate(spec: &InstanceSpec, lifetime: Lifetime) -> Result<(), RegisterError> {
     check_name("service", &spec.service)?;
     check_name("instance", &spec.id)?;
+
     let metadata: usize = spec.details.metadata.iter().map(|(name, value)| name.len() + value.len()).sum();
     if metadata > METADATA_BYTES_MAX {
         return Err(
@@ -286,6 +321,7 @@ fn validate(spec: &InstanceSpec, lifetime: Lifetime) -> Result<(), RegisterError
             return Err(ClusterRegistryError::TooLarge { what, size: text.len(), limit: TEXT_BYTES_MAX }.into());
         }
     }
+
     let invalid_reason = match spec {
         _ if spec.checks.len() > CHECKS_MAX => Some("an instance may have at most 8 checks"),
         _ if spec.details.weight > WEIGHT_MAX => Some("the weight must be between 0 and 1,000"),
@@ -303,7 +339,7 @@ fn health_now(condition: Condition, reason: &str) -> Health {
 /// Runs a check periodically until the registration ends.
 fn run_check(
     node: &Arc<dyn ServicesContext>,
-    at: (String, String),
+    local_key: LocalKey,
     serial: u64,
     index: usize,
     check: Check,
@@ -313,7 +349,7 @@ fn run_check(
         loop {
             let result = check.run().await;
             let Some(node) = weak.upgrade() else { return };
-            if !node.local_instances().record(&node, &at, serial, index, result) {
+            if !node.local_instances().record(&node, &local_key, serial, index, result) {
                 return;
             }
             drop(node);
@@ -324,20 +360,21 @@ fn run_check(
 }
 
 /// Ends a TTL registration that isn't renewed in time.
-fn expire_ttl(node: &Arc<dyn ServicesContext>, at: (String, String), serial: u64) -> TaskGuard {
+fn expire_ttl(node: &Arc<dyn ServicesContext>, local_key: LocalKey, serial: u64) -> TaskGuard {
     let weak = Arc::downgrade(node);
     let waiting = async move {
         loop {
-            let Some(until) = weak.upgrade().and_then(|node| node.local_instances().until(&at, serial)) else {
+            let Some(until) = weak.upgrade().and_then(|node| node.local_instances().until(&local_key, serial)) else {
                 return;
             };
             if until > tiebeam_world::now() {
                 tiebeam_world::sleep_until(until).await;
                 continue;
             }
+
             let Some(node) = weak.upgrade() else { return };
-            if node.local_instances().remove_expired(&*node, &at, serial) {
-                tracing::info!(service = at.0, instance = at.1, "registration expired");
+            if node.local_instances().remove_expired(&*node, &local_key, serial) {
+                tracing::info!(service = local_key.service, instance = local_key.id, "registration expired");
                 return;
             }
         }

@@ -55,9 +55,9 @@ pub struct Registration {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("instance {id:?} of service {service:?} has no TTL registration on this node")]
 pub struct NoTtlRegistration {
-    /// The service.
+    /// The name of the service that the caller has given.
     pub service: String,
-    /// The id.
+    /// The instance id that has no such registration.
     pub id: String,
 }
 

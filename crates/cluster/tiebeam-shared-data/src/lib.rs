@@ -45,7 +45,7 @@ pub enum SharedDataError {
         "shared data is full: {collection:?} and the other collections in its shard have {limit} entries, the limit"
     )]
     Full {
-        /// The collection.
+        /// The name of the collection that was to be changed.
         collection: String,
         /// [`SHARED_ENTRIES_MAX`].
         limit: usize,
@@ -53,7 +53,7 @@ pub enum SharedDataError {
     /// The entry is too large.
     #[error("entry of {collection:?} has {size} bytes, more than the limit of {limit}")]
     TooLarge {
-        /// The collection.
+        /// The name of the collection that was to get the entry.
         collection: String,
         /// The size of the entry in bytes.
         size: usize,

@@ -199,6 +199,7 @@ impl Replica {
                 Output::Synced(_) => {}
             }
         }
+
         if has_changed {
             self.changes.send_modify(|changes| *changes += 1);
         }

@@ -20,22 +20,25 @@ impl Cluster {
         let node = self.inner();
         let connections = Connections::known_to(node);
         let mut links = connections.links();
+
         let reports = lock(&node.links.reports);
         for report in reports.since(0).filter(|report| connections.up.get(&report.node) == Some(&report.incarnation)) {
             for (&to, fault) in &report.faults {
                 // A node that answers small probes runs, even if nobody can connect to it.
-                if fault.is_mtu_too_small || connections.up.contains_key(&to) {
-                    let PathFault { relay, is_mtu_too_small, is_lossy } = *fault;
-                    let state = match relay {
-                        Some(via) => LinkState::Relayed { via },
-                        None if is_lossy && !is_mtu_too_small => LinkState::Direct,
-                        None => LinkState::Broken,
-                    };
-                    let link = Link { from: report.node, to, state, is_mtu_too_small, is_lossy };
-                    links.insert((report.node, to), link);
+                if !fault.is_mtu_too_small && !connections.up.contains_key(&to) {
+                    continue;
                 }
+
+                let PathFault { relay, is_mtu_too_small, is_lossy } = *fault;
+                let state = match relay {
+                    Some(via) => LinkState::Relayed { via },
+                    None if is_lossy && !is_mtu_too_small => LinkState::Direct,
+                    None => LinkState::Broken,
+                };
+                links.insert((report.node, to), Link { from: report.node, to, state, is_mtu_too_small, is_lossy });
             }
         }
+
         links.into_values().collect()
     }
 

@@ -9,7 +9,12 @@ use chitchat::{ChitchatId, Deserializable};
 use tiebeam_wire::{Incarnation, NodeId};
 
 /// An incarnation of a node, and the address at which it listens.
-pub(super) type PeerIncarnation = (NodeId, Incarnation, SocketAddr);
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PeerIncarnation {
+    pub(super) node: NodeId,
+    pub(super) incarnation: Incarnation,
+    pub(super) address: SocketAddr,
+}
 
 /// Describes why a message was refused.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,15 +42,17 @@ pub(super) fn check(
     if !matches!(kind, SYN | SYN_ACK) {
         return Ok(());
     }
+
     let count = usize::from(u16::deserialize(&mut rest).map_err(|_| InvalidGossip::Malformed)?);
     // Twice the members, because incarnations that ended recently are listed beside the running ones.
     let limit = (2 * members_max).min(ENTRIES_MAX);
     if count > limit {
         return Err(InvalidGossip::TooManyEntries { size: count, limit });
     }
+
     for _ in 0..count {
         let id = ChitchatId::deserialize(&mut rest).map_err(|_| InvalidGossip::Malformed)?;
-        rest = rest.split_at_checked(ENTRY_BYTES).ok_or(InvalidGossip::Malformed)?.1;
+        rest = rest.get(ENTRY_BYTES..).ok_or(InvalidGossip::Malformed)?;
         check_entry(&id, sender, me)?;
     }
     Ok(())
@@ -57,12 +64,13 @@ fn check_entry(id: &ChitchatId, sender: PeerIncarnation, me: PeerIncarnation) ->
     if id.node_id.as_ref() != node.0.to_string() {
         return Err(InvalidGossip::NodeId { id: id.node_id.to_string() });
     }
+
     let incarnation = id.generation_id;
     let address = id.gossip_advertise_addr;
-    for (known, latest, at) in [sender, me] {
-        let is_newer = incarnation > latest.0;
-        let is_elsewhere = incarnation == latest.0 && address != at;
-        if known == node && (is_newer || is_elsewhere) {
+    for proven in [sender, me] {
+        let is_newer = incarnation > proven.incarnation.0;
+        let is_elsewhere = incarnation == proven.incarnation.0 && address != proven.address;
+        if proven.node == node && (is_newer || is_elsewhere) {
             return Err(InvalidGossip::Contradiction { node, incarnation, address });
         }
     }
@@ -99,8 +107,8 @@ mod tests {
     }
 
     fn check_entries(entries: &[(&str, u64, u16)]) -> Result<(), InvalidGossip> {
-        let sender = (NodeId(2), Incarnation(5), address(2));
-        let me = (NodeId(1), Incarnation(3), address(1));
+        let sender = PeerIncarnation { node: NodeId(2), incarnation: Incarnation(5), address: address(2) };
+        let me = PeerIncarnation { node: NodeId(1), incarnation: Incarnation(3), address: address(1) };
         check(&syn(entries), sender, me, 10)
     }
 
@@ -137,8 +145,8 @@ mod tests {
             assert_eq!(
                 check(
                     &whole[..cut],
-                    (NodeId(2), Incarnation(5), address(2)),
-                    (NodeId(1), Incarnation(3), address(1)),
+                    PeerIncarnation { node: NodeId(2), incarnation: Incarnation(5), address: address(2) },
+                    PeerIncarnation { node: NodeId(1), incarnation: Incarnation(3), address: address(1) },
                     9
                 ),
                 Err(InvalidGossip::Malformed),

@@ -38,6 +38,7 @@ async fn execute(node: &Arc<Node>, request: InspectRequest) -> Result<InspectRes
     let count = |count: u32| count.min(ACTORS_MAX) as usize;
     let listed =
         |infos: Vec<ProcessInfo>| InspectResponse::Actors(infos.into_iter().map(|info| actor_view(info).0).collect());
+
     Ok(match request {
         InspectRequest::List { after, count: wanted } => {
             let after = Pid { node: system.node(), incarnation: system.incarnation(), serial: after };
@@ -86,11 +87,13 @@ fn supervised_view(Supervised { supervisor, child, load, .. }: Supervised) -> Su
     } else {
         state
     };
+
     let reason = |failure: &ChildFailure| {
         let mut reason = mask(&failure.reason.to_string());
         reason.truncate(reason.floor_char_boundary(FAILURE_BYTES_MAX));
         reason
     };
+
     SupervisedView {
         supervisor: format_pid(supervisor),
         pid,
@@ -112,6 +115,7 @@ fn actor_view(info: ProcessInfo) -> (ActorView, ActorTies) {
         ProcessStatus::Running => "running",
         ProcessStatus::Suspended => "suspended",
     };
+
     let ties = ActorTies {
         traps_exit: info.traps_exit,
         links: format_pids(&info.links),
@@ -119,6 +123,7 @@ fn actor_view(info: ProcessInfo) -> (ActorView, ActorTies) {
         monitored_by: format_pids(&info.monitored_by),
         children: info.children.into_iter().map(child_view).collect(),
     };
+
     let actor = ActorView {
         pid: format_pid(info.pid),
         parent: info.parent.map(format_pid),

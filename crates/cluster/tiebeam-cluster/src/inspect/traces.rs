@@ -68,8 +68,11 @@ async fn serve_events(mut trace: Trace, mut fetches: mpsc::Receiver<BatchSender>
     while let Ok(Some(reply_to)) = tiebeam_world::timeout(FETCH_IDLE_MAX, fetches.recv()).await {
         let first = tiebeam_world::timeout(EVENT_WAIT, trace.next()).await;
         let mut is_over = matches!(first, Ok(None));
-        let mut events: Vec<ActorEvent> =
-            first.ok().flatten().map(|event| event_view(event, began)).into_iter().collect();
+        let mut events: Vec<ActorEvent> = Vec::new();
+        if let Ok(Some(event)) = first {
+            events.push(event_view(event, began));
+        }
+
         while !is_over && events.len() < EVENTS_MAX {
             match trace.next().now_or_never() {
                 Some(Some(event)) => events.push(event_view(event, began)),
@@ -77,6 +80,7 @@ async fn serve_events(mut trace: Trace, mut fetches: mpsc::Receiver<BatchSender>
                 None => break,
             }
         }
+
         let _ = reply_to.send(InspectResponse::Events { events, lost: trace.lost(), is_over });
         if is_over {
             return;

@@ -22,20 +22,25 @@ pub(crate) async fn run(node: Arc<Node>) {
         faults: BTreeMap::new(),
     };
     let is_relay_off = node.me.role == Role::Core && !node.config.relay;
+    // For each session's serial, the serial of the latest report that it has got.
     let mut sent_by_session: BTreeMap<u64, u64> = BTreeMap::new();
+
     loop {
         node.links.gossip_due.notified().await;
+
         let current = Report { is_relay_off, faults: lock(&node.links.faults).clone(), ..own };
         if current != own {
             own = Report { number: own.number + 1, ..current };
             store(&node, own.clone());
         }
+
         let sessions: Vec<_> = node.sessions().values().filter(|session| session.supports_paths).cloned().collect();
         let sent_before = std::mem::take(&mut sent_by_session);
         for session in sessions {
             let sent = sent_before.get(&session.serial).copied().unwrap_or(0);
             sent_by_session.insert(session.serial, send_since(&node, &session, sent));
         }
+
         // Many paths fail at once, and one report then covers them.
         tiebeam_world::sleep(node.config.gossip_interval).await;
     }
@@ -66,6 +71,7 @@ fn store(node: &Node, report: Report) {
     }
 }
 
+/// Returns whether `sender` may send a report: a core passes on all of them, an edge sends only its own.
 fn may_send(sender: &PeerIdentity, report: &Report) -> bool {
     sender.role == Role::Core || (report.node, report.incarnation) == (sender.node, sender.incarnation)
 }

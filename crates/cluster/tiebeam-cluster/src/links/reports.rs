@@ -46,12 +46,14 @@ impl Reports {
         if self.get(report.node).is_some_and(|known| version(known) >= version(&report)) {
             return false;
         }
+
         if self.latest.remove(&report.node).is_none() && self.latest.len() >= reports_max {
             let oldest = self.latest.values().min_by_key(|(serial, report)| (!report.faults.is_empty(), *serial));
             if let Some(node) = oldest.map(|(_, report)| report.node) {
                 self.latest.remove(&node);
             }
         }
+
         self.serial += 1;
         self.latest.insert(report.node, (self.serial, report));
         true

@@ -15,6 +15,7 @@ use super::reports::{PathFault, Reports};
 pub(crate) struct Links {
     /// The direct paths from this node that don't work.
     pub(crate) faults: Mutex<BTreeMap<NodeId, PathFault>>,
+    /// The faults that all nodes have reported, this one included.
     pub(crate) reports: Mutex<Reports>,
     /// Wakes the task that sends reports.
     pub(crate) gossip_due: Notify,
@@ -25,7 +26,9 @@ pub(crate) struct Links {
     /// The cores that take this node for a clone, each with the time of its last refusal.
     pub(crate) refusals_as_clone: Mutex<BTreeMap<ReplicaId, Instant>>,
     pub(crate) displacements: Mutex<Displacements>,
+    /// The bytes that this core has relayed for other nodes.
     pub(crate) forwarded_bytes: AtomicU64,
+    /// The datagrams that were dropped because the lane to or from a relay was full.
     pub(crate) dropped_datagrams: AtomicU64,
 }
 
@@ -56,9 +59,11 @@ impl Links {
             Some(fault) => lock(&self.faults).insert(to, fault),
             None => lock(&self.faults).remove(&to),
         };
-        if before != fault {
+
+        let is_changed = before != fault;
+        if is_changed {
             self.gossip_due.notify_one();
         }
-        before != fault
+        is_changed
     }
 }

@@ -14,6 +14,7 @@ use tiebeam_wire::Role;
 use tiebeam_world::lock;
 
 use super::displaced;
+use super::rejection::Rejection;
 use crate::member::RefusedClone;
 use crate::node::Node;
 
@@ -23,10 +24,11 @@ const PINGS_MAX: u32 = 8;
 const REMEMBERED_FOR: Duration = Duration::from_secs(15);
 
 /// Refuses the candidate if it is a clone, or if this node is one.
-pub(super) async fn check(node: &Node, candidate: &Candidate) -> Result<(), (Reason, String)> {
+pub(super) async fn check(node: &Node, candidate: &Candidate) -> Result<(), Rejection> {
     let id = candidate.identity().node;
     if is_fenced_from(node, ReplicaId::new(id, candidate.incarnation())) {
-        return Err((Reason::Duplicate, format!("cores take this process for a clone of {}", node.me.node)));
+        let detail = format!("cores take this process for a clone of {}", node.me.node);
+        return Err(Rejection::new(Reason::Duplicate, detail));
     }
     check_not_displaced(node, candidate)?;
 
@@ -34,16 +36,17 @@ pub(super) async fn check(node: &Node, candidate: &Candidate) -> Result<(), (Rea
     if candidate.identity().role == Role::Core || node.voters.now().nodes.contains(&id) {
         wait_for_known_address(node, candidate).await;
     }
-    if !detect(node, candidate).await {
+    if !detect_clone(node, candidate).await {
         return Ok(());
     }
+
     // A close discards unsent data, and the clone must learn from the hello who refuses it.
     tiebeam_world::sleep(node.config.probe_interval()).await;
-    Err((Reason::AlreadyRunning, format!("{id} is running at another address; hint: stop its clone")))
+    Err(Rejection::new(Reason::AlreadyRunning, format!("{id} is running at another address; hint: stop its clone")))
 }
 
 /// Refuses an original whose clone got in during a split and still runs. The reason lets it wait, see [`displaced`].
-fn check_not_displaced(node: &Node, candidate: &Candidate) -> Result<(), (Reason, String)> {
+fn check_not_displaced(node: &Node, candidate: &Candidate) -> Result<(), Rejection> {
     let id = candidate.identity().node;
     let replica = ReplicaId::new(id, candidate.incarnation());
     if !displaced::has_running_successor(node, replica) {
@@ -55,7 +58,7 @@ fn check_not_displaced(node: &Node, candidate: &Candidate) -> Result<(), (Reason
         let refused = RefusedClone { node: id, address: candidate.direct_path().address() };
         lock(&node.clones).insert(id, (refused, tiebeam_world::now()));
     }
-    Err((Reason::Duplicate, format!("a later incarnation of {id} is running")))
+    Err(Rejection::new(Reason::Duplicate, format!("a later incarnation of {id} is running")))
 }
 
 /// Remembers whether `core` takes this node for a clone, from the result of a handshake with it.
@@ -86,8 +89,10 @@ async fn wait_for_known_address(node: &Node, candidate: &Candidate) {
     if !is_new || !node.view().dialler.expects_elsewhere(id, candidate.direct_path().address()) {
         return;
     }
+
     node.view().dialler.retry_node_now(tiebeam_world::now(), id);
     node.dial_due.notify_one();
+
     for _ in 0..PINGS_MAX {
         if node.sessions().contains_key(&id) {
             return;
@@ -97,9 +102,10 @@ async fn wait_for_known_address(node: &Node, candidate: &Candidate) {
 }
 
 /// Returns whether the candidate is a clone, and remembers it if so.
-async fn detect(node: &Node, candidate: &Candidate) -> bool {
+async fn detect_clone(node: &Node, candidate: &Candidate) -> bool {
     let id = candidate.identity().node;
     let clone = RefusedClone { node: id, address: candidate.direct_path().address() };
+
     // The connection comes first: a core on the other side of a split may have let the clone in, and reported it.
     let original = node.sessions().get(&id).map(|session| session.peer.clone());
     let known = original.as_ref().map(Peer::incarnation).or_else(|| node.latest_incarnation(id));
@@ -108,14 +114,16 @@ async fn detect(node: &Node, candidate: &Candidate) -> bool {
         lock(&node.clones).retain(|_, (refused, _)| *refused != clone);
         return false;
     };
+
     let is_clone = if recent(node).contains(&clone) {
         // A clone tries again and again, and must not get in while the original pauses or reconnects.
         original.is_some() || node.is_reached_by_a_core(ReplicaId::new(id, earlier))
     } else if let Some(original) = original {
-        original.direct_path().address() != clone.address && answers(node, &original).await
+        original.direct_path().address() != clone.address && answers_pings(node, &original).await
     } else {
         false
     };
+
     if is_clone {
         lock(&node.clones).insert(id, (clone, tiebeam_world::now()));
     } else {
@@ -138,7 +146,7 @@ pub(crate) fn recent(node: &Node) -> Vec<RefusedClone> {
 }
 
 /// Returns whether a peer is heard after two pings. A single datagram may be the last one of a process that has died.
-async fn answers(node: &Node, peer: &Peer) -> bool {
+async fn answers_pings(node: &Node, peer: &Peer) -> bool {
     let mut answers = 0;
     for _ in 0..PINGS_MAX {
         let received = peer.datagrams_received();
@@ -146,6 +154,7 @@ async fn answers(node: &Node, peer: &Peer) -> bool {
         if tiebeam_world::timeout(node.config.probe_interval(), peer.closed()).await.is_ok() {
             return false;
         }
+
         answers += u32::from(peer.datagrams_received() > received);
         if answers == 2 {
             return true;

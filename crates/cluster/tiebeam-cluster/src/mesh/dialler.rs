@@ -49,10 +49,12 @@ enum State {
 
 #[derive(Clone, Debug)]
 struct Target {
+    /// The node that the configuration or gossip names for this address. Any other one is refused.
     expected: Option<NodeId>,
     /// The node that answered there last.
     node: Option<NodeId>,
     is_configured: bool,
+    /// The number of dials since the delay was last reset. The next delay grows with it.
     attempts: u32,
     /// When the address was last known to be useful.
     last_useful: Instant,
@@ -162,6 +164,7 @@ impl Dialler {
     /// Records that the connection to `node` is lost. All its addresses are dialled again soon.
     pub(crate) fn disconnected(&mut self, now: Instant, node: NodeId, random: u64) {
         self.connected.remove(&node);
+
         let due = now + self.backoff.delay(0, random);
         for target in self.targets.values_mut().filter(|target| target.belongs_to(node)) {
             target.attempts = 1;
@@ -178,29 +181,35 @@ impl Dialler {
         self.targets.retain(|_, target| {
             target.is_configured || target.is_connected(connected) || now.since(target.last_useful) < FORGET_AFTER
         });
+
         let room = self.dials_left();
         let due = self.targets.iter_mut().filter(|(_, target)| {
             matches!(target.state, State::Waiting { due } if due <= now) && !target.is_connected(connected)
         });
-        due.take(room)
-            .map(|(address, target)| {
-                target.state = State::Dialling;
-                Dial { address: *address, expected: target.expected }
-            })
-            .collect()
+
+        let mut dials = Vec::new();
+        for (address, target) in due.take(room) {
+            target.state = State::Dialling;
+            dials.push(Dial { address: *address, expected: target.expected });
+        }
+        dials
     }
 
     /// Records the result of a dial.
     pub(crate) fn ended(&mut self, now: Instant, address: SocketAddr, outcome: Outcome, random: u64) {
         let Some(target) = self.targets.get_mut(&address) else { return };
         match outcome {
-            Outcome::OwnAddress => return target.state = State::OwnAddress,
+            Outcome::OwnAddress => {
+                target.state = State::OwnAddress;
+                return;
+            }
             Outcome::Answered(node) => {
                 target.node = Some(node);
                 target.last_useful = now;
             }
             Outcome::Failed | Outcome::Refused => {}
         }
+
         let max = if outcome == Outcome::Refused { self.backoff.max * REFUSED_FACTOR } else { self.backoff.max };
         let backoff = Backoff { max, ..self.backoff };
         target.state = State::Waiting { due: now + backoff.delay(target.attempts, random) };
@@ -213,6 +222,7 @@ impl Dialler {
         if self.dials_left() == 0 {
             return None;
         }
+
         let waiting = self.targets.values().filter(|target| !target.is_connected(&self.connected));
         waiting.filter_map(|target| if let State::Waiting { due } = target.state { Some(due) } else { None }).min()
     }

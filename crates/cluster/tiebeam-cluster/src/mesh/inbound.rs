@@ -51,13 +51,16 @@ impl tiebeam_net::Handler for InboundHandler {
         if service == Service::TRACED {
             return self.traced_request(body);
         }
+
         if !SERVICES_FOR_FOREIGN_CORES.contains(&service) && self.node.is_foreign(self.identity.node) {
             let reason = "the two cores have the data of different clusters".to_owned();
             return std::future::ready(Err(Declined::Failed(reason))).boxed();
         }
+
         let Some(handler) = self.node.handler(service) else {
             return std::future::ready(Err(Declined::NoService)).boxed();
         };
+
         let identity = self.identity.clone();
         async move {
             // Catch the panic, so that the requesting node gets an error and not a lost connection.
@@ -79,7 +82,7 @@ impl tiebeam_net::Handler for InboundHandler {
             Service::GOSSIP if lane == lanes::LINKS => links::gossip::receive(&self.node, &self.identity, &frame),
             // Gossip repeats itself, so that a full queue may drop it.
             Service::GOSSIP => drop(self.node.gossip_inbox.try_send((self.peer.address(), frame))),
-            Service::ACTOR => self.signal(frame),
+            Service::ACTOR => self.deliver_signal(frame),
             Service::RELAY => relay::receive(&self.node, &self.peer, lane, frame),
             Service::SHARE => {
                 if let Err(error) = self.node.registries.receive(&self.node, &self.identity, lane.index, frame) {
@@ -106,9 +109,11 @@ impl InboundHandler {
         if service == Service::TRACED || !self.peer.identity().may_use(service) {
             return refuse("traced request is for a service that its sender may not use");
         }
+
         let mut span = Span::of(parent, service.to_string());
         span.set("tiebeam.node", self.node.me.node);
         let handled = spans::within(span.context(), tiebeam_net::Handler::request(self, service, body));
+
         async move {
             let result = handled.await;
             if let Err(declined) = &result {
@@ -119,24 +124,25 @@ impl InboundHandler {
         .boxed()
     }
 
-    fn signal(&self, frame: Bytes) {
-        match RemoteSignal::read(frame) {
-            // A later incarnation may report that the processes of an earlier one are gone. No incarnation can speak
-            // for a later one.
-            Ok(signal) if signal.pair().0.incarnation <= self.identity.incarnation => {
-                self.node.system.deliver(self.identity.node, signal);
-            }
-            Ok(signal) => {
-                let sender = signal.pair().0;
-                if !self.future_sender_logged.swap(true, Ordering::Relaxed) {
-                    tracing::warn!(peer = %self.identity.node, %sender, "signals of a future incarnation are dropped");
-                }
-            }
+    /// Delivers a signal of a remote actor to the actor system.
+    fn deliver_signal(&self, frame: Bytes) {
+        let signal = match RemoteSignal::read(frame) {
+            Ok(signal) => signal,
             // A gap in the order would be worse than a lost connection.
             Err(error) => {
                 tracing::warn!(peer = %self.identity.node, %error, "signal can't be decoded");
                 self.peer.close(Reason::Protocol, "signal can't be decoded");
+                return;
             }
+        };
+
+        // A later incarnation may report that the processes of an earlier one are gone. No incarnation can speak for a
+        // later one.
+        let (sender, _) = signal.pair();
+        if sender.incarnation <= self.identity.incarnation {
+            self.node.system.deliver(self.identity.node, signal);
+        } else if !self.future_sender_logged.swap(true, Ordering::Relaxed) {
+            tracing::warn!(peer = %self.identity.node, %sender, "signals of a future incarnation are dropped");
         }
     }
 }

@@ -35,13 +35,16 @@ pub(crate) fn queue_signal(
     signal: &RemoteSignal,
 ) -> Result<(), NoConnection> {
     let reachable = node.incarnation_through_cores(to).ok_or(NoConnection)?;
+
     let mut frame = BytesMut::new();
     signal.write(&mut frame);
     if frame.len() > FRAME_BYTES_MAX {
         return Err(NoConnection);
     }
+
     // A link to a process of an earlier incarnation must be reported as lost with that incarnation.
-    let incarnation = signal.pair().1.map_or(reachable, |pid| pid.incarnation);
+    let (_, receiver) = signal.pair();
+    let incarnation = receiver.map_or(reachable, |pid| pid.incarnation);
     match request_connection(node, to, incarnation, Some(QueuedSignal { lane, frame: frame.into() })) {
         QueueOutcome::Queued | QueueOutcome::Dial(_) => Ok(()),
         QueueOutcome::Refused | QueueOutcome::Overflow => Err(NoConnection),
@@ -50,12 +53,14 @@ pub(crate) fn queue_signal(
 
 /// Returns the connection to a node, after making it if necessary. Cancel safe: the connection is made anyway.
 pub(crate) async fn connect(node: &Arc<Node>, to: NodeId) -> Result<Peer, RequestError> {
-    let find = || node.sessions().get(&to).map(|session| session.peer.clone());
-    if let Some(peer) = find() {
+    let connected_peer = || node.sessions().get(&to).map(|session| session.peer.clone());
+    if let Some(peer) = connected_peer() {
         return Ok(peer);
     }
+
     let incarnation = node.incarnation_through_cores(to).ok_or(RequestError::Unreachable(to))?;
     let _permit = node.on_demand_limits.requests.try_acquire().map_err(|_| RequestError::Overloaded(to))?;
+
     let mut version = node.version.subscribe();
     let outcome = {
         let sessions = node.sessions();
@@ -65,9 +70,10 @@ pub(crate) async fn connect(node: &Arc<Node>, to: NodeId) -> Result<Peer, Reques
     if matches!(outcome, QueueOutcome::Refused | QueueOutcome::Overflow) {
         return Err(RequestError::Unreachable(to));
     }
+
     loop {
         version.borrow_and_update();
-        if let Some(peer) = find() {
+        if let Some(peer) = connected_peer() {
             return Ok(peer);
         }
         if !lock(&node.pending).is_dialling(to) {
@@ -110,6 +116,7 @@ pub(crate) fn abandon(node: &Arc<Node>, to: NodeId) {
     }
 }
 
+/// Dials a node for the signals that wait for it, and notifies their senders if no connection results.
 async fn dial(node: Arc<Node>, to: NodeId, dial_id: u64) {
     let outcome = {
         let _permit = node.on_demand_limits.dials.acquire().await;
@@ -124,12 +131,14 @@ async fn dial(node: Arc<Node>, to: NodeId, dial_id: u64) {
             outcome => outcome,
         }
     };
+
     if outcome == Outcome::Answered(to) {
         let mut version = node.version.subscribe();
         let is_over = |_: &_| node.sessions().contains_key(&to) || !lock(&node.pending).is_dialling(to);
         // Both nodes dialled, and the other connection was chosen: it will come up soon.
         let _ = tiebeam_world::timeout(CROSSED_DIAL_TIME_MAX, version.wait_for(is_over)).await;
     }
+
     let failed = {
         // Hold the lock on the sessions, so that no connection can take the queued signals during the check.
         let sessions = node.sessions();
@@ -155,11 +164,11 @@ async fn dial_directly(node: &Arc<Node>, to: NodeId) -> Outcome {
 
 /// Notifies the senders of all signals that wait for a connection that failed.
 fn report_failure(node: &Arc<Node>, to: NodeId) {
-    let reporting = Arc::clone(node);
+    let reporter = Arc::clone(node);
     let reporting = async move {
-        let pair = mesh::pair_lock(&reporting, to);
+        let pair = mesh::pair_lock(&reporter, to);
         let _chosen = pair.lock().await;
-        report_failed(&reporting, to);
+        report_failed(&reporter, to);
     };
     drop(spawn(&node.runtime, "cluster.dial", reporting));
 }
@@ -170,6 +179,7 @@ pub(super) fn report_failed(node: &Node, to: NodeId) {
     for incarnation in incarnations {
         node.system.node_down(to, incarnation);
     }
+
     lock(&node.pending).failure_reported(tiebeam_world::now(), to, tiebeam_world::random());
     node.notify_subscribers();
 }

@@ -35,9 +35,11 @@ const IDLE_ROUNDS_MAX: u32 = 8;
 /// Keeps a connection on a path that works. Runs for ever.
 pub(super) async fn maintain(node: &Node, peer: &Peer) {
     let to = peer.node();
+    // How many searches in a row have found the direct path of a relayed connection working.
     let mut successes = 0;
     let mut loss = LossMeter::default();
     let mut has_answered = true;
+
     loop {
         let probe = if has_answered && !loss.is_good() {
             next_loss_probe(node, peer).await
@@ -88,6 +90,7 @@ async fn next_loss_probe(node: &Node, peer: &Peer) -> PathProbe {
     }
 }
 
+/// Moves a connection back from its relay, if it has one, and clears the fault of its path.
 fn use_direct(node: &Node, peer: &Peer, direct: NetworkPath) {
     if peer.path().is_relayed() {
         peer.set_path(direct);
@@ -104,12 +107,14 @@ async fn avoid_fault(node: &Node, peer: &Peer, fault: PathFault) {
         // The peer is probably dead, which is for the idle timeout to decide.
         return;
     }
+
     let is_new = node.links.set_fault(peer.node(), Some(fault));
     if relay.is_some() {
         peer.set_path(NetworkPath::relayed(peer.node()));
         // Each search repeats the ping, because acknowledgements are lost until the peer has changed its path too.
         peer.ping();
     }
+
     if is_new {
         let relay = relay.map(tracing::field::display);
         tracing::warn!(peer = %peer.identity(), relay, is_mtu_too_small, "direct path doesn't work");
@@ -123,11 +128,13 @@ async fn avoid_loss(node: &Node, peer: &Peer, loss: &LossMeter) {
     let to = peer.node();
     let may_relay = node.config.relay && (loss.should_be_avoided() || peer.path().is_relayed());
     let relay = if may_relay { find_sound_relay(node, to).await } else { None };
+
     let is_new = node.links.set_fault(to, Some(PathFault { relay, is_mtu_too_small: false, is_lossy: true }));
     if relay.is_some() != peer.path().is_relayed() {
         peer.set_path(if relay.is_some() { NetworkPath::relayed(to) } else { peer.direct_path() });
         peer.ping();
     }
+
     if is_new {
         let relay = relay.map(tracing::field::display);
         tracing::warn!(peer = %peer.identity(), relay, "direct path loses many datagrams");
@@ -140,8 +147,10 @@ async fn find_sound_relay(node: &Node, to: NodeId) -> Option<NodeId> {
     let mut cores = connected_cores(node, to);
     cores.retain(|core| node.links.fault(*core).is_none() && lock(&node.links.reports).can_relay_to(*core, to));
     let core = choose_relay(node, to, cores)?;
+
     let probe = node.endpoint.probes().small(to);
     relay::send(node, core, to, probe.datagram());
+
     for _ in 0..ROUNDS_MAX / 2 {
         tiebeam_world::sleep(node.config.probe_interval()).await;
         if probe.is_answered() {
@@ -156,15 +165,18 @@ pub(super) async fn needs_relay(node: &Node, to: NodeId, address: SocketAddr) ->
     let fault = find_fault(node, to, NetworkPath::direct(address), &node.endpoint.probes().full(to)).await;
     // Nothing would clear the fault of an edge that is never dialled again.
     let is_redialled = node.incarnation_through_cores(to).is_none();
+
     // Hold the lock on the sessions: from the start of a session, `maintain` owns the fault.
     let sessions = node.sessions();
     if sessions.contains_key(&to) {
         return false;
     }
+
     let small_mtu = fault.filter(|fault| is_redialled && fault.is_mtu_too_small && fault.relay.is_none());
     if node.links.set_fault(to, small_mtu) && small_mtu.is_some() {
         tracing::warn!(peer = %to, %address, "path drops datagrams of 1,200 bytes; hint: raise its MTU to 1,280");
     }
+
     let Some(via) = fault.and_then(|fault| fault.relay) else { return false };
     relay::remember(node, to, via);
     true
@@ -174,6 +186,7 @@ pub(super) async fn needs_relay(node: &Node, to: NodeId, address: SocketAddr) ->
 pub(crate) async fn close_relayed(node: &Node) {
     let mut peers: Vec<Peer> = node.sessions().values().map(|session| session.peer.clone()).collect();
     peers.retain(|peer| peer.path().is_relayed());
+
     for peer in &peers {
         peer.close(Reason::Shutdown, "");
     }
@@ -187,15 +200,19 @@ async fn find_fault(node: &Node, to: NodeId, direct: NetworkPath, probe: &PathPr
     let small: [PathProbe; SMALL_PROBES] = std::array::from_fn(|_| node.endpoint.probes().small(to));
     let mut relayed = BTreeMap::new();
     let mut first_relayed_answer: Option<u32> = None;
+
     for round in 1.. {
         node.endpoint.send_probe(probe, direct);
         // Most suspicions end in the first round, without the cost of these.
         if round == 2 {
-            small.iter().for_each(|probe| node.endpoint.send_probe(probe, direct));
+            for small_probe in &small {
+                node.endpoint.send_probe(small_probe, direct);
+            }
         }
         if round % ROUNDS_PER_RELAY_PROBE == 2 {
             probe_relays(node, to, &mut relayed);
         }
+
         tiebeam_world::sleep(node.config.probe_interval()).await;
         if probe.is_answered() {
             return None;
@@ -203,15 +220,18 @@ async fn find_fault(node: &Node, to: NodeId, direct: NetworkPath, probe: &PathPr
         if relayed.values().any(PathProbe::is_answered) {
             first_relayed_answer.get_or_insert(round);
         }
-        if round >= first_relayed_answer.map_or(ROUNDS_MAX, |first| first + GRACE_ROUNDS) {
+        let last_round = first_relayed_answer.map_or(ROUNDS_MAX, |first| first + GRACE_ROUNDS);
+        if round >= last_round {
             break;
         }
     }
+
     let answered = relayed.iter().filter(|(_, probe)| probe.is_answered()).map(|(core, _)| *core);
     let relay = choose_relay(node, to, answered);
     Some(PathFault { relay, is_mtu_too_small: small.iter().all(PathProbe::is_answered), is_lossy: false })
 }
 
+/// Selects one of `cores`, preferring the relay in use.
 fn choose_relay(node: &Node, to: NodeId, cores: impl IntoIterator<Item = NodeId>) -> Option<NodeId> {
     let current = node.links.fault(to).and_then(|fault| fault.relay);
     // Both ends rank the cores alike, and different pairs rank them differently.
@@ -230,6 +250,7 @@ fn probe_relays(node: &Node, to: NodeId, probes: &mut BTreeMap<NodeId, PathProbe
     if !node.config.relay {
         return;
     }
+
     for core in connected_cores(node, to) {
         probes.entry(core).or_insert_with(|| node.endpoint.probes().small(to));
     }

@@ -104,7 +104,7 @@ impl PendingConnections {
         signal: Option<QueuedSignal>,
     ) -> QueueOutcome {
         let size = signal.as_ref().map_or(0, |signal| signal.frame.len() + SIGNAL_BYTES);
-        let attempt = match self.peers.get(&node) {
+        let failures = match self.peers.get(&node) {
             Some(PendingPeer { state: State::Failing { .. }, .. }) => return QueueOutcome::Refused,
             Some(PendingPeer { state: State::BackingOff { until }, .. }) if now < *until => {
                 return QueueOutcome::Refused;
@@ -112,13 +112,12 @@ impl PendingConnections {
             Some(peer) => peer.failures,
             None => 0,
         };
+
         if self.bytes + size > ALL_BYTES_MAX {
             return self.overflow(node);
         }
-        let peer = self
-            .peers
-            .entry(node)
-            .or_insert(PendingPeer { state: State::BackingOff { until: now }, failures: attempt });
+
+        let peer = self.peers.entry(node).or_insert(PendingPeer { state: State::BackingOff { until: now }, failures });
         let mut outcome = QueueOutcome::Queued;
         if matches!(peer.state, State::BackingOff { .. }) {
             self.last_dial_id += 1;
@@ -127,12 +126,14 @@ impl PendingConnections {
             let incarnations = BTreeSet::from([incarnation]);
             peer.state = State::Dialling { dial_id: self.last_dial_id, waiting, bytes: 0, incarnations };
         }
+
         let State::Dialling { waiting, bytes, incarnations, .. } = &mut peer.state else {
             return QueueOutcome::Refused;
         };
         if size > 0 && *bytes + size > NODE_BYTES_MAX && !waiting.is_empty() {
             return self.overflow(node);
         }
+
         *bytes += size;
         self.bytes += size;
         incarnations.insert(incarnation);
@@ -158,6 +159,7 @@ impl PendingConnections {
             }
             Some(State::BackingOff { .. }) | None => {}
         }
+
         self.peers.remove(&node);
         Some(Vec::new())
     }
@@ -170,6 +172,7 @@ impl PendingConnections {
         if dial_id.is_some_and(|dial_id| dial_id != *current) {
             return false;
         }
+
         self.bytes -= *bytes;
         let incarnations = std::mem::take(incarnations);
         peer.state = State::Failing { incarnations };
@@ -199,6 +202,7 @@ impl PendingConnections {
             peer.state = State::BackingOff { until: now + self.backoff.delay(peer.failures, random) };
             peer.failures = peer.failures.saturating_add(1);
         }
+
         // Node ids are never reused, so that entries of removed nodes would accumulate.
         let forget_after = self.backoff.max;
         self.peers

@@ -64,6 +64,7 @@ pub(super) fn receive(node: &Node, peer: &Peer, lane: Lane, mut frame: Bytes) {
     if frame.len() <= HEADER_BYTES || frame.len() > FRAME_BYTES_MAX || !node.config.relay {
         return;
     }
+
     let other_end = NodeId(frame.get_u64());
     // A core without this feature delivers on the lane on which the others ask to forward.
     let has_both_lanes = peer.agreed().features.contains(Features::PATHS);
@@ -75,6 +76,7 @@ pub(super) fn receive(node: &Node, peer: &Peer, lane: Lane, mut frame: Bytes) {
     }
 }
 
+/// Passes a datagram on to its receiver, as the relay between `from` and `to`.
 fn forward(node: &Node, from: NodeId, to: NodeId, datagram: &[u8]) {
     let Some(receiver) = next_hop(node, to) else { return };
     let lane = match receiver.peer.identity().role {
@@ -82,11 +84,13 @@ fn forward(node: &Node, from: NodeId, to: NodeId, datagram: &[u8]) {
         Role::Edge => &receiver.relay_lane,
         _ => return,
     };
+
     if queue_datagram(node, lane, from, datagram) {
         node.links.forwarded_bytes.fetch_add(datagram.len() as u64, Ordering::Relaxed);
     }
 }
 
+/// Handles a datagram that has reached its receiver through the core `via`.
 fn deliver(node: &Node, from: NodeId, via: NodeId, datagram: Bytes) {
     if !PathProbe::matches(&datagram) {
         remember(node, from, via);
@@ -112,6 +116,7 @@ fn queue_datagram(node: &Node, lane: &LaneSender, other_end: NodeId, datagram: &
         node.links.dropped_datagrams.fetch_add(1, Ordering::Relaxed);
         return false;
     }
+
     let mut frame = BytesMut::with_capacity(HEADER_BYTES + datagram.len());
     frame.put_u64(other_end.0);
     frame.put_slice(datagram);

@@ -14,7 +14,14 @@ pub(super) struct SilenceDetector {
     silence_max: Duration,
     period: Duration,
     last_observed: Option<Instant>,
-    last_heard: BTreeMap<u64, (u64, Instant)>,
+    last_heard: BTreeMap<u64, LastHeard>,
+}
+
+/// When the number of a connection's received datagrams last changed.
+#[derive(Debug)]
+struct LastHeard {
+    datagrams: u64,
+    at: Instant,
 }
 
 impl SilenceDetector {
@@ -29,14 +36,16 @@ impl SilenceDetector {
         // After a pause of this node, datagrams may still wait in the socket, so that silence proves nothing.
         let was_paused = self.last_observed.is_some_and(|last_observed| now.since(last_observed) > self.period * 3);
         self.last_observed = Some(now);
+
         self.last_heard.retain(|serial, _| received.contains_key(serial));
-        for (serial, count) in received {
-            let last_heard = self.last_heard.entry(*serial).or_insert((*count, now));
-            if was_paused || last_heard.0 != *count {
-                *last_heard = (*count, now);
+        for (&serial, &datagrams) in received {
+            let last_heard = self.last_heard.entry(serial).or_insert(LastHeard { datagrams, at: now });
+            if was_paused || last_heard.datagrams != datagrams {
+                *last_heard = LastHeard { datagrams, at: now };
             }
         }
-        let silent = self.last_heard.iter().filter(|(_, (_, last_heard))| now.since(*last_heard) >= self.silence_max);
+
+        let silent = self.last_heard.iter().filter(|(_, last_heard)| now.since(last_heard.at) >= self.silence_max);
         silent.map(|(serial, _)| *serial).collect()
     }
 }
@@ -65,10 +74,12 @@ impl ReportedNodes {
             self.suspect.remove(&node);
             return Some(NodeEvent::Down(node, incarnation));
         }
+
         if let Some((node, live)) = live.iter().find(|(node, _)| !self.up.contains_key(node)) {
             self.up.insert(*node, (live.serial, live.member.incarnation));
             return Some(NodeEvent::Up(live.member.clone()));
         }
+
         let changed =
             self.up.iter().find(|(node, (serial, _))| suspects.contains(serial) != self.suspect.contains(node));
         let (&node, &(_, incarnation)) = changed?;

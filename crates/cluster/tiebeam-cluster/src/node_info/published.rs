@@ -104,23 +104,26 @@ pub(crate) async fn publish(node: Arc<Node>) {
     let mut voters = node.voters.watch();
     let me = ReplicaId::new(node.me.node, node.me.incarnation);
     let mut last = None;
+
     loop {
         // Mark all values as seen before reading them, so that a concurrent change triggers another read.
         info.borrow_and_update();
         quorum.borrow_and_update();
         voters.borrow_and_update();
-        let now = encode(&current(&node));
-        if last.as_ref() != Some(&now) {
-            let holder = NodeInfoSchema::owner(&me, &now);
+
+        let encoded = encode(&current(&node));
+        if last.as_ref() != Some(&encoded) {
+            let holder = NodeInfoSchema::owner(&me, &encoded);
             let published = node
                 .registries
                 .node_info
-                .change(&node, holder, &me, |_| Ok::<_, ClusterRegistryError>(Some(now.clone())));
+                .change(&node, holder, &me, |_| Ok::<_, ClusterRegistryError>(Some(encoded.clone())));
             if let Err(error) = published {
                 tracing::warn!(%error, "node information can't be published");
             }
-            last = Some(now);
+            last = Some(encoded);
         }
+
         tokio::select! {
             // The senders live as long as the node.
             _ = info.changed() => {}

@@ -32,6 +32,7 @@ impl QuorumDetector {
         if self.strategy == SplitStrategy::None {
             return;
         }
+
         match self.status {
             QuorumStatus::Unknown if is_majority => self.status = QuorumStatus::Majority,
             QuorumStatus::Majority if !is_majority => {

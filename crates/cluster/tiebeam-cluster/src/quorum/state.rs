@@ -85,6 +85,7 @@ impl QuorumEvents {
                 tiebeam_world::consume_budget().await;
                 return None;
             }
+
             tokio::select! {
                 changed = self.status.changed() => {
                     changed.ok()?;

@@ -38,6 +38,7 @@ impl Forwarding {
                 by_core.entry(core).or_default().push(edge);
             }
         }
+
         let mut last = lock(&self.last_sent[usize::from(lane - FIRST_MESSAGE_LANE)]);
         let mut sent = 0;
         for (core, to) in by_core {
@@ -82,8 +83,10 @@ impl Forwarding {
                 node.config.members_max
             ));
         }
+
         let frame = codec::decode::<Multicast>(MULTICAST_VERSION, &message).map_err(|error| error.to_string())?;
         sender_of(&frame).filter(|sender| *sender == from).ok_or("peer is not the sender of the message")?;
+
         let forwarded = Multicast::Forwarded { from, number, message };
         let bytes = Bytes::from(codec::encode(MULTICAST_VERSION, &forwarded));
         for edge in to.iter().filter(|edge| **edge != from) {
@@ -106,6 +109,7 @@ impl Forwarding {
         }
         let frame = codec::decode::<Multicast>(MULTICAST_VERSION, message).map_err(|error| error.to_string())?;
         sender_of(&frame).filter(|sender| *sender == from).ok_or("forwarded message names another sender")?;
+
         let visibility = lock(&node.visibility);
         let is_sender = |visibility: &Visibility| {
             let (Visibility::Connected(incarnation) | Visibility::ThroughCores(incarnation)) = visibility;
@@ -114,6 +118,7 @@ impl Forwarding {
         if !visibility.get(&from.node).is_some_and(is_sender) {
             return Ok(None);
         }
+
         let mut last_received = lock(&self.last_received);
         let last = last_received.entry((from, lane)).or_default();
         if number <= *last {
@@ -135,12 +140,14 @@ impl Forwarding {
             let cores = sessions.values().filter(|session| session.peer.identity().role == Role::Core);
             cores.map(|session| ReplicaId::new(session.peer.node(), session.peer.incarnation())).collect()
         };
+
         let now = preferred_core(node, sessions.into_iter()).filter(|_| node.connects_on_demand(Role::Edge));
         let mut current = lock(&self.core);
-        (*current != now).then(|| {
-            *current = now;
-            now
-        })
+        if *current == now {
+            return None;
+        }
+        *current = now;
+        Some(now)
     }
 }
 

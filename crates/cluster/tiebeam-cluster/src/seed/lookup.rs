@@ -65,6 +65,7 @@ pub(crate) async fn run(
         let found = found.and_then(|found| reachable_from(node.config.net.listen, found));
         let failed = found.is_err();
         apply_resolution(found);
+
         let is_disconnected = match target.expected {
             Some(peer) => !node.view().connected.contains_key(&peer),
             None => node.view().live.is_empty(),
@@ -93,10 +94,12 @@ fn apply_resolution(
         Some(Ok(())) => tracing::info!(%seed, "seed can be resolved again"),
         None => {}
     }
+
     if change.added.is_empty() && change.removed.is_empty() {
         return;
     }
     tracing::debug!(%seed, added = ?change.added, removed = ?change.removed, "addresses of seed changed");
+
     let now = tiebeam_world::now();
     let mut view = node.view();
     for address in change.added.into_iter().filter(|address| *address != node.me.address) {
@@ -107,6 +110,7 @@ fn apply_resolution(
     for address in change.removed {
         view.dialler.unconfigure(now, address);
     }
+
     drop(view);
     node.dial_due.notify_one();
 }

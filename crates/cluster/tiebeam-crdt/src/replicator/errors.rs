@@ -36,19 +36,19 @@ pub enum EventError {
     /// The replica was forgotten, or belongs to this node.
     #[error("{replica} can't be a peer, it was forgotten or belongs to this node")]
     NotAPeer {
-        /// The replica.
+        /// The replica that the refused event names.
         replica: ReplicaId,
     },
     /// The sender isn't a peer. Its data will be requested when it is up.
     #[error("message from {from} rejected, it isn't a peer")]
     UnknownSender {
-        /// The sender.
+        /// The replica whose message was dropped.
         from: ReplicaId,
     },
     /// The bytes are not a valid message.
     #[error("can't decode the message from {from}")]
     Decode {
-        /// The sender.
+        /// The peer whose message was dropped.
         from: ReplicaId,
         /// What is wrong.
         source: DecodeError,
@@ -56,7 +56,7 @@ pub enum EventError {
     /// The sender has another number of shards. The two nodes are configured differently and can't exchange data.
     #[error("message from {from} is for {found} shards, this replica has {shards}")]
     ShardCount {
-        /// The sender.
+        /// The peer with the other number of shards.
         from: ReplicaId,
         /// The minimum number of its shards.
         found: usize,
@@ -66,9 +66,9 @@ pub enum EventError {
     /// A response was created for a replica that has seen more.
     #[error("can't merge the response from {from}")]
     StaleChunk {
-        /// The sender.
+        /// The peer that has sent the response.
         from: ReplicaId,
-        /// The cause.
+        /// Why the store has refused the chunk.
         source: StaleChunkError,
     },
     /// This replica was expelled.
@@ -83,13 +83,13 @@ pub enum UpdateError {
     /// This replica must not write any more.
     #[error("this replica was expelled")]
     Expelled,
-    /// The mutator failed.
+    /// The function that was to change the shard has returned an error.
     #[error("can't change the shard")]
     Write(#[from] WriteError),
     /// The shard doesn't exist.
     #[error("shard {shard} does not exist, there are {shards}")]
     Shard {
-        /// The requested shard.
+        /// The requested shard. Shards are numbered from 0.
         shard: ShardId,
         /// [`Config::shards`].
         shards: usize,
@@ -97,7 +97,7 @@ pub enum UpdateError {
     /// The shard has its maximum number of values for local additions. Additions of peers are still accepted.
     #[error("shard {shard} is full, the limit is {shard_entries_max} values")]
     Full {
-        /// The shard.
+        /// The shard that refuses additions until values are removed.
         shard: ShardId,
         /// [`Config::shard_entries_max`].
         shard_entries_max: usize,

@@ -27,15 +27,18 @@ where
         if self.peers.contains_key(&replica) {
             return Ok(());
         }
+
         self.replace_earlier(replica)?;
         let peers_max = self.config.peers_max;
         if self.peers.len() >= peers_max {
             return Err(EventError::TooManyPeers { peer: replica, peers_max });
         }
+
         self.peers.insert(replica, Peer::default());
         if !self.visible.contains(replica) {
             self.set_visible(self.visible.with(replica), |store, visible| store.changes_when_up(replica, visible));
         }
+
         // Don't wait for the next round: until the two have compared their states, either may lack any data of the
         // other.
         self.send_digest(&[replica]);

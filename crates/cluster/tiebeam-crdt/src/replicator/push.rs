@@ -98,7 +98,9 @@ where
         let forgotten: Vec<ReplicaId> = reported.filter(|replica| !known(replica)).collect();
         self.apply(shard, merge);
         // A replica that is forgotten in one shard is forgotten in all, and no longer a peer.
-        forgotten.into_iter().for_each(|replica| self.forget(replica));
+        for replica in forgotten {
+            self.forget(replica);
+        }
         if is_duplicate {
             self.expel(Expulsion::Duplicate);
         }

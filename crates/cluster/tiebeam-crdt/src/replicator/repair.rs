@@ -37,12 +37,14 @@ where
     pub(super) fn begin_digest_round(&mut self, now: Instant) {
         // Send the waiting changes first, or every digest would differ because of them.
         self.flush();
+
         let timeout = self.config.response_timeout;
         let is_timed_out =
             |request: &ShardRequest| matches!(request.state, State::Sent { at, .. } if now.since(at) >= timeout);
         let before = self.requests.len();
         self.requests.retain(|_, request| !is_timed_out(request));
         self.stats.requests_timed_out += (before - self.requests.len()) as u64;
+
         let all: Vec<ReplicaId> = self.peers.keys().copied().collect();
         let begin = all.partition_point(|peer| self.last_digest_peer.is_some_and(|turn| *peer <= turn));
         let peers: Vec<ReplicaId> =
@@ -50,6 +52,7 @@ where
         self.last_digest_peer = peers.last().copied().or(self.last_digest_peer);
         self.send_digest(&peers);
         self.send_requests(now);
+
         let spread = self.config.digest_interval_max.saturating_sub(self.config.digest_interval_min);
         let nanos = (u128::from(self.next_random()) * spread.as_nanos()) >> 64;
         let extra = Duration::from_nanos(u64::try_from(nanos).unwrap_or(0));
@@ -120,6 +123,7 @@ where
                 Vec::new()
             })
         });
+
         // A duplicated response is merged twice, but only the expected one causes the next request. None follows if
         // the response reported that the peer was forgotten.
         let awaited = self.requests.get(&shard).is_some_and(|request| {
@@ -131,6 +135,7 @@ where
                 None => self.finish_request(shard, from, merged.is_ok()),
             }
         }
+
         self.send_requests(now);
         merged
     }

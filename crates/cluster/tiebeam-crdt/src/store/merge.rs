@@ -8,7 +8,7 @@ use crate::{Dot, DotSet, ReplicaId, VisibleReplicas};
 /// A change of a key's visible value. The two values differ.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change<K, V> {
-    /// The key.
+    /// The key whose visible value has changed.
     pub key: K,
     /// The former value; `None` if the key is new.
     pub before: Option<V>,
@@ -59,7 +59,9 @@ impl<K: Ord + Clone, V: Value> DotStore<K, V> {
                 before.insert(key.clone(), self.get_visible(key, visible).cloned());
             }
         }
-        gone.into_iter().for_each(|dot| self.drop_dot(dot));
+        for dot in gone {
+            self.drop_dot(dot);
+        }
         for (dot, (key, value)) in new.into_iter().filter_map(|dot| Some((dot, other.dots.get(&dot)?))) {
             self.insert(dot, key.clone(), value.clone());
         }

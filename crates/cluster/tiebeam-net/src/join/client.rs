@@ -29,24 +29,24 @@ pub enum JoinError {
     /// The join server doesn't respond, or something else responds.
     #[error("join server at {address} can't be reached")]
     Unreachable {
-        /// The address.
+        /// The address that was dialled.
         address: SocketAddr,
-        /// The cause.
+        /// How the attempt to connect has ended.
         #[source]
         source: Refusal,
     },
     /// The server is not a core of the authority that the token names. The secret was not sent.
     #[error("server at {address} has no certificate of the authority that the token names")]
     Impostor {
-        /// The address.
+        /// The address that was dialled.
         address: SocketAddr,
     },
     /// The token is unknown, used, expired or wrong.
     #[error("join server at {address} refused the token")]
     Refused {
-        /// The address.
+        /// The address of the join server that has refused.
         address: SocketAddr,
-        /// The cause.
+        /// The reason with which the server has closed the connection.
         #[source]
         source: Refusal,
     },
@@ -62,9 +62,9 @@ pub enum JoinError {
     /// The cluster doesn't admit the node with this [`ClusterToken`], or not now.
     #[error("core at {address} doesn't admit this node")]
     Denied {
-        /// The address.
+        /// The address of the core that has answered.
         address: SocketAddr,
-        /// The cause.
+        /// The core's answer, which tells whether a later attempt can succeed.
         #[source]
         source: Denial,
     },
@@ -102,7 +102,7 @@ impl std::fmt::Debug for Admitted {
 /// The credentials that a new node received.
 #[derive(Clone)]
 pub struct Joined {
-    /// Its identity.
+    /// The identity that the new certificate proves.
     pub identity: Identity,
     /// Its certificate in PEM.
     pub certificate: String,
@@ -206,6 +206,7 @@ async fn request_certificate(
         quinn::ConnectionError::TransportError(_) => JoinError::Impostor { address },
         error => JoinError::Unreachable { address, source: Refusal::from_quic(error) },
     };
+
     let connecting = endpoint.connect(address, "node.tiebeam");
     let connecting = connecting
         .map_err(|error| JoinError::Unreachable { address, source: Refusal::local(Reason::Lost, error.to_string()) })?;
@@ -214,6 +215,7 @@ async fn request_certificate(
         Some(error) => JoinError::Refused { address, source: Refusal::from_quic(&error) },
         None => JoinError::Answer("it is truncated".to_owned()),
     };
+
     let (mut send, mut recv) = connection.open_bi().await.map_err(|error| unreachable(&error))?;
     let request_bytes = [&token.id[..], &token.secret, request].concat();
     let length =
@@ -223,6 +225,7 @@ async fn request_certificate(
         send.write_all(&request_bytes).await
     };
     sent.await.map_err(|_| refused())?;
+
     let mut length = [0; 4];
     recv.read_exact(&mut length).await.map_err(|_| refused())?;
     let size = u32::from_be_bytes(length) as usize;
@@ -231,6 +234,7 @@ async fn request_certificate(
     }
     let mut response = vec![0; size];
     recv.read_exact(&mut response).await.map_err(|_| refused())?;
+
     connection.close(Reason::Shutdown.code(), b"");
     endpoint.wait_idle().await;
     Ok(response)

@@ -100,6 +100,7 @@ impl JoinServer {
                     drop(incoming.retry());
                     continue;
                 }
+
                 let server = self.clone();
                 drop(tiebeam_world::spawn("net.join", async move {
                     let address = incoming.remote_address();
@@ -244,6 +245,7 @@ fn tls_config(local: &LocalNode, authority: &Authority) -> Result<quinn::ServerC
     let handshake_config = local.handshake_config();
     let mut chain = handshake_config.credentials.chain();
     chain.push(CertificateDer::from(authority.der()));
+
     let mut config = rustls::ServerConfig::builder_with_provider(tls::crypto_provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_no_client_auth()
@@ -251,8 +253,10 @@ fn tls_config(local: &LocalNode, authority: &Authority) -> Result<quinn::ServerC
     config.alpn_protocols = vec![CLUSTER_ALPN.to_vec(), ALPN.to_vec()];
     config.send_tls13_tickets = 0;
     config.max_early_data_size = 0;
+
     let config = QuicServerConfig::try_from(config).map_err(|error| rustls::Error::General(error.to_string()))?;
     let mut server = quinn::ServerConfig::with_crypto(Arc::new(config));
+
     let mut transport = TransportConfig::default();
     // Only one request fits.
     transport
@@ -261,6 +265,7 @@ fn tls_config(local: &LocalNode, authority: &Authority) -> Result<quinn::ServerC
         .stream_receive_window(VarInt::from_u32(4096))
         .receive_window(VarInt::from_u32(4096))
         .datagram_receive_buffer_size(None);
+
     server.transport_config(Arc::new(transport)).max_incoming(JOINS_MAX).migration(false);
     Ok(server)
 }

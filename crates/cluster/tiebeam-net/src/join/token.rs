@@ -171,11 +171,13 @@ impl Tokens {
         let path = self.path(&id);
         let bytes = std::fs::read(&path).map_err(|_| TokenRefusal::Unknown)?;
         let record = decode_record(&bytes).map_err(|_| TokenRefusal::File)?;
+
         let remove = || std::fs::remove_file(&path).map_err(|_| TokenRefusal::File);
         if record.until_ms <= tiebeam_world::wall_clock_ms() {
             remove()?;
             return Err(TokenRefusal::Unknown);
         }
+
         // The comparison takes constant time for practical purposes: both values are hashes of random bytes.
         if record.secret_hash == <[u8; HASH_BYTES]>::from(Sha256::digest(secret)) {
             // Remove the file before signing, so that only one of two servers with the same directory can use the
@@ -183,6 +185,7 @@ impl Tokens {
             remove()?;
             return Ok(record.identity);
         }
+
         let attempts = record.attempts + 1;
         if attempts >= ATTEMPTS_MAX {
             remove()?;

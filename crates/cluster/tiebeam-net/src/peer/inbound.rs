@@ -1,4 +1,8 @@
 //! Handles the streams that a peer opens.
+//!
+//! A unidirectional stream is a lane. The thread that receives a datagram passes its complete frames to
+//! [`InboundHandler::frame`], without a task in between. A bidirectional stream carries one request and its response,
+//! and gets a task of its own. Short requests travel as frames of a lane instead.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -23,7 +27,7 @@ use crate::{Features, Service};
 pub(super) struct InboundHandler {
     pub(super) peer: Arc<Inner>,
     pub(super) handler: Arc<dyn Handler>,
-    /// In KiB.
+    /// Limits the memory of the requests that are being read. One permit is one KiB.
     memory: Semaphore,
     /// The size of the responses that the peer hasn't read yet, in bytes.
     unread_bytes: AtomicUsize,
@@ -36,6 +40,7 @@ pub(super) struct InboundHandler {
     unread_logged: AtomicBool,
 }
 
+/// Passes the peer's frames and requests to `handler` until the connection ends.
 pub(super) fn start(peer: &Peer, handler: Arc<dyn Handler>) {
     let inbound = Arc::new(InboundHandler {
         peer: Arc::clone(&peer.inner),
@@ -46,13 +51,16 @@ pub(super) fn start(peer: &Peer, handler: Arc<dyn Handler>) {
         too_large_logged: AtomicBool::new(false),
         unread_logged: AtomicBool::new(false),
     });
+
     if peer.inner.agreed.features.contains(Features::SHORT) {
         peer.inner.short_requests.open(peer);
     }
+
     let shared = Arc::clone(&inbound);
     let receive = Box::new(move |lane, frame| shared.frame(lane, frame));
     let frame_receiver = Arc::new(FrameReceiver { identity: peer.inner.identity.clone(), receive });
     peer.inner.connection.serve(&frame_receiver);
+
     drop(tiebeam_world::spawn("net.requests", async move {
         Arc::clone(&inbound).accept_requests().await;
         inbound.peer.short_requests.end();
@@ -61,6 +69,7 @@ pub(super) fn start(peer: &Peer, handler: Arc<dyn Handler>) {
 }
 
 impl InboundHandler {
+    /// Passes a frame of a lane to the handler, unless it belongs to a short request.
     fn frame(self: &Arc<Self>, lane: Lane, frame: Bytes) {
         if lane.service == Service::REQUEST {
             if let Err(ProtocolViolation(detail)) = self.peer.short_requests.receive(self, frame) {
@@ -68,6 +77,7 @@ impl InboundHandler {
             }
             return;
         }
+
         // A few threads handle the frames of all peers, and must survive a panic. The connection must end, because the
         // lane would have a gap.
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| self.handler.frame(lane, frame))) {
@@ -92,6 +102,7 @@ impl InboundHandler {
         }
     }
 
+    /// Reads the request of one stream, `[service u16][size u32][body]`, and writes the response.
     async fn serve_request(self: Arc<Self>, mut send: SendStream, mut recv: RecvStream) {
         let mut header = [0; 6];
         if let Err(error) = recv.read_exact(&mut header).await {
@@ -103,12 +114,16 @@ impl InboundHandler {
         let [s0, s1, length @ ..] = header;
         let service = Service(u16::from_be_bytes([s0, s1]));
         let size = u32::from_be_bytes(length) as usize;
+
         if !self.admits(service) {
             recv.stop(FORBIDDEN);
             return send_response(&mut send, ResponseStatus::Forbidden, Bytes::new()).await;
         }
+
+        // The response to a short request comes on a stream of its own if it is too large for a lane.
         let is_response = service == Service::ANSWER;
-        if size > FRAME_BYTES_MAX + if is_response { RESPONSE_HEAD_BYTES } else { 0 } {
+        let size_max = if is_response { FRAME_BYTES_MAX + RESPONSE_HEAD_BYTES } else { FRAME_BYTES_MAX };
+        if size > size_max {
             if !self.too_large_logged.swap(true, Ordering::Relaxed) {
                 tracing::warn!(
                     peer = %self.peer.identity,
@@ -121,17 +136,20 @@ impl InboundHandler {
             recv.stop(TOO_LARGE);
             return send_too_large(&mut send, size).await;
         }
+
         let kib = u32::try_from(size.div_ceil(1024)).unwrap_or(u32::MAX);
         let Ok(memory) = self.memory.acquire_many(kib).await else { return };
         // The request is incomplete, because the peer cancelled it or is gone.
         let Ok(body) = read_body(&mut recv, size).await else { return };
         drop(memory);
+
         if is_response {
             if let Err(ProtocolViolation(detail)) = self.peer.short_requests.response_on_stream(body) {
                 self.close_for_violation(detail);
             }
             return send_response(&mut send, ResponseStatus::Ok, Bytes::new()).await;
         }
+
         let stopped = send.stopped();
         tokio::select! {
             result = self.handler.request(service, body) => self.respond(&mut send, result).await,
@@ -140,10 +158,12 @@ impl InboundHandler {
         }
     }
 
+    /// Sends the handler's result, unless the peer leaves too many responses unread.
     async fn respond(&self, send: &mut SendStream, result: Result<Bytes, Declined>) {
         let size = result.as_ref().map_or(0, Bytes::len);
         let waiting = self.unread_bytes.fetch_add(size, Ordering::Relaxed) + size;
         let counted = CountedBytes { bytes: &self.unread_bytes, size };
+
         // A peer that sends requests and never reads could otherwise fill this node's memory with responses.
         if waiting > UNREAD_BYTES_MAX {
             if !self.unread_logged.swap(true, Ordering::Relaxed) {
@@ -157,9 +177,10 @@ impl InboundHandler {
             // Free the memory before sending the error, which the peer may not read either.
             drop((result, counted));
             let text = format!("responses of {waiting} bytes are waiting to be read, the limit is {UNREAD_BYTES_MAX}");
-            return respond(send, Err(Declined::Failed(text))).await;
+            return send_result(send, Err(Declined::Failed(text))).await;
         }
-        respond(send, result).await;
+
+        send_result(send, result).await;
     }
 
     fn close_for_violation(&self, detail: &str) {
@@ -180,7 +201,7 @@ impl Drop for CountedBytes<'_> {
     }
 }
 
-async fn respond(send: &mut SendStream, result: Result<Bytes, Declined>) {
+async fn send_result(send: &mut SendStream, result: Result<Bytes, Declined>) {
     match result {
         Ok(body) if body.len() > FRAME_BYTES_MAX => send_too_large(send, body.len()).await,
         Ok(body) => send_response(send, ResponseStatus::Ok, body).await,

@@ -1,3 +1,6 @@
+//! The sending side of a lane: an ordered sequence of frames on one QUIC stream. The frames wait in a [`LaneQueue`]
+//! until the connection writes them, so that a sender never waits for the network.
+
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
@@ -59,16 +62,17 @@ impl LaneSender {
             Ok(()) => {}
             Err(error @ SendError::Overflow { .. }) => {
                 drop(waiting);
-                let detail = format!("{:?} is full", self.lane.lane);
-                let _ = self.ended.set(Refusal::local(Reason::Overflow, detail.clone()));
-                self.connection.close(Reason::Overflow.code(), detail.into());
+                self.close_for_overflow();
                 return Err(error);
             }
             Err(error) => return Err(error),
         }
+
         let is_full = waiting.is_full();
         let bytes = waiting.bytes();
         drop(waiting);
+
+        // The next flush of the endpoint visits only marked connections.
         if self.lane.touch() {
             self.connection.mark();
         }
@@ -76,6 +80,15 @@ impl LaneSender {
             self.connection.flush();
         }
         Ok(bytes)
+    }
+
+    /// Closes the connection, because a dropped frame would leave a gap in the lane.
+    #[cold]
+    fn close_for_overflow(&self) {
+        let detail = format!("{:?} is full", self.lane.lane);
+        // An earlier reason remains.
+        let _ = self.ended.set(Refusal::local(Reason::Overflow, detail.clone()));
+        self.connection.close(Reason::Overflow.code(), detail.into());
     }
 
     /// Returns how many bytes wait in the lane.
@@ -95,12 +108,14 @@ impl LaneSender {
             let mut written = std::pin::pin!(self.lane.written.notified());
             // Register for notifications before the check, so that none is missed.
             written.as_mut().enable();
+
             {
                 let waiting = self.lane.waiting();
                 if waiting.bytes() <= bytes || waiting.is_closed() {
                     return;
                 }
             }
+
             written.await;
         }
     }

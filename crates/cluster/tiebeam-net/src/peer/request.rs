@@ -37,11 +37,13 @@ pub(super) async fn on_stream(peer: &Inner, service: Service, body: &[Bytes]) ->
     let _stream = streams.acquire().await.map_err(|_| RequestError::Lost)?;
     let (send, mut recv) = peer.connection.open_bi().await.map_err(|_| RequestError::Lost)?;
     let mut reset_on_drop = ResetOnDrop(Some(send));
+
     let size = u32::try_from(body.iter().map(Bytes::len).sum::<usize>()).expect("checked against the limit");
     let [s0, s1] = service.0.to_be_bytes();
     let [l0, l1, l2, l3] = size.to_be_bytes();
     let header = Bytes::copy_from_slice(&[s0, s1, l0, l1, l2, l3]);
     let mut chunks: Vec<_> = std::iter::once(header).chain(body.iter().cloned()).collect();
+
     // A peer that refuses the request stops the stream. Its response contains the reason.
     if let Some(send) = &mut reset_on_drop.0 {
         match send.write_all_chunks(&mut chunks).await {
@@ -50,6 +52,7 @@ pub(super) async fn on_stream(peer: &Inner, service: Service, body: &[Bytes]) ->
         }
         send.finish();
     }
+
     let response = read_response(&mut recv).await;
     drop(reset_on_drop.0.take());
     response
@@ -84,20 +87,21 @@ async fn read_response(recv: &mut RecvStream) -> Result<Bytes, RequestError> {
 pub(super) async fn read_body(recv: &mut RecvStream, size: usize) -> Result<Bytes, ReadExactError> {
     let mut body = BytesMut::new();
     while body.len() < size {
-        match recv.read_chunk(size - body.len()).await.map_err(ReadExactError::ReadError)? {
-            // A small body usually is a single chunk that needn't be copied.
-            Some(chunk) if body.is_empty() && chunk.len() == size => return Ok(chunk),
-            Some(chunk) => {
-                if body.capacity() - body.len() < chunk.len() {
-                    // Each step copies the body so far, so there are few of them.
-                    let mut larger = BytesMut::with_capacity(size.min((body.len() + chunk.len()) * GROWTH_FACTOR));
-                    larger.extend_from_slice(&body);
-                    body = larger;
-                }
-                body.extend_from_slice(&chunk);
-            }
-            None => return Err(ReadExactError::FinishedEarly(body.len())),
+        let chunk = recv.read_chunk(size - body.len()).await.map_err(ReadExactError::ReadError)?;
+        let Some(chunk) = chunk else { return Err(ReadExactError::FinishedEarly(body.len())) };
+
+        // A small body usually is a single chunk that needn't be copied.
+        if body.is_empty() && chunk.len() == size {
+            return Ok(chunk);
         }
+
+        if body.capacity() - body.len() < chunk.len() {
+            // Each step copies the body so far, so there are few of them.
+            let mut larger = BytesMut::with_capacity(size.min((body.len() + chunk.len()) * GROWTH_FACTOR));
+            larger.extend_from_slice(&body);
+            body = larger;
+        }
+        body.extend_from_slice(&chunk);
     }
     Ok(body.freeze())
 }

@@ -29,7 +29,7 @@ pub enum RequestError {
     /// The maximum number of requests is running or waiting. Nothing was sent.
     #[error("{limit} requests are already waiting, the limit")]
     Overloaded {
-        /// The limit.
+        /// How many requests to one peer may run or wait at once.
         limit: usize,
     },
 }

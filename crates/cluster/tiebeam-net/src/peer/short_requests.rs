@@ -117,7 +117,9 @@ impl ShortRequests {
             }
             Message::Cancel { id } => {
                 let abort_handle = lock(&self.serving).remove(&id);
-                abort_handle.iter().for_each(AbortHandle::abort);
+                if let Some(abort_handle) = abort_handle {
+                    abort_handle.abort();
+                }
                 Ok(())
             }
         }
@@ -140,6 +142,7 @@ impl ShortRequests {
                 return Err(ProtocolViolation("too many short requests, or a duplicate id"));
             }
         }
+
         let short_requests = Arc::clone(self);
         let inbound = Arc::clone(inbound);
         drop(tiebeam_world::spawn("net.short_request", async move {
@@ -155,6 +158,7 @@ impl ShortRequests {
                 response.unwrap_or_else(|_| Err(Some(Declined::Failed("handler panicked".to_owned()))))
             });
             let response = Abortable::new(response, registration).await;
+
             // The request is finished or cancelled. In both cases the peer may send another one.
             lock(&short_requests.serving).remove(&id);
             if let Ok(response) = response {
@@ -182,12 +186,14 @@ impl ShortRequests {
             Err(Some(Declined::NoService)) => (ResponseStatus::NoService, Bytes::new()),
             Err(Some(Declined::Failed(text))) => (ResponseStatus::Failed, truncated_text(text)),
         };
+
         let head = ResponseHead { id, status };
         if body.len() > SHORT_BYTES_MAX {
             // If the connection is lost, nobody waits for the response.
             let _ = request::on_stream(&inbound.peer, Service::ANSWER, &[head.to_bytes(), body]).await;
             return;
         }
+
         let lane = self.lane(service);
         lane.wait_until_below(WAITING_BYTES_MAX).await;
         if (Message::Response { head, body }).queue(lane).is_ok() {

@@ -227,6 +227,7 @@ impl DelayWindow {
             }
             .min(BYTES_MAX);
         }
+
         self.round_at = now;
         self.rtt = Duration::MAX;
     }

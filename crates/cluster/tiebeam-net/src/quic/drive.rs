@@ -215,9 +215,10 @@ impl State {
     fn transmit(&mut self, endpoint: &endpoint::Shared, notifications: &Notifications, now: Instant) -> bool {
         let socket = &*endpoint.socket;
         let is_bulk = self.proto.congestion_state().window() >= BULK_WINDOW_BYTES;
-        let fitting =
-            if is_bulk { BULK_BATCH_BYTES_MAX } else { BATCH_BYTES_MAX } / usize::from(self.proto.current_mtu());
+        let batch_bytes = if is_bulk { BULK_BATCH_BYTES_MAX } else { BATCH_BYTES_MAX };
+        let fitting = batch_bytes / usize::from(self.proto.current_mtu());
         let segments_max = fitting.clamp(1, socket.segments_max());
+
         loop {
             // Read the lanes before each system call, so that a frame on another lane doesn't wait until a full window
             // was sent.
@@ -225,6 +226,7 @@ impl State {
             if self.error.is_none() {
                 self.window.sent(self.lanes.write(&mut self.proto));
             }
+
             let mut transmit = match self.unsent.take() {
                 Some(transmit) => transmit,
                 None => {
@@ -235,11 +237,13 @@ impl State {
                     }
                 }
             };
+
             transmit.destination = self.path.address;
             transmit.src_ip = self.path.local_ip;
             if let Some(Probe { sent: sent @ None, .. }) = &mut self.probe {
                 *sent = self.buffer.first_chunk().copied();
             }
+
             if !send(socket, &transmit, &self.buffer) {
                 self.unsent = Some(transmit);
                 endpoint.drive_soon(self.handle);
@@ -332,6 +336,7 @@ pub(super) fn send(socket: &dyn Socket, transmit: &Transmit, buffer: &[u8]) -> b
         segment_size: transmit.segment_size,
         src_ip: transmit.src_ip,
     };
+
     match socket.send(&datagrams) {
         Ok(()) => {
             count_transferred(transmit.size);

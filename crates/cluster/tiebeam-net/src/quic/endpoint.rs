@@ -116,6 +116,7 @@ impl Endpoint {
             frames: Vec::new(),
             busy_poll: BusyPoll::default(),
         };
+
         let shared = Arc::new(Shared {
             socket,
             silence,
@@ -134,6 +135,7 @@ impl Endpoint {
             incoming: Notify::new(),
             idle: Notify::new(),
         });
+
         let guards = vec![
             tiebeam_world::spawn("net.receive", Arc::clone(&shared).receive_loop()).into_guard(),
             tiebeam_world::spawn("net.timers", Arc::clone(&shared).watch_timers()).into_guard(),
@@ -308,6 +310,7 @@ impl Incoming {
                 }
             }
         };
+
         drop(inner.lock_state());
         Ok(Connection::new(inner, Arc::clone(&self.endpoint.tasks)))
     }
@@ -474,6 +477,7 @@ impl Shared {
             receiver.busy_poll.hit(tiebeam_world::std_now());
         }
         self.release_receiver(receiver);
+
         match received {
             Ok(()) => {
                 self.last_polled.store(tiebeam_world::now().nanos, Ordering::SeqCst);
@@ -518,12 +522,14 @@ impl Shared {
     ) -> io::Result<()> {
         tiebeam_world::shorten_time_slices();
         let Receiver { memory, events, frames, .. } = &mut *receiver;
+
         let mut metas = [RecvMeta::default(); BATCH];
         let count = {
             let mut slices = memory.chunks_exact_mut(DATAGRAMS_BYTES_MAX).map(IoSliceMut::new);
             let mut buffers: [_; BATCH] = std::array::from_fn(|_| slices.next().expect("memory is for BATCH buffers"));
             take(&*self.socket, &mut buffers, &mut metas)?
         };
+
         let arrived = metas[..count].iter().zip(memory.chunks_exact(DATAGRAMS_BYTES_MAX));
         {
             let mut routes = lock(&self.routes);
@@ -539,6 +545,7 @@ impl Shared {
                 }
             }
         }
+
         let now = tiebeam_world::std_now();
         let mut events = events.drain(..).peekable();
         while let Some((connection, event)) = events.next() {
@@ -553,6 +560,7 @@ impl Shared {
             if let Some(frame_receiver) = &frame_receiver {
                 state.read_lanes(self, &connection.notifications, frame_receiver, frames);
             }
+
             if (1..=FRAMES_BEFORE_SEND_MAX).contains(&frames.len()) {
                 // The handlers may respond before a full window is sent, so that their responses share packets with
                 // the other data.
@@ -565,9 +573,12 @@ impl Shared {
                 drop(connection.lock_state());
             }
         }
+
         drop(events);
         deliver_frames(frames);
-        metas[..count].iter().for_each(|meta| drive::count_transferred(meta.len));
+        for meta in &metas[..count] {
+            drive::count_transferred(meta.len);
+        }
         Ok(())
     }
 
@@ -584,6 +595,7 @@ impl Shared {
         response.clear();
         let ecn = meta.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
         let now = tiebeam_world::std_now();
+
         match proto.handle(now, meta.addr, meta.dst_ip, ecn, datagram, response) {
             Some(DatagramEvent::ConnectionEvent(handle, event)) => {
                 let Some(connection) = connections.get(&handle) else { return };
@@ -591,6 +603,7 @@ impl Shared {
                     events.push((Arc::clone(connection), event));
                     return;
                 }
+
                 // QUIC drops datagrams from any other address than that of the handshake.
                 let NetworkPath { address, local_ip } = connection.first_path;
                 let readdressed = proto.handle(now, address, local_ip, ecn, BytesMut::from(received), response);
@@ -625,8 +638,10 @@ impl Shared {
                 tracing::error!(%error, "can't wait for the socket, receiving has stopped");
                 return;
             }
+
             let received = self.receive_unless_busy();
             is_drained = !matches!(received, Some(Ok(())));
+
             match received {
                 // Let the receivers of the frames run before receiving more.
                 Some(Ok(())) => {

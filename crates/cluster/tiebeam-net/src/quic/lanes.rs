@@ -146,6 +146,7 @@ impl Lanes {
             // Clear the bits first, so that frames that are queued from here on set them again.
             dirty = self.dirty.swap(0, Ordering::AcqRel);
         }
+
         let writing = dirty | std::mem::take(&mut self.unblocked);
         let mut ready = writing;
         while ready != 0 {
@@ -221,6 +222,7 @@ impl Lanes {
             Ok(chunks) => chunks,
             Err(ReadableError::ClosedStream | ReadableError::IllegalOrderedRead) => return Ok(()),
         };
+
         let mut is_open = true;
         let mut refused = None;
         loop {
@@ -245,6 +247,7 @@ impl Lanes {
             }
         }
         let _ = chunks.finalize();
+
         if let Some(service) = refused {
             let _ = recv.stop(FORBIDDEN);
             if !std::mem::replace(&mut self.forbidden_logged, true) {
@@ -252,6 +255,7 @@ impl Lanes {
             }
             is_open = false;
         }
+
         if !is_open {
             self.inbound.remove(&stream);
         }
@@ -265,9 +269,13 @@ impl OutboundLane {
             Some(stream) => stream,
             None => match connection.streams().open(Dir::Uni) {
                 Some(stream) => *self.stream.insert(stream),
-                None => return self.is_blocked = true,
+                None => {
+                    self.is_blocked = true;
+                    return;
+                }
             },
         };
+
         let mut written = 0;
         let chunks = self.chunks.make_contiguous();
         let mut send = connection.send_stream(stream);
@@ -286,6 +294,7 @@ impl OutboundLane {
                 Err(WriteError::Stopped(_) | WriteError::ClosedStream) => break,
             }
         }
+
         self.chunks.drain(..next);
         if written > 0 {
             self.lane.waiting().written(written);
@@ -321,6 +330,7 @@ impl InboundLane {
                 let missing = (HEAD_BYTES - self.head.len()).min(chunk.len());
                 self.head.extend_from_slice(&chunk.split_to(missing));
                 let [s0, s1, index] = self.head[..] else { return Ok(()) };
+
                 let lane = Lane { service: Service(u16::from_be_bytes([s0, s1])), index };
                 if !frame_receiver.identity.may_use(lane.service) {
                     return Err(LaneReadError::Forbidden(lane.service));
@@ -334,6 +344,7 @@ impl InboundLane {
                 *self.lane.insert(lane)
             }
         };
+
         self.frames.push(chunk);
         loop {
             match self.frames.next_frame() {

@@ -213,6 +213,7 @@ impl RecvStream {
         if self.is_finished {
             return Poll::Ready(Ok(None));
         }
+
         let mut locked = self.connection.lock_state();
         let error = locked.error();
         let mut stream = locked.proto().recv_stream(self.id);
@@ -224,6 +225,7 @@ impl RecvStream {
         };
         let next = chunks.next(max);
         let _ = chunks.finalize();
+
         Poll::Ready(match next {
             Ok(Some(chunk)) => Ok(Some(chunk.bytes)),
             Ok(None) => {

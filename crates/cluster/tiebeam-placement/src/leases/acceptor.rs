@@ -103,6 +103,7 @@ impl Acceptor {
         if !voters.replaces(&self.voters) {
             return;
         }
+
         let was_voter = self.is_voter();
         self.voters = voters.clone();
         self.newest_version = self.newest_version.max(voters.version);
@@ -118,6 +119,7 @@ impl Acceptor {
         self.clock.advance(now);
         // The holder knows later voters than this one, which has yet to learn of that decision.
         self.newest_version = self.newest_version.max(request.voters_version);
+
         if !self.is_voter()
             || request.voters_version != self.voters.version
             || self.newest_version != self.voters.version
@@ -133,6 +135,7 @@ impl Acceptor {
     fn decide(&mut self, holder: HolderId, lease_id: &LeaseId) -> Decision {
         let now = self.clock.now;
         let until = self.clock.now + self.lease;
+
         let mut fence_min = self.fence_floor;
         if let Some(grant) = self.grants.get_mut(&lease_id.resource) {
             if (grant.holder, grant.fence) == (holder, lease_id.fence) && !grant.is_released {
@@ -140,6 +143,7 @@ impl Acceptor {
                 self.last_grant_ends = until;
                 return Decision::Granted;
             }
+            // The grant of another holder lasts until it expires or is released.
             if grant.until > now && !tiebeam_world::mutation("grant-twice") {
                 if grant.waiting.len() < WAITING_MAX {
                     grant.waiting.insert(holder.0);
@@ -148,6 +152,7 @@ impl Acceptor {
             }
             fence_min = fence_min.max(grant.fence);
         }
+
         if let Some(left) = self.silence_left() {
             return Decision::Silent { left_ms: millis_rounded_up(left) };
         }
@@ -157,6 +162,7 @@ impl Acceptor {
         if lease_id.resource.len() > NAME_BYTES_MAX || !self.has_room(&lease_id.resource) {
             return Decision::Full;
         }
+
         self.record_grant(holder, lease_id, until);
         Decision::Granted
     }
@@ -186,6 +192,7 @@ impl Acceptor {
                     continue;
                 }
             }
+
             // The holder gave up before its request arrived. Remember that, so that a late request isn't granted.
             let is_name_valid = lease_id.resource.len() <= NAME_BYTES_MAX;
             if is_name_valid && lease_id.fence > self.fence_floor && self.has_room(&lease_id.resource) {
@@ -272,10 +279,12 @@ impl Acceptor {
         let count_answers = |remembers: bool| answers.iter().filter(|(_, answer)| **answer == remembers).count();
         let remembering = count_answers(true);
         let forgetful = count_answers(false) + 1;
+
         let is_silent = self.clock.now < self.silent_until;
         let majority_cannot_remember =
             count.saturating_sub(forgetful) < majority && answers.len() + 1 >= majority && !is_silent;
         let is_late = self.clock.now.saturating_sub(*since) >= RECOVERY_TIME_MAX && answers.len() + 1 >= majority;
+
         if remembering >= majority || majority_cannot_remember || is_late {
             if remembering < majority && count > 1 {
                 tracing::info!(

@@ -170,6 +170,7 @@ impl Holder {
         if !voters.replaces(&self.voters) {
             return;
         }
+
         self.voters = Arc::clone(voters);
         let is_acquiring = |want: &WantedLease| matches!(want.state, State::Acquiring(_));
         let acquiring: Vec<String> =
@@ -177,6 +178,7 @@ impl Holder {
         for resource in acquiring {
             self.fail_attempt(now, &resource);
         }
+
         for want in self.wants.values_mut() {
             want.next_request_at = now;
             if let State::Held { granted, .. } = &mut want.state {
@@ -191,6 +193,7 @@ impl Holder {
         if sent.voters.version != self.voters.version {
             return;
         }
+
         let until = sent.began + self.times.valid_for();
         let lease_ids = Arc::clone(&sent.lease_ids);
         for (index, lease_id) in lease_ids.iter().enumerate() {
@@ -217,6 +220,7 @@ impl Holder {
         if let Some(Decision::FenceTooLow { fence }) = decision {
             self.fence = self.fence.max(fence);
         }
+
         let soon = now + self.times.retry_delay_min() * 16;
         let voters = Arc::clone(&self.voters);
         let want = self.wants.get_mut(&lease_id.resource).filter(|want| want.is_for(lease_id.fence));
@@ -227,6 +231,7 @@ impl Holder {
             }
             return;
         };
+
         match &mut want.state {
             State::Held { granted, until: held, .. } if *held > now => match decision {
                 Some(Decision::Granted) => {
@@ -270,6 +275,7 @@ impl Holder {
         for resource in over {
             self.end_lease(now, &resource);
         }
+
         let forgotten = now - self.times.lease;
         self.rounds.retain(|_, round| round.began >= forgotten);
         self.send_due_requests(now, wall_ms);
@@ -292,6 +298,7 @@ impl Holder {
         let times = self.times;
         let Some(want) = self.wants.get_mut(resource) else { return };
         let State::Acquiring(attempt) = std::mem::replace(&mut want.state, State::Waiting) else { return };
+
         want.failures = want.failures.saturating_add(1);
         // Nodes that compete for a resource choose from ever longer delays.
         let spread = (times.retry_delay_min() * (1 << want.failures.min(5))).min(times.retry_delay_max());
@@ -299,6 +306,7 @@ impl Holder {
         if let Some(want) = self.wants.get_mut(resource) {
             want.next_request_at = now + attempt.wait.min(times.retry_delay_max()) + jitter;
         }
+
         let holder = attempt.holder;
         self.failed_attempts.push(LeaseId { resource: resource.to_owned(), fence: attempt.fence });
         self.outputs.push_back(Output::Denied { resource: resource.to_owned(), holder });
@@ -316,6 +324,7 @@ impl Holder {
         if self.voters.nodes.is_empty() || !self.wants.values().any(|want| want.next_request_at <= now && due(want)) {
             return;
         }
+
         let resources: Vec<String> =
             self.wants.iter().filter(|(_, want)| due(want)).map(|(resource, _)| resource.clone()).collect();
         for resources in resources.chunks(LEASES_PER_REQUEST_MAX) {
@@ -330,6 +339,7 @@ impl Holder {
         let times = self.times;
         let next = self.fence.next(wall_ms);
         let want = self.wants.get_mut(resource)?;
+
         let fence = match &want.state {
             State::Held { fence, .. } => *fence,
             State::Waiting | State::Acquiring(_) => {
@@ -345,6 +355,7 @@ impl Holder {
                 next
             }
         };
+
         want.next_request_at = now + times.renew_interval();
         Some(LeaseId { resource: resource.to_owned(), fence })
     }
@@ -353,10 +364,12 @@ impl Holder {
         self.round += 1;
         let lease_ms = u32::try_from(self.times.lease.as_millis()).unwrap_or(u32::MAX);
         let acquire = AcquireRequest { voters_version: self.voters.version, lease_ms, lease_ids: lease_ids.clone() };
+
         for to in &self.voters.nodes {
             let send = Output::Send { to: *to, round: Some(self.round), request: Request::Acquire(acquire.clone()) };
             self.outputs.push_back(send);
         }
+
         let round = Round { began: now, voters: Arc::clone(&self.voters), lease_ids: lease_ids.into() };
         self.rounds.insert(self.round, round);
     }

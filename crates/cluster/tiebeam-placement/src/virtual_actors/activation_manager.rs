@@ -174,6 +174,7 @@ impl<P: PendingMessage> ActivationManager<P> {
                 if waiting.len() >= limit {
                     waiting.retain(|(_, message)| message.is_awaited(now));
                 }
+
                 if waiting.len() < limit {
                     waiting.push_back((key.to_owned(), message))
                 } else {
@@ -197,6 +198,7 @@ impl<P: PendingMessage> ActivationManager<P> {
         let count = self.activations;
         let Some(Shard::Held(held)) = self.shards.get_mut(&shard) else { return };
         let activation = ActivationId { shard, fence: held.fence, key: key.to_owned() };
+
         match held.slots.get_mut(key) {
             Some(Slot::Running { pid, used }) => {
                 *used = now;
@@ -280,11 +282,15 @@ impl<P: PendingMessage> ActivationManager<P> {
         let is_draining = self.is_draining(activation);
         let Some(slot) = self.slot(activation) else {
             // The lease was lost in the meantime.
-            self.outputs.extend(started.ok().map(Output::Kill));
+            if let Ok(pid) = started {
+                self.outputs.push_back(Output::Kill(pid));
+            }
             return;
         };
+
         let Slot::Starting { waiting } = slot else { return };
         let waiting = std::mem::take(waiting);
+
         match started {
             Ok(pid) => {
                 *slot = Slot::Running { pid, used: now };
@@ -313,12 +319,14 @@ impl<P: PendingMessage> ActivationManager<P> {
                 if *known != pid {
                     return;
                 }
+
                 let waiting = std::mem::take(waiting);
                 if waiting.is_empty() || self.is_draining(activation) {
                     self.remove_actor(now, activation);
                     self.redirect_all(waiting);
                     return;
                 }
+
                 if let Some(slot) = self.slot(activation) {
                     *slot = Slot::Starting { waiting };
                 }
@@ -357,6 +365,7 @@ impl<P: PendingMessage> ActivationManager<P> {
                 _ => {}
             }
         }
+
         for (shard, owner) in moved {
             if let Some(Shard::Wanted { waiting, .. }) = self.shards.get_mut(&shard) {
                 for (_, message) in std::mem::take(waiting) {
@@ -365,6 +374,7 @@ impl<P: PendingMessage> ActivationManager<P> {
             }
             self.release(shard);
         }
+
         if self.rules.is_singleton && !self.is_closing && self.shards.is_empty() && owner_of(0) == Some(self.me) {
             self.claim(now, 0, VecDeque::new());
         }
@@ -395,11 +405,14 @@ impl<P: PendingMessage> ActivationManager<P> {
                     if *check_at <= now {
                         *check_at = now + CHECK_INTERVAL;
                         waiting.retain(|(_, message)| message.is_awaited(now));
-                        due.extend((waiting.is_empty() && !self.rules.is_singleton).then_some((*shard, Due::Release)));
+                        if waiting.is_empty() && !self.rules.is_singleton {
+                            due.push((*shard, Due::Release));
+                        }
                     }
                     continue;
                 }
             };
+
             match held.handover {
                 Handover::Scheduled(at) if at <= now => due.push((*shard, Due::Handover)),
                 Handover::Draining(until) if until <= now => due.push((*shard, Due::Kill)),
@@ -411,6 +424,7 @@ impl<P: PendingMessage> ActivationManager<P> {
                 _ => {}
             }
         }
+
         for (shard, due) in due {
             match due {
                 Due::Handover => self.start_handover(now, shard),
@@ -419,6 +433,7 @@ impl<P: PendingMessage> ActivationManager<P> {
                 Due::Kill => self.kill(now, shard),
             }
         }
+
         if self.idle_check_at <= now {
             self.idle_check_at = now + self.rules.idle / IDLE_CHECKS;
             self.stop_idle(now);

@@ -20,8 +20,9 @@ use super::host::IncomingMessage;
 use super::ring::shard_of;
 use super::{VirtualError, VirtualRef};
 
-/// The minimum and maximum delay before a message is sent again that no host accepted.
-const RETRY_DELAY: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
+/// The first delay before a message is sent again that no host accepted. It doubles with each attempt.
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(2);
+const RETRY_DELAY_MAX: Duration = Duration::from_millis(100);
 
 /// A call to a virtual actor, made when this is awaited. It returns the response or a [`VirtualError`].
 ///
@@ -132,19 +133,23 @@ impl<A: Actor> VirtualRef<A> {
         if self.node.voters().now().nodes.is_empty() {
             return Err(VirtualError::NoVoters);
         }
+
         let until = tiebeam_world::now() + timeout;
         let checked = Bytes::from(checked);
-        let at = (self.kind, shard_of(&self.key));
+        let shard = shard_of(&self.key);
+        let owner_key = (self.kind, shard);
         let hosts = self.node.virtual_actors();
-        let mut owner_hint = lock(&hosts.last_owners).get(&at).copied();
-        let mut pause = RETRY_DELAY.0;
+        let mut owner_hint = lock(&hosts.last_owners).get(&owner_key).copied();
+        let mut pause = RETRY_DELAY_MIN;
+
         loop {
             let ring = hosts.ring(&*self.node, self.kind);
             let hinted_owner = owner_hint.take().filter(|node| ring.gateway(*node).is_some());
-            let host = hinted_owner.or_else(|| ring.owner(self.kind, at.1)).ok_or(VirtualError::NoHost(self.kind))?;
+            let host = hinted_owner.or_else(|| ring.owner(self.kind, shard)).ok_or(VirtualError::NoHost(self.kind))?;
             if tiebeam_world::now() >= until {
                 return Err(VirtualError::NotTaken);
             }
+
             let body = match self.node.system().format_for([host]) {
                 Format::Checked => checked.clone(),
                 Format::Plain => encode(Format::Plain).ok_or(VirtualError::Incompatible)?.1.into(),
@@ -164,18 +169,20 @@ impl<A: Actor> VirtualRef<A> {
                 }
                 None => self.send_local(mode, tag, body, until).await,
             };
+
             match self.classify(sent, host)? {
                 Attempt::Answered(answer) => {
-                    lock(&hosts.last_owners).insert(at, host);
+                    lock(&hosts.last_owners).insert(owner_key, host);
                     return Ok(answer);
                 }
                 Attempt::Elsewhere(node) => {
-                    lock(&hosts.last_owners).remove(&at);
+                    lock(&hosts.last_owners).remove(&owner_key);
                     owner_hint = node;
                 }
             }
+
             tiebeam_world::sleep(pause / 2 + jitter(pause / 2)).await;
-            pause = (pause * 2).min(RETRY_DELAY.1);
+            pause = (pause * 2).min(RETRY_DELAY_MAX);
         }
     }
 

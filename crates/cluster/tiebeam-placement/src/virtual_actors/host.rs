@@ -147,12 +147,14 @@ pub(super) async fn open(
             }
         }
     };
+
     let manager = ActivationManager::new(tiebeam_world::now(), node.me().node, rules);
     let state = HostState { manager, claims: BTreeMap::new(), serial: 0 };
     let wake = Notify::new();
     let became_empty = Notify::new();
     let tasks = Mutex::default();
     let host = Arc::new(KindHost { kind, start, handover, state: Mutex::new(state), wake, became_empty, tasks });
+
     {
         let mut hosts = write_lock(&virtual_actors.hosts);
         if hosts.contains_key(kind) {
@@ -160,6 +162,7 @@ pub(super) async fn open(
         }
         hosts.insert(kind, Arc::clone(&host));
     }
+
     let group = Groups::new(Arc::<dyn VirtualActorsContext>::clone(node)).scope(SCOPE).group::<Gateway>(kind);
     let events = group.events().map_err(HostError::Watch).and_then(|events| {
         group.join(&gateway)?;
@@ -168,6 +171,7 @@ pub(super) async fn open(
     let events = events.inspect_err(|_| {
         write_lock(&virtual_actors.hosts).remove(kind);
     })?;
+
     let tasks = [
         spawn(node.runtime(), "cluster.virtual", watch_hosts(Arc::clone(node), Arc::clone(&host), events)).into_guard(),
         spawn(node.runtime(), "cluster.virtual", run(Arc::clone(node), Arc::clone(&host))).into_guard(),
@@ -180,14 +184,17 @@ pub(super) async fn open(
 pub(super) async fn close(node: &Arc<dyn VirtualActorsContext>, kind: &str) -> bool {
     let Some(host) = node.virtual_actors().host(kind) else { return false };
     host.stop_receiving().await;
+
     let gateway = node.virtual_actors().gateway.lock().await.clone();
     if let Some(gateway) = gateway {
         let group = Groups::new(Arc::<dyn VirtualActorsContext>::clone(node)).scope(SCOPE).group::<Gateway>(host.kind);
         // This fails only if the gateway has ended, which also removes it from the group.
         let _ = group.leave(&gateway);
     }
+
     host.apply_and_wake(node, |state| state.manager.close(tiebeam_world::now()));
     host.send_received(node).await;
+
     loop {
         // Register for the notification before the check, so that none is missed.
         let became_empty = host.became_empty.notified();
@@ -196,6 +203,7 @@ pub(super) async fn close(node: &Arc<dyn VirtualActorsContext>, kind: &str) -> b
         }
         became_empty.await;
     }
+
     lock(&host.tasks).clear();
     write_lock(&node.virtual_actors().hosts).remove(kind);
     true
@@ -291,11 +299,13 @@ impl KindHost {
                     Output::Kill(pid) => node.system().exit(pid, ExitReason::Kill),
                 }
             }
+
             if state.manager.has_no_shards() {
                 self.became_empty.notify_waiters();
             }
             result
         };
+
         // Call these without the lock, because they run the caller's code.
         for (answer, refused) in answers {
             answer(refused);
@@ -328,6 +338,7 @@ impl KindHost {
         let activation = Activation { key: id.key.clone(), fence: id.fence };
         let host = Arc::clone(self);
         let node = Arc::clone(node);
+
         drop(spawn(node.clone().runtime(), "cluster.virtual", async move {
             // Creating the arguments runs the user's code, which may panic.
             let start = AssertUnwindSafe(host.import_or_start(&node, activation, starter));
@@ -338,12 +349,15 @@ impl KindHost {
                 tracing::warn!(kind = host.kind, key = id.key, %reason, "virtual actor does not start");
             }
             host.apply_and_wake(&node, |state| state.manager.started(tiebeam_world::now(), &id, started));
+
             let Some(pid) = pid else { return };
             node.system().wait(pid).await;
             // The shard's lease stays until the state has arrived.
             host.send_exported(&node, &id.key, pid).await;
             host.apply_and_wake(&node, |state| state.manager.ended(tiebeam_world::now(), &id, pid));
-            host.handover.iter().for_each(|handover| handover.forget(pid));
+            if let Some(handover) = &host.handover {
+                handover.forget(pid);
+            }
         }));
     }
 }
@@ -363,12 +377,14 @@ fn forward_to_actor(
         (message.answer)(Ok(Bytes::new()));
         return Ok(());
     }
+
     let system = &node.system();
     let body = message.body.clone();
     let forwarded = match message.mode {
         Mode::Cast => system.forward_cast(pid, message.tag, body).map(|()| None),
         Mode::Call => system.forward_call(pid, message.tag, body, message.deadline.since(now)).map(Some),
     };
+
     match forwarded {
         Ok(None) => (message.answer)(Ok(Bytes::new())),
         Ok(Some(answer)) => {
@@ -398,6 +414,7 @@ fn lease_name(kind: &str, shard: u16) -> String {
 async fn maintain_claim(node: Arc<dyn VirtualActorsContext>, host: Arc<KindHost>, shard: u16, serial: u64) {
     let leases: Arc<dyn LeasesContext> = Arc::<dyn VirtualActorsContext>::clone(&node);
     let is_current = |state: &HostState| state.claims.get(&shard).is_some_and(|(current, _)| *current == serial);
+
     let (mut changes, first) = loop {
         let claimed = host.apply(&node, |state| {
             if !is_current(state) {
@@ -419,6 +436,7 @@ async fn maintain_claim(node: Arc<dyn VirtualActorsContext>, host: Arc<KindHost>
             }
         }
     };
+
     let mut claim_state = first;
     loop {
         let is_ended = claim_state == ClaimState::Ended;
@@ -444,6 +462,7 @@ async fn maintain_claim(node: Arc<dyn VirtualActorsContext>, host: Arc<KindHost>
             }
             true
         });
+
         if is_ended || !is_still_claimed || changes.changed().await.is_err() {
             return;
         }

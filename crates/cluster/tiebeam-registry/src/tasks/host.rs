@@ -132,9 +132,11 @@ impl Deferred<Run> for Host {
         if ctx.system().is_overloaded() {
             return reply_to.send(Err(Failure::Overloaded));
         }
+
         let functions = &node.tasks().functions;
         let entry = read_lock(functions).get(&*run.function).cloned();
         let Some(entry) = entry else { return reply_to.send(Err(Failure::NoFunction)) };
+
         let body = run.body;
         // Decode within the task as well: this runs the user's code, which may panic.
         let work = async move {
@@ -143,6 +145,7 @@ impl Deferred<Run> for Host {
                 None => Err(Failure::Incompatible),
             }
         };
+
         match self.tasks.async_nolink(work).await {
             Ok(task) => {
                 let task = task.timeout(Duration::from_millis(u64::from(run.timeout_ms)));

@@ -41,6 +41,7 @@ impl Message {
         if frame.len() < HEAD_BYTES {
             return Err(ProtocolViolation("short message has no header"));
         }
+
         let message = match frame.get_u8() {
             REQUEST => {
                 let id = frame.get_u64();
@@ -53,6 +54,7 @@ impl Message {
             CANCEL => return Ok(Self::Cancel { id: frame.get_u64() }),
             _ => return Err(ProtocolViolation("short message has an unknown kind")),
         };
+
         match &message {
             Self::Request { body, .. } | Self::Response { body, .. } if body.len() > SHORT_BYTES_MAX => {
                 Err(ProtocolViolation("short message is too long"))

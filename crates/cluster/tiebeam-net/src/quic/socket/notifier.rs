@@ -152,21 +152,26 @@ mod tests {
         let to = receiver.local_addr().unwrap();
         let receiver = Arc::new(receiver);
         let notifier = ReadinessNotifier::new(&receiver, Readiness::Readable).unwrap();
+
         // On loopback, `send_to` returns after delivery, so that any report would have arrived by now.
         sender.send_to(b"1", to).unwrap();
         tokio::task::yield_now().await;
         assert!(poll!(std::pin::pin!(fired(&notifier))).is_pending(), "it isn't armed");
+
         notifier.arm();
         fired(&notifier).await;
+
         sender.send_to(b"2", to).unwrap();
         tokio::task::yield_now().await;
         assert!(poll!(std::pin::pin!(fired(&notifier))).is_pending(), "it has fired already");
+
         for _ in 0..2 {
             receiver.recv(&mut [0; 1]).unwrap();
         }
         notifier.arm();
         tokio::task::yield_now().await;
         assert!(poll!(std::pin::pin!(fired(&notifier))).is_pending(), "no datagram is waiting");
+
         sender.send_to(b"3", to).unwrap();
         fired(&notifier).await;
     }

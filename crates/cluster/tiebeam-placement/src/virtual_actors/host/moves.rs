@@ -30,6 +30,7 @@ pub(in crate::virtual_actors) fn receive_state(
     if !handover.received.insert(key.clone(), ExportedState { version, state: state.into() }) {
         return false;
     }
+
     let node = Arc::clone(node);
     drop(spawn(node.clone().runtime(), "cluster.virtual", async move { host.activate(&node, &key).await }));
     true
@@ -88,6 +89,7 @@ impl KindHost {
             let ring = node.virtual_actors().ring(&**node, self.kind);
             let gateway = ring.owner(self.kind, shard_of(key)).and_then(|owner| ring.gateway(owner));
             let gateway = gateway.ok_or_else(|| ("no other node hosts the kind".to_owned(), false))?;
+
             match node.system().addr::<Gateway>(gateway).call(moved.clone()).await {
                 Ok(true) => Ok(()),
                 Ok(false) => Err((format!("node {} doesn't expect the shard, or has no handover", gateway.node), true)),
@@ -95,6 +97,7 @@ impl KindHost {
                 Err(error) => Err((error.to_string(), matches!(error, CallError::NoProc | CallError::Overloaded))),
             }
         };
+
         if let Err(reason) = retry(attempt).await {
             self.report_lost(node, key, &reason);
         }
@@ -105,10 +108,12 @@ impl KindHost {
         let began = now();
         let me = node.me().node;
         let is_waiting = || self.handover.as_ref().is_some_and(|handover| handover.received.contains(key));
+
         let attempt = || async {
             if !is_waiting() {
                 return Ok(());
             }
+
             let owner = node.virtual_actors().ring(&**node, self.kind).owner(self.kind, shard_of(key));
             if owner != Some(me) {
                 if let Some(state) = self.take_received(key) {
@@ -116,6 +121,7 @@ impl KindHost {
                 }
                 return Ok(());
             }
+
             let (answer, answered) = oneshot::channel();
             let answer = Box::new(move |result| drop(answer.send(result)));
             let mode = Mode::Cast;
@@ -126,11 +132,13 @@ impl KindHost {
                 key,
                 IncomingMessage { mode, tag: ACTIVATE_TAG, body: Bytes::new(), deadline, answer },
             );
+
             match answered.await {
                 Ok(Ok(_)) => Ok(()),
                 _ => Err(("its shard didn't arrive, or the node is overloaded".to_owned(), true)),
             }
         };
+
         let reason = retry(attempt).await.err().unwrap_or_else(|| "it runs already".to_owned());
         // A state that stayed would be outdated when it is used.
         if self.take_received(key).is_some() {
