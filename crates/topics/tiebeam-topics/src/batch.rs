@@ -204,7 +204,7 @@ pub enum BatchError {
     /// No record, more than [`BATCH_RECORDS_MAX`], or a last offset delta that isn't one less.
     #[error("batch says {count} records with last offset delta {last_delta}, limit {BATCH_RECORDS_MAX}")]
     Count {
-        /// The count field.
+        /// The number of records that the batch's header claims.
         count: i32,
         /// The last offset delta field.
         last_delta: i32,
@@ -212,11 +212,11 @@ pub enum BatchError {
     /// A producer id with a negative epoch or sequence, or an id below -1.
     #[error("batch has producer {id} with epoch {epoch} and sequence {sequence}, which don't fit together")]
     Producer {
-        /// The producer id.
+        /// The id in the batch's header; -1 stands for no producer.
         id: i64,
-        /// The producer epoch.
+        /// The epoch in the batch's header. With an id, it must not be negative.
         epoch: i16,
-        /// The base sequence.
+        /// The sequence of the batch's first record. With an id, it must not be negative.
         sequence: i32,
     },
     /// The header's maximum is not the records' maximum.
@@ -432,6 +432,7 @@ impl RecordBatch {
         let (bytes, start) = self.uncompressed();
         let mut cursor = Cursor::new(bytes, start);
         let mut deltas = self.offset_deltas();
+
         // A batch without records keeps its timestamp.
         let mut found = if records == 0 { max_timestamp_ms } else { i64::MIN };
         let mut has_many_headers = false;
@@ -441,6 +442,7 @@ impl RecordBatch {
             found = found.max(raw.timestamp_ms(base_timestamp_ms).map_err(record)?);
             has_many_headers |= raw.headers_count() > PLAIN_HEADERS_MAX;
         }
+
         if cursor.left() > 0 {
             return Err(BatchError::Trailing(cursor.left()));
         }

@@ -168,9 +168,11 @@ impl Compaction {
             if group.read(Partition::uses_segments) {
                 return Ok(Compacted::default());
             }
+
             self.tombstones.expire(TOMBSTONE_RETENTION_MS, bounds.replicated, now_ms);
             let (start, last_batch, to) = group
                 .read(|partition| (partition.start(), partition.last_batch(), partition.stable_end().min(bounds.end)));
+
             let mut next = self.clean.max(start);
             let mut last = LastWrites::default();
             while next < to && last.0.len() < KEYS_PER_RUN_MAX {
@@ -183,9 +185,11 @@ impl Compaction {
                     break;
                 }
             }
+
             let end = next.min(last_batch);
             let expired = self.tombstones.expired;
             let is_expired_tombstone = |record: &Record| is_tombstone(record) && record.offset < expired;
+
             let mut next = start;
             let mut compacted = Compacted::default();
             let mut changed = Vec::new();
@@ -194,6 +198,7 @@ impl Compaction {
                 let entries = read_indexed(group, next, BYTES_AT_ONCE).await?;
                 let Some(newest) = entries.last().and_then(|(_, batches)| batches.last()) else { break };
                 next = newest.end_offset();
+
                 let is_wanted = |batches: &[RecordBatch]| batches.iter().all(|batch| batch.end_offset() <= end);
                 for (index, mut batches) in entries.into_iter().filter(|(_, batches)| is_wanted(batches)) {
                     let removed_before = compacted.removed;
@@ -208,6 +213,7 @@ impl Compaction {
                     if compacted.removed == removed_before {
                         continue;
                     }
+
                     let command = append_all(&batches);
                     bytes += command.len();
                     changed.push((index, command));
@@ -217,7 +223,9 @@ impl Compaction {
                     }
                 }
             }
+
             replace(group, &mut changed).await?;
+
             self.clean = end;
             self.kept = compacted.records - compacted.removed;
             self.tombstones.waiting.get_or_insert((end, now_ms));

@@ -54,7 +54,7 @@ pub type ProcessError = Box<dyn Error + Send + Sync>;
 /// Identifies a partition of a topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {
-    /// The topic.
+    /// The name of the topic that the partition belongs to.
     pub topic: Arc<str>,
     /// The partition's number in it.
     pub partition: u32,

@@ -85,6 +85,7 @@ impl Topics {
             if delay > DELAY_MAX {
                 return Err(PublishError::Delay(delay));
             }
+
             // The topic would refuse such records when they are due, and nobody could be told then.
             self.check_may_write(topic)?;
             let target = self.entry(topic).await?;
@@ -95,6 +96,7 @@ impl Topics {
                 check_publishable(&target, number, *partition, record, limits.filter(|_| record.timestamp_ms > 0))?;
             }
             self.check_schemas(&target, &records).await?;
+
             let queues = self.find_or_create_queues(topic).await?;
             let scheduled = records.into_iter().map(|(partition, record)| {
                 let schedule = Schedule { time_ms, timestamp_ms: record.timestamp_ms, partition };

@@ -72,7 +72,7 @@ pub enum FetchError {
     Astray {
         /// The partition's group.
         group: GroupId,
-        /// The Raft index.
+        /// The position of the entry in the Raft log, which is no record's offset.
         index: u64,
         /// The offset of the expected batch.
         offset: Offset,
@@ -141,13 +141,17 @@ pub async fn read_batches(
                 Ok(batch) => Ok(batch.with_base_offset(base)),
                 Err(source) => Err(damaged(base, source)),
             };
+
             match skip_empty(found.map(check).collect::<Result<_, _>>()?, offset) {
                 Ok(mut batches) => {
                     batches.extend(skipped.filter(|_| batches.is_empty()));
                     let decoded = RecordBatch::decode_within(batches, decoded_bytes_max(bytes_max));
                     return decoded.map_err(|source| damaged(next, source));
                 }
-                Err(last) => (next, skipped) = (last.end_offset(), Some(last)),
+                Err(last) => {
+                    next = last.end_offset();
+                    skipped = Some(last);
+                }
             }
         }
     })
@@ -216,15 +220,18 @@ fn read_bytes(
     let found = read_raw(group, offset, bytes_max, view)?;
     let mut bytes = Vec::with_capacity(found.iter().map(|batch| batch.bytes.len()).sum());
     found.iter().for_each(|batch| batch.write_to(&mut bytes));
+
     if view != View::Records {
         group.read(|partition| write_epochs(partition, &found, &mut bytes));
     }
+
     // Read after the batches. If the start has moved meanwhile, the reader learns of it once too often, which is
     // harmless.
     let status = group.read(|partition| LogStatus {
         watermarks: partition.watermarks(),
         aborted: if view == View::Records { Vec::new() } else { committed::aborted_among(partition, &found) },
     });
+
     if group.read(Partition::compaction_point) != compaction_point {
         // The partition may have forgotten aborted transactions whose records were read before their compaction.
         return read_bytes(group, offset, bytes_max, view);
@@ -270,14 +277,20 @@ fn read_raw(
     view: View,
 ) -> Result<Vec<StoredBatch>, FetchError> {
     let bytes_max = bytes_max.min(FETCH_BYTES_MAX);
-    let locate =
-        || group.read(|at| (at.source(offset, FETCH_BATCHES_MAX), at.start(), at.watermarks().limit(view.isolation())));
+    let locate = || {
+        group.read(|partition| {
+            let source = partition.source(offset, FETCH_BATCHES_MAX);
+            (source, partition.start(), partition.watermarks().limit(view.isolation()))
+        })
+    };
+
     let read = |(source, start, end): (Source, Offset, Offset)| {
         let mut batches = match source {
             _ if offset.max(start) >= end => return Ok(Vec::new()),
             Source::Segments(segments) => segments.read(offset.max(start), bytes_max)?,
             Source::Log(locations) => read_log(group, &locations, bytes_max)?,
         };
+
         // An entry may have several batches, and segments may be ahead of a replica that catches up.
         batches.retain(|batch| batch.end() > offset && batch.base < end);
         let mut size = 0;
@@ -286,11 +299,13 @@ fn read_raw(
             size <= bytes_max
         });
         batches.truncate(fits.count().max(1));
+
         if view == View::Records {
             hide(group, &mut batches);
         }
         Ok(batches)
     };
+
     loop {
         let compaction_point = group.read(Partition::compaction_point);
         // The batches may have been moved or deleted after they were located.

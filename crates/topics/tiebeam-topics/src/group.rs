@@ -94,9 +94,9 @@ pub enum ConsumeError {
     /// The group's members can't be reached. Trying again can help.
     #[error("group {group} can't be joined")]
     Join {
-        /// The group.
+        /// The group that was to get a new member.
         group: String,
-        /// The cause.
+        /// The error of the coordinator, which keeps the members of groups.
         #[source]
         source: JoinError,
     },
@@ -227,9 +227,11 @@ impl Topics {
         if letters.name.len() > TOPIC_NAME_BYTES_MAX {
             return Err(ConsumeError::DeadLetterName(letters.name));
         }
+
         if batching == Batching::Ordered {
             options.concurrency = 1;
         }
+
         let topic = self.find(topic).await?;
         let partitions = topic.partitions.len() as u32;
         let counters = self.inner.counters.group(&topic.name, group);
@@ -237,8 +239,10 @@ impl Topics {
         let breaker =
             self.breaker.map(|config| GroupBreaker::new(&topic.name, group, config, attempts, Arc::clone(&counters)));
         let breaker = breaker.transpose().map_err(ConsumeError::Breaker)?.map(Arc::new);
+
         let joined = self.inner.coordinator.join(&topic.name, group, partitions).await;
         let member = joined.map_err(|source| ConsumeError::Join { group: group.to_owned(), source })?;
+
         let worker = Context {
             topics: self.clone(),
             clock: self.inner.client.clock(),
@@ -253,6 +257,7 @@ impl Topics {
             batching,
             partitions,
         };
+
         let (stop, stopped) = watch::channel(false);
         let task = tiebeam_world::spawn(
             "topics.group",

@@ -63,6 +63,7 @@ impl PartitionStore {
         let segments = Arc::new(Segments::open(Arc::clone(&self.disk), self.dir_of(name), group, settings.clone())?);
         lock(&self.open).insert(group, Arc::downgrade(&segments));
         lock(&self.index).dirs.insert((group, self.dir_of(name)));
+
         let tail = Arc::default();
         let copier = self.copier.clone();
         let mover = Mover {
@@ -75,6 +76,7 @@ impl PartitionStore {
             blobs: Mutex::default(),
             lacks_links: Arc::clone(&self.lacks_links),
         };
+
         Ok(Partition::with_local(Local {
             settings,
             room: None,
@@ -98,7 +100,9 @@ impl PartitionStore {
             return Ok(());
         }
         tracing::warn!(dir = %dir.display(), "segments have no log, and are renamed to NAME.old; hint: remove them");
-        names.iter().try_for_each(|name| self.disk.rename(&dir.join(name), &dir.join(format!("{name}.old"))))?;
+        for name in &names {
+            self.disk.rename(&dir.join(name), &dir.join(format!("{name}.old")))?;
+        }
         self.disk.sync_dir(&dir)
     }
 

@@ -24,7 +24,7 @@ pub use self::topic::InternalTopic;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Owner {
-    /// The event store.
+    /// The store of the cluster's events.
     Events,
     /// Kafka's listener.
     Kafka,
@@ -32,7 +32,7 @@ pub enum Owner {
     Delays,
     /// The jobs of models.
     Models,
-    /// The router.
+    /// The router, which reads the sources of routes.
     Routes,
     /// The host of bridges.
     Bridges,

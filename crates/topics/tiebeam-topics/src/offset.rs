@@ -33,7 +33,7 @@ impl Offset {
         self.0.saturating_sub(earlier.0)
     }
 
-    /// The number itself.
+    /// Returns the offset as a number: how many offsets of the partition come before it.
     #[must_use]
     pub const fn get(self) -> u64 {
         self.0

@@ -4,6 +4,9 @@
 //! [segments](crate::segments). The state is small: an index of the batches, a table of producers with which
 //! repetitions are recognised, and each consumer's offset with its state.
 //!
+//! The path of a published record begins at `try_apply`, which decodes a committed command. `append` then checks the
+//! producer's sequence, and `keep` assigns the offsets.
+//!
 //! # Contract
 //!
 //! | command | answer |
@@ -67,7 +70,6 @@ use tiebeam_log::{
     ExternalData, Founding, GroupConfig, NeededLog, RestoreError, Snapshots, StateMachine, UnknownCommand,
 };
 use tiebeam_wire::ClusterVersion;
-use tiebeam_wire::codec::DecodeError;
 use tiebeam_world::{ClusterClock, lock};
 
 pub use self::aborted::AbortedRange;
@@ -125,19 +127,30 @@ pub type Place = BatchLocation;
 /// The state of one partition: a function of its log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Partition {
+    /// The size and the time of the records, in chunks. It also knows the next offset.
     index: Index,
+    /// The producers that were opened here by name, with their sequences.
     producers: Producers,
+    /// The producers whose ids are the same in all partitions, as Kafka's are, with their open transactions.
     producer_states: ProducerStates,
+    /// The offsets of aborted transactions, whose records readers must not see.
     aborted: AbortedRanges,
+    /// Which leader appended which records.
     epochs: LeaderEpochs,
+    /// The offset and the state of each consumer.
     consumers: Consumers,
+    /// The leader epochs that consumers have committed together with their offsets.
     committed_epochs: CommittedEpochs,
+    /// The progress and the unfinished jobs of each queue.
     queues: Queues,
+    /// The records that were deleted before a reader had finished them.
     losses: Ledger,
     counters: Counters,
     /// Records before this one were deleted, though some of them may still be in the log.
     deleted_before: Offset,
+    /// Before this offset, aborted transactions are forgotten and tombstones may be deleted.
     compaction_point: Offset,
+    /// This replica's settings and segments. It is the only field that differs between replicas.
     local: Local,
 }
 
@@ -164,6 +177,7 @@ impl Partition {
     /// they all stay. May read the indexes of two segments.
     #[must_use]
     pub fn expired(&self, retention: Retention, now_ms: i64) -> Option<Offset> {
+        // The index has the sizes before compaction, so the limit is raised by the bytes that compaction has freed.
         let max_bytes = retention.max_bytes.filter(|max| self.index.bytes() > *max);
         let max_bytes = max_bytes.map(|max| max.saturating_add(self.freed_bytes()));
         self.index.expired(Retention { max_bytes, ..retention }, now_ms)
@@ -194,10 +208,7 @@ impl Partition {
     /// Returns the range of records, and the offset of each consumer.
     #[must_use]
     pub fn extent(&self) -> Extent {
-        let start = self.start();
-        let end = self.end();
-        let bytes = self.stored_bytes();
-        Extent { start, end, bytes, consumers: self.consumers.offsets() }
+        Extent { start: self.start(), end: self.end(), bytes: self.stored_bytes(), consumers: self.consumers.offsets() }
     }
 
     /// The offset that the next record will get.
@@ -286,6 +297,8 @@ impl Partition {
         self.queues.check(self.end());
     }
 
+    /// Applies the append at the Raft index `index`, and returns the encoded reply. A command whose batches can't be
+    /// decoded is refused, and counts as such.
     fn apply_append(&mut self, index: u64, batches: Result<Vec<EncodedBatch>, String>) -> Bytes {
         let reply = match batches {
             Ok(batches) => self.append(index, &batches),
@@ -295,36 +308,44 @@ impl Partition {
         command::encode(&reply)
     }
 
-    /// Appends the batches of one entry. The index and the producer know them as one batch.
+    /// Appends the batches of one entry, unless their producer is fenced or has sent them before. The index and the
+    /// producer know them as one batch.
     fn append(&mut self, index: u64, batches: &[EncodedBatch]) -> AppendReply {
-        let offsets = batches.iter().try_fold(0_u32, |sum, batch| sum.checked_add(batch.offsets_count()));
-        let (Some(first), Some(offsets), true) = (batches.first(), offsets, count_appendable(batches) == batches.len())
-        else {
+        let offsets = batches.iter().map(EncodedBatch::offsets_count).try_fold(0, u32::checked_add);
+        let is_appendable = !batches.is_empty() && count_appendable(batches) == batches.len();
+        let Some(offsets) = offsets.filter(|_| is_appendable) else {
             let reason = format!("batches must have consecutive sequences, and 1 to {APPEND_BYTES_MAX} bytes");
             return AppendReply::Invalid { reason };
         };
+
         let base_offset = self.end();
         if Offset::new(base_offset.get() + u64::from(offsets)).is_none() {
             return AppendReply::Invalid { reason: format!("partition is full at offset {base_offset}") };
         }
-        if let Some(stamp) = first.producer()
-            && let Err(refused) = self.producers.append(stamp, offsets, base_offset)
+
+        // The producer's sequence reveals a repeated batch. That gets the offset from its first arrival as its reply.
+        if let Some(stamp) = batches[0].producer()
+            && let Err(reply) = self.producers.append(stamp, offsets, base_offset)
         {
-            return refused;
+            return reply;
         }
+
         self.keep(index, batches, offsets)
     }
 
-    /// Gives the batches of one entry the next `offsets` offsets.
+    /// Gives the batches of one entry the next `offsets` offsets. Their bytes stay in the log entry at `index`.
     fn keep(&mut self, index: u64, batches: &[EncodedBatch], offsets: u32) -> AppendReply {
         let base_offset = self.end();
         let bytes = batches.iter().map(|batch| batch.bytes().len() as u64).sum();
         let max_timestamp_ms = batches.iter().map(EncodedBatch::max_timestamp_ms).fold(i64::MIN, i64::max);
         self.index.push(index, offsets, bytes, max_timestamp_ms);
+
+        // The tail lists the entries whose batches this replica has yet to move to its segments.
         if self.uses_segments() {
             lock(&self.local.tail).push(BatchLocation { index, base_offset, records: offsets }, bytes);
             self.epochs.append(self.local.term, base_offset);
         }
+
         self.counters.batches += batches.len() as u64;
         self.counters.records += u64::from(offsets);
         self.counters.bytes += bytes;
@@ -341,7 +362,8 @@ impl Partition {
         }
     }
 
-    fn command(&mut self, command: Command) -> Bytes {
+    /// Applies one of the commands that every cluster version allows, and returns the encoded reply.
+    fn apply_command(&mut self, command: Command) -> Bytes {
         match command {
             Command::OpenProducer { producer, nonce } => command::encode(&self.producers.open(producer, nonce)),
             Command::CommitConsumer { consumer, expected, next, state } => {
@@ -370,6 +392,7 @@ impl Partition {
         }
     }
 
+    /// Moves a consumer as [`Command::MoveConsumer`] does, but also beyond the end, and stores the leader epoch.
     fn set_offset(&mut self, SetOffset { consumer, expected, to, leader_epoch }: SetOffset) -> CommitReply {
         let reply = self.consumers.set_offset(consumer.clone(), expected, to, Offset::MAX);
         if reply == CommitReply::Committed {
@@ -384,9 +407,15 @@ impl Partition {
     /// Returns the offset of a consumer, and its epoch if it was committed with one.
     fn offset_with_epoch(&self, consumer: &str) -> Option<(Offset, Option<u32>)> {
         let offset = self.consumers.find(consumer)?.offset;
-        Some((offset, self.committed_epochs.get(consumer).filter(|(of, _)| *of == offset).map(|(_, epoch)| *epoch)))
+        let Some(&(committed_at, epoch)) = self.committed_epochs.get(consumer) else {
+            return Some((offset, None));
+        };
+
+        // The consumer may have moved since, by a commit without an epoch.
+        Some((offset, (committed_at == offset).then_some(epoch)))
     }
 
+    /// Switches the partition to segments: all batches in the log become due to move. Returns the encoded reply.
     fn use_segments(&mut self) -> Bytes {
         let mut tail = lock(&self.local.tail);
         self.index.use_segments(|location, bytes| tail.push(location, bytes));
@@ -394,13 +423,15 @@ impl Partition {
         self.after_deletion()
     }
 
-    /// Deleted batches need not move to segments. Returns the reply.
+    /// Forgets what was known about the records before the start, whose batches need not move to segments any longer.
+    /// Returns the encoded reply.
     fn after_deletion(&mut self) -> Bytes {
         self.aborted.remove_before(self.start());
         self.epochs.remove_before(self.start());
         if self.uses_segments() {
             lock(&self.local.tail).remove_before(self.start());
         }
+
         command::encode(&TrimReply { start: self.start() })
     }
 
@@ -420,12 +451,16 @@ impl StateMachine for Partition {
     }
 
     fn try_apply(&mut self, index: u64, command: &Bytes) -> Result<Bytes, UnknownCommand> {
+        // Each kind of command has its own encoding, and each decoder returns `None` for the other kinds. Appends come
+        // first, because they are the most frequent.
         if let Some(batches) = command::decode_append(command) {
             return Ok(self.apply_append(index, batches));
         }
         if let Some(reply) = self.apply_produce(index, command) {
             return Ok(reply);
         }
+
+        // Retention and storage.
         if let Some(Arrival { before, at_ms }) = Arrival::decode(command) {
             self.index.mark_arrival(before, at_ms);
             return Ok(command::encode(&TrimReply { start: self.start() }));
@@ -433,6 +468,8 @@ impl StateMachine for Partition {
         if *command == USE_SEGMENTS {
             return Ok(self.use_segments());
         }
+
+        // Readers: consumers, their losses, and queues.
         if let Some(commit) = IdleCommit::decode(command) {
             // Records that wait behind an open transaction count, or they would be late when they are read.
             let kept = self.start()..self.end();
@@ -451,6 +488,8 @@ impl StateMachine for Partition {
             let kept = self.stable_offsets();
             return Ok(command::encode(&self.queues.apply(change, &kept)));
         }
+
+        // Recovery, compaction and the restore of a backup.
         if let Some(renumber) = RenumberProducers::decode(command) {
             self.producers.renumber_all(renumber);
             return Ok(Bytes::new());
@@ -461,7 +500,8 @@ impl StateMachine for Partition {
         if let Some(reply) = self.apply_restore(index, command) {
             return Ok(reply);
         }
-        Ok(self.command(command::decode(command)?))
+
+        Ok(self.apply_command(command::decode(command)?))
     }
 
     fn set_term(&mut self, term: u64) {
@@ -487,20 +527,23 @@ impl StateMachine for Partition {
             Ok(Query::Consumer { consumer }) => {
                 command::encode(&QueryReply::Consumer(self.consumer(&consumer).cloned()))
             }
-            Err(_) => {
-                let of_queues = || self.queues.answer(request, self.stable_offsets());
-                self.answer_export(request)
-                    .or_else(of_queues)
-                    .or_else(|| self.answer_losses(request))
-                    .or_else(|| self.answer_producers(request))
-                    .unwrap_or_default()
-            }
+            // The other queries have their own encodings. An unknown one gets an empty reply.
+            Err(_) => self
+                .answer_export(request)
+                .or_else(|| self.queues.answer(request, self.stable_offsets()))
+                .or_else(|| self.answer_losses(request))
+                .or_else(|| self.answer_producers(request))
+                .unwrap_or_default(),
         }
     }
 
     fn needed_log(&self) -> NeededLog {
+        // The segments have all records that a snapshot covers.
+        if self.uses_segments() && self.local.segments.is_some() {
+            return NeededLog::Nothing;
+        }
+
         match self.start() {
-            _ if self.uses_segments() && self.local.segments.is_some() => NeededLog::Nothing,
             // No record was ever deleted.
             Offset::ZERO => NeededLog::Everything,
             _ => NeededLog::From(self.index.first_index()),
@@ -516,8 +559,10 @@ impl StateMachine for Partition {
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
-        let restored = snapshot::read(snapshot).map_err(|e: DecodeError| RestoreError(e))?;
+        let restored = snapshot::read(snapshot).map_err(RestoreError)?;
         *self = Self { local: self.local.clone(), ..restored };
+
+        // A replica has the segments of a snapshot before it has the snapshot, so nothing is left to move.
         if self.uses_segments() {
             lock(&self.local.tail).remove_before(self.end());
         }

@@ -94,7 +94,7 @@ pub enum OpenError {
     /// The catalog could not be read; trying again can help.
     #[error("topic {topic} can't be looked up")]
     Catalog {
-        /// The topic.
+        /// The name that was looked up.
         topic: String,
         /// The catalog's error.
         #[source]
@@ -130,7 +130,7 @@ pub enum ProducerError {
     Fenced {
         /// The producer's name.
         producer: String,
-        /// The partition.
+        /// The number of the partition in which the other process has opened the producer.
         partition: u32,
     },
     /// The partition no longer knows the producer's id, usually because it was recovered from a lost majority. A new
@@ -142,7 +142,7 @@ pub enum ProducerError {
     Expired {
         /// The producer's name.
         producer: String,
-        /// The partition.
+        /// The number of the partition that has forgotten the producer.
         partition: u32,
     },
     /// The partition expects another sequence than the next one: it lost records, or got some that were not sent here.
@@ -150,9 +150,9 @@ pub enum ProducerError {
     OutOfOrder {
         /// The producer's name.
         producer: String,
-        /// The partition.
+        /// The number of the partition that refused the batch.
         partition: u32,
-        /// The expected sequence.
+        /// The sequence with which the partition expects the next batch to begin.
         expected: i32,
         /// The sequence that was sent.
         sent: i32,
@@ -162,7 +162,7 @@ pub enum ProducerError {
     Refused {
         /// The producer's name.
         producer: String,
-        /// The partition.
+        /// The number of the partition that refused. The producer still writes to the others.
         partition: u32,
         /// The partition's reason.
         reason: String,
@@ -171,7 +171,7 @@ pub enum ProducerError {
     /// is room, so flush again instead of sending them again.
     #[error("partition {partition} takes no records: {reason}")]
     Full {
-        /// The partition.
+        /// The number of the partition without room. Others may still take records.
         partition: u32,
         /// What is full, and what helps.
         reason: String,
@@ -296,11 +296,13 @@ impl Producer {
         let found = catalog.entry(topic).await;
         let found = found.map_err(|source| OpenError::Catalog { topic: topic.to_owned(), source })?;
         let entry = found.ok_or_else(|| OpenError::NoTopic(topic.to_owned()))?;
+
         let producer = Self::of(client, entry.meta.clone(), name, config)?;
         let Context { rules, refresh, .. } = &*producer.inner.context;
         rules.set_settings(Arc::clone(&entry.settings));
         rules.known().has_cluster_time = true;
         rules.known().schemas = catalog.schemas();
+
         let task =
             tiebeam_world::spawn("topics.producer.settings", Arc::clone(rules).refresh(catalog, entry.meta.clone()));
         refresh.get_or_init(|| task.into_guard());
@@ -329,6 +331,7 @@ impl Producer {
         if topic.partitions.is_empty() {
             return Err(OpenError::NoPartitions(topic.name));
         }
+
         let batch_bytes_max = config.batch_bytes_max.min(LARGE_BATCH_BYTES_MAX);
         let buffer_bytes_max = config.buffer_bytes_max.max(batch_bytes_max as u32);
         let config = ProducerConfig { batch_bytes_max, buffer_bytes_max, ..config };
@@ -458,10 +461,12 @@ impl Producer {
         if self.inner.room.available_permits() < size {
             self.send_now();
         }
+
         // A partition's sender that stops releases its permits, so this wait always ends.
         let room = self.inner.room.acquire_many(size as u32).await;
         let room = room.expect("the semaphore is never closed");
         sender.send(record, room, receipt).await?;
+
         // Other callers may be waiting for permits, which this record holds until it is sent.
         if self.inner.room.available_permits() == 0 {
             self.send_now();
@@ -528,11 +533,13 @@ impl Producer {
         if !self.inner.context.may_resume.swap(false, Ordering::Relaxed) {
             return;
         }
+
         let Inner { topic, senders, context, room, round_robin } = &*self.inner;
         let resume = |sender: &Arc<OnceLock<PartitionSender>>| match sender.get() {
             Some(stopped) if stopped.has_stopped_for_room() => Arc::default(),
             _ => Arc::clone(sender),
         };
+
         let topic = topic.clone();
         let senders = senders.iter().map(resume).collect();
         let context = Arc::clone(context);
@@ -564,9 +571,8 @@ impl Producer {
     }
 
     fn sender(&self, partition: u32) -> Option<&PartitionSender> {
-        let at = partition as usize;
-        let sender = self.inner.senders.get(at)?;
-        let meta = self.inner.topic.partitions.get(at)?;
+        let sender = self.inner.senders.get(partition as usize)?;
+        let meta = self.inner.topic.partitions.get(partition as usize)?;
         Some(sender.get_or_init(|| {
             PartitionSender::start(
                 Arc::clone(&self.inner.context),

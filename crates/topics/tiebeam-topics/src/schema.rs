@@ -29,7 +29,7 @@ pub enum SchemaError {
     /// The records of one request are too large once they are encoded.
     #[error("the records up to it have more than {bytes_max} bytes when encoded; hint: publish fewer at once")]
     TooLarge {
-        /// The limit.
+        /// The most bytes that the encoded records of one request may have together.
         bytes_max: usize,
     },
 }

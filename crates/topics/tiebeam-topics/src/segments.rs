@@ -76,7 +76,7 @@ struct Changes {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SegmentInfo {
-    /// Its offsets.
+    /// From the offset of the segment's first batch to the one after its last.
     pub offsets: Range<Offset>,
     /// The size of its batches.
     pub bytes: u64,
@@ -95,13 +95,13 @@ pub enum SegmentError {
     Missing {
         /// The partition's directory.
         dir: PathBuf,
-        /// The offset.
+        /// The offset that was to be read.
         offset: Offset,
     },
     /// The segment is damaged, or the system lacks file handles or memory.
     #[error("segment {} can't be read", path.display())]
     Unreadable {
-        /// The segment.
+        /// The file with the segment's batches.
         path: PathBuf,
         /// Why.
         #[source]
@@ -120,6 +120,7 @@ impl Segments {
         let files = Files { disk, dir, group };
         let mut list = SegmentList::default();
         let found = files.list()?;
+
         for &(id, extension) in &found {
             if extension == DRAFT || (extension == INDEX && found.binary_search(&(id, LOG)).is_err()) {
                 files.remove(id, extension)?;
@@ -133,6 +134,7 @@ impl Segments {
                 }
             }
         }
+
         let next_generation = found.last().map_or(0, |(id, _)| id.generation + 1);
         let changes = Changes { next_generation, is_closed: false, linked: None };
         let volume_bytes_max = files.space().map_or(u64::MAX, |space| space.reserve_bytes() / 2);
@@ -262,6 +264,7 @@ impl Segments {
                 }
                 Err(ReadFailure::Index(error) | ReadFailure::Batches(error)) => error,
             };
+
             if !is_shortage(&source) {
                 self.set_state(segment.id, State::Damaged);
             }
@@ -331,7 +334,9 @@ impl Segments {
         let mut changes = self.changes()?;
         changes.linked = None;
         let last = read_lock(&self.list).all().last().copied();
-        last.iter().for_each(|last| self.set_state(last.id, State::Sealed));
+        if let Some(last) = &last {
+            self.set_state(last.id, State::Sealed);
+        }
         Ok(())
     }
 

@@ -166,8 +166,10 @@ impl BatchBuilder {
         if self.is_empty() {
             return None;
         }
+
         self.put_header(producer.unwrap_or(ProducerStamp { id: -1, epoch: -1, base_sequence: -1 }));
         set_checksum(&mut self.bytes);
+
         let encoded = EncodedBatch {
             bytes: self.bytes.into(),
             base_offset: Offset::ZERO,

@@ -53,6 +53,7 @@ impl RecordBatch {
         let mut kept = Vec::with_capacity(bytes.len());
         let mut records = 0;
         let mut max_timestamp_ms = -1;
+
         for _ in 0..self.records_count() {
             let start = cursor.at();
             let raw = deltas.next_record(&mut cursor).expect("every record was read when the batch was decoded");
@@ -63,15 +64,18 @@ impl RecordBatch {
                 max_timestamp_ms = max_timestamp_ms.max(record.timestamp_ms);
             }
         }
+
         if records == self.records_count() {
             return None;
         }
+
         let header = match records {
             // Kafka's log cleaner doesn't compress an empty batch either.
             0 => EncodedBatch { records, compression: Compression::None, transaction_bits: 0, ..self.encoded.clone() },
             _ => EncodedBatch { records, max_timestamp_ms, ..self.encoded.clone() },
         };
         let rest = Self::from_records(header, kept.into());
+
         // A codec enlarges records that don't compress. Without one they always fit.
         if rest.bytes().len() <= STORED_BATCH_BYTES_MAX {
             Some(rest)

@@ -88,10 +88,12 @@ impl Compression {
                 let mut encoder =
                     builder.block_checksum(lz4::liblz4::BlockChecksum::NoBlockChecksum).build(&mut *bytes)?;
                 encoder.write_all(records)?;
-                encoder.finish().1
+                let (_, finished) = encoder.finish();
+                finished
             }
             Self::Zstd => bytes.write_all(&zstd::bulk::compress(records, zstd::DEFAULT_COMPRESSION_LEVEL)?),
         };
+
         write().expect("each codec takes any bytes of the size of a batch");
     }
 

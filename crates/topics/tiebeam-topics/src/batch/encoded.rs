@@ -53,15 +53,18 @@ impl EncodedBatch {
         if b[at::MAGIC] != MAGIC {
             return Err(BatchError::Magic(b[at::MAGIC]));
         }
+
         let found = u32::from_be_bytes(array(b, at::CRC));
         let computed = checksum::crc32c(&b[at::ATTRIBUTES..]);
         if found != computed {
             return Err(BatchError::Checksum { found, computed });
         }
+
         let attributes = u16::from_be_bytes(array(b, at::ATTRIBUTES));
         let is_served = attributes & !(Compression::ATTRIBUTE_BITS | APPEND_TIME | allowed_bits) == 0;
         let compression = Compression::from_attributes(attributes).filter(|_| is_served);
         let compression = compression.ok_or(BatchError::Attributes(attributes))?;
+
         let (records, offsets) = count(b, gaps)?;
         Ok(Self {
             base_offset: base_offset(b, offsets)?,

@@ -126,13 +126,16 @@ impl<'a> RawRecord<'a> {
     pub(super) fn read(cursor: &mut Cursor<'a>, deltas: Range<u32>) -> Result<Self, RecordError> {
         let claimed = cursor.varint()?;
         let start = cursor.at();
+
         let _attributes = cursor.byte()?; // Kafka uses none of its bits, and says to ignore them.
         let timestamp_delta = cursor.varlong()?;
         let offset_delta = cursor.varint()?;
         let allowed = u32::try_from(offset_delta).ok().filter(|delta| deltas.contains(delta));
         let offset_delta = allowed.ok_or(RecordError::OffsetDelta(offset_delta))?;
+
         let key = field(cursor)?;
         let value = field(cursor)?;
+
         let count = cursor.varint()?;
         let headers_count = u32::try_from(count).ok().filter(|n| *n <= HEADERS_MAX);
         let headers_count = headers_count.ok_or(RecordError::Headers(count))?;
@@ -141,6 +144,7 @@ impl<'a> RawRecord<'a> {
             let (key, _) = header(cursor)?;
             std::str::from_utf8(cursor.slice(key)).map_err(|_| RecordError::HeaderKey)?;
         }
+
         let found = cursor.at() - start;
         if usize::try_from(claimed) != Ok(found) {
             return Err(RecordError::Length { said: claimed, found });

@@ -18,9 +18,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 /// A group of a topic, with its offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupStatus {
-    /// Its topic.
+    /// The topic that the group reads.
     pub topic: String,
-    /// Its name.
+    /// The group's name, which is unique within the topic.
     pub group: String,
     /// The names of its members.
     pub members: Vec<String>,
@@ -49,15 +49,15 @@ pub enum GroupError {
     /// There is no such group of the topic.
     #[error("topic {topic} has no group {group:?}")]
     NotFound {
-        /// The topic.
+        /// The topic in which the group was looked for.
         topic: String,
-        /// The group.
+        /// The name that no group of the topic has.
         group: String,
     },
     /// The group has members, whose next commit would undo the change.
     #[error("group {group} has members: {}; hint: stop them first", members.join(", "))]
     Active {
-        /// The group.
+        /// The group that was to be changed.
         group: String,
         /// The names of the members.
         members: Vec<String>,
@@ -68,9 +68,9 @@ pub enum GroupError {
     /// A partition gave no answer. It and other partitions may be changed.
     #[error("partition {partition} of {topic} doesn't answer: {reason}")]
     Unavailable {
-        /// The topic.
+        /// The topic that the group reads.
         topic: String,
-        /// The partition.
+        /// The number of the partition that gave no answer.
         partition: u32,
         /// The error of the last attempt.
         reason: String,
@@ -80,9 +80,9 @@ pub enum GroupError {
         "partition {partition} of {topic} doesn't change the group: its offset is {offset} by now; hint: try again"
     )]
     Conflict {
-        /// The topic.
+        /// The topic that the group reads.
         topic: String,
-        /// The partition.
+        /// The number of the partition in which the offset has moved.
         partition: u32,
         /// The group's offset there.
         offset: Offset,
@@ -90,11 +90,11 @@ pub enum GroupError {
     /// A partition refused the change. Other partitions may be changed.
     #[error("partition {partition} of {topic} doesn't change the group: {reason}")]
     Partition {
-        /// The topic.
+        /// The topic that the group reads.
         topic: String,
-        /// The partition.
+        /// The number of the partition that refused.
         partition: u32,
-        /// Its error.
+        /// Why the partition refused, in words for the user.
         reason: String,
     },
     /// A route, a bridge or a redrive keeps its position in the group. Nothing was changed.
@@ -140,23 +140,26 @@ impl Topics {
     pub fn groups_in(&self, status: TopicStatus) -> BoxFuture<'_, Result<Vec<GroupStatus>, GroupError>> {
         Box::pin(async move {
             let TopicStatus { topic, partitions } = status;
+
             let mut groups: BTreeMap<String, BTreeMap<u32, GroupOffset>> = BTreeMap::new();
             let mut unread = Vec::new();
             for (partition, found) in (0..).zip(partitions) {
                 let Ok(Extent { start, end, consumers, .. }) = found.extent else { continue };
-                unread.extend(
-                    (start < end).then(|| (partition, GroupOffset { offset: start, end, lag: end.since(start) })),
-                );
+                if start < end {
+                    unread.push((partition, GroupOffset { offset: start, end, lag: end.since(start) }));
+                }
                 for (group, offset) in consumers {
                     let lag = end.since(offset.max(start));
                     groups.entry(group).or_default().insert(partition, GroupOffset { offset, end, lag });
                 }
             }
+
             let mut members: BTreeMap<String, Vec<String>> = BTreeMap::new();
             for (group, member) in self.inner.coordinator.members(&topic).await? {
                 groups.entry(group.clone()).or_default();
                 members.entry(group).or_default().push(member);
             }
+
             let status = |(group, committed): (String, BTreeMap<u32, GroupOffset>)| GroupStatus {
                 topic: topic.clone(),
                 members: members.remove(&group).unwrap_or_default(),
@@ -206,6 +209,7 @@ impl Topics {
             if let Some((internal, GroupUse::Running | GroupUse::Paused)) = self.foreign_use(topic, group).await? {
                 return Err(InternalError::group_in_use(group, internal, &internal.how_to_delete()).into());
             }
+
             match self.require_inactive(topic, group).await {
                 // A reader that has never committed leaves only its losses behind.
                 Err(missing @ GroupError::NotFound { .. }) => {
@@ -215,6 +219,7 @@ impl Topics {
                 }
                 result => result?,
             }
+
             let meta = self.find(topic).await?;
             let command = Command::RemoveConsumer { consumer: group.to_owned() };
             let partitions = (0..).take(meta.partitions.len());

@@ -69,6 +69,7 @@ impl Topics {
             let groups = try_join(self.group_members(&topic.name), self.inner.coordinator.declared_groups(&topic.name));
             let groups = tiebeam_world::timeout(QUERY_TIMEOUT, groups);
             let (answers, groups) = join(join_all(topic.partitions.iter().map(ask)), groups).await;
+
             let mut readers = Readers::default();
             for answer in answers {
                 match answer {
@@ -76,6 +77,7 @@ impl Topics {
                     Err(_) => readers.is_partial = true,
                 }
             }
+
             match groups {
                 Ok(Ok((members, declared))) => {
                     let groups = members.iter().map(|(group, _)| group).chain(&declared);
@@ -83,6 +85,7 @@ impl Topics {
                 }
                 _ => readers.is_partial = true,
             }
+
             // Dead letters wait for a redrive, which has no position before it is requested.
             if topic.name.ends_with(".dead-letter") && readers.known.is_empty() {
                 readers.known.insert(Reader { kind: ReaderKind::Redrive, name: topic.name.clone() });

@@ -61,10 +61,12 @@ impl Counters {
 
     pub(super) fn measure(&self, scrape: &mut Scrape) {
         let Self { published, groups } = self;
+
         let published = lock(published).clone();
         let help = "Records that this node published by the name of their topic, and that were acknowledged.";
         let rows = published.into_iter().map(|(topic, records)| ([topic], records));
         scrape.counters("tiebeam_topics_published_records_total", help, ["topic"], rows);
+
         let groups = lock(groups).clone();
         let mut counters = |name: &str, help: &str, count: fn(&GroupCounters) -> &AtomicU64| {
             let rows = groups.iter().map(|(labels, group)| (labels.clone(), count(group).load(Ordering::Relaxed)));
@@ -78,9 +80,11 @@ impl Counters {
         counters("tiebeam_topics_dead_letters_total", help, |group| &group.dead_letters);
         let help = "How often a closed circuit breaker of the group's members on this node opened.";
         counters("tiebeam_topics_breaker_opened_total", help, |group| &group.breakers_opened);
+
         let help = "Members of the group on this node whose circuit breaker is open or half open.";
         let rows = groups.iter().map(|(labels, group)| (labels.clone(), group.breakers_open.load(Ordering::Relaxed)));
         scrape.gauges("tiebeam_topics_open_breakers", help, ["topic", "group"], rows);
+
         let help = "Time from the timestamp of a record until a member of the group on this node begins to handle it.";
         let rows = groups.iter().map(|(labels, group)| (labels.clone(), &group.latency.0));
         scrape.histograms("tiebeam_topics_delivery_latency_seconds", help, ["topic", "group"], rows);

@@ -21,7 +21,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 pub struct ReplicaSet {
     /// Whether it can elect no leader until a node is started or restarted.
     pub is_offline: bool,
-    /// Its leader.
+    /// The node that leads the partition; `None` if no leader is known.
     pub leader: Option<NodeId>,
     /// The term of its last known leader.
     pub term: Option<u64>,

@@ -239,6 +239,7 @@ impl Topics {
         {
             return Ok(Some(found));
         }
+
         // The record that the index knows was deleted or compacted.
         let mut found: Option<(Offset, i64)> = None;
         let visit = |batch: &RecordBatch, first| {

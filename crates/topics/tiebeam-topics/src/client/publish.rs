@@ -41,31 +41,31 @@ pub enum PublishError {
     /// A record exceeds a limit. Nothing was published.
     #[error("record {number} can't be published to {topic}")]
     Record {
-        /// The topic.
+        /// The topic that the record was meant for.
         topic: String,
         /// The number of the record, from 0.
         number: usize,
-        /// The limit.
+        /// Which limit the record exceeds.
         #[source]
         source: PushError,
     },
     /// The topic validates its records, and doesn't take one. Nothing was published.
     #[error("record {number} can't be published to {topic}")]
     Schema {
-        /// The topic.
+        /// The topic that the record was meant for.
         topic: String,
         /// The number of the record, from 0.
         number: usize,
-        /// The reason.
+        /// Why the record didn't pass the check against the topic's schemas.
         #[source]
         source: SchemaError,
     },
     /// The topic has no such partition. Nothing was published.
     #[error("topic {topic} has no partition {partition}: it has {partitions}, counted from 0")]
     Partition {
-        /// The topic.
+        /// The topic that the record was meant for.
         topic: String,
-        /// The requested partition.
+        /// The number that the caller has named; it is `partitions` or higher.
         partition: u32,
         /// How many there are.
         partitions: usize,
@@ -77,7 +77,7 @@ pub enum PublishError {
         waited.as_secs()
     )]
     Timeout {
-        /// The topic.
+        /// The topic whose partitions didn't all answer.
         topic: String,
         /// How long the client waited.
         waited: Duration,
@@ -86,13 +86,13 @@ pub enum PublishError {
     /// publishes to it.
     #[error("topic {topic} was deleted and created again, so the records were not published; hint: try again")]
     Recreated {
-        /// The topic.
+        /// The name that the deleted topic and the new one share.
         topic: String,
     },
     /// A partition refused the producer. Records may be kept or not; trying again opens a new producer.
     #[error("topic {topic} takes no records of this producer")]
     Refused {
-        /// The topic.
+        /// The topic that the records were meant for.
         topic: String,
         /// The partition's error.
         #[source]
@@ -101,9 +101,9 @@ pub enum PublishError {
     /// A partition or its storage has no room at the moment. Some of the records may be kept.
     #[error("topic {topic} takes no records in partition {partition}: {reason}")]
     Full {
-        /// The topic.
+        /// The topic that the records were meant for.
         topic: String,
-        /// The partition.
+        /// The number of the partition without room. Others may still take records.
         partition: u32,
         /// What is full, and what helps.
         reason: String,
@@ -121,9 +121,9 @@ pub enum PublishError {
     /// A value can't be encoded so that it can be decoded again. Nothing was published.
     #[error("value for {topic} can't be encoded and read back")]
     Encode {
-        /// The topic.
+        /// The topic that the value was meant for.
         topic: String,
-        /// The cause.
+        /// The error of the encoder, or of the decoder that read the value back.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
@@ -193,6 +193,7 @@ impl Topics {
         if !self.inner.is_patient {
             self.inner.client.check_may_propose(meta.partitions[0].group).await.map_err(PublishError::Excluded)?;
         }
+
         let now = self.timestamp_ms().await?;
         let timestamps = TimestampLimits::of(settings, || now);
         for (number, (partition, record)) in records.iter_mut().enumerate() {
@@ -202,6 +203,7 @@ impl Topics {
             check_publishable(&entry, number, *partition, record, timestamps)?;
         }
         self.check_schemas(&entry, &records).await?;
+
         let producer = self.producer(meta)?;
         producer.set_settings(Arc::clone(settings));
         let sent = self.send_all(&producer, records);
@@ -212,6 +214,7 @@ impl Topics {
                 error = self.wait_until_deleted(topic, producer.topic().partitions[0].group) => Err(error),
             }
         };
+
         let timeout = if self.inner.is_patient { PATIENT_TIMEOUT } else { PUBLISH_TIMEOUT };
         match tiebeam_world::timeout(timeout, sent).await {
             Ok(Ok(positions)) => {
@@ -254,16 +257,19 @@ impl Topics {
                 }
                 partition = (partition + 1) % partitions.len() as u32;
             };
+
             if is_offline {
                 postponed.push((number, partition, record))
             } else {
                 receipts.push((number, producer.send_checked(Some(partition), record).await?))
             }
         }
+
         for (number, partition, record) in postponed {
             self.until_online(&partitions[partition as usize]).await;
             receipts.push((number, producer.send_checked(Some(partition), record).await?));
         }
+
         receipts.sort_by_key(|(number, _)| *number);
         let waits: Vec<_> = receipts.into_iter().map(|(_, receipt)| receipt.wait()).collect();
         Ok(try_join_all(waits).await?)
@@ -293,9 +299,11 @@ impl Topics {
         let entry = self.entry(topic).await?;
         let now = self.timestamp_ms().await?;
         let timestamps = TimestampLimits::of(&entry.settings, || now);
+
         let producer = self.producer(&entry.meta)?;
         producer.set_settings(Arc::clone(&entry.settings));
         producer.stop_when_full();
+
         let sent = async {
             let mut receipts = Vec::with_capacity(records.len());
             for (number, (partition, mut record)) in records.into_iter().enumerate() {
@@ -304,12 +312,14 @@ impl Topics {
                 {
                     record.timestamp_ms = now;
                 }
+
                 let matches = self.check_schema(&entry, number, &record).await;
                 receipts.push(match check_publishable(&entry, number, partition, &record, None).and(matches) {
                     Ok(()) => producer.send_checked(partition, record).await.map_err(|e| to_publish_error(topic, e)),
                     Err(error) => Err(error),
                 });
             }
+
             let mut outcomes = Vec::with_capacity(receipts.len());
             for receipt in receipts {
                 outcomes.push(match receipt {
@@ -319,11 +329,13 @@ impl Topics {
             }
             outcomes
         };
+
         let outcomes = tokio::select! {
             biased;
             outcomes = sent => outcomes,
             error = self.wait_until_deleted(topic, producer.topic().partitions[0].group) => return Err(error),
         };
+
         if outcomes.iter().any(|outcome| matches!(outcome, Err(PublishError::Refused { .. }))) {
             self.drop_producer(topic, &producer);
         }
@@ -400,9 +412,11 @@ impl Topics {
             found.resume();
             return Ok(found.clone());
         }
+
         if producers.len() >= PRODUCERS_MAX {
             producers.retain(|_, producer| producer.is_shared());
         }
+
         // The topic's limit is the only one.
         let config = ProducerConfig { batch_bytes_max: LARGE_BATCH_BYTES_MAX, ..ProducerConfig::default() };
         let producer = Producer::of_any(self.inner.client.clone(), topic.clone(), &self.inner.producer_name, config);
@@ -411,6 +425,7 @@ impl Topics {
             producer.stop_when_full();
         }
         producer.outlast_recovery();
+
         producers.insert(topic.name.clone(), producer.clone());
         Ok(producer)
     }

@@ -61,9 +61,9 @@ pub enum ReadError {
     /// The topic has no such partition.
     #[error("topic {topic} has no partition {partition}: it has {partitions}, counted from 0")]
     Partition {
-        /// The topic.
+        /// The topic that was to be read.
         topic: String,
-        /// The requested partition.
+        /// The number that the caller or its cursor has named; it is `partitions` or higher.
         partition: u32,
         /// How many there are.
         partitions: usize,
@@ -71,7 +71,7 @@ pub enum ReadError {
     /// Partitions don't answer, and the others have nothing to read. Trying again can help.
     #[error("partition {partition} of {topic} can't be read: {reason}")]
     Unavailable {
-        /// The topic.
+        /// The topic that was to be read.
         topic: String,
         /// The first partition that didn't answer.
         partition: u32,
@@ -107,17 +107,18 @@ impl Topics {
             let meta = self.find(topic).await?;
             let partitions = match partition {
                 None => 0..meta.partitions.len() as u32,
-                Some(one) => {
-                    partition_of(&meta, one)?;
-                    one..one + 1
+                Some(partition) => {
+                    partition_of(&meta, partition)?;
+                    partition..partition + 1
                 }
             };
+
             let all = |offset: Offset| Cursor(partitions.clone().map(|partition| (partition, offset)).collect());
             match start {
                 Start::Beginning => Ok(all(Offset::ZERO)),
                 Start::Offset(offset) => Ok(all(offset)),
                 Start::Cursor(mut cursor) => {
-                    cursor.0.retain(|at, _| partition.is_none_or(|partition| partition == *at));
+                    cursor.0.retain(|number, _| partition.is_none_or(|partition| partition == *number));
                     cursor.0.keys().try_for_each(|partition| partition_of(&meta, *partition).map(drop))?;
                     Ok(cursor)
                 }
@@ -248,17 +249,20 @@ impl Topics {
         Box::pin(async move {
             let meta = self.find(topic).await?;
             cursor.0.keys().try_for_each(|partition| partition_of(&meta, *partition).map(drop))?;
+
             let bytes_max = (options.bytes_max / cursor.0.len().max(1)).max(FETCH_BYTES_MIN);
             let limits = (bytes_max, options.records_max);
             let available = cursor.0.iter().map(async |(partition, offset)| {
                 let extent = self.watermarks_for_read(partition_of(&meta, *partition)?, offline).await;
                 let extent = extent.map_err(|reason| unavailable(topic, *partition, reason))?;
+
                 // Such a cursor is from before a restart that has emptied the topic.
                 let is_outdated = *offset > extent.end && self.settings(topic).await?.storage == Storage::Memory;
                 let from = if is_outdated { extent.start } else { extent.start.max(*offset) };
                 if from >= extent.stable {
                     return Ok(Fetched { partition: *partition, start: extent.start, from, records: Vec::new() });
                 }
+
                 let position = Position { partition: *partition, offset: from };
                 let fetched = self.fetch_records(&meta, position, CATCH_UP_TIMEOUT, limits).await?;
                 // An empty page would tell the caller that it has seen all acknowledged records.
@@ -268,6 +272,7 @@ impl Topics {
                 }
                 Ok(Fetched { start: fetched.start.max(extent.start), ..fetched })
             });
+
             // The cursor skips deleted records also if no record follows them yet.
             let mut next = cursor.clone();
             let mut lost = BTreeMap::new();
@@ -278,11 +283,14 @@ impl Topics {
                     Ok(Fetched { partition, start, from, records }) => {
                         lost.extend(deleted_at(cursor, partition, start));
                         next.0.insert(partition, from);
-                        found.extend(Some((partition, records)).filter(|(_, records)| !records.is_empty()));
+                        if !records.is_empty() {
+                            found.push((partition, records));
+                        }
                     }
                     Err(error) => failed = failed.or(Some(error)),
                 }
             }
+
             if found.is_empty() && !options.wait.is_zero() {
                 let mut polls = FuturesUnordered::new();
                 for (&partition, &offset) in &next.0 {
@@ -300,7 +308,11 @@ impl Topics {
                     }
                 }
             }
-            failed.filter(|_| found.is_empty()).map_or_else(|| Ok((page(found, &next, options), lost)), Err)
+
+            match failed {
+                Some(error) if found.is_empty() => Err(error),
+                _ => Ok((page(found, &next, options), lost)),
+            }
         })
     }
 }
@@ -332,10 +344,13 @@ fn deleted_at(cursor: &Cursor, partition: u32, start: Offset) -> Option<(u32, Ra
 fn page(mut found: Vec<(u32, Vec<Record>)>, cursor: &Cursor, options: &ReadOptions) -> Page {
     let mut page = Page { records: Vec::new(), next: cursor.clone() };
     let share = (options.records_max / found.len().max(1)).max(1);
+
     // Begins with a random partition, since a page that is full early leaves the last ones out.
     let first = (tiebeam_world::random() % found.len().max(1) as u64) as usize;
     found.rotate_left(first);
+
     let mut bytes = 0;
+
     for (partition, records) in found {
         for record in records.into_iter().take(share) {
             bytes += [&record.key, &record.value].into_iter().flatten().map(|field| field.len()).sum::<usize>();
@@ -343,6 +358,7 @@ fn page(mut found: Vec<(u32, Vec<Record>)>, cursor: &Cursor, options: &ReadOptio
             {
                 return page;
             }
+
             page.next.0.insert(partition, record.offset.advance(1));
             page.records.push((partition, record));
         }

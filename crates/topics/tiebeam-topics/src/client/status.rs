@@ -15,7 +15,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 /// A topic with the status of its partitions.
 #[derive(Clone, Debug)]
 pub struct TopicStatus {
-    /// Its name.
+    /// The name of the topic that was described.
     pub topic: String,
     /// Its partitions in order of number.
     pub partitions: Vec<PartitionStatus>,

@@ -198,6 +198,7 @@ impl PartitionRestore<'_> {
         if command.is_empty() {
             return Ok(());
         }
+
         loop {
             match self.topics.propose(self.partition, command.clone(), TIMEOUT).await? {
                 AppendReply::Appended { .. } | AppendReply::Duplicate { .. } => return Ok(()),

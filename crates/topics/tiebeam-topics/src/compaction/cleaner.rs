@@ -99,18 +99,22 @@ impl Cleaner {
         Box::pin(async move {
             let Some((segments, moved)) = group.read(Partition::segments) else { return Ok(None) };
             let clean = segments.compacted_to(moved.start);
+
             // The records of an open transaction replace none, and may be aborted yet.
             let end = group.read(Partition::stable_end);
             let old = clean.max(self.ages.advance(end, settings.compaction_lag_min, now_ms));
             let keys_end = old_end(group, old..end.min(bounds.end), settings, now_ms).await?;
             self.ages.old_end = self.ages.old_end.max(keys_end);
+
             let last = Offset::ZERO.advance(end.get().saturating_sub(1));
             // The last record never becomes clean, but it replaces an earlier one once.
             let records = keys_end.min(last).since(clean).max(u64::from(keys_end > clean.max(self.keys_end)));
+
             if clean > moved.start && !self.has_no_tombstones {
                 self.tombstones.waiting.get_or_insert((clean, now_ms));
             }
             let mut is_due = self.tombstones.expire(millis(settings.tombstone_retention), bounds.replicated, now_ms);
+
             if records > 0 {
                 let waited_ms = now_ms.saturating_sub(*self.dirty_since_ms.get_or_insert(now_ms));
                 let all = segments.bytes() + group.read(Partition::unmoved).map_or(0, |unmoved| unmoved.bytes);
@@ -123,16 +127,20 @@ impl Cleaner {
                 // Until then the replica can't repair another one.
                 is_due |= clean < group.read(Partition::compaction_point);
             }
+
             if !is_due {
                 return Ok(None);
             }
+
             if !group.shorten_log().await {
                 return Err(io::Error::other("the newest records aren't in segments yet"));
             }
+
             let expired = self.tombstones.expired;
             let bytes_max = segments.bytes_max(settings);
             let rewrite = Rewrite::new(group.clone(), segments, bytes_max, expired);
             let outcome = rewrite.run(moved.start, clean..keys_end, last).await?;
+
             self.has_no_tombstones = outcome.tombstones == 0;
             self.dirty_since_ms = None;
             self.keys_end = keys_end;

@@ -44,8 +44,16 @@ impl Rewrite {
         segment_bytes_max: u64,
         tombstones_expired: Offset,
     ) -> Self {
-        let (last, next, draft, outcome) = Default::default();
-        Self { group, segments, segment_bytes_max, tombstones_expired, last, next, draft, outcome }
+        Self {
+            group,
+            segments,
+            segment_bytes_max,
+            tombstones_expired,
+            last: LastWrites::default(),
+            next: Offset::ZERO,
+            draft: None,
+            outcome: Outcome::default(),
+        }
     }
 
     /// Deletes the records from `start` up to `last`, without it, that those at the offsets `dirty` replace.
@@ -56,10 +64,12 @@ impl Rewrite {
         };
         // Later segments may still grow.
         let sealed = self.segments.consecutive_from(start);
+
         self.next = dirty.start;
         while self.next < dirty.end && self.last.0.len() < KEYS_PER_RUN_MAX {
             self = self.step(move |rewrite| rewrite.track_keys(dirty.end)).await?;
         }
+
         self.outcome.end = self.next.min(last);
         let end = self.outcome.end;
         for segment in sealed.into_iter().take_while(|segment| segment.offsets.start < end) {
@@ -71,6 +81,7 @@ impl Rewrite {
                 self = self.step(move |rewrite| rewrite.copy(start)).await?;
             }
         }
+
         Ok(self.step(Self::commit).await?.outcome)
     }
 
@@ -98,6 +109,7 @@ impl Rewrite {
             Some(draft) => draft,
             None => Draft::begin(Arc::clone(&self.segments), self.next, self.outcome.end)?,
         };
+
         let batches = self.read()?;
         for (is_aborted, stored) in find_aborted(&self.group, &batches).into_iter().zip(batches) {
             self.next = stored.end();
@@ -105,17 +117,24 @@ impl Rewrite {
                 draft.push(stored)?;
                 continue;
             }
+
             let batch = self.decode(stored.clone())?;
-            let rest = batch.filter_if_changed(|record| match stored.is_control() {
-                _ if record.offset < start || is_aborted => false,
-                true => self.marker_stays(record),
-                false => self.stays(record),
+            let rest = batch.filter_if_changed(|record| {
+                if record.offset < start || is_aborted {
+                    false
+                } else if stored.is_control() {
+                    self.marker_stays(record)
+                } else {
+                    self.stays(record)
+                }
             });
+
             let rest = rest.as_ref().unwrap_or(&batch);
             self.outcome.compacted.records += u64::from(batch.records_count());
             self.outcome.compacted.removed += u64::from(batch.records_count() - rest.records_count());
             draft.push(StoredBatch { bytes: rest.bytes().clone(), ..stored })?;
         }
+
         self.draft = Some(draft);
         Ok(())
     }

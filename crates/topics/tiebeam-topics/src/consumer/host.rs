@@ -108,7 +108,7 @@ struct LostLeadership(usize);
 /// no effect. Partitions beyond 256 are not hosted, and an error is logged.
 #[derive(Debug)]
 pub struct AddPartition {
-    /// The partition.
+    /// The partition whose records the consumer gets while this node leads it.
     pub partition: TopicPartition,
     /// This node's replica of it.
     pub group: Group<Partition>,
@@ -123,6 +123,7 @@ impl<P: Processor> ConsumerHost<P> {
             tracing::error!(%partition, limit = SLOTS_MAX, "partition gets no consumer: host is full");
             return;
         }
+
         let number = self.slots.len();
         let addr = ctx.addr();
         let watched = group.clone();
@@ -134,6 +135,7 @@ impl<P: Processor> ConsumerHost<P> {
                 addr.cast(LostLeadership(number)).await;
             }
         });
+
         let consumer = self.consumer.clone();
         let config = self.config.clone();
         let assignment = Assignment { group, partition, consumer, config };
@@ -192,6 +194,7 @@ impl<P: Processor> Actor for ConsumerHost<P> {
                 let Some(number) = self.slots.iter().position(ended) else { return };
                 let slot = &mut self.slots[number];
                 tracing::error!(partition = %slot.assignment.partition, %reason, "supervisor of a consumer gave up");
+
                 if let SlotState::Running(_, since) = slot.state
                     && tiebeam_world::now().since(since) >= BACKOFF_RESET_AFTER
                 {

@@ -27,11 +27,11 @@ pub enum ConsumerSessionError {
     /// Another node leads the partition, or led it in the meantime, and moved the consumer.
     #[error("consumer {consumer} of {partition} is at offset {committed}, not {here}: another consumer has moved it")]
     Conflict {
-        /// The consumer.
+        /// The name under which the consumer commits.
         consumer: String,
-        /// Its partition.
+        /// The partition in which the offset has moved.
         partition: TopicPartition,
-        /// Its committed offset.
+        /// The offset that the partition has stored for the consumer.
         committed: Offset,
         /// The offset that this consumer expected.
         here: Offset,
@@ -40,9 +40,9 @@ pub enum ConsumerSessionError {
     /// succeeded.
     #[error("consumer {consumer} of {partition} got no answer from its log")]
     Propose {
-        /// The consumer.
+        /// The name under which the consumer commits.
         consumer: String,
-        /// Its partition.
+        /// The partition whose log didn't answer.
         partition: TopicPartition,
         /// The log's error.
         #[source]
@@ -51,18 +51,18 @@ pub enum ConsumerSessionError {
     /// The records could not be read.
     #[error("records of {partition} can't be read")]
     Fetch {
-        /// The partition.
+        /// The partition whose replica on this node failed.
         partition: TopicPartition,
-        /// The cause.
+        /// Why the replica's log or segments can't be read.
         #[source]
         source: FetchError,
     },
     /// The processor failed.
     #[error("consumer {consumer} of {partition} failed at offset {offset}")]
     Process {
-        /// The consumer.
+        /// The name under which the consumer commits.
         consumer: String,
-        /// Its partition.
+        /// The partition that the processor was working on.
         partition: TopicPartition,
         /// The offset of the first record that it was given.
         offset: Offset,
@@ -73,9 +73,9 @@ pub enum ConsumerSessionError {
     /// The partition refused the commit permanently.
     #[error("commit of consumer {consumer} of {partition} is refused: {reason}")]
     Refused {
-        /// The consumer.
+        /// The name under which the consumer commits.
         consumer: String,
-        /// Its partition.
+        /// The partition that refused the commit.
         partition: TopicPartition,
         /// The partition's reason.
         reason: String,
@@ -83,7 +83,7 @@ pub enum ConsumerSessionError {
     /// The partition's answer can't be read.
     #[error("answer of {partition} can't be decoded")]
     Answer {
-        /// The partition.
+        /// The partition that answered.
         partition: TopicPartition,
         /// The decoder's error.
         #[source]
@@ -117,9 +117,11 @@ impl<P: Processor> ConsumerSession<P> {
         while assignment.group.read(|partition| partition.settings().get().restore.is_some()) {
             tiebeam_world::sleep(RESTORE_PAUSE).await;
         }
+
         // Without this, a new leader's replica could still have the state before the last commit.
         assignment.retry_while_leader(term, || assignment.group.linearize()).await?;
         let committed = assignment.group.read(|partition| partition.consumer(&assignment.consumer).cloned());
+
         let mut session = Self { assignment, term, processor, offset: Offset::ZERO, quiet_since: None };
         if session.processor.idle_time().is_some()
             && let Err(error) = session.assignment.require_idle_commits()
@@ -127,6 +129,7 @@ impl<P: Processor> ConsumerSession<P> {
             let Assignment { consumer, partition, .. } = &session.assignment;
             tracing::error!(consumer, %partition, %error, "consumer runs without its idle time");
         }
+
         if let Some(committed) = committed {
             let restored = session.processor.restore(&committed.state);
             restored.map_err(|source| session.assignment.process_error(committed.offset, source))?;
@@ -145,22 +148,27 @@ impl<P: Processor> ConsumerSession<P> {
         let from = self.offset.max(group.read(Partition::start));
         wait_past(group, from, self.time_until_idle().unwrap_or(FETCH_WAIT_MAX)).await;
         let (records, next) = self.assignment.read(from).await?;
+
         if records.is_empty() && self.time_until_idle() == Some(Duration::ZERO) {
             self.commit_idle(self.processor.state()).await?;
             self.quiet_since = Some(tiebeam_world::now());
         }
+
         self.follow_log().await?;
         let Some(next) = next else { return Ok(0) };
+
         if !records.is_empty() {
             let processed = self.processor.process(&self.assignment.partition, &records).await;
             processed.map_err(|source| self.assignment.process_error(self.offset, source))?;
         }
+
         let consumer = self.assignment.consumer.clone();
         let state = self.processor.state();
         let command = Command::CommitConsumer { consumer, expected: self.offset, next, state }.encode();
         if let Some(committed) = self.assignment.commit(self.term, command).await? {
             return Err(self.conflict(committed));
         }
+
         self.offset = next;
         if !records.is_empty() {
             self.quiet_since = Some(tiebeam_world::now());
@@ -260,11 +268,13 @@ impl Assignment {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
+
             let Self { consumer, partition, .. } = self;
             tracing::debug!(
                 consumer, %partition, attempt, error = %source,
                 "no answer, retrying unless the term is over"
             );
+
             let pause = tiebeam_world::sleep(RETRY.delay(attempt, tiebeam_world::random()));
             // A retry can't succeed.
             let is_final = matches!(source, ProposeError::TooLarge { .. });

@@ -40,6 +40,7 @@ impl Topics {
     ) -> BoxFuture<'static, Infallible> {
         let topics = self.clone();
         let topic = topic.to_owned();
+
         Box::pin(async move {
             let mut failures = 0;
             loop {
@@ -84,6 +85,7 @@ impl Queue {
         let clock = self.topics.inner.client.clock();
         let mut next = self.topics.extent(meta).await?.start;
         let mut waiting: VecDeque<(Schedule, Record)> = VecDeque::new();
+
         while is_leader() {
             let Some(first) = waiting.front() else {
                 let batches = reader.fetch(next, FETCH_WAIT_MAX).await?;
@@ -92,6 +94,7 @@ impl Queue {
                 next = batches.last().map_or(next, RecordBatch::end_offset);
                 continue;
             };
+
             let leaves_at_ms =
                 |(schedule, record): &(Schedule, Record)| schedule.leaves_at_ms(self.partition, record.timestamp_ms);
             let Some(now_ms) = clock.verified_now_ms() else {
@@ -102,8 +105,10 @@ impl Queue {
                 tiebeam_world::sleep(Duration::from_millis(left_ms).min(CHECK_INTERVAL)).await;
                 continue;
             }
+
             let count = waiting.iter().take_while(|record| leaves_at_ms(record) <= now_ms).count();
-            let end = waiting[count - 1].1.offset.advance(1);
+            let (_, last) = &waiting[count - 1];
+            let end = last.offset.advance(1);
             // Another leader may have moved these records since they were fetched.
             let start = self.topics.extent(meta).await?.start;
             self.forward(waiting.drain(..count).collect(), start, now_ms).await?;
@@ -135,6 +140,7 @@ impl Queue {
         if due.is_empty() {
             return Ok(due);
         }
+
         let outcomes = self.topics.publish_each(&self.target, due.clone()).await?;
         let mut refused = Vec::new();
         let mut last_error = None;
@@ -149,6 +155,7 @@ impl Queue {
                 }
             }
         }
+
         if let Some(error) = last_error {
             let topic = &self.target;
             let error = error_chain(&error);

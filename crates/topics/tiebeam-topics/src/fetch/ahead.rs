@@ -1,7 +1,10 @@
 //! Keeps several fetches in flight while a reader checks and handles the previous records.
 //!
 //! A fetch is limited in bytes, so only its answer says where the next one begins. The offsets are therefore estimated
-//! from the last full answer. An overlap is cut off, and a gap is closed by a smaller fetch.
+//! from the last full answer. If that had 100 offsets and ended at 100, the fetches begin at 100, 200 and 300:
+//!
+//! - If the first answer ends at 210, the second one overlaps it. Its batches before 210 are cut off.
+//! - If the first answer ends at 190, there is a gap. A smaller fetch from 190 on closes it.
 
 #[cfg(test)]
 mod tests;
@@ -21,8 +24,8 @@ use crate::batch::{batches_from, offsets_of_batches};
 /// The most fetches that are in flight or wait for the reader, beside one that closes a gap.
 const FETCHES_MAX: usize = 3;
 
-/// Consecutive answers of one replica. Ends at the end of the partition, since the reader itself then waits for new
-/// records.
+/// Fetches consecutive answers of one replica before the reader asks for them. It stops at the end of the partition,
+/// since the reader itself then waits for new records.
 pub(super) struct ReadAhead {
     source: Source,
     /// The end of the last answer that the reader has got.
@@ -35,23 +38,28 @@ pub(super) struct ReadAhead {
     fetches: VecDeque<Fetch>,
 }
 
-/// The parameters of the fetches.
+/// The replica that is read, and the limits of each fetch.
 pub(super) struct Source {
     pub(super) transport: Arc<dyn FetchTransport>,
     pub(super) from: NodeId,
     pub(super) group: GroupId,
+    /// The size limit of an answer. The replica exceeds it only to send one whole batch.
     pub(super) bytes_max: u32,
     pub(super) timeout: Duration,
 }
 
+/// A request that runs in its own task, so that it proceeds while the reader is busy.
 struct Fetch {
+    /// The offset that was requested. The answer begins with the batch that holds it.
     offset: Offset,
     answer: Task<Result<Bytes, String>>,
+    /// Stops the task when the fetch is dropped.
     _guard: TaskGuard,
 }
 
 impl ReadAhead {
-    /// Starts fetching what follows `batches`, which are a full answer, in a partition that ends at `end`.
+    /// Starts fetching what follows `batches`, which are a full answer, in a partition that ends at `end`. Returns
+    /// `None` if their headers can't be read.
     pub(super) fn start(source: Source, batches: &Bytes, end: Offset) -> Option<Self> {
         let mut ahead = Self { source, next: Offset::ZERO, end, stride: 1, fetches: VecDeque::new() };
         ahead.advance(batches)?;
@@ -61,44 +69,72 @@ impl ReadAhead {
     /// Returns the answer of `from` for `offset`, whose batches aren't checked yet. Returns none if it wasn't fetched
     /// ahead or has no batches; the reader's own fetch then finds the reason. Cancel safe.
     pub(super) async fn take(&mut self, from: NodeId, offset: Offset) -> Option<FetchReply> {
-        if (self.source.from, self.next) != (from, offset) {
+        // The reader has changed the replica, or has jumped to another offset.
+        if from != self.source.from || offset != self.next {
             return None;
         }
+
+        self.align_with(offset)?;
+
+        // The fetch stays in the queue until it is answered, so that a cancelled call loses nothing.
+        let finished = (&mut self.fetches.front_mut()?.answer).await;
+        self.fetches.pop_front();
+        let Ok(Ok(answer)) = finished else { return None };
+        let Ok(FetchReply::Batches { end, leader, bytes }) = FetchReply::decode(answer) else { return None };
+        self.end = self.end.max(end);
+
+        // The answer may overlap the previous one.
+        let unread = batches_from(&bytes, offset)?;
+        if unread.is_empty() {
+            return None;
+        }
+
+        self.advance(&bytes)?;
+        Some(FetchReply::Batches { end: self.end, leader, bytes: unread })
+    }
+
+    /// Corrects the estimates, so that the first fetch is the one that begins at `offset` or closest before it. Returns
+    /// `None` if no fetch is left.
+    fn align_with(&mut self, offset: Offset) -> Option<()> {
+        // The reader has passed the start of the second fetch, so that one can answer, and the first is needless.
         while self.fetches.get(1).is_some_and(|second| second.offset <= offset) {
             self.fetches.pop_front();
         }
+
         let first = self.fetches.front()?.offset;
         if first > offset {
             let gap = self.source.fetch(offset, self.bytes_for_gap(first.since(offset)));
             self.fetches.push_front(gap);
         }
-        let answer = (&mut self.fetches.front_mut()?.answer).await;
-        self.fetches.pop_front();
-        let FetchReply::Batches { end, leader, bytes } = FetchReply::decode(answer.ok()?.ok()?).ok()? else {
-            return None;
-        };
-        self.end = self.end.max(end);
-        let unread = batches_from(&bytes, offset).filter(|unread| !unread.is_empty())?;
-        self.advance(&bytes)?;
-        Some(FetchReply::Batches { end: self.end, leader, bytes: unread })
+        Some(())
     }
 
-    /// Continues behind the `batches` of an answer.
+    /// Continues behind the `batches` of an answer. Returns `None` if their headers name no offsets.
     fn advance(&mut self, batches: &Bytes) -> Option<()> {
         let offsets = offsets_of_batches(batches).filter(|offsets| offsets.start < offsets.end)?;
         self.next = offsets.end;
+
+        // A small answer, such as that for a gap, doesn't show how many offsets fit into one.
         if is_full(batches, self.source.bytes_max) {
             self.stride = offsets.end.since(offsets.start);
         }
+
+        self.start_fetches();
+        Some(())
+    }
+
+    /// Starts fetches, each a stride after the last, until there are enough or they reach the end of the partition.
+    fn start_fetches(&mut self) {
         while self.fetches.len() < FETCHES_MAX {
-            let estimate = self.fetches.back().map(|last| last.offset.advance(self.stride));
-            let offset = estimate.unwrap_or(self.next).max(self.next);
+            let offset = match self.fetches.back() {
+                Some(last) => last.offset.advance(self.stride).max(self.next),
+                None => self.next,
+            };
             if offset >= self.end {
                 break;
             }
             self.fetches.push_back(self.source.fetch(offset, self.source.bytes_max));
         }
-        Some(())
     }
 
     /// Returns a limit that is a little above the expected size of so many offsets, since a second gap costs more than
@@ -106,11 +142,13 @@ impl ReadAhead {
     fn bytes_for_gap(&self, offsets: u64) -> u32 {
         let bytes_max = self.source.bytes_max;
         let expected = offsets.saturating_mul(u64::from(bytes_max)) / self.stride;
-        u32::try_from(expected).unwrap_or(u32::MAX).saturating_add(bytes_max / 8).min(bytes_max)
+        let margin = bytes_max / 8;
+        u32::try_from(expected).unwrap_or(u32::MAX).saturating_add(margin).min(bytes_max)
     }
 }
 
 impl Source {
+    /// Sends a request that doesn't wait for new records.
     fn fetch(&self, offset: Offset, bytes_max: u32) -> Fetch {
         let request = FetchRequest { group: self.group, offset, bytes_max, wait_ms: 0 };
         let answer = self.transport.fetch(self.from, request.encode(), self.timeout);

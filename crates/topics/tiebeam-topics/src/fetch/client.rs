@@ -235,12 +235,14 @@ impl FetchClient {
             if contents.open.is_empty() && self.view == View::Records {
                 return self.fetch_from(offset, wait).await;
             }
+
             self.read_log(Isolation::ReadUncommitted);
             let batches = self.fetch_from(offset, wait).await?;
             // A replica that lags behind may have the records of an aborted transaction without its marker.
             if self.status.watermarks.end < contents.end {
                 return Ok(Vec::new());
             }
+
             let committed = |batch: EncodedBatch| {
                 let Some(stamp) = batch.producer().filter(|_| batch.is_transactional()) else { return batch };
                 let is_open = contents.open.iter().any(|(id, first)| *id == stamp.id && *first <= batch.base_offset());
@@ -257,6 +259,7 @@ impl FetchClient {
         // A follower may not have applied the newest records yet.
         let known = self.from.or_else(|| self.client.leader_hint(self.route.group));
         self.from = known.filter(|from| replicas.contains(from)).or_else(|| replicas.first().copied());
+
         let attempts = 2 * replicas.len();
         let mut last = "partition has no replicas".to_owned();
         for attempt in 0..attempts as u32 {
@@ -271,6 +274,7 @@ impl FetchClient {
                     last = error;
                 }
             }
+
             self.from = next_replica(&replicas, from);
             tiebeam_world::sleep(PAUSE.delay(attempt, tiebeam_world::random())).await;
         }
@@ -281,6 +285,7 @@ impl FetchClient {
         let group = self.route.group;
         let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
         let request = FetchRequest { group, offset, bytes_max: self.bytes_max, wait_ms };
+
         let fetched = match &mut self.ahead {
             Some(ahead) => ahead.take(from, offset).await,
             None => None,
@@ -293,6 +298,7 @@ impl FetchClient {
                 FetchReply::decode_with_status(answer).map_err(|e| format!("{from} gave an unreadable answer: {e}"))?
             }
         };
+
         self.status = status.unwrap_or_default();
         match reply {
             FetchReply::NotHere => Err(format!("{from} holds no replica of group {group}")),
@@ -302,6 +308,7 @@ impl FetchClient {
                 self.trimmed = None;
                 let is_full = is_full(&bytes, self.bytes_max);
                 let batches = self.accept_batches(from, leader, bytes.clone(), offset)?;
+
                 let next = batches.last().map_or(offset, EncodedBatch::end_offset);
                 let is_sequential = self.read_to.replace(next) == Some(offset);
                 if is_sequential && is_full && next < end && self.ahead.is_none() && self.view == View::Records {

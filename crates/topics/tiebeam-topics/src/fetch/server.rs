@@ -110,10 +110,12 @@ impl FetchServer {
             if let Ok(watch) = codec::decode::<QueueWatch>(QUEUE_WATCH, &body) {
                 return Ok(watch.answer(watch.groups.iter().map(|group| self.subscribe(*group)).collect()).await);
             }
+
             let (request, view) =
                 FetchRequest::decode_with_view(&body).map_err(|e| format!("fetch request can't be decoded: {e}"))?;
             let found = self.subscribe(request.group);
             let Some((group, mut present)) = found else { return Ok(FetchReply::NotHere.encode()) };
+
             // Records before the start are deleted, so this waits for the first one after it.
             let from = request.offset.max(group.read(Partition::start));
             let end = tokio::select! {
@@ -121,9 +123,11 @@ impl FetchServer {
                 end = wait_for(&group, from, request.wait(), view.isolation()) => end,
                 _ = present.changed() => return Ok(FetchReply::NotHere.encode()),
             };
+
             let replica = group.clone();
             let read = move || read_bytes(&replica, from, request.bytes_max as usize, view);
             let read = if is_quick_to_read(&group, from) { read() } else { blocking(read).await };
+
             let reply = match read {
                 Ok((bytes, status)) => {
                     let start = status.watermarks.start;

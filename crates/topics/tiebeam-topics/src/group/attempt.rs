@@ -65,11 +65,13 @@ impl Context {
         let handler = Arc::clone(&self.handler);
         let counters = Arc::clone(&self.counters);
         let timeout = self.options.handler_timeout;
+
         async move {
             let began = tiebeam_world::now();
             let offered = followers.len();
             let called = AssertUnwindSafe(async { handler(&origin, delivery.clone(), followers).await }).catch_unwind();
             let finish = |health| call?.finish(health, tiebeam_world::now());
+
             let (cause, error) = match tiebeam_world::timeout(timeout, called).await {
                 Ok(Ok(Ok(mut handled))) => {
                     handled.followers = handled.followers.min(offered);
@@ -85,6 +87,7 @@ impl Context {
                 }
                 Err(_) => (Cause::Unknown, format!("handler took longer than {timeout:?}")),
             };
+
             let verdict = finish(if cause == Cause::Record { Health::Ignored } else { Health::Failure });
             counters.failed.fetch_add(1, Ordering::Relaxed);
             let took = tiebeam_world::now().since(began);
@@ -106,30 +109,35 @@ impl Context {
             }
             Outcome::Failed(failed) => failed,
         };
+
         if failed.cause != Cause::Record && window.split_batch(offset) {
             return None;
         }
+
         let now = tiebeam_world::now();
         let failure = match self.parking_time(window, offset, &failed) {
             Some(pause) => window.park(offset, now, pause),
             None if failed.cause == Cause::Record => Failure::Exhausted,
             None => window.fail(offset, now, &self.options.retries),
         };
+
         let Failed { origin, delivery, error, .. } = failed;
         tracing::info!(
             topic = origin, group = self.group, partition = delivery.partition, offset = %delivery.offset,
             attempt = delivery.attempt, error, ?failure, "record was not handled"
         );
-        (failure == Failure::Exhausted).then(|| {
-            let context = Arc::clone(self);
-            async move {
-                context.letters.publish(&origin, &delivery, &error).await;
-                context.letters.mark_topic().await;
-                context.counters.dead_letters.fetch_add(1, Ordering::Relaxed);
-                (offset, Outcome::Handled(Handled { followers: 0, has_reached_target: false }))
-            }
-            .boxed()
-        })
+
+        if failure != Failure::Exhausted {
+            return None;
+        }
+        let context = Arc::clone(self);
+        let publish_letter = async move {
+            context.letters.publish(&origin, &delivery, &error).await;
+            context.letters.mark_topic().await;
+            context.counters.dead_letters.fetch_add(1, Ordering::Relaxed);
+            (offset, Outcome::Handled(Handled { followers: 0, has_reached_target: false }))
+        };
+        Some(publish_letter.boxed())
     }
 
     /// Returns a pause if an outage may explain the failure, so that it must use up no attempt.

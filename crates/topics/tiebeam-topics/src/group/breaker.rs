@@ -53,7 +53,7 @@ pub(super) struct FailureNumber(pub(super) u64);
 /// The history of a record, which decides whether its failure counts against the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Suspicion {
-    /// Its failure counts.
+    /// Nothing speaks against the record, so its failure counts against the target.
     None,
     /// It was parked, so its failure doesn't open a half-open breaker again. That would hold up fresh records.
     Parked,
@@ -102,6 +102,7 @@ impl GroupBreaker {
         if config.window.min(config.open) < Duration::from_millis(1) {
             return Err("window and open must be at least 1 ms");
         }
+
         let state = Mutex::new(State {
             breaker: Breaker::new(config),
             now: tiebeam_world::now(),
@@ -110,6 +111,7 @@ impl GroupBreaker {
             failures: FailureNumber(0),
             has_worked_after: FailureNumber(0),
         });
+
         // A single failure is no sign of an outage.
         let outage_failures_min = attempts.max(2);
         Ok(Self {
@@ -146,6 +148,7 @@ impl GroupBreaker {
         let state = &mut *lock(&self.state);
         let was_closed = state.advance(now) == BreakerState::Closed;
         let is_overtaken = call.suspicion == Suspicion::Overtaken;
+
         let mut reported = outcome;
         match outcome {
             Outcome::Success => {
@@ -166,6 +169,7 @@ impl GroupBreaker {
             Outcome::Ignored => {}
         }
         state.breaker.record(state.now, permit, reported);
+
         let is_closed = state.breaker.state(state.now) == BreakerState::Closed;
         let Self { topic, group, .. } = self;
         if was_closed && !is_closed {
@@ -176,6 +180,7 @@ impl GroupBreaker {
             tracing::info!(topic, group, "circuit breaker closed");
             self.counters.breakers_open.fetch_sub(1, Ordering::Relaxed);
         }
+
         let has_many_failures = state.failures_in_row >= self.outage_failures_min;
         let is_in_outage = if is_overtaken {
             // Its own failures are no sign, or it would never use up its attempts in a quiet topic.

@@ -88,6 +88,7 @@ pub(crate) async fn with_original_value(
         Err(ReadError::Topic(TopicError::NotFound(_)) | ReadError::Partition { .. }) => None,
         page => page?.records.pop(),
     };
+
     let timestamp_ms = origin_timestamp_ms(&letter);
     let is_original =
         |record: &Record| record.offset == offset && timestamp_ms.is_none_or(|at| at == record.timestamp_ms);
@@ -98,6 +99,7 @@ pub(crate) async fn with_original_value(
         tracing::warn!(topic, group, partition, %offset, "dead letter has no value and its record is deleted, skipping");
         return Ok(None);
     };
+
     record.headers.extend(letter.headers.split_off(first_added_header(&letter)));
     Ok(Some(Record { offset: letter.offset, ..record }))
 }

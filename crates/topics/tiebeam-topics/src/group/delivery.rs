@@ -5,7 +5,7 @@ use crate::batch::Record;
 /// A record that a group handles. Its key, value, headers and offset are those of [`Record`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delivery {
-    /// The record.
+    /// The record to handle. A delivery dereferences to it, so `delivery.value` works too.
     pub record: Record,
     /// The partition that holds it.
     pub partition: u32,

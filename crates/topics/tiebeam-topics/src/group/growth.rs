@@ -37,10 +37,12 @@ pub(super) async fn consume_and_rejoin(
             }
             count = wait_for_more_partitions(&context, partitions) => partitions = count,
         }
+
         let Context { topic, group, .. } = &*context;
         tracing::info!(topic, group, partitions, "topic has more partitions, joining the group again");
         leave.send_replace(true);
         running.await;
+
         let mut attempt = 0;
         member = loop {
             match context.topics.inner.coordinator.join(topic, group, partitions).await {

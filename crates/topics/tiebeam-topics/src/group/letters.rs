@@ -109,6 +109,7 @@ impl DeadLetters {
                 tiebeam_world::sleep(RETRY.delay(attempt, tiebeam_world::random())).await;
                 attempt = attempt.saturating_add(1);
             };
+
             tracing::warn!(
                 topic = origin, group = self.reader, partition = failed.partition, offset = %failed.offset, error,
                 "record went to {}, offset {}", self.name, position.offset
@@ -121,6 +122,7 @@ impl DeadLetters {
         let version = version.map_err(|reason| TopicError::Unavailable(reason.into()))?;
         let headers_max = if version >= ClusterVersion::V3 { HEADERS_MAX } else { PLAIN_HEADERS_MAX };
         let mut letter = dead_letter::letter(origin, &self.reader, failed, error, headers_max);
+
         let mut is_shortened = false;
         loop {
             match self.topics.publish(&self.name, letter.clone()).await {

@@ -33,6 +33,7 @@ pub(super) async fn consume_assigned(member: Member, context: Arc<Context>, mut 
     let Member { mut assignments, released } = member;
     let mut workers: BTreeMap<u32, Assigned> = BTreeMap::new();
     let (ended, mut ends) = mpsc::channel(64);
+
     loop {
         tokio::select! {
             () = wait_until_stopped(&mut stopped) => break,
@@ -64,11 +65,13 @@ pub(super) async fn consume_assigned(member: Member, context: Arc<Context>, mut 
             }
         }
     }
+
     workers.values().for_each(|worker| _ = worker.stop.send_replace(true));
     while !workers.is_empty() {
         let Some(partition) = ends.recv().await else { break };
         workers.remove(&partition);
     }
+
     drop(released);
     while assignments.recv().await.is_some() {}
 }
@@ -93,6 +96,7 @@ fn start(context: &Arc<Context>, partition: u32, ended: mpsc::Sender<u32>) -> As
 async fn supervise(context: &Arc<Context>, partition: u32, mut stopped: watch::Receiver<bool>) {
     let Context { topic, group, .. } = &**context;
     tracing::info!(topic, group, partition, "consuming partition");
+
     let mut failures = 0;
     loop {
         let begun = tiebeam_world::now();
@@ -103,16 +107,19 @@ async fn supervise(context: &Arc<Context>, partition: u32, mut stopped: watch::R
             Ok(Err(error)) => error_chain(&error),
             Err(panic) => format!("panicked: {}", tiebeam_world::panic_message(&*panic)),
         };
+
         if tiebeam_world::now().since(begun) >= BACKOFF_RESET_AFTER {
             failures = 0;
         }
         let pause = RETRY.delay(failures, tiebeam_world::random());
         tracing::warn!(topic, group, partition, reason, ?pause, "consuming failed, trying again");
         failures = failures.saturating_add(1);
+
         if tiebeam_world::timeout(pause, wait_until_stopped(&mut stopped)).await.is_ok() {
             break;
         }
     }
+
     tracing::info!(topic, group, partition, "stopped consuming partition");
 }
 

@@ -36,7 +36,7 @@ const DONE: &str = "redriven";
 pub struct Letter {
     /// The topic in which it failed, or for which it was meant.
     pub topic: String,
-    /// Its partition there.
+    /// The number of the partition in which the record had failed.
     pub partition: u32,
     /// The record as it was when it failed.
     pub record: Record,
@@ -192,12 +192,14 @@ impl DeadLetters {
                 let known = self.progress_by_source(&partition);
                 let Some(progress) = combined(known.values()) else { continue };
                 let former: Vec<&str> = known.keys().copied().filter(|source| !sources.contains(source)).collect();
+
                 for source in sources {
                     if !former.is_empty() || !known.contains_key(source) {
                         self.set_offset(&partition, self.consumer(source, DONE), progress.start).await?;
                         self.set_offset(&partition, self.consumer(source, REQUESTED), progress.end).await?;
                     }
                 }
+
                 for source in former {
                     for ending in [REQUESTED, DONE] {
                         let command = Command::RemoveConsumer { consumer: self.consumer(source, ending) };

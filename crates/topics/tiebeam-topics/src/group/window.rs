@@ -140,6 +140,7 @@ impl Window {
         assert!(offset >= self.end, "record {offset} was added before {}", self.end);
         self.end = offset.advance(1);
         self.bytes += size(&record);
+
         let is_first = match &record.key {
             None if self.batching == Batching::Single => true,
             key => {
@@ -151,6 +152,7 @@ impl Window {
         if is_first {
             self.ready.insert(offset);
         }
+
         self.unfinished.insert(
             offset,
             Unfinished { record, attempts: 0, first_failure: None, isolated_failure: None, was_parked: false },

@@ -83,12 +83,14 @@ pub(super) async fn run(
     let mut committed = commits.position(&source.meta, source.start).await?;
     let mut window = Window::new(committed, context.batching);
     let mut running = Running::new();
+
     let mut reader = Some(context.topics.reader(&source.meta, FETCH_BYTES));
     let mut fetching: Fuse<BoxFuture<'_, _>> = Fuse::terminated();
     let mut committing: Fuse<BoxFuture<'_, _>> = Fuse::terminated();
     let mut schedule = CommitSchedule::new(committed);
     let mut drained_by: Option<Instant> = None;
     let concurrency = context.options.concurrency.max(1);
+
     while committed < source.end {
         let now = tiebeam_world::now();
         let mut resume_at = None;
@@ -106,25 +108,30 @@ pub(super) async fn run(
             if breaker == BreakerState::Open || running.len() < concurrency && window.has_ready(now) {
                 resume_at = Some(now + Duration::from_millis(1 + tiebeam_world::random() % BREAKER_POLL_MS_MAX));
             }
+
             let offset = window.end();
             let may_fetch = window.has_room() && offset < source.end;
             if let Some(mut reader) = reader.take_if(|_| may_fetch) {
                 fetching = async move { (source.fetch(context, &mut reader, offset).await, reader) }.boxed().fuse();
             }
         }
+
         let done = window.first_unfinished();
         let commit_due = schedule.due(done, running.is_empty(), now);
         if committing.is_terminated() && done > committed && (is_stopping || commit_due <= now) {
             committing = commits.commit(committed, done).boxed().fuse();
             schedule.next = now + COMMIT_INTERVAL;
         }
+
         if is_stopping && running.is_empty() && committing.is_terminated() {
             return Ok(());
         }
+
         let commit_at = (committing.is_terminated() && done > committed).then_some(commit_due);
         // If all slots are in use, a due record waits for a free slot, so no timer is necessary.
         let retry_at = window.next_due().filter(|_| !is_stopping && running.len() < concurrency);
         let wake_at = [retry_at, resume_at, commit_at, drained_by].into_iter().flatten().min();
+
         tokio::select! {
             Some((offset, outcome)) = running.next(), if !running.is_empty() => {
                 running.extend(context.conclude(&mut window, offset, outcome));
@@ -151,20 +158,24 @@ fn begin_attempt(context: &Context, source: &Source, window: &mut Window, now: I
         }
         _ => (None, false),
     };
+
     let (record, attempt) = if is_probe { window.next_probe(now) } else { window.next(now) }?;
     let origin = source.origin(&record).to_owned();
     let has_followers = context.batching == Batching::Ordered && !is_probe;
     let followers = window.begin_batch(record.offset, if has_followers { FOLLOWERS_MAX } else { 0 });
+
     if attempt == 1 && source.is_topic() {
         let now_ms = context.clock.now_ms();
         for record in std::iter::once(&record).chain(&followers) {
             context.counters.latency.record(record.timestamp_ms, now_ms);
         }
     }
+
     let followers = followers.into_iter().take_while(|follower| source.origin(follower) == origin);
     let followers = followers.map(|record| source.delivery(record, 1)).collect();
     let offset = record.offset;
     let delivery = source.delivery(record, attempt);
+
     if let Some(call) = &mut call {
         call.record = Some((delivery.partition, offset));
         call.suspicion = if source.is_topic() { window.suspicion(offset) } else { Suspicion::DeadLetter };
@@ -176,22 +187,25 @@ fn begin_attempt(context: &Context, source: &Source, window: &mut Window, now: I
 struct CommitSchedule {
     /// When the next regular commit is due.
     next: Instant,
-    /// The first unfinished offset, and since when it is that.
-    progress: (Offset, Instant),
+    /// The offset before which all records were finished at the last look.
+    done: Offset,
+    /// When `done` has last changed.
+    done_since: Instant,
 }
 
 impl CommitSchedule {
     fn new(committed: Offset) -> Self {
         let now = tiebeam_world::now();
-        Self { next: now, progress: (committed, now) }
+        Self { next: now, done: committed, done_since: now }
     }
 
     /// Returns when the records before `done` are to be committed.
     fn due(&mut self, done: Offset, is_idle: bool, now: Instant) -> Instant {
-        if done != self.progress.0 {
-            self.progress = (done, now);
+        if done != self.done {
+            self.done = done;
+            self.done_since = now;
         }
-        if is_idle { self.next.min(self.progress.1 + IDLE_COMMIT_DELAY) } else { self.next }
+        if is_idle { self.next.min(self.done_since + IDLE_COMMIT_DELAY) } else { self.next }
     }
 }
 
@@ -226,6 +240,7 @@ impl Commits<'_> {
         let consumer = self.consumer.to_owned();
         let command = Command::CommitConsumer { consumer, expected, next, state: Bytes::new() }.encode();
         let Context { topics, group, .. } = self.context;
+
         let answered = async {
             loop {
                 match topics.inner.client.propose(&self.route, command.clone(), ANSWER_TIMEOUT).await {
@@ -236,6 +251,7 @@ impl Commits<'_> {
                 }
             }
         };
+
         let answer = tokio::select! {
             biased;
             answer = answered => answer,
@@ -243,6 +259,7 @@ impl Commits<'_> {
                 return Err(WorkerError::Deleted(self.topic.to_owned()));
             }
         };
+
         match decode_reply(&answer)? {
             CommitReply::Committed => Ok(next),
             CommitReply::Conflict { offset } => Err(WorkerError::Conflict { committed: offset, here: expected }),

@@ -43,9 +43,11 @@ impl CatchUp {
         if deleted_before > self.segments.deleted_before() {
             self.segments.remove_before(deleted_before)?;
         }
+
         let start = self.segments.deleted_before();
         self.copied_to = self.copied_to.max(start);
         self.draft.take_if(|draft| draft.end() < start);
+
         let has_own = self.copied_to < self.segments.end();
         if self.is_replacing {
             self.replace(batches)?;
@@ -58,6 +60,7 @@ impl CatchUp {
             }
             appended?;
         }
+
         match self.segments.end_after(self.copied_to).filter(|_| self.is_replacing) {
             Some(until) => Ok(self.next()..until),
             None => {

@@ -55,6 +55,7 @@ impl Replacement {
         let (segments, moved) = partition.segments()?;
         let start = moved.start;
         let missing = segments.first_missing(moved)?;
+
         let settings = partition.settings().get();
         let point = partition.compaction_point();
         // Without compaction, a new replica would never reach the point.
@@ -64,6 +65,7 @@ impl Replacement {
             // It is replaced as a whole.
             Missing::Damaged(_) => u64::MAX,
         };
+
         let wanted = missing.offsets();
         // The copy may lack the tombstones for values in outdated segments before it, so those go first.
         Some(match segments.first_outdated(start, compacted_to).filter(|outdated| outdated.start <= wanted.start) {
@@ -165,7 +167,10 @@ impl Copier {
             next = batches.last().map_or(next, StoredBatch::end);
             let write = move || {
                 let mut draft = draft.map_or_else(|| Draft::begin(segments, base, compacted_to), Ok)?;
-                batches.into_iter().try_for_each(|batch| draft.push(batch)).map(|()| Some(draft))
+                for batch in batches {
+                    draft.push(batch)?;
+                }
+                Ok(Some(draft))
             };
             draft = blocking_io(write).await?;
         }
@@ -191,6 +196,7 @@ impl Copier {
             is_damaged |= error.kind() == io::ErrorKind::InvalidData;
             nodes.rotate_left(1);
         }
+
         // Copying the own batches is futile while the other replicas are only down.
         let Some(own) = own.filter(|_| is_damaged) else { return Err(error) };
         let own = Arc::clone(own);
@@ -209,14 +215,17 @@ impl Copier {
         let due = *lock(paid_at);
         tiebeam_world::sleep_until(due).await;
         let began = tiebeam_world::now();
+
         let bytes_max = u32::try_from(*bytes_per_second).map_or(REQUEST_BYTES, |bytes| bytes.min(REQUEST_BYTES));
         let request = FetchRequest { group, offset: wanted.start, bytes_max, wait_ms: 0 };
         let request = request.encode_for(View::Log(Isolation::ReadUncommitted));
         let failed = |reason: &dyn fmt::Display| io::Error::other(format!("{from}: {reason}"));
         let answer = transport.fetch(from, request, REQUEST_TIMEOUT).await.map_err(|error| failed(&error))?;
+
         let cost = Duration::from_secs_f64(answer.len() as f64 / *bytes_per_second as f64);
         let mut paid_at = lock(paid_at);
         *paid_at = began.max(*paid_at) + cost;
+
         let (mut bytes, deleted_before) = match FetchReply::decode(answer).map_err(|error| failed(&error))? {
             FetchReply::Batches { bytes, .. } => (bytes, Offset::ZERO),
             FetchReply::Trimmed { bytes, start, .. } => (bytes, start),
@@ -224,17 +233,20 @@ impl Copier {
             FetchReply::Failed(reason) => return Err(io::Error::new(io::ErrorKind::InvalidData, failed(&reason))),
         };
         drop(paid_at);
+
         let start = wanted.start.max(deleted_before);
         let mut batches = Vec::<StoredBatch>::new();
         if start >= wanted.end {
             return Ok(Fetched { deleted_before, batches });
         }
+
         while let Some(batch) = StoredBatch::take_verified(&mut bytes).filter(|batch| batch.base < wanted.end) {
             if batches.last().map_or(batch.base > start, |before| before.end() != batch.base) {
                 break;
             }
             batches.extend(within(batch, &wanted));
         }
+
         match batches.last() {
             Some(last) if last.end() > wanted.start => Ok(Fetched { deleted_before, batches }),
             _ => Err(failed(&format!("it has no intact batch at offset {start}"))),

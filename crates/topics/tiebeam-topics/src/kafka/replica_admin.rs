@@ -81,7 +81,7 @@ pub enum AssignError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::exhaustive_structs, reason = "the listener has to answer with all of it")]
 pub struct LogDir {
-    /// Its path.
+    /// Where the directory is in the node's file system.
     pub path: String,
     /// The size of its volume and the bytes that records may still take there; `None` if it can't be measured.
     pub total_and_usable_bytes: Option<(u64, u64)>,

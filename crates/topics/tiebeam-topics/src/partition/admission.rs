@@ -24,6 +24,7 @@ pub(super) fn check(partition: &Partition, command: &Bytes, version: ClusterVers
     if let Some(produce) = Produce::decode(command).filter(|_| version >= ClusterVersion::V3) {
         return partition.admit_produce(produce, command);
     }
+
     let is_known = appended_batch(command).is_some()
         || command::decode::<Command>(command).is_ok()
         || (version >= ClusterVersion::V4 && LossCommand::decode(command).is_some())
@@ -35,6 +36,7 @@ pub(super) fn check(partition: &Partition, command: &Bytes, version: ClusterVers
                 || QueueCommand::decode(command).is_some_and(|command| command.version() <= version)
                 || OffsetCommand::decode(command).is_some()
                 || IdleCommit::decode(command).is_some()));
+
     // The sender can't decode an empty reply, so it never mistakes it for a result.
     if is_known { full::check(partition, command) } else { Err(Bytes::new()) }
 }
@@ -51,8 +53,9 @@ pub(super) fn prepare(
     if version < ClusterVersion::V3 {
         return check(partition, &command, version).map(|()| command);
     }
+
     // A restore needs no time.
-    if let Some(change) = QueueCommand::decode(&command).filter(|of| !matches!(of.change, Change::Restore(_))) {
+    if let Some(change) = QueueCommand::decode(&command).filter(|queued| !matches!(queued.change, Change::Restore(_))) {
         if change.version() > version {
             return Err(Bytes::new());
         }
@@ -60,6 +63,7 @@ pub(super) fn prepare(
         let now_ms = clock.verified_now_ms().ok_or_else(|| command::encode(&QueueReply::NoTime))?;
         return Ok(QueueCommand { now_ms, ..change.upgraded(version) }.encode());
     }
+
     let checked = command::checked_append(&command);
     let is_checked = checked.is_some();
     let is_committed = is_checked && command.first() == Some(&command::COMMITTED);
@@ -69,6 +73,7 @@ pub(super) fn prepare(
     } else {
         check(partition, &command, version)?
     }
+
     let settings = partition.settings().get();
     let timestamps = TimestampLimits::of(&settings, || clock.now_ms());
     let may_exceed_limits = !is_checked && (command.len() > 1 + settings.batch_bytes_max || timestamps.is_some());
@@ -76,11 +81,13 @@ pub(super) fn prepare(
     if !may_exceed_limits && !needs_time {
         return Ok(command);
     }
+
     let refusal = |reason| command::encode(&AppendReply::Invalid { reason });
     let Some(batches) = command::decode_append(&command).transpose().map_err(refusal)? else { return Ok(command) };
     if may_exceed_limits {
         batches.iter().try_for_each(|batch| check_limits(batch, &settings, timestamps)).map_err(refusal)?;
     }
+
     // A Kafka broker sets the time itself, because its answer names it.
     if !needs_time || batches.iter().all(|batch| batch.append_time_ms().is_some()) {
         return Ok(command);

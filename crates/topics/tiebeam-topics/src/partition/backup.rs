@@ -56,12 +56,14 @@ impl Partition {
         while let Some(batch) = EncodedBatch::take_first(&mut bytes).map_err(invalid)? {
             batches.push(batch);
         }
+
         let (first, last) = batches.first().zip(batches.last()).ok_or("command has no batch")?;
         let base_offset = first.base_offset();
         let end = last.end_offset();
         let is_consecutive = batches.windows(2).all(|pair| pair[0].end_offset() == pair[1].base_offset());
         let offsets = u32::try_from(end.since(base_offset)).ok().filter(|_| is_consecutive);
         let offsets = offsets.ok_or("batches must have consecutive offsets, and fewer than 2^32")?;
+
         if end <= self.end() {
             return Ok(AppendReply::Duplicate { base_offset: Some(base_offset) });
         }
@@ -70,6 +72,7 @@ impl Partition {
             self.counters.records = base_offset.get();
             self.use_segments();
         }
+
         if base_offset != self.end() {
             return Err(format!("batches begin at offset {base_offset}, but the partition ends at {}", self.end()));
         }

@@ -90,7 +90,7 @@ pub enum Command {
         consumer: String,
         /// The offset that it must have; `None` means that it must not have committed yet.
         expected: Option<Offset>,
-        /// Its new offset.
+        /// The offset at which the consumer continues. It must not lie beyond the end of the partition.
         to: Offset,
     },
     /// Removes a consumer with its state. Answered by [`CommitReply`].
@@ -211,6 +211,7 @@ pub(super) fn decode_append(command: &Bytes) -> Option<Result<Vec<EncodedBatch>,
             }
         }));
     };
+
     // This command takes only batches that replicas of earlier releases take too.
     Some(EncodedBatch::new(batch).map_err(invalid).and_then(|batch| {
         if batch.is_plain() {
@@ -334,7 +335,7 @@ pub enum CommitReply {
     Committed,
     /// The consumer has another offset, since another process moved it. Nothing changed.
     Conflict {
-        /// Its offset.
+        /// The offset that the partition has stored for the consumer; 0 if it has none.
         offset: Offset,
     },
     /// The commit is invalid, so a retry can't help. Nothing changed.
@@ -358,12 +359,12 @@ pub enum Query {
     Status,
     /// How much a producer has appended.
     Producer {
-        /// Its name.
+        /// The name under which the producer was opened. An unknown one has appended nothing.
         producer: String,
     },
     /// Offset and state of a consumer.
     Consumer {
-        /// Its name.
+        /// The name under which the consumer commits.
         consumer: String,
     },
     /// The range of records, and the offset of each consumer.

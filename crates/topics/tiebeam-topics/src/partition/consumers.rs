@@ -86,11 +86,13 @@ impl Consumers {
         if let Some(reason) = invalid_commit_reason(&consumer, &read, end) {
             return CommitReply::Invalid { reason };
         }
+
         let state = if tiebeam_world::mutation("commit-without-state") { Bytes::new() } else { state };
         let next = ConsumerState { offset: read.end, state, from: read.start };
         if let Some(reason) = self.invalid_state_reason(&consumer, &next.state) {
             return CommitReply::Invalid { reason };
         }
+
         let full = self.0.len() >= CONSUMERS_MAX;
         match self.0.get_mut(&consumer) {
             Some(current) if current.offset == read.start => *current = next,
@@ -150,6 +152,7 @@ impl Consumers {
         if to > end {
             return invalid(format!("offset {to} lies beyond the end of the partition, {end}"));
         }
+
         let current = self.0.get(&consumer);
         match current.map(|current| current.offset) {
             // A repetition of the same move.
@@ -163,6 +166,7 @@ impl Consumers {
         if current.is_some_and(|current| !current.state.is_empty()) {
             return invalid("consumer keeps state that follows from the records before its offset".to_owned());
         }
+
         self.0.insert(consumer, ConsumerState { offset: to, state: Bytes::new(), from: to });
         CommitReply::Committed
     }

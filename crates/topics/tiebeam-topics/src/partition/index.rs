@@ -215,6 +215,7 @@ impl Index {
     pub(super) fn push(&mut self, index: u64, records: u32, bytes: u64, max_timestamp_ms: i64) {
         assert!(self.end == Offset::ZERO || self.last_index < index, "entry {index} after {}", self.last_index);
         assert!(records > 0, "entry {index} without records");
+
         let bytes_min = self.segmented_last.map_or(0, |_| self.bytes / CHUNK_SHARE_DIVISOR);
         let is_full =
             |chunk: &Chunk| (chunk.batches >= CHUNK_BATCHES || chunk.bytes >= CHUNK_BYTES) && chunk.bytes >= bytes_min;
@@ -230,6 +231,7 @@ impl Index {
             });
             self.last_index = index;
         }
+
         let chunk = self.chunks.last_mut().expect("a chunk was added above if there was none");
         if let Some(last) = &mut self.segmented_last {
             *last = self.end;
@@ -237,11 +239,13 @@ impl Index {
             put(&mut chunk.steps, index - self.last_index);
             put(&mut chunk.steps, u64::from(records));
         }
+
         chunk.batches = chunk.batches.saturating_add(1);
         self.bytes += bytes;
         chunk.bytes += bytes;
         chunk.max_timestamp_ms = chunk.max_timestamp_ms.max(max_timestamp_ms);
         chunk.arrived_ms = None;
+
         self.last_index = index;
         self.end = self.end.advance(u64::from(records));
     }

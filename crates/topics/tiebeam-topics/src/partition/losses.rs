@@ -58,7 +58,7 @@ impl Partition {
         match command {
             LossCommand::Delete { before, readers, gaps } => {
                 self.note_losses(before.min(self.end()), readers, &gaps);
-                self.command(Command::DeleteRecords { before })
+                self.apply_command(Command::DeleteRecords { before })
             }
             LossCommand::Skipped { reader, offset } => {
                 if is_name(&reader.name) && offset < self.end() {
@@ -98,16 +98,19 @@ impl Partition {
         if tiebeam_world::mutation("skip-silently") {
             return;
         }
+
         let Positions { start, mut readers } = self.positions();
         for reader in others.into_iter().filter(|reader| is_name(&reader.name)) {
             readers.entry(reader).or_insert(start);
         }
+
         for (name, queue) in &self.queues.0 {
             let reader = Reader::queue(name);
             for job in open_jobs(queue, start..before) {
                 self.losses.add(&reader, job..job.advance(1), 1);
             }
         }
+
         for (reader, position) in readers {
             let (first, records) = records_within(position..before, gaps);
             if records > 0 {

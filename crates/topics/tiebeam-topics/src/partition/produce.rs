@@ -137,9 +137,9 @@ impl Watermarks {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ProducerStatus {
-    /// Its id.
+    /// The id that the producer's batches carry.
     pub id: i64,
-    /// Its newest epoch.
+    /// The newest epoch that the partition has seen. Batches of earlier ones are fenced.
     pub epoch: i16,
     /// The sequence of its last record; `None` if it has written none in this epoch.
     pub last_sequence: Option<i32>,

@@ -67,10 +67,13 @@ impl ProducerStates {
         if stamp.epoch < state.epoch {
             return Err(Refusal::Reply(AppendReply::Fenced { epoch: state.epoch }));
         }
+
         let recent = if stamp.epoch == state.epoch { &state.recent } else { &unknown.recent };
-        if let Some(same) = recent.iter().find(|of| (of.base_sequence, of.records) == (stamp.base_sequence, records)) {
+        let is_same = |batch: &&Recent| batch.base_sequence == stamp.base_sequence && batch.records == records;
+        if let Some(same) = recent.iter().find(is_same) {
             return Err(Refusal::Reply(AppendReply::Duplicate { base_offset: Some(same.base_offset) }));
         }
+
         let is_wrong = match produce.transaction {
             0 => self.open.contains_key(&stamp.id),
             number => number <= state.ended,
@@ -78,6 +81,7 @@ impl ProducerStates {
         if is_wrong {
             return Err(Refusal::WrongTransaction);
         }
+
         let expected = recent.back().map_or(0, next_sequence);
         let may_begin_anywhere = state.last_timestamp_ms.is_none() && produce.first_sequence == FirstSequence::Any;
         if stamp.base_sequence == expected || may_begin_anywhere {

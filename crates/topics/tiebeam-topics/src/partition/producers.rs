@@ -121,12 +121,14 @@ impl Producers {
             return self.insert(name, nonce);
         };
         let producer = self.by_id.get_mut(&id).expect("a known name has a known id");
+
         // Returns the earlier grant. If another process has opened the producer since, this one is fenced and must
         // learn of it, instead of fencing the other one.
         if let Some(again) = producer.openings.iter().find(|opening| opening.nonce == nonce) {
             let Opening { producer_id, epoch, .. } = *again;
             return OpenReply::Opened(Opened { producer_id, epoch, appended: producer.appended });
         }
+
         let (id, epoch) = match producer.epoch.checked_add(1) {
             Some(epoch) => (id, epoch),
             None => (self.renumber(id), 0),
@@ -149,6 +151,7 @@ impl Producers {
                 AppendReply::Invalid { reason: format!("producer id {id} was never given out") }
             });
         };
+
         if epoch < producer.epoch {
             return Err(AppendReply::Fenced { epoch: producer.epoch });
         }
@@ -156,9 +159,11 @@ impl Producers {
             return Err(AppendReply::Invalid { reason: format!("epoch {epoch} of producer {id} was never given out") });
         }
         producer.check_sequence(base_sequence, records)?;
+
         self.uses += 1;
         producer.last_use = self.uses;
         producer.appended += u64::from(records);
+
         if producer.recent.len() == RECENT_BATCHES {
             producer.recent.pop_front();
         }

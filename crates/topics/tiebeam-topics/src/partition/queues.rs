@@ -50,6 +50,7 @@ impl Queues {
             let time = now_ms..now_ms.saturating_add_unsigned(lease_ms);
             QueueReply::Taken { jobs: queue.take(rule, lease, JOBS_MAX.min(jobs_max as usize), time, kept), lease_ms }
         };
+
         match (change, self.0.get_mut(&name)) {
             (Change::Define { lease_ms, deliveries_max, partitions_at_end }, found) => {
                 let known = found.map(|queue| queue.definition);
@@ -57,6 +58,7 @@ impl Queues {
                 definition.lease_ms = lease_ms.unwrap_or(definition.lease_ms);
                 definition.deliveries_max = deliveries_max.unwrap_or(definition.deliveries_max);
                 definition.revision += u64::from(known != Some(definition));
+
                 match self.adopt(name, definition, if partitions_at_end > 0 { kept.end } else { kept.start }) {
                     QueueReply::Done => QueueReply::Defined(definition),
                     refused => refused,

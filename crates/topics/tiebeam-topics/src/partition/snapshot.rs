@@ -77,6 +77,7 @@ pub(super) fn write(partition: &Partition) -> Vec<u8> {
         compaction_point,
         local: _,
     } = partition;
+
     let (next_producer_id, parts) = producers.parts();
     let head = Head {
         counters: *counters,
@@ -88,6 +89,7 @@ pub(super) fn write(partition: &Partition) -> Vec<u8> {
         consumers: consumers.parts().len() as u32,
     };
     let format = inner_format(index, *deleted_before);
+
     let mut bytes = Vec::new();
     if *compaction_point > Offset::ZERO {
         bytes.push(FORMAT_WITH_COMPACTION_POINT);
@@ -108,18 +110,23 @@ pub(super) fn write(partition: &Partition) -> Vec<u8> {
         put(&mut bytes, &(queues.0.len() as u32));
         queues.0.iter().for_each(|queue| put(&mut bytes, &queue));
     }
+
     bytes.push(format);
     put(&mut bytes, &head);
     if format != FORMAT {
         put(&mut bytes, deleted_before);
     }
-    index.segmented_last().iter().for_each(|last_batch| put(&mut bytes, last_batch));
+    if let Some(last_batch) = index.segmented_last() {
+        put(&mut bytes, &last_batch);
+    }
+
     for chunk in index.chunks() {
         put(&mut bytes, chunk);
         if format >= FORMAT_WITH_ARRIVALS {
             put(&mut bytes, &chunk.arrived_ms);
         }
     }
+
     parts.for_each(|producer| put(&mut bytes, &producer));
     consumers.parts().for_each(|consumer| put(&mut bytes, &consumer));
     bytes
@@ -189,12 +196,14 @@ fn read_without_queues(bytes: &[u8]) -> Result<Partition, DecodeError> {
     if !(FORMAT..=FORMAT_WITH_SEGMENTS).contains(format) {
         return Err(DecodeError::Version { found: *format, expected: FORMAT_WITH_LOSSES });
     }
+
     let head: Head = take(&mut rest)?;
     let deleted_before = if *format == FORMAT { Offset::ZERO } else { take(&mut rest)? };
     if deleted_before > head.end {
         return Err(DecodeError::Empty);
     }
     let last_batch = (*format == FORMAT_WITH_SEGMENTS).then(|| take(&mut rest)).transpose()?;
+
     let mut chunks = Vec::new();
     for _ in 0..head.chunks {
         let mut chunk: Chunk = take(&mut rest)?;
@@ -203,11 +212,13 @@ fn read_without_queues(bytes: &[u8]) -> Result<Partition, DecodeError> {
         }
         chunks.push(chunk);
     }
+
     let producers: Vec<(i64, Producer)> = take_all(&mut rest, head.producers)?;
     let consumers: Vec<(String, ConsumerState)> = take_all(&mut rest, head.consumers)?;
     if !rest.is_empty() {
         return Err(DecodeError::Trailing { left: rest.len() });
     }
+
     let index = match last_batch {
         Some(last_batch) => Index::from_segmented(chunks, head.end, head.last_index, last_batch),
         None => Index::from_parts(chunks, head.end, head.last_index),

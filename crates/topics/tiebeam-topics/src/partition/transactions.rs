@@ -91,6 +91,7 @@ impl Partition {
         if Offset::new(base_offset.get() + u64::from(records)).is_none() {
             return Err(invalid(format!("partition is full at offset {base_offset}")));
         }
+
         let timestamp_ms = batches.iter().map(EncodedBatch::max_timestamp_ms).fold(-1, i64::max);
         match (batches[0].producer(), batches[0].outcome()) {
             (Some(ProducerStamp { id: producer, epoch, .. }), Some(outcome)) => {
@@ -109,6 +110,7 @@ impl Partition {
             }
             (None, _) => {}
         }
+
         // The compaction of a log would replace this command by an append without its head.
         if !self.uses_segments() {
             self.use_segments();

@@ -118,12 +118,17 @@ impl Buffer {
             assert!(batch.push(record), "an empty batch has room for a record whose size was checked");
             waiting.batches.push_back(batch);
         }
+
         let batch = waiting.batches.back_mut().expect("one was just pushed to");
         batch.room.bytes += room.num_permits();
         room.forget();
-        batch.receipts.extend(receipt.map(|receipt| (u64::from(batch.builder.records_count() - 1), receipt)));
+        if let Some(receipt) = receipt {
+            let number = u64::from(batch.builder.records_count() - 1);
+            batch.receipts.push((number, receipt));
+        }
         waiting.records += 1;
         waiting.total += 1;
+
         if is_new_batch || waiting.records == self.full_records() {
             self.is_filled.notify_one();
         }

@@ -1,4 +1,20 @@
 //! Sends the records of one producer to one partition, with a buffer and a task that sends it batch by batch.
+//!
+//! Callers put records into the [`Buffer`] through a [`PartitionSender`]. Its task, the [`Worker`], opens the producer
+//! in the partition and then sends one batch at a time. Each batch has a *stamp*: the producer's id, its epoch, and the
+//! number of records that it has appended before. The partition recognises a repeated stamp, so the worker can send a
+//! batch again until it is answered.
+//!
+//! The worker's methods call each other in this order, and each deals with one kind of failure:
+//!
+//! | Method | Failure | Reaction |
+//! |---|---|---|
+//! | `store` | the partition has forgotten the producer | opens the producer again, if that is allowed |
+//! | `append_when_room` | the partition is full | waits and repeats the batch, if that is allowed |
+//! | `append` | the partition refuses the batch | returns the refusal as an error |
+//! | `propose` | no answer | repeats the command |
+//!
+//! Any error that remains ends the worker. Callers learn of it through the worker's [`Progress`].
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -7,7 +23,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
-use tiebeam_log::{Client, Route};
+use tiebeam_log::{Client, ClientError, Route};
 use tiebeam_wire::{ClusterVersion, Instant};
 use tiebeam_world::{TaskGuard, lock};
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot, watch};
@@ -27,11 +43,407 @@ const VERSION_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// How often a producer logs that it repeats a request.
 const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The state that the senders of all partitions share.
+/// The callers' handle to the buffer and the worker of one partition. Dropping it stops the worker.
+pub(super) struct PartitionSender {
+    buffer: Arc<Buffer>,
+    progress: watch::Receiver<Progress>,
+    _task: TaskGuard,
+}
+
+/// What the worker reports to the callers.
+#[derive(Clone, Debug, Default)]
+struct Progress {
+    /// How many records of the producer the partition held when it was opened; `None` until then.
+    appended: Option<u64>,
+    /// How many of the records that were put into the buffer are stored.
+    acknowledged: u64,
+    /// The error with which the worker has ended.
+    failed: Option<ProducerError>,
+    /// The refusal, while the worker waits for room.
+    full: Option<ProducerError>,
+}
+
+impl PartitionSender {
+    /// Starts to send to `partition`. `room` are the bytes that all partitions of the producer may hold.
+    pub(super) fn start(context: Arc<Context>, room: Arc<Semaphore>, partition: u32, route: Route) -> Self {
+        let buffer = Arc::new(Buffer::new(&context.config, Arc::clone(&context.rules), room));
+        let (reporter, progress) = watch::channel(Progress::default());
+        let nonce = tiebeam_world::random();
+        let worker = Worker { context, partition, route, buffer: Arc::clone(&buffer), progress: reporter, nonce };
+
+        let task = tiebeam_world::spawn("topics.producer.lane", worker.run());
+        Self { buffer, progress, _task: task.into_guard() }
+    }
+
+    /// Takes a record that has `room`. Waits while the buffer is full. `receipt` gets the offset once it is stored.
+    pub(super) async fn send(
+        &self,
+        record: Record,
+        room: SemaphorePermit<'_>,
+        receipt: Option<oneshot::Sender<Offset>>,
+    ) -> Result<(), ProducerError> {
+        match self.buffer.put(record, room, receipt).await {
+            Ok(()) => Ok(()),
+            Err(Closed) => Err(self.failed().await),
+        }
+    }
+
+    /// Lets the worker send the buffered records without waiting for more.
+    pub(super) fn send_now(&self) {
+        self.buffer.mark_due();
+    }
+
+    /// Waits until all records that were sent so far are stored. Fails at once while the partition is full.
+    pub(super) async fn flush(&self) -> Result<(), ProducerError> {
+        let sent = self.buffer.mark_due();
+        let outcome = |progress: &Progress| {
+            if progress.acknowledged >= sent { Some(Ok(())) } else { progress.full.clone().map(Err) }
+        };
+        self.wait_for(outcome).await?
+    }
+
+    /// Returns whether the worker has ended because the partition was full. A new sender may succeed then.
+    pub(super) fn has_stopped_for_room(&self) -> bool {
+        matches!(self.progress.borrow().failed, Some(ProducerError::Full { .. }))
+    }
+
+    /// Waits until the partition is opened, and returns how many records of the producer it held then.
+    pub(super) async fn appended(&self) -> Result<u64, ProducerError> {
+        self.wait_for(|progress| progress.appended).await
+    }
+
+    /// Waits until the worker fails.
+    pub(super) async fn failed(&self) -> ProducerError {
+        let Err(error) = self.wait_for(|_| None::<Infallible>).await;
+        error
+    }
+
+    /// Waits until `ready` finds a value in the progress, or else until the worker has failed.
+    async fn wait_for<T>(&self, ready: impl Fn(&Progress) -> Option<T>) -> Result<T, ProducerError> {
+        tiebeam_world::consume_budget().await;
+
+        let mut progress = self.progress.clone();
+        loop {
+            // The borrow is a lock, which must be released before the wait.
+            {
+                let current = progress.borrow_and_update();
+                if let Some(value) = ready(&current) {
+                    return Ok(value);
+                }
+                if let Some(error) = &current.failed {
+                    return Err(error.clone());
+                }
+            }
+
+            if progress.changed().await.is_err() {
+                // The task ends only with its sender, which is borrowed here, so this is unreachable.
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+}
+
+/// The task that sends the batches of one partition.
+struct Worker {
+    context: Arc<Context>,
+    partition: u32,
+    /// The partition's Raft group, and the nodes among which its leader is looked for.
+    route: Route,
+    buffer: Arc<Buffer>,
+    progress: watch::Sender<Progress>,
+    /// Identifies this sender's opening, so that a repetition fences nobody.
+    nonce: u64,
+}
+
+/// Why a command has to be sent again. It may have been applied nevertheless.
+#[derive(Debug, thiserror::Error)]
+enum NoAnswer {
+    #[error(transparent)]
+    Client(ClientError),
+    /// A leader gives an empty reply to a command that needs a higher cluster version than it knows.
+    #[error("leader doesn't know yet that the cluster's version was raised")]
+    LeaderBehind,
+}
+
+impl Worker {
+    /// Sends batches until that fails, and then reports the error to all callers.
+    async fn run(self) {
+        let Err(error) = self.send_batches().await;
+
+        // A full partition isn't logged: each refused publication ends a sender, and gets the error itself.
+        if !error.is_retryable() {
+            tracing::warn!(%error, partition = self.partition, "producer stopped writing to a partition");
+        }
+        self.progress.send_modify(|progress| {
+            // Under the lock, so that a caller sees both changes or none.
+            self.context.may_resume.fetch_or(error.is_retryable(), Ordering::Relaxed);
+            progress.failed = Some(error);
+        });
+
+        // Releases all reserved bytes, so that no caller waits for a sender that has ended.
+        self.buffer.close();
+        // Later callers must get the error too, so the channel stays open as long as the sender exists.
+        self.progress.closed().await;
+    }
+
+    /// Opens the producer, and stores the buffer's batches one after the other.
+    async fn send_batches(&self) -> Result<Infallible, ProducerError> {
+        let mut opened = self.open().await?;
+        self.progress.send_modify(|progress| progress.appended = Some(opened.appended));
+
+        let mut version = KnownVersion::default();
+        loop {
+            let Unsent { builder, receipts, room } = self.buffer.take().await;
+            let linger = *lock(&self.context.linger);
+            let linger_until = (!linger.is_zero()).then(|| tiebeam_world::now() + linger);
+
+            let batch = builder.build(Some(next_stamp(opened))).expect("a batch begins with a record");
+            let records = u64::from(batch.records_count());
+            let base_offset = self.store(batch, &mut opened, &mut version).await?;
+            opened.appended += records;
+
+            self.send_receipts(receipts, base_offset)?;
+            self.progress.send_modify(|progress| progress.acknowledged += records);
+            // Only now may callers use the batch's bytes for other records.
+            drop(room);
+
+            if let Some(until) = linger_until {
+                // At the timeout, the next batch has what there is.
+                let _ = tiebeam_world::timeout(until.since(tiebeam_world::now()), self.buffer.due()).await;
+            }
+        }
+    }
+
+    /// Registers the producer in the partition. That fences all earlier openings of its name.
+    async fn open(&self) -> Result<Opened, ProducerError> {
+        let producer = self.context.name.clone();
+        let command = Command::OpenProducer { producer, nonce: self.nonce }.encode();
+        match self.propose(command).await? {
+            OpenReply::Opened(opened) => Ok(opened),
+            OpenReply::Refused { reason } => Err(self.refused(reason)),
+        }
+    }
+
+    /// Tells the callers that wait for it the offset of their record. Each receipt has the record's number in the batch.
+    fn send_receipts(
+        &self,
+        receipts: Vec<(u64, oneshot::Sender<Offset>)>,
+        base_offset: Option<Offset>,
+    ) -> Result<(), ProducerError> {
+        for (number, receipt) in receipts {
+            // Not expected, since the partition remembers the offsets of more batches than a sender has in flight.
+            let Some(base_offset) = base_offset else {
+                return Err(self.refused("a repeated batch was acknowledged without its offset".to_owned()));
+            };
+            // An error means that the caller no longer waits.
+            let _ = receipt.send(base_offset.advance(number));
+        }
+        Ok(())
+    }
+
+    /// Appends `batch`, which has the next stamp of `opened`. Returns its offset as [`Worker::append`] does.
+    ///
+    /// A partition that was recovered from a lost majority has forgotten the producer's id. If the producer may outlast
+    /// that, `opened` gets a new id, and the batch is sent again with it.
+    async fn store(
+        &self,
+        mut batch: RecordBatch,
+        opened: &mut Opened,
+        version: &mut KnownVersion,
+    ) -> Result<Option<Offset>, ProducerError> {
+        let records = u64::from(batch.records_count());
+        loop {
+            let command = if version.is_v3(&self.context).await {
+                self.encode(batch.clone()).await
+            } else {
+                self.encode_before_v3(&batch, version)?
+            };
+
+            let may_continue = self.context.outlasts_recovery.load(Ordering::Relaxed);
+            let expired = match self.append_when_room(&command, next_stamp(*opened), records).await {
+                Err(error @ ProducerError::Expired { .. }) if may_continue => error,
+                outcome => return outcome,
+            };
+
+            let mut reopened = self.open().await?;
+            if reopened.producer_id == opened.producer_id {
+                // The same stamp would be refused again.
+                return Err(expired);
+            }
+            let has_survived = reopened.epoch == opened.epoch && reopened.appended == opened.appended + records;
+            if has_survived {
+                // With its former sequence the batch counts as a repetition, and gets its offset.
+                reopened.appended = opened.appended;
+            }
+
+            *opened = reopened;
+            batch = batch.with_producer(Some(next_stamp(reopened)));
+        }
+    }
+
+    /// Returns the command that appends `batch` in a cluster of version 3 or later.
+    async fn encode(&self, mut batch: RecordBatch) -> Bytes {
+        let rules = &self.context.rules;
+        let compression = rules.compression();
+        let bytes_max = rules.bytes_max();
+        if compression != Compression::None {
+            let plain = batch.clone();
+            let compressed = tiebeam_world::blocking(move || plain.with_compression(compression, bytes_max)).await;
+            // A codec enlarges records that don't compress. If the batch then exceeds the limit, it stays plain.
+            if let Ok(Some(compressed)) = compressed {
+                batch = compressed;
+            }
+        }
+
+        // The leader checks the topic's limits only if the producer couldn't.
+        if rules.is_complete() { append_checked(&[batch]) } else { append(&batch) }
+    }
+
+    /// Returns the command that appends `batch` in an earlier cluster, which takes fewer headers in a record.
+    fn encode_before_v3(&self, batch: &RecordBatch, version: &KnownVersion) -> Result<Bytes, ProducerError> {
+        match batch.as_ref().check_plain_headers() {
+            Err(reason) if version.is_known() => Err(self.refused(reason)),
+            // If the version is unknown, the leader decides.
+            _ => Ok(append(batch)),
+        }
+    }
+
+    /// As [`Worker::append`], and repeats the batch while the partition is full.
+    async fn append_when_room(
+        &self,
+        command: &Bytes,
+        stamp: ProducerStamp,
+        records: u64,
+    ) -> Result<Option<Offset>, ProducerError> {
+        let mut attempt = 0;
+        loop {
+            let error = match self.append(command.clone(), stamp, records).await {
+                Err(error @ ProducerError::Full { .. }) if !self.context.stops_when_full.load(Ordering::Relaxed) => {
+                    error
+                }
+                outcome => {
+                    self.progress.send_if_modified(|progress| progress.full.take().is_some());
+                    return outcome;
+                }
+            };
+
+            if attempt == 0 {
+                tracing::warn!(%error, producer = self.context.name, "producer waits for room");
+            }
+            self.progress.send_modify(|progress| progress.full = Some(error));
+
+            tiebeam_world::sleep(self.context.config.retry.delay(attempt, tiebeam_world::random())).await;
+            attempt = attempt.saturating_add(1);
+        }
+    }
+
+    /// Proposes the append `command`, and interprets the partition's reply. Returns the offset of the batch's first
+    /// record; `None` for a repetition whose offset the partition no longer knows.
+    async fn append(
+        &self,
+        command: Bytes,
+        stamp: ProducerStamp,
+        records: u64,
+    ) -> Result<Option<Offset>, ProducerError> {
+        let producer = || self.context.name.clone();
+        let partition = self.partition;
+
+        let base_offset = match self.propose(command).await? {
+            AppendReply::Appended { base_offset } => Some(base_offset),
+            AppendReply::Duplicate { base_offset } => {
+                self.context.duplicates.fetch_add(1, Ordering::Relaxed);
+                base_offset
+            }
+            // The partition names this epoch for an id that it no longer knows.
+            AppendReply::Fenced { epoch: i16::MAX } => {
+                return Err(ProducerError::Expired { producer: producer(), partition });
+            }
+            AppendReply::Fenced { .. } => return Err(ProducerError::Fenced { producer: producer(), partition }),
+            AppendReply::OutOfOrder { expected } => {
+                let sent = stamp.base_sequence;
+                return Err(ProducerError::OutOfOrder { producer: producer(), partition, expected, sent });
+            }
+            AppendReply::Invalid { reason } if Full::of(&reason).is_some() => {
+                return Err(ProducerError::Full { partition, reason });
+            }
+            AppendReply::Invalid { reason } => return Err(self.refused(reason)),
+        };
+
+        self.context.batches.fetch_add(1, Ordering::Relaxed);
+        self.context.records.fetch_add(records, Ordering::Relaxed);
+        Ok(base_offset)
+    }
+
+    /// Proposes `command` until it is answered. It may be applied more than once, and all commands are idempotent.
+    async fn propose<T: DeserializeOwned>(&self, command: Bytes) -> Result<T, ProducerError> {
+        let ProducerConfig { attempt_timeout, retry, .. } = self.context.config;
+        let mut attempt = 0;
+        loop {
+            let error = match self.context.client.propose(&self.route, command.clone(), attempt_timeout).await {
+                Ok(reply) if reply.is_empty() => NoAnswer::LeaderBehind,
+                Ok(reply) => {
+                    return decode_reply(&reply)
+                        .map_err(|error| self.refused(format!("reply can't be decoded: {error}")));
+                }
+                Err(error) => NoAnswer::Client(error),
+            };
+
+            if self.context.rules.known().is_gone {
+                let reason = "its topic was deleted, or has lost its records in memory; hint: open a new producer";
+                return Err(self.refused(reason.to_owned()));
+            }
+
+            if self.context.may_warn() {
+                tracing::warn!(%error, partition = self.partition, attempt, "no answer, sending again");
+            }
+            self.context.retries.fetch_add(1, Ordering::Relaxed);
+            tiebeam_world::sleep(retry.delay(attempt, tiebeam_world::random())).await;
+            attempt = attempt.saturating_add(1);
+        }
+    }
+
+    fn refused(&self, reason: String) -> ProducerError {
+        ProducerError::Refused { producer: self.context.name.clone(), partition: self.partition, reason }
+    }
+}
+
+/// Returns the stamp of the producer's next batch. Its sequence is the number of records that were appended before.
+const fn next_stamp(Opened { producer_id, epoch, appended }: Opened) -> ProducerStamp {
+    ProducerStamp { id: producer_id, epoch, base_sequence: (appended % SEQUENCE_MODULUS) as i32 }
+}
+
+/// What a sender knows about the cluster's version. Asking takes a request, if the program isn't a node.
+#[derive(Default)]
+struct KnownVersion {
+    is_v3: bool,
+    /// When to ask again; `None` if the last question got no answer, or none was asked yet.
+    next_check: Option<Instant>,
+}
+
+impl KnownVersion {
+    /// Returns whether the cluster is known to have version 3 or later. Once it has, this asks no more.
+    async fn is_v3(&mut self, context: &Context) -> bool {
+        if !self.is_v3 && self.next_check.is_none_or(|next| next <= tiebeam_world::now()) {
+            let version = context.client.cluster_version(context.config.attempt_timeout).await;
+            self.next_check = version.is_ok().then(|| tiebeam_world::now() + VERSION_CHECK_INTERVAL);
+            self.is_v3 = version.is_ok_and(|version| version >= ClusterVersion::V3);
+        }
+        self.is_v3
+    }
+
+    /// Returns whether the last question was answered.
+    const fn is_known(&self) -> bool {
+        self.next_check.is_some()
+    }
+}
+
+/// The state that the senders of all partitions of one producer share.
 pub(super) struct Context {
     client: Client,
+    /// The producer's name, by which partitions know its sequence across restarts.
     pub(super) name: String,
     config: ProducerConfig,
+    /// The topic's limits and its codec.
     pub(super) rules: Arc<Rules>,
     /// The task that keeps the rules current, if there is one.
     pub(super) refresh: OnceLock<TaskGuard>,
@@ -45,6 +457,7 @@ pub(super) struct Context {
     pub(super) linger: Mutex<Duration>,
     /// When a repetition was last logged.
     warned: Mutex<Option<Instant>>,
+    // The fields of `ProducerCounters`.
     records: AtomicU64,
     batches: AtomicU64,
     retries: AtomicU64,
@@ -53,25 +466,24 @@ pub(super) struct Context {
 
 impl Context {
     pub(super) fn new(client: Client, name: String, config: ProducerConfig) -> Self {
-        let zero = AtomicU64::default;
         let rules = Arc::new(Rules::new(config.batch_bytes_max, client.clock()));
-        let stops_when_full = AtomicBool::new(false);
-        let may_resume = AtomicBool::new(false);
+        let is_temporary = name.starts_with(TEMPORARY_PREFIX);
+
         Self {
             client,
-            outlasts_recovery: AtomicBool::new(name.starts_with(TEMPORARY_PREFIX)),
             name,
             config,
             rules,
             refresh: OnceLock::new(),
-            stops_when_full,
-            may_resume,
+            stops_when_full: AtomicBool::new(false),
+            may_resume: AtomicBool::new(false),
+            outlasts_recovery: AtomicBool::new(is_temporary),
             linger: Mutex::default(),
             warned: Mutex::default(),
-            records: zero(),
-            batches: zero(),
-            retries: zero(),
-            duplicates: zero(),
+            records: AtomicU64::new(0),
+            batches: AtomicU64::new(0),
+            retries: AtomicU64::new(0),
+            duplicates: AtomicU64::new(0),
         }
     }
 
@@ -95,335 +507,4 @@ impl Context {
             duplicates: read(&self.duplicates),
         }
     }
-}
-
-pub(super) struct PartitionSender {
-    buffer: Arc<Buffer>,
-    progress: watch::Receiver<Progress>,
-    _task: TaskGuard,
-}
-
-#[derive(Clone, Debug, Default)]
-struct Progress {
-    /// How many records the partition held when it was opened; `None` until then.
-    appended: Option<u64>,
-    /// Records of the queue that the partition keeps.
-    acknowledged: u64,
-    failed: Option<ProducerError>,
-    /// The refusal, while the sender waits for room.
-    full: Option<ProducerError>,
-}
-
-impl PartitionSender {
-    /// Starts to send to `partition`. `room` are the bytes that all partitions of the producer may hold.
-    pub(super) fn start(context: Arc<Context>, room: Arc<Semaphore>, partition: u32, route: Route) -> Self {
-        let buffer = Arc::new(Buffer::new(&context.config, Arc::clone(&context.rules), room));
-        let (publish, progress) = watch::channel(Progress::default());
-        let worker = Worker { context, partition, route, buffer: Arc::clone(&buffer), nonce: tiebeam_world::random() };
-        let task = tiebeam_world::spawn("topics.producer.lane", async move {
-            let error = worker.run(&publish).await;
-            // Each refused publication ends a sender, and gets the error itself.
-            if !error.is_retryable() {
-                tracing::warn!(%error, partition, "producer stopped writing to a partition");
-            }
-            publish.send_modify(|progress| {
-                // Under the lock, so that a caller sees both changes or none.
-                worker.context.may_resume.fetch_or(error.is_retryable(), Ordering::Relaxed);
-                progress.failed = Some(error);
-            });
-            // Releases all reserved bytes, so that no caller waits for a sender that has ended.
-            worker.buffer.close();
-            // Later callers must get the error too, so the channel stays open as long as the sender exists.
-            publish.closed().await;
-        });
-        Self { buffer, progress, _task: task.into_guard() }
-    }
-
-    /// Takes a record that has `room`. Waits while the buffer is full.
-    pub(super) async fn send(
-        &self,
-        record: Record,
-        room: SemaphorePermit<'_>,
-        receipt: Option<oneshot::Sender<Offset>>,
-    ) -> Result<(), ProducerError> {
-        match self.buffer.put(record, room, receipt).await {
-            Ok(()) => Ok(()),
-            Err(Closed) => Err(self.failed().await),
-        }
-    }
-
-    pub(super) fn send_now(&self) {
-        self.buffer.mark_due();
-    }
-
-    pub(super) async fn flush(&self) -> Result<(), ProducerError> {
-        let sent = self.buffer.mark_due();
-        let outcome =
-            |now: &Progress| (now.acknowledged >= sent).then_some(Ok(())).or_else(|| now.full.clone().map(Err));
-        self.wait_for(outcome).await?
-    }
-
-    pub(super) fn has_stopped_for_room(&self) -> bool {
-        matches!(self.progress.borrow().failed, Some(ProducerError::Full { .. }))
-    }
-
-    pub(super) async fn appended(&self) -> Result<u64, ProducerError> {
-        self.wait_for(|progress| progress.appended).await
-    }
-
-    /// Waits until the sender fails.
-    pub(super) async fn failed(&self) -> ProducerError {
-        match self.wait_for(|_| None::<Infallible>).await {
-            Err(error) => error,
-            Ok(never) => match never {},
-        }
-    }
-
-    async fn wait_for<T>(&self, ready: impl Fn(&Progress) -> Option<T>) -> Result<T, ProducerError> {
-        tiebeam_world::consume_budget().await;
-        let mut progress = self.progress.clone();
-        loop {
-            {
-                let now = progress.borrow_and_update();
-                match (ready(&now), &now.failed) {
-                    (Some(value), _) => return Ok(value),
-                    (None, Some(error)) => return Err(error.clone()),
-                    (None, None) => {}
-                }
-            }
-            if progress.changed().await.is_err() {
-                // The task ends only with its sender, which is borrowed here, so this is unreachable.
-                std::future::pending::<()>().await;
-            }
-        }
-    }
-}
-
-/// What a sender knows about the cluster's version. Asking takes a request, if the program isn't a node.
-#[derive(Default)]
-struct KnownVersion {
-    is_v3: bool,
-    next_check: Option<Instant>,
-}
-
-impl KnownVersion {
-    async fn is_v3(&mut self, context: &Context) -> bool {
-        if !self.is_v3 && self.next_check.is_none_or(|next| next <= tiebeam_world::now()) {
-            let version = context.client.cluster_version(context.config.attempt_timeout).await;
-            self.next_check = version.is_ok().then(|| tiebeam_world::now() + VERSION_CHECK_INTERVAL);
-            self.is_v3 = version.is_ok_and(|version| version >= ClusterVersion::V3);
-        }
-        self.is_v3
-    }
-
-    /// Returns whether the last question was answered.
-    const fn is_known(&self) -> bool {
-        self.next_check.is_some()
-    }
-}
-
-struct Worker {
-    context: Arc<Context>,
-    partition: u32,
-    route: Route,
-    buffer: Arc<Buffer>,
-    /// Identifies this sender's opening, so that a repetition fences nobody.
-    nonce: u64,
-}
-
-impl Worker {
-    async fn run(&self, publish: &watch::Sender<Progress>) -> ProducerError {
-        let mut opened = match self.open().await {
-            Ok(opened) => opened,
-            Err(error) => return error,
-        };
-        publish.send_modify(|progress| progress.appended = Some(opened.appended));
-        let mut version = KnownVersion::default();
-        loop {
-            let Unsent { builder, receipts, room } = self.buffer.take().await;
-            let linger = *lock(&self.context.linger);
-            let linger_until = (!linger.is_zero()).then(|| tiebeam_world::now() + linger);
-            let batch = builder.build(Some(next_stamp(opened))).expect("a batch begins with a record");
-            let records = u64::from(batch.records_count());
-            let base_offset = match self.store(batch, &mut opened, &mut version, publish).await {
-                Ok(base_offset) => base_offset,
-                Err(error) => return error,
-            };
-            opened.appended += records;
-            for (number, receipt) in receipts {
-                match base_offset {
-                    // An error means that the receipt was dropped.
-                    Some(base_offset) => drop(receipt.send(base_offset.advance(number))),
-                    // The partition remembers more batches than a sender has in flight.
-                    None => return self.refused("a repeated batch was acknowledged without its offset".to_owned()),
-                }
-            }
-            publish.send_modify(|progress| progress.acknowledged += records);
-            drop(room);
-            if let Some(until) = linger_until {
-                // At the timeout, the next batch has what there is.
-                let _ = tiebeam_world::timeout(until.since(tiebeam_world::now()), self.buffer.due()).await;
-            }
-        }
-    }
-
-    /// Appends `batch`, which has the next stamp of `opened`. After a recovery, `opened` may get a new id.
-    async fn store(
-        &self,
-        mut batch: RecordBatch,
-        opened: &mut Opened,
-        version: &mut KnownVersion,
-        publish: &watch::Sender<Progress>,
-    ) -> Result<Option<Offset>, ProducerError> {
-        let records = u64::from(batch.records_count());
-        loop {
-            let command = if version.is_v3(&self.context).await {
-                self.encode(batch.clone()).await
-            } else {
-                match batch.as_ref().check_plain_headers() {
-                    Err(reason) if version.is_known() => return Err(self.refused(reason)),
-                    _ => append(&batch),
-                }
-            };
-            let may_continue = self.context.outlasts_recovery.load(Ordering::Relaxed);
-            let expired = match self.append_when_room(&command, next_stamp(*opened), records, publish).await {
-                Err(error @ ProducerError::Expired { .. }) if may_continue => error,
-                outcome => return outcome,
-            };
-            let mut again = self.open().await?;
-            if again.producer_id == opened.producer_id {
-                return Err(expired);
-            }
-            if again.epoch == opened.epoch && again.appended == opened.appended + records {
-                // The batch has survived. Its repetition gets the offset.
-                again.appended = opened.appended;
-            }
-            *opened = again;
-            batch = batch.with_producer(Some(next_stamp(again)));
-        }
-    }
-
-    async fn open(&self) -> Result<Opened, ProducerError> {
-        let producer = self.context.name.clone();
-        let command = Command::OpenProducer { producer, nonce: self.nonce }.encode();
-        match self.propose(command).await? {
-            OpenReply::Opened(opened) => Ok(opened),
-            OpenReply::Refused { reason } => Err(self.refused(reason)),
-        }
-    }
-
-    /// Returns the command that appends `batch` in a cluster of version 3.
-    async fn encode(&self, mut batch: RecordBatch) -> Bytes {
-        let rules = &self.context.rules;
-        let compression = rules.compression();
-        let bytes_max = rules.bytes_max();
-        if compression != Compression::None {
-            let plain = batch.clone();
-            let compressed = tiebeam_world::blocking(move || plain.with_compression(compression, bytes_max)).await;
-            // A codec enlarges records that don't compress, and a full batch would then exceed the limit.
-            batch = compressed.ok().flatten().unwrap_or(batch);
-        }
-        if rules.is_complete() { append_checked(&[batch]) } else { append(&batch) }
-    }
-
-    /// As [`Worker::append`], and repeats the batch while the partition is full.
-    async fn append_when_room(
-        &self,
-        command: &Bytes,
-        stamp: ProducerStamp,
-        records: u64,
-        publish: &watch::Sender<Progress>,
-    ) -> Result<Option<Offset>, ProducerError> {
-        let mut attempt = 0;
-        loop {
-            match self.append(command.clone(), stamp, records).await {
-                Err(error @ ProducerError::Full { .. }) if !self.context.stops_when_full.load(Ordering::Relaxed) => {
-                    if attempt == 0 {
-                        tracing::warn!(%error, producer = self.context.name, "producer waits for room");
-                    }
-                    publish.send_modify(|progress| progress.full = Some(error));
-                }
-                answer => {
-                    publish.send_if_modified(|progress| progress.full.take().is_some());
-                    return answer;
-                }
-            }
-            tiebeam_world::sleep(self.context.config.retry.delay(attempt, tiebeam_world::random())).await;
-            attempt = attempt.saturating_add(1);
-        }
-    }
-
-    /// Returns the offset of the batch's first record, as far as the partition still knows it.
-    async fn append(
-        &self,
-        command: Bytes,
-        stamp: ProducerStamp,
-        records: u64,
-    ) -> Result<Option<Offset>, ProducerError> {
-        let producer = || self.context.name.clone();
-        let partition = self.partition;
-        let base_offset = match self.propose(command).await? {
-            AppendReply::Appended { base_offset } => Some(base_offset),
-            AppendReply::Duplicate { base_offset } => {
-                self.context.duplicates.fetch_add(1, Ordering::Relaxed);
-                base_offset
-            }
-            AppendReply::Fenced { epoch: i16::MAX } => {
-                return Err(ProducerError::Expired { producer: producer(), partition });
-            }
-            AppendReply::Fenced { .. } => return Err(ProducerError::Fenced { producer: producer(), partition }),
-            AppendReply::OutOfOrder { expected } => {
-                let sent = stamp.base_sequence;
-                return Err(ProducerError::OutOfOrder { producer: producer(), partition, expected, sent });
-            }
-            AppendReply::Invalid { reason } if Full::of(&reason).is_some() => {
-                return Err(ProducerError::Full { partition, reason });
-            }
-            AppendReply::Invalid { reason } => return Err(self.refused(reason)),
-        };
-        self.context.batches.fetch_add(1, Ordering::Relaxed);
-        self.context.records.fetch_add(records, Ordering::Relaxed);
-        Ok(base_offset)
-    }
-
-    /// Proposes `command` until it is answered. It may be applied more than once, and all commands are idempotent.
-    async fn propose<T: DeserializeOwned>(&self, command: Bytes) -> Result<T, ProducerError> {
-        let ProducerConfig { attempt_timeout, retry, .. } = self.context.config;
-        let mut attempt = 0;
-        loop {
-            let reply = self.context.client.propose(&self.route, command.clone(), attempt_timeout).await;
-            let reply = reply.map_err(|error| error.to_string()).and_then(|reply| {
-                if reply.is_empty() {
-                    Err("leader doesn't know yet that the cluster's version was raised".to_owned())
-                } else {
-                    Ok(reply)
-                }
-            });
-            match reply {
-                Ok(reply) => {
-                    return decode_reply(&reply).map_err(|e| self.refused(format!("reply can't be decoded: {e}")));
-                }
-                Err(_) if self.context.rules.known().is_gone => {
-                    let reason = "its topic was deleted, or has lost its records in memory; hint: open a new producer";
-                    return Err(self.refused(reason.to_owned()));
-                }
-                Err(error) => {
-                    if self.context.may_warn() {
-                        tracing::warn!(%error, partition = self.partition, attempt, "no answer, sending again");
-                    }
-                    self.context.retries.fetch_add(1, Ordering::Relaxed);
-                    tiebeam_world::sleep(retry.delay(attempt, tiebeam_world::random())).await;
-                    attempt = attempt.saturating_add(1);
-                }
-            }
-        }
-    }
-
-    fn refused(&self, reason: String) -> ProducerError {
-        ProducerError::Refused { producer: self.context.name.clone(), partition: self.partition, reason }
-    }
-}
-
-const fn next_stamp(Opened { producer_id, epoch, appended }: Opened) -> ProducerStamp {
-    ProducerStamp { id: producer_id, epoch, base_sequence: (appended % SEQUENCE_MODULUS) as i32 }
 }

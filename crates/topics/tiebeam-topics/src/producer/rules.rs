@@ -43,9 +43,14 @@ pub(super) struct Known {
 
 impl Rules {
     pub(super) fn new(configured_bytes_max: usize, clock: ClusterClock) -> Self {
-        let bytes_max = AtomicUsize::new(configured_bytes_max.min(BATCH_BYTES_MAX));
-        let (limits_timestamps, validates, known) = Default::default();
-        Self { clock, configured_bytes_max, bytes_max, limits_timestamps, validates, known }
+        Self {
+            clock,
+            configured_bytes_max,
+            bytes_max: AtomicUsize::new(configured_bytes_max.min(BATCH_BYTES_MAX)),
+            limits_timestamps: AtomicBool::new(false),
+            validates: AtomicBool::new(false),
+            known: Mutex::default(),
+        }
     }
 
     pub(super) fn known(&self) -> MutexGuard<'_, Known> {
@@ -93,7 +98,10 @@ impl Rules {
 
     /// Returns what the check against schemas needs, if the topic asks for it.
     pub(super) fn validation(&self) -> Option<(Schemas, Arc<TopicSettings>)> {
-        let known = self.validates.load(Ordering::Relaxed).then(|| self.known())?;
+        if !self.validates.load(Ordering::Relaxed) {
+            return None;
+        }
+        let known = self.known();
         Some((known.schemas.clone(), Arc::clone(known.settings.as_ref()?)))
     }
 

@@ -19,9 +19,9 @@ pub enum QueueError {
     /// The topic has no such queue.
     #[error("topic {topic} has no queue {queue:?}; hint: tiebeam queue create {topic} {queue}")]
     NotFound {
-        /// The topic.
+        /// The topic in which the queue was looked for.
         topic: String,
-        /// The queue.
+        /// The name that no queue of the topic has.
         queue: String,
     },
     /// The leases of these receipts have ended, so their jobs are unchanged. All other receipts have taken effect.
@@ -36,7 +36,7 @@ pub enum QueueError {
     Unavailable {
         /// The topic, which may be that of the dead letters.
         topic: String,
-        /// The partition.
+        /// The number of the partition that gave no answer.
         partition: u32,
         /// The error of the last attempt.
         reason: String,

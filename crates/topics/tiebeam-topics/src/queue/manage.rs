@@ -31,15 +31,18 @@ impl Queue {
             let deliveries_max =
                 options.deliveries_max.map(|max| within("limit of deliveries", max, 1..=DELIVERIES_MAX));
             let deliveries_max = deliveries_max.transpose()?;
+
             self.check().await?;
             let partitions = Source::of_topic(self.topics.find_latest(&self.topic).await?, &self.name);
             let first = partitions.first().ok_or_else(|| TopicError::NotFound(self.topic.to_string()))?;
             self.check_topic().await?;
             self.dead_letters().create_topic(&self.topic).await?;
+
             let partitions_at_end = if options.start == GroupStart::End { partitions.len() as u32 } else { 0 };
             let reply = self.propose(first, Change::Define { lease_ms, deliveries_max, partitions_at_end }).await?;
             let QueueReply::Defined(definition) = reply else { return Err(self.unexpected(first, &reply)) };
             self.copy_to_others(definition).await?;
+
             if !definition.is_pending {
                 return Ok(());
             }

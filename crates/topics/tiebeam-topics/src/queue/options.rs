@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::error::QueueError;
 use crate::group::GroupStart;
 
-/// The shortest lease.
+/// The shortest lease. A request for a shorter one is refused.
 pub const LEASE_MIN: Duration = Duration::from_secs(1);
 
 /// The longest lease. Each extension may be that long again.

@@ -49,10 +49,13 @@ impl RecordCache {
         {
             let mut cached = lock(&self.0);
             cached.retain(|fetched| at.since(fetched.at) < JOBS_CACHED_FOR);
-            if let Some(found) = cached.iter().find(|of| of.group == group && (of.from..of.to).contains(&offset)) {
+            if let Some(found) =
+                cached.iter().find(|entry| entry.group == group && (entry.from..entry.to).contains(&offset))
+            {
                 return Ok(Arc::clone(found));
             }
         }
+
         let batches = reader.fetch_next(offset, CATCH_UP_TIMEOUT).await.map_err(|error| error.to_string())?;
         // The first batch may begin with records that were deleted.
         let first = reader.trimmed().map_or(offset, |start| start.max(offset));
@@ -60,14 +63,17 @@ impl RecordCache {
         if to <= offset {
             return Err(format!("the replica that answered doesn't have offset {offset} yet"));
         }
-        let records: Vec<_> = batches.iter().flat_map(RecordBatch::records).filter(|of| of.offset >= first).collect();
+
+        let records: Vec<_> =
+            batches.iter().flat_map(RecordBatch::records).filter(|record| record.offset >= first).collect();
         // A record keeps its whole batch in memory, which may be compressed here.
         let stored: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
         let bytes = stored.max(records.iter().map(bytes_of).sum()) + size_of_val(&records[..]);
         let fetched = Arc::new(Fetched { group, from: offset, to, records, bytes, at });
+
         let mut cached = lock(&self.0);
         cached.push_back(Arc::clone(&fetched));
-        while cached.iter().map(|of| of.bytes).sum::<usize>() > BYTES_MAX {
+        while cached.iter().map(|entry| entry.bytes).sum::<usize>() > BYTES_MAX {
             cached.pop_front();
         }
         Ok(fetched)

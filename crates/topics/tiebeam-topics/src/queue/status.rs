@@ -87,6 +87,7 @@ impl Queue {
             self.check_readable().await?;
             let sources = self.sources().await?;
             let found = ask_each(&sources, |source| self.partition_status(source).boxed()).await;
+
             let definition = match found.first() {
                 Some((None | Some(Definition { is_pending: true, .. }), QueuePartition { counts: Ok(_), .. }))
                 | None => Err(self.not_found()),
@@ -95,6 +96,7 @@ impl Queue {
                     .find_map(|(definition, _)| *definition)
                     .ok_or_else(|| sources[0].unavailable(first.counts.clone().err().unwrap_or_default())),
             }?;
+
             let mut partitions = Vec::new();
             for (copy, mut partition) in found {
                 if *partition.topic == *self.topic && copy.is_some_and(|copy| copy != definition) {
@@ -102,6 +104,7 @@ impl Queue {
                 }
                 partitions.push(partition);
             }
+
             let mut counts = JobCounts::default();
             partitions.iter().flat_map(|partition| &partition.counts).for_each(|more| counts += *more);
             Ok(QueueStatus {
@@ -132,6 +135,7 @@ impl Queue {
             Err(QueueError::Unavailable { reason, .. }) => (None, Err(reason), None),
             Err(error) => (None, Err(error_chain(&error)), None),
         };
+
         let timestamp_ms = match oldest {
             Some(offset) => self.first_timestamp_ms(source, offset).await,
             None => None,

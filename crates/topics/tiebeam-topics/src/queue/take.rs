@@ -48,6 +48,7 @@ impl Queue {
             let deadline = now() + within("wait", options.wait, Duration::ZERO..=WAIT_MAX)?;
             let lease_ms = lease_ms(options.lease)?;
             self.check().await?;
+
             while now() < deadline {
                 let Ok(found) = timeout(deadline.since(now()), self.wait_for_jobs(count)).await else { break };
                 match async { self.lease_from(found?, count, lease_ms).await }.await {
@@ -56,6 +57,7 @@ impl Queue {
                     result => return result,
                 }
             }
+
             loop {
                 let (found, error) = self.look_for_jobs().await?;
                 if found.is_empty() {
@@ -103,6 +105,7 @@ impl Queue {
             }
             deadline = deadline.min(now() + FILL_TIME);
         }
+
         // The nearest node always answers first, which must not give its partitions an advantage.
         let first = tiebeam_world::random() as usize % found.len().max(1);
         found.rotate_left(first);
@@ -142,6 +145,7 @@ impl Queue {
                 Err(error) if jobs.is_empty() => return Err(error),
                 _ => {}
             }
+
             if !jobs.is_empty()
                 && (jobs.len() == count
                     || is_full(&jobs)
@@ -150,7 +154,11 @@ impl Queue {
                 break;
             }
         }
-        failed.filter(|_| jobs.is_empty()).map_or(Ok(jobs), Err)
+
+        match failed {
+            Some(error) if jobs.is_empty() => Err(error),
+            _ => Ok(jobs),
+        }
     }
 
     /// Adds up to `count` jobs of one partition to `jobs`.
@@ -169,6 +177,7 @@ impl Queue {
             reply = self.propose(source, take).await?;
         }
         let QueueReply::Taken { jobs: taken, lease_ms } = reply else { return Err(self.unexpected(source, &reply)) };
+
         let counters = self.counters();
         let now_ms = self.topics.inner.client.clock().now_ms();
         let mut unseen = Vec::new();
@@ -184,6 +193,7 @@ impl Queue {
                 unseen.push(receipt.lease);
                 continue;
             }
+
             match self.read_or_skip(source, offset).await {
                 Ok(Found::Record(record)) => {
                     bytes += bytes_of(&record);
@@ -200,6 +210,7 @@ impl Queue {
                 }
             }
         }
+
         self.undo(source, unseen).await;
         result
     }

@@ -109,10 +109,10 @@ impl Queue {
         Box::pin(async move {
             tiebeam_world::consume_budget().await;
             within("concurrency", options.concurrency, 1..=JOBS_MAX)?;
-            options
-                .delays
-                .iter()
-                .try_for_each(|delay| within("delay", *delay, Duration::ZERO..=DELAY_MAX).map(drop))?;
+            for delay in &options.delays {
+                within("delay", *delay, Duration::ZERO..=DELAY_MAX)?;
+            }
+
             self.check().await?;
             if options.outlasts_outages {
                 self.require(ClusterVersion::V4, "a worker that outlasts outages").await?;
@@ -122,6 +122,7 @@ impl Queue {
                 Err(error) if !matches!(error, QueueError::Unavailable { .. }) => return Err(error),
                 _ => {}
             }
+
             let (stop, stopped) = watch::channel(false);
             let health = Mutex::new(Health::Unknown);
             let work = Arc::new(Work { queue: self.clone(), options, handler, health, stop: stopped });
@@ -145,6 +146,7 @@ impl Work {
                 () = self.stopped() => break,
                 found = found => found,
             };
+
             // A stop doesn't interrupt this, since jobs that are leased already would have to expire.
             match async { self.queue.lease_from(found?, slots.available_permits(), None).await }.await {
                 Ok(jobs) => {
@@ -161,8 +163,10 @@ impl Work {
                     failures = failures.saturating_add(1);
                 }
             }
+
             while let Some(Some(())) = running.next().now_or_never() {}
         }
+
         running.count().await;
     }
 
@@ -182,6 +186,7 @@ impl Work {
         let receipts = [job.receipt];
         let partition = job.partition;
         let offset = job.offset;
+
         let drained = async |grace| {
             self.stopped().await;
             sleep(self.options.drain_timeout.saturating_add(grace)).await;
@@ -199,6 +204,7 @@ impl Work {
             settled = settle => settled.map_err(|error| error_chain(&error)),
             () = drained(SETTLE_GRACE) => Err("worker has stopped before the queue answered".to_owned()),
         };
+
         if let Err(error) = settled {
             tracing::warn!(queue = ?self.queue, partition, %offset, error, "job was not settled, and may be delivered again");
         }
@@ -210,6 +216,7 @@ impl Work {
         let partition = job.partition;
         let offset = job.offset;
         let deliveries = job.deliveries;
+
         let handled = self.run_handler(job, slot);
         let result = tiebeam_world::timeout(*handler_timeout, handled).await;
         let has_panicked = matches!(result, Ok(Err(_)));
@@ -225,6 +232,7 @@ impl Work {
             Ok(Err(panic)) => format!("handler panicked: {}", tiebeam_world::panic_message(&*panic)),
             Err(_) => format!("handler took longer than {handler_timeout:?}"),
         };
+
         tracing::info!(queue = ?self.queue, partition, %offset, deliveries, error, "job was not handled");
         if self.options.outlasts_outages
             && !has_panicked

@@ -39,10 +39,12 @@ impl Segments {
             None if first.offset > 0 || base < self.end() => return Ok(Err(NotAdopted::OutOfPlace)),
             None => Segment { state: State::Sealed, ..changes.new_segment(base) },
         };
+
         let file = self.files.disk.open(&first.path)?;
         let mut writer = SegmentWriter::new(segment, file, self.settings.get().index_interval_bytes);
         batches.iter().try_for_each(|batch| writer.push_in_place(batch))?;
         writer.sync()?;
+
         let grown = if segment.blocks > 0 {
             writer.finish(&self.files)?
         } else {
@@ -56,6 +58,7 @@ impl Segments {
                 }
             }
         };
+
         changes.linked = Some((grown.id, first.path.clone()));
         write_lock(&self.list).insert(grown);
         Ok(Ok(()))

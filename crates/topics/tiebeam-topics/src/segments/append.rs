@@ -48,6 +48,7 @@ impl Segments {
         let settings = self.settings.get();
         let end = self.end();
         let mut rest = &batches[batches.partition_point(|batch| batch.end() <= end)..];
+
         while let Some(first) = rest.first() {
             let last = read_lock(&self.list).all().last().copied();
             let is_continued = |last: &Segment| self.is_young(last, &settings) && self.takes(last, first, &settings);
@@ -58,6 +59,7 @@ impl Segments {
                 }
                 None => changes.new_segment(first.base),
             };
+
             let (grown, count) = self.extend(segment, rest, &settings).inspect_err(|_| self.undo(&changes, segment))?;
             write_lock(&self.list).insert(grown);
             rest = &rest[count..];

@@ -77,10 +77,12 @@ impl Draft {
             }
             self.writer.push(&before)?;
         }
+
         if batch.is_empty() {
             self.empty = Some(batch);
             return Ok(());
         }
+
         self.writer.push(&batch)?;
         if self.bytes() - self.synced_bytes >= SYNC_BYTES {
             self.synced_bytes = self.bytes();
@@ -93,11 +95,14 @@ impl Draft {
     /// or all of those.
     pub(crate) fn commit(self) -> io::Result<()> {
         let Self { file, mut writer, empty, replaceable, .. } = self;
-        empty.iter().try_for_each(|batch| writer.push(batch))?;
+        if let Some(batch) = &empty {
+            writer.push(batch)?;
+        }
         if writer.segment.whole.bytes == 0 {
             return Ok(());
         }
         writer.sync()?;
+
         let segments = &file.segments;
         let files = &file.segments.files;
         let _changes = segments.changes()?;
@@ -107,6 +112,7 @@ impl Draft {
             return Err(io::Error::other("the segments that it replaces have changed"));
         }
         drop(list);
+
         files.disk.rename(&files.path(file.id, DRAFT), &files.path(file.id, LOG))?;
         let segment = writer.finish(files).inspect_err(|_| drop(files.remove_segment(file.id)))?;
         let replaced = write_lock(&segments.list).insert(segment);

@@ -24,7 +24,7 @@ pub(super) const DRAFT: &str = "tmp";
 pub(super) struct SegmentId {
     /// Higher for a segment that was created later.
     pub(super) generation: u64,
-    /// Its first offset.
+    /// The offset of the segment's first record.
     pub(super) base: Offset,
 }
 

@@ -83,6 +83,7 @@ impl Segment {
         let mut buffer = vec![0; to.bytes.saturating_sub(from.bytes) as usize];
         let file = files.disk.open(&files.path(self.id, LOG));
         file.and_then(|file| file.read_at(&mut buffer, from.bytes)).map_err(ReadFailure::Batches)?;
+
         let mut rest = Bytes::from(buffer);
         let mut next = from.end;
         let mut batches = Vec::new();
@@ -99,6 +100,7 @@ impl Segment {
             }
             batches.push(batch);
         }
+
         if batches.is_empty() {
             let reason = format!("batch at offset {next} is damaged");
             return Err(ReadFailure::Batches(io::Error::new(io::ErrorKind::InvalidData, reason)));

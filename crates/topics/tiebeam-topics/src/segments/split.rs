@@ -40,10 +40,12 @@ impl Segments {
         if deleted == 0 || (deleted < first.whole.bytes / DELETED_SHARE_DIVISOR && !self.is_oversized(&first)) {
             return Ok(());
         }
+
         let kept = first.bytes_before(&self.files, first.end())? - deleted;
         if self.files.space().is_some_and(|space| kept > space.free_bytes.saturating_sub(space.reserve_bytes() / 4)) {
             return Err(io::Error::new(io::ErrorKind::StorageFull, format!("volume has no room for {kept} bytes")));
         }
+
         self.seal()?;
         let bytes_max = self.bytes_max(&self.settings.get());
         // The last part comes first, because a draft can only replace the end of a segment.

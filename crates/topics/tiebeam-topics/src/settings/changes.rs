@@ -172,6 +172,7 @@ impl Change {
                 Some(without(config.value(setting), &setting.parse(list)?).collect::<Vec<_>>().join(","))
             }
         };
+
         match value {
             Some(value) => config.0.insert(name.to_owned(), value),
             None => config.0.remove(name),

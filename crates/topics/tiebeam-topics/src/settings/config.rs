@@ -68,6 +68,7 @@ impl TopicConfig {
         let is_unbounded = settings.retention.max_bytes.is_none();
         let limit = "needs a size limit: retention.bytes, and delete in cleanup.policy";
         let majority = replicas / 2 + 1;
+
         let conflict = if is_in_memory && is_unbounded {
             format!("storage=memory {limit}")
         } else if settings.when_full == WhenFull::Halt && is_unbounded {

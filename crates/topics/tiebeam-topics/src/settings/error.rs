@@ -10,7 +10,7 @@ pub enum SettingError {
     /// The setting doesn't take this value.
     #[error("setting {name} can't be {value:?}: expected {expected}")]
     Value {
-        /// The setting.
+        /// The name of the setting, such as `retention.bytes`.
         name: &'static str,
         /// The beginning of the value.
         value: String,

@@ -26,7 +26,7 @@ pub(super) const LONG_MAX: u64 = i64::MAX as u64;
 /// A setting of topics.
 #[derive(Debug)]
 pub struct Setting {
-    /// Its name.
+    /// The key by which it is set, such as `retention.bytes`.
     pub name: &'static str,
     /// The values that it takes.
     pub values: Values,

@@ -35,6 +35,7 @@ impl Values {
     pub(super) fn parse(self, text: &str) -> Option<String> {
         let bytes_max = if self == Self::Names { NAMES_BYTES_MAX } else { VALUE_BYTES_MAX };
         let text = Some(text.trim()).filter(|text| text.len() <= bytes_max)?;
+
         let is_name = text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_'));
         let is_valid = match self {
             Self::Integer(min, max) => text.parse::<u64>().is_ok_and(|number| (min..=max).contains(&number)),

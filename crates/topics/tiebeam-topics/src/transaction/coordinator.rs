@@ -31,9 +31,9 @@ pub struct Coordinator {
 /// An offset of a group that a transaction is to commit.
 #[derive(Clone, Debug)]
 pub struct PendingOffset {
-    /// Its partition.
+    /// The partition that the group reads, and that stores its offset.
     pub member: Member,
-    /// The offset.
+    /// The offset at which the group continues if the transaction commits.
     pub offset: Offset,
     /// The epoch of the last record that the group has read, as a Kafka client names it.
     pub leader_epoch: Option<u32>,
@@ -78,9 +78,11 @@ impl Coordinator {
             let reason = format!("transaction has a timeout of {timeout:?}, it must be 1 ms to {TIMEOUT_MAX:?}");
             return Err(TransactionError::Invalid(reason));
         }
+
         let timeout_ms = timeout.as_millis() as u32;
         // Random, so that nodes need not agree on the next one.
         let unused_id = (tiebeam_world::random() >> 1).cast_signed();
+
         for _ in 0..ATTEMPTS {
             let begin = |found: Option<Entry>| match found {
                 Some(mut entry) => entry.begin_epoch(current, timeout_ms, unused_id).map(|()| entry),

@@ -93,11 +93,11 @@ pub struct Scope {
 /// A partition of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its topic.
+    /// The name of the topic that the partition belongs to.
     pub topic: String,
-    /// Its number there.
+    /// The partition's number in that topic, from 0.
     pub partition: u32,
-    /// Its location.
+    /// The Raft group and the replicas by which the partition is reached.
     pub meta: PartitionMeta,
     /// Whether the transaction may have records there. Otherwise it has only offsets.
     pub has_records: bool,
@@ -151,6 +151,7 @@ impl Entry {
         if !is_repeated && current.is_some_and(|current| current != self.producer) {
             return Err(TransactionError::Fenced);
         }
+
         match self.state {
             State::Ending(..) => return Ok(()),
             State::Open(_) if is_repeated => return Err(TransactionError::Fenced),
@@ -163,6 +164,7 @@ impl Entry {
                 self.timeout_ms = timeout_ms;
             }
         }
+
         self.previous = current;
         Ok(())
     }

@@ -36,6 +36,7 @@ impl Coordinator {
                 return Ok(());
             }
         }
+
         let transaction =
             TransactionId { producer: entry.producer.id, epoch: entry.producer.epoch, number: entry.number };
         let mut markers = Vec::with_capacity(scope.members.len());
@@ -45,9 +46,11 @@ impl Coordinator {
             let is_torn = member.has_records && with_records == 2 && tiebeam_world::mutation("tear-transaction");
             markers.push(self.mark(member, transaction, if is_torn { Outcome::Abort } else { *outcome }).boxed());
         }
+
         // A partition that doesn't answer must not hold up the others.
         let results: Vec<_> = stream::iter(markers).buffer_unordered(MARKERS_AT_ONCE).collect().await;
         results.into_iter().collect::<Result<(), _>>().map_err(|error| TransactionError::Busy(error.to_string()))?;
+
         let mut ended = entry.clone();
         ended.state = State::Ended(Some(*outcome));
         self.replace(id, revision, ended).await.map(drop)
@@ -75,6 +78,7 @@ impl Coordinator {
                 }
             }
         };
+
         let deleted = async {
             loop {
                 tiebeam_world::sleep(DELETION_CHECK_INTERVAL).await;
@@ -83,6 +87,7 @@ impl Coordinator {
                 }
             }
         };
+
         let marked = tokio::select! {
             biased;
             marked = marked => marked,
@@ -108,6 +113,7 @@ impl Coordinator {
         let all = self.load_all().await?;
         let mut ends = Vec::new();
         let count = all.len();
+
         for (id, current) in all {
             let is_ending = matches!(current.entry.state, State::Ending(..));
             if current.entry.is_expired(now_ms) || is_ending && now_ms.abs_diff(current.entry.changed_ms) > FINISH_MS {
@@ -122,6 +128,7 @@ impl Coordinator {
                 ends.push(end.boxed());
             }
         }
+
         stream::iter(ends).buffer_unordered(TRANSACTIONS_AT_ONCE).count().await;
         Ok(count)
     }
@@ -167,20 +174,22 @@ impl Coordinator {
     /// [`TransactionError::WrongState`] if there is no such transaction or it is committed, or another error.
     pub async fn abort_in(&self, member: &Member, producer: ProducerEpoch) -> Result<(), TransactionError> {
         let producers = self.topics.producers(&member.meta).await.map_err(TransactionError::Unavailable)?;
-        let found = producers.into_iter().find(|of| of.id == producer.id).ok_or(TransactionError::WrongState)?;
+        let found =
+            producers.into_iter().find(|status| status.id == producer.id).ok_or(TransactionError::WrongState)?;
         let (number, _) = found.open.ok_or(TransactionError::WrongState)?;
         if found.epoch != producer.epoch {
             return Err(TransactionError::Fenced);
         }
-        let is_its = |entry: &Entry| entry.producer.id == producer.id && entry.number == number;
-        match self.load_all().await?.into_iter().find(|(_, current)| is_its(&current.entry)) {
+
+        let is_wanted = |entry: &Entry| entry.producer.id == producer.id && entry.number == number;
+        match self.load_all().await?.into_iter().find(|(_, current)| is_wanted(&current.entry)) {
             Some((id, Current { entry: Entry { state: State::Open(_) | State::Ending(..), .. }, .. })) => {
                 let abort = |entry: &mut Entry| {
-                    if is_its(entry) {
+                    if is_wanted(entry) {
                         entry.fence();
                     }
                     let is_aborted = matches!(entry.state, State::Ending(Outcome::Abort, _));
-                    if is_its(entry) && is_aborted { Ok(()) } else { Err(TransactionError::WrongState) }
+                    if is_wanted(entry) && is_aborted { Ok(()) } else { Err(TransactionError::WrongState) }
                 };
                 self.finish(&id, self.change_known(&id, abort).await?).await
             }
@@ -230,6 +239,7 @@ impl Coordinator {
         if producers.is_empty() {
             return Ok(());
         }
+
         // Read after the partition. A transaction that has ended in between has its marker, and ignores another.
         let entries = self.list().await?;
         for producer in producers {
@@ -240,6 +250,7 @@ impl Coordinator {
                 Some(State::Ending(outcome, _) | State::Ended(Some(outcome))) => *outcome,
                 Some(State::Empty | State::Ended(None)) | None => Outcome::Abort,
             };
+
             let epoch = known.map_or(producer.epoch, |(_, entry)| entry.producer.epoch.max(producer.epoch));
             self.mark(&member, TransactionId { producer: producer.id, epoch, number }, outcome).await?;
             tracing::warn!(topic = member.topic, member.partition, ?outcome, "transaction ended after a recovery");

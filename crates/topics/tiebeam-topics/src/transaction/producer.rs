@@ -202,23 +202,28 @@ impl Transaction<'_> {
         Box::pin(async move {
             tiebeam_world::consume_budget().await;
             self.begin_step()?;
+
             let entry = self.producer.coordinator.topics.entry(topic).await?;
             self.producer.coordinator.topics.check_schemas(&entry, &records).await?;
             let now_ms = self.producer.coordinator.topics.timestamp_ms().await?;
             let (order, by_partition) = distribute(&entry, records, now_ms)?;
+
             let members: Vec<Member> =
-                by_partition.keys().map(|at| member(&entry, *at, true)).collect::<Result<_, _>>()?;
+                by_partition.keys().map(|partition| member(&entry, *partition, true)).collect::<Result<_, _>>()?;
             let number = self.add_partitions(&members).await?;
+
             let mut appends = Vec::with_capacity(members.len());
             for (member, records) in members.iter().zip(by_partition.into_values()) {
                 appends.push(self.producer.append(member, number, records, &entry.settings));
             }
+
             let mut offsets = BTreeMap::new();
             for (member, appended) in members.iter().zip(join_all(appends).await) {
                 let (stored, sequence) = appended?;
                 self.producer.sequences.insert(member.meta.group, sequence);
                 offsets.insert(member.partition, stored.into_iter());
             }
+
             self.has_failed = false;
             let position = |partition| Some(Position { partition, offset: offsets.get_mut(&partition)?.next()? });
             Ok(order.into_iter().filter_map(position).collect())
@@ -241,6 +246,7 @@ impl Transaction<'_> {
             self.begin_step()?;
             let TransactionalProducer { coordinator, id, producer, is_clean, .. } = &mut *self.producer;
             coordinator.topics.check_may_commit(group)?;
+
             let entry = coordinator.topics.entry(topic).await?;
             let mut offsets = Vec::with_capacity(cursor.0.len());
             for (partition, offset) in &cursor.0 {
@@ -251,6 +257,7 @@ impl Transaction<'_> {
                     metadata: None,
                 });
             }
+
             self.is_begun = true;
             *is_clean = false;
             retry(|| coordinator.add_group(id, *producer, group)).await?;
@@ -258,6 +265,7 @@ impl Transaction<'_> {
                 coordinator.add_offsets(id, *producer, group, &offsets).await?.into_iter().collect::<Result<(), _>>()
             })
             .await?;
+
             self.has_failed = false;
             Ok(())
         })

@@ -36,7 +36,7 @@ pub trait TransactionStore: Send + Sync + 'static {
 pub struct Stored {
     /// Grows with each change.
     pub revision: u64,
-    /// The encoded entry.
+    /// What the coordinator knows about the id, in its encoding. The store doesn't interpret it.
     pub bytes: Bytes,
 }
 

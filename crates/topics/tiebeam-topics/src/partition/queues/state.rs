@@ -174,6 +174,7 @@ impl QueueState {
         if !taken.is_empty() || self.recent.contains(&id) {
             return taken;
         }
+
         self.remember(id);
         self.skip_deleted(time.start, kept.start);
         let (released_max, unfinished_max) = match rule {
@@ -181,6 +182,7 @@ impl QueueState {
             TakeRule::PastDelayed => (count, UNFINISHED_JOBS_MAX),
         };
         self.open.latest_limit = Some(unfinished_max);
+
         let due = self.deliverable(time.start, released_max);
         taken.extend(due.map(|(offset, job)| Taken { offset, deliveries: job.deliveries + 1 }));
         taken.sort_by_key(|job| job.offset);
@@ -189,6 +191,7 @@ impl QueueState {
         for job in &taken {
             self.open.set(job.offset, OpenJob { deliveries: job.deliveries, phase: phase.clone() });
         }
+
         while taken.len() < count && self.has_new_job(unfinished_max, kept) {
             self.open.set(self.next, OpenJob { deliveries: 1, phase: phase.clone() });
             taken.push(Taken { offset: self.next, deliveries: 1 });
@@ -203,6 +206,7 @@ impl QueueState {
         let Some(mut job) = self.open.all().get(&lease.offset).filter(|job| job.has_lease(lease.id)).cloned() else {
             return self.recent.contains(&fingerprint);
         };
+
         match settlement {
             Settlement::Extend { lease_ms } => {
                 let until_ms = now_ms.saturating_add_unsigned(lease_ms.unwrap_or(self.definition.lease_ms));
@@ -231,6 +235,7 @@ impl QueueState {
                 job.phase = Phase::Released { until_ms: now_ms.saturating_add_unsigned(*delay_ms) };
             }
         }
+
         self.open.set(lease.offset, job);
         self.remember(fingerprint);
         true
@@ -261,6 +266,7 @@ impl QueueState {
     /// Returns the first dead jobs with their errors. No worker can settle them afterwards.
     pub(super) fn collect_dead(&mut self, now_ms: i64, start: Offset) -> Vec<(Taken, String)> {
         self.skip_deleted(now_ms, start);
+
         let deliveries_max = self.definition.deliveries_max;
         let has_failed = |job: &OpenJob| job.due_ms() <= now_ms && !job.has_delivery_left(deliveries_max);
         let collect = |(&offset, job): (&Offset, &OpenJob)| {
@@ -271,8 +277,10 @@ impl QueueState {
             };
             (Taken { offset, deliveries: job.deliveries }, error)
         };
+
         let failed = self.open.all().iter().filter(|(_, job)| has_failed(job));
         let dead: Vec<_> = failed.take(JOBS_MAX).map(collect).collect();
+
         for (job, error) in &dead {
             let phase = Phase::Dead { error: error.clone() };
             self.open.set(job.offset, OpenJob { deliveries: job.deliveries, phase });
@@ -301,15 +309,18 @@ impl QueueState {
             skipped: self.skipped + kept.start.min(untaken.end).since(self.next),
             ..JobCounts::default()
         };
+
         for (offset, job) in self.open.all() {
-            *match job.phase {
+            let count = match job.phase {
                 Phase::Leased { until_ms, .. } if until_ms > now_ms => &mut counts.leased,
                 Phase::Released { until_ms } if until_ms > now_ms => &mut counts.delayed,
                 _ if *offset < kept.start => &mut counts.skipped,
                 _ if job.has_delivery_left(self.definition.deliveries_max) => &mut counts.ready,
                 _ => &mut counts.failed,
-            } += 1;
+            };
+            *count += 1;
         }
+
         let first_open = self.open.all().range(kept.start..).next().map(|(offset, _)| *offset);
         let oldest = first_open.or_else(|| (!untaken.is_empty()).then_some(untaken.start));
         let is_ready = self.ready_at_ms(kept).is_some_and(|at_ms| at_ms <= now_ms);
