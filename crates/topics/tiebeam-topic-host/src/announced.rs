@@ -38,10 +38,12 @@ impl Announced {
         if members == self.written {
             return Ok(());
         }
+
         let lease = match &self.lease {
             Some(lease) => Arc::clone(lease),
             None => Arc::clone(self.lease.insert(Arc::new(kv.lease(LEASE).await?))),
         };
+
         let key = |member: &AnnouncedMember| {
             let AnnouncedMember { topic, group, member } = member;
             format!("{MEMBERS}{topic}/{group}/{:016x}-{member}", lease.id().0)
@@ -53,6 +55,7 @@ impl Announced {
             lease: Some(lease.id()),
         });
         let ops: Vec<Op> = gone.chain(new).collect();
+
         for ops in ops.chunks(OPS_MAX) {
             if let Err(error) = kv.txn(&Txn::of(ops.to_vec())).await {
                 // Some of the changes may have been applied. Dropping the lease deletes all keys.
@@ -60,6 +63,7 @@ impl Announced {
                 return Err(error);
             }
         }
+
         self.written = members;
         Ok(())
     }

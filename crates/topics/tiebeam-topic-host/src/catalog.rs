@@ -155,6 +155,7 @@ impl Catalog {
             let Cached { entry, revision, .. } = self.read_existing(topic).await?;
             let (mut deleted, deleted_at) = self.read_deleted(topic).await?;
             entry.meta.partitions.iter().for_each(|partition| deleted.insert(partition.group));
+
             let txn = Txn {
                 compare: vec![Compare::changed(key(topic), revision), Compare::changed(DELETED_GROUPS, deleted_at)],
                 ..Txn::of(vec![
@@ -168,6 +169,7 @@ impl Catalog {
                     Op::put(DELETED_GROUPS, codec::encode(VERSION, &deleted)),
                 ])
             };
+
             if let TxnReply::Done(_) = self.kv.txn(&txn).await? {
                 tracing::info!(topic, "topic deleted");
                 self.cache.remove(topic);

@@ -36,6 +36,7 @@ pub(crate) async fn compact(catalog: Catalog, replicas: FetchServer, groups: Gro
     let mut all: BTreeMap<GroupId, Progress> = BTreeMap::new();
     loop {
         tiebeam_world::tick(CHECK_INTERVAL).await;
+
         // The ends are read before the settings. A topic may stop being compacted during the runs, and must keep all
         // records that it gets from then on.
         let end_if_compacted =
@@ -46,6 +47,7 @@ pub(crate) async fn compact(catalog: Catalog, replicas: FetchServer, groups: Gro
             all.clear();
             continue;
         }
+
         // A backup with transactions can't take later records in place of compacted ones.
         if Held::Cleanup.is_held(catalog.kv()).await.unwrap_or(true) {
             continue;
@@ -54,6 +56,7 @@ pub(crate) async fn compact(catalog: Catalog, replicas: FetchServer, groups: Gro
         let Ok(mut settings) = read_settings(&catalog).await else { continue };
         settings.retain(|_, settings| settings.retention.compact && settings.restore.is_none());
         all.retain(|group, _| settings.contains_key(group));
+
         let nodes = replica_nodes(&groups);
         for (end, group) in held {
             let (Some(settings), Some(nodes)) = (settings.get(&group.id()), nodes.get(&group.id())) else { continue };
@@ -83,13 +86,15 @@ impl Progress {
         if is_in_log && !self.log.is_due(group) {
             return Ok(None);
         }
-        let replicated = match is_in_log {
-            true if self.log.has_old_tombstones(now_ms) => replicated_end(cluster, nodes, group.id()).await,
-            false if self.segments.has_old_tombstones(settings, now_ms) => {
-                compacted_everywhere(group, cluster, nodes).await
-            }
-            _ => Offset::ZERO,
+
+        let replicated = if is_in_log && self.log.has_old_tombstones(now_ms) {
+            replicated_end(cluster, nodes, group.id()).await
+        } else if !is_in_log && self.segments.has_old_tombstones(settings, now_ms) {
+            compacted_everywhere(group, cluster, nodes).await
+        } else {
+            Offset::ZERO
         };
+
         let bounds = Bounds { end, replicated };
         if is_in_log {
             self.log.run_within(group, bounds, now_ms).await.map(Some).map_err(io::Error::other)

@@ -151,6 +151,7 @@ impl Membership {
                 // An error means that the member was dropped, which the next attempt notices.
                 Ended::LeaseLost => _ = assign.send(Assignment::Lost).await,
             }
+
             let mut attempt = 0;
             lease = loop {
                 match self.enter().await {
@@ -176,6 +177,7 @@ impl Membership {
         let mut share = Share::new(self, lease, assign);
         let mut watch = None;
         let mut failures = 0;
+
         loop {
             // The watch starts before the list is read, so that no change in between is missed.
             if watch.is_none() {
@@ -190,8 +192,10 @@ impl Membership {
                 }
             };
             failures = 0;
+
             let members: Vec<String> = members.into_iter().map(|pair| pair.key).collect();
             share.reassign(share_of(&me, &members, self.partitions)).await;
+
             loop {
                 let is_settled = tokio::select! {
                     changed = changes.next() => {
@@ -325,16 +329,19 @@ fn share_of(me: &str, members: &[String], partitions: u32) -> BTreeSet<u32> {
     let count = members.len().max(1);
     let least = partitions as usize / count;
     let more = partitions as usize % count;
+
     let mut shares = vec![0_usize; members.len()];
     let mut mine = BTreeSet::new();
     let mut above_least = 0;
     for partition in 0..partitions {
         let has_room = |share: usize| share < least || share == least && above_least < more;
         let preference = |member: &str| checksum::crc32c(format!("{member}/{partition}").as_bytes());
-        let free = members.iter().enumerate().filter(|(at, _)| has_room(shares[*at]));
-        let Some((at, member)) = free.max_by_key(|(_, member)| preference(member)) else { break };
-        shares[at] += 1;
-        above_least += usize::from(shares[at] > least);
+        let free = members.iter().enumerate().filter(|(number, _)| has_room(shares[*number]));
+        let Some((number, member)) = free.max_by_key(|(_, member)| preference(member)) else { break };
+
+        shares[number] += 1;
+        above_least += usize::from(shares[number] > least);
+
         if member == me {
             mine.insert(partition);
         }

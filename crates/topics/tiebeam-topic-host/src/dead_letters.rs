@@ -43,16 +43,19 @@ pub(crate) async fn follow_replicas(node: NodeTopics, replicas: Replicas, layout
         if meta.cluster_version() < ClusterVersion::V3 || !meta.has_caught_up() {
             continue;
         }
+
         let mut known = std::mem::take(&mut newest);
         for HostedPartition { name, group } in node.consumers.partitions() {
             if !name.topic.ends_with(".dead-letter") || group.leader() != Some(node.cluster.node()) {
                 continue;
             }
+
             let mut letter = known.remove(&group.id()).unwrap_or_default();
             letter.update(&group).await;
             let queues = group.read(|state| state.queues(0));
             let of_queues = queues.iter().filter_map(|(queue, _)| Some(redriven_queue(queue)?.0));
             let origins: Vec<&str> = of_queues.chain(letter.origin.as_deref()).collect();
+
             let layout = layout.layout();
             if let Some(count) = meta.read(|keys| raised_count(keys, &layout, &name.topic, &origins))
                 && let Err(error) = node.topics().admin().set_replicas(&name.topic, count).await

@@ -67,6 +67,7 @@ impl Section for TopicsSection {
             let reason = format!("expected at least {MEMORY_BYTES_MIN}");
             return Err(InvalidValue::new("topics.memory_bytes", self.memory_bytes.to_string(), reason));
         }
+
         for (name, path) in &self.directories {
             let invalid =
                 |reason| InvalidValue::new("topics.directories", format!("{name} = {}", path.display()), reason);

@@ -30,9 +30,11 @@ pub(crate) async fn partitions(
         (listed.ok().and_then(Result::ok), wanted.ok().flatten())
     };
     let all = listed.or_else(|| Some(meta.as_ref()?.read(catalog::topics).topics)).unwrap_or_default();
+
     let layout = layout.layout();
     // Only the controller adds replicas, and only a current replica of the keys knows their number.
     let meta = meta.filter(|meta| meta.cluster_version() >= ClusterVersion::V3 && meta.has_caught_up());
+
     let mut expected = Vec::new();
     for topic in all {
         let replication = match &meta {

@@ -47,6 +47,7 @@ pub(crate) fn serve(
         if from.role != Role::Admin {
             return answer_while_able(replicas.clone(), availability.clone(), body).boxed();
         }
+
         let cluster = forwarding.clone();
         let layout = layout.clone();
         async move {
@@ -56,6 +57,7 @@ pub(crate) fn serve(
         }
         .boxed()
     };
+
     cluster.serve(Service::TOPICS, Arc::new(answer));
 }
 

@@ -26,6 +26,7 @@ mod compactor;
 mod consumers;
 mod coordinator;
 mod dead_letters;
+mod declared_settings;
 mod delays;
 mod directories;
 mod expected;

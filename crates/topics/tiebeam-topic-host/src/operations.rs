@@ -157,6 +157,7 @@ fn details(topic: TopicStatus, settings: &TopicSettings) -> TopicDetails {
             Ok(extent) => (Full::halt_reason(settings, extent.bytes).unwrap_or_default(), Some(extent)),
             Err(error) => (error, None),
         };
+
         // A leader that didn't answer may be dead.
         let leader = found.leader.filter(|_| extent.is_some()).map(|node| node.0);
         let replicas = found.replicas.iter().map(|node| node.0).collect();
@@ -170,5 +171,6 @@ fn details(topic: TopicStatus, settings: &TopicSettings) -> TopicDetails {
             error,
         }
     };
+
     TopicDetails { topic: topic.topic, partitions: (0..).zip(topic.partitions).map(view).collect() }
 }

@@ -73,6 +73,7 @@ impl Partitions {
     pub(crate) async fn follow(self) -> Result<(), HostError> {
         let meta: Group<KvState> = self.replicas.wait_for(GroupId::META).await;
         drop(self.layout.changed_from(None).await);
+
         // A crash may have left the segments of a replica whose log was removed.
         let mut hosted = BTreeSet::new();
         let mut has_leftovers = true;
@@ -86,12 +87,14 @@ impl Partitions {
             });
             // All nodes open partitions in the order of their creation, because a new one waits for all its replicas.
             known.topics.sort_by_key(|topic| topic.partitions.first().map(|partition| partition.group));
+
             let removed = self.remove_deleted(&known.deleted).await;
             hosted.retain(|group| !known.deleted.contains(*group));
             let (layout, is_usable) = self.layout_for(&known.topics, has_opened).await;
             let opened = self.host_all((&layout, is_usable), &known.topics, &meta, revision, &mut hosted).await;
             let is_complete = self.remove_moved(&mut hosted, &mut has_leftovers).await;
             let is_complete = removed.and(opened).and(is_complete)? && is_usable;
+
             if !is_current {
                 tiebeam_world::sleep(CATCH_UP_PAUSE).await;
                 continue;
@@ -101,6 +104,7 @@ impl Partitions {
                 self.replicas.groups().finish_opening();
                 has_opened = true;
             }
+
             let changed = async {
                 select(pin!(self.layout.changed_from(Some(&layout))), pin!(until_topics_change(&meta, revision))).await;
             };
@@ -146,13 +150,16 @@ impl Partitions {
         let moved = self.replicas.remove_moved(&self.layout, |group| group >= FIRST_TOPIC_GROUP, release).await?;
         let closed: BTreeSet<GroupId> = moved.closed.into_iter().collect();
         hosted.retain(|group| !closed.contains(group));
+
         *has_leftovers = (*has_leftovers || !closed.is_empty()) && self.layout.layout().has_assignments();
         if !*has_leftovers {
             return Ok(!moved.is_pending);
         }
+
         let latest = self.replicas.latest_layout(&self.layout).await;
         let stored = self.replicas.stored().await;
         *has_leftovers = latest.is_none();
+
         let directories = self.directories.clone();
         let node = self.node;
         let remove = move || {
@@ -186,12 +193,14 @@ impl Partitions {
                 let Some(config) = self.replicas.assigned(layout, *group, replicas, Partition::group_config()) else {
                     continue;
                 };
+
                 // Opening takes time. A deletion meanwhile has found no replica here and doesn't wait for one to stop,
                 // or it waits for those that are open.
                 match meta.read(|state| catalog::unchanged_until(state, revision)) {
                     Some(now) => revision = now,
                     None => return result,
                 }
+
                 let name = TopicPartition { topic: Arc::from(topic.name.as_str()), partition: number };
                 let partition = PartitionMeta { group: *group, replicas: Replicas::members(layout, *group, replicas) };
                 match self.host(name, &partition, config, self.settings.of(topic)).await {
@@ -220,6 +229,7 @@ impl Partitions {
                 let context =
                     RoomContext { node: self.node, layout: self.layout.clone(), resources: self.resources.clone() };
                 let state = state.with_room(self.rooms.of(partition, volume.clone(), context));
+
                 if volume == Volume::Memory {
                     let memory = Arc::clone(&self.directories.memory);
                     let prepared = MemoryReplicas::prepare(&self.replicas, partition.group, config, memory).await;
@@ -229,6 +239,7 @@ impl Partitions {
                 self.replicas.open_with(label, partition.group, members, config, move || state.clone()).await?
             }
         };
+
         if volume == Volume::Memory {
             self.memory.watch(&self.replicas, Arc::clone(&name.topic), partition.group);
         }

@@ -14,6 +14,7 @@ use tiebeam_topics::group::GroupStart;
 use tiebeam_topics::internal::InternalTopic;
 use tiebeam_topics::queue::{QueueError, QueueOptions};
 
+use crate::declared_settings::DeclaredSettings;
 use crate::operations::problems::{queue_problem, topic_problem};
 
 /// How many topics or queues are asked at the same time.
@@ -34,6 +35,7 @@ impl Provider for QueueProvider {
         Box::pin(async move {
             let mut topics = self.0.admin().list().await.map_err(topic_problem)?;
             topics.retain(|topic| InternalTopic::of(&topic.name).is_none() || is_event_topic(&topic.name));
+
             let mut names = Vec::new();
             for chunk in topics.chunks(READS_AT_ONCE) {
                 let reads: Vec<_> = chunk.iter().map(|topic| self.0.queues(&topic.name)).collect();
@@ -76,7 +78,8 @@ impl Provider for QueueProvider {
     fn check<'a>(&'a self, draft: Draft<'a>) -> Outcome<'a, ()> {
         Box::pin(async move {
             let (topic, queue) = split(draft.name)?;
-            if draft.planned.of("topics").get(topic).is_some_and(|topic| topic["settings"]["storage"] == "memory") {
+            let is_in_memory = |spec: &Value| DeclaredSettings::of(spec).has("storage", "memory");
+            if draft.planned.of("topics").get(topic).is_some_and(is_in_memory) {
                 return Err(Problem::invalid(format!(
                     "topic {topic} is in memory, so a restart would delete the queue"
                 )));

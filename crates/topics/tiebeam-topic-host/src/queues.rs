@@ -123,14 +123,16 @@ impl OldestJobs {
     pub(crate) fn measure(&self, node: &NodeTopics, scrape: &mut Scrape) {
         let now_ms = node.cluster.clock().now_ms();
         let oldest = lock(&self.0).clone();
+
         let mut queues: BTreeMap<[String; 2], (JobCounts, i64)> = BTreeMap::new();
         for (partition, name, queue) in led_queues(node) {
-            let labels = redriven_queue(&name).unwrap_or((&partition.name.topic, &name));
-            let (counts, age_ms) = queues.entry([labels.0.to_owned(), labels.1.to_owned()]).or_default();
+            let (topic, queue_name) = redriven_queue(&name).unwrap_or((&partition.name.topic, &name));
+            let (counts, age_ms) = queues.entry([topic.to_owned(), queue_name.to_owned()]).or_default();
             *counts += queue.counts;
             let at_ms = queue.oldest.and_then(|_| oldest.get(&(partition.group.id(), name))?.1);
             *age_ms = at_ms.map_or(0, |at_ms| now_ms.saturating_sub(at_ms)).max(*age_ms);
         }
+
         let rows = queues.iter().flat_map(|([topic, queue], (counts, _))| {
             let JobCounts { ready, leased, delayed, failed, dead_letters, .. } = *counts;
             [("ready", ready), ("leased", leased), ("delayed", delayed), ("failed", failed), ("dead", dead_letters)]
@@ -138,6 +140,7 @@ impl OldestJobs {
         });
         let help = "Jobs of the queue in the partitions that this node leads.";
         scrape.gauges("tiebeam_topics_queue_jobs", help, ["topic", "queue", "state"], rows);
+
         let rows = queues.iter().map(|(labels, (_, age_ms))| (labels.clone(), *age_ms as f64 / 1_000.0));
         let help = "Age of the queue's oldest job that isn't finished, in the partitions that this node leads.";
         scrape.gauges("tiebeam_topics_queue_oldest_job_age_seconds", help, ["topic", "queue"], rows);

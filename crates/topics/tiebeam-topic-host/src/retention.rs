@@ -93,10 +93,12 @@ async fn remove_expired(led: &[Group<Partition>], node: &NodeTopics) -> Result<(
     if candidates.is_empty() {
         return Ok(());
     }
+
     if Held::Cleanup.is_held(node.catalog().kv()).await? {
         candidates =
             candidates.into_iter().filter_map(|(id, candidate)| Some((id, during_backup(candidate)?))).collect();
     }
+
     let is_held = Held::Deletions.is_held(node.catalog().kv()).await?;
     let mut removals = Vec::new();
     for (topic, settings) in node.catalog().list_with_settings().await? {
@@ -110,6 +112,7 @@ async fn remove_expired(led: &[Group<Partition>], node: &NodeTopics) -> Result<(
             removals.push(remove_in_topic(node, topic, settings, of_topic));
         }
     }
+
     stream::iter(removals).buffer_unordered(TOPICS_MAX).count().await;
     Ok(())
 }
@@ -243,6 +246,7 @@ fn expired(partition: &Partition, settings: &TopicSettings, now_ms: i64) -> Opti
     // The partition's index has the sizes before compaction.
     let compacted_bytes_max = retention.max_bytes.take_if(|_| retention.compact);
     let by_chunks = partition.expired(retention, now_ms).map(|before| Cut { before, is_exact: false });
+
     let has_limit = retention.max_age_ms.or(compacted_bytes_max).is_some();
     let by_segments = partition.segments().filter(|_| has_limit).and_then(|(segments, moved)| {
         let oldest_ms = retention.max_age_ms.map_or(0, |age| now_ms.saturating_sub_unsigned(age));
@@ -255,6 +259,7 @@ fn expired(partition: &Partition, settings: &TopicSettings, now_ms: i64) -> Opti
         };
         all.into_iter().take_while(is_expired).last().map(|last| Cut { before: last.offsets.end, is_exact: true })
     });
+
     by_chunks.max(by_segments).filter(|cut| cut.before > partition.start())
 }
 

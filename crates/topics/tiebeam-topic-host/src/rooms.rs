@@ -57,12 +57,14 @@ impl Rooms {
                 counted = now;
             }
             join(self.measure_own(cluster.node(), storage.clone(), unmoved.clone()), self.ask_others(&cluster)).await;
+
             match (was_full, self.full_volume(cluster.node())) {
                 (false, Some(volume)) => tracing::error!("records are refused: {}", refusal(&volume, cluster.node())),
                 (true, None) => tracing::info!("node has room for records again"),
                 _ => {}
             }
             was_full = self.full_volume(cluster.node()).is_some();
+
             // The memory for topics is so small that it would always shorten the pauses.
             let on_disk = |(volume, bytes): (&Volume, &u64)| (*volume != Volume::Memory).then_some(*bytes);
             let least = lock(&self.0).values().flat_map(|report| &report.room_bytes).filter_map(on_disk).min();
@@ -134,6 +136,7 @@ impl Rooms {
                 return Err(overload(node, why));
             }
         }
+
         for node in replicas {
             let Some(report) = reports.get_mut(node) else { continue };
             for volume in volume.written() {

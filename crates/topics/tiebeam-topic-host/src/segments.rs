@@ -89,7 +89,10 @@ pub(crate) async fn remove_topics(directories: Directories, replicas: Replicas) 
                 directories.all().map(|store| store.remove(|group| groups.contains(group))).fold(Ok(()), Result::and)
             };
             match blocking_io(remove).await {
-                Ok(()) => (removed, is_logged) = (deleted, false),
+                Ok(()) => {
+                    removed = deleted;
+                    is_logged = false;
+                }
                 Err(error) => {
                     if !std::mem::replace(&mut is_logged, true) {
                         tracing::error!(%error, "file of a deleted topic can't be removed, trying again");
@@ -99,6 +102,7 @@ pub(crate) async fn remove_topics(directories: Directories, replicas: Replicas) 
                 }
             }
         }
+
         meta.applied_past(applied).await;
         tiebeam_world::sleep(CHECK_INTERVAL).await;
     }
@@ -119,10 +123,13 @@ pub(crate) async fn remove(directories: Directories, replicas: Replicas, partiti
             if segments.first_end().is_none_or(|end| end > moved.start) {
                 continue;
             }
+
             let (start, since) = *waiting.entry(group.id()).or_insert_with(|| (moved.start, tiebeam_world::now()));
-            if tiebeam_world::now().since(since) < group.read(|at| at.settings().get().file_delete_delay) {
+            if tiebeam_world::now().since(since) < group.read(|partition| partition.settings().get().file_delete_delay)
+            {
                 continue;
             }
+
             waiting.remove(&group.id());
             match blocking_io(move || segments.remove_before(start)).await {
                 Ok(()) => drop(failed.remove(&group.id())),
@@ -133,6 +140,7 @@ pub(crate) async fn remove(directories: Directories, replicas: Replicas, partiti
                 Err(_) => {}
             }
         }
+
         waiting.retain(|group, _| partitions.find(*group).is_some());
         tiebeam_world::tick(paced(CHECK_INTERVAL, &partitions)).await;
     }
@@ -173,17 +181,19 @@ pub(crate) async fn repair(copier: Copier, node: NodeId, groups: Groups, replica
         } else {
             tiebeam_world::sleep(RETRY_PAUSE).await
         }
+
         let mut damaged = replicas.groups();
         // A replica that starts may not have applied the deletion of segments yet.
         damaged.retain(|group| group.read(is_damaged) && group.leader().is_some());
         // Nor may it know the compaction point, without which a repair could bring deleted keys back.
         let is_compacted = |partition: &Partition| partition.settings().get().retention.compact;
         damaged.retain(|group| group.has_caught_up() || !group.read(is_compacted));
+
         let holders = if damaged.is_empty() { BTreeMap::new() } else { replica_nodes(&groups) };
         let logged = std::mem::take(&mut failed);
         for group in damaged {
             let others: Vec<NodeId> =
-                holders.get(&group.id()).into_iter().flatten().copied().filter(|at| *at != node).collect();
+                holders.get(&group.id()).into_iter().flatten().copied().filter(|holder| *holder != node).collect();
             let dir = group.read(|partition| partition.directory().map(|dir| dir.display().to_string()));
             let error = loop {
                 match copier.repair(&group, &others).await {
@@ -192,6 +202,7 @@ pub(crate) async fn repair(copier: Copier, node: NodeId, groups: Groups, replica
                     Err(error) => break Some(error_chain(&error)),
                 }
             };
+
             let Some(error) = error else { continue };
             if !logged.contains(&group.id()) {
                 tracing::error!(dir, error, "segment is damaged or missing, and can't be copied yet");

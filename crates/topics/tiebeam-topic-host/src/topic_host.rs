@@ -67,14 +67,17 @@ impl TopicHost {
         let rooms = Rooms::default();
         let topics = Arc::new(node.topics().clone());
         topics.set_local_replicas(&fetch);
+
         let offline = OfflineServer::new(context.cluster.clone(), context.layout.clone(), Arc::downgrade(&topics));
         let oldest_jobs = OldestJobs::default();
         let reporter = Reporter::new(context.cluster.node(), node.consumers.clone(), oldest_jobs.clone());
         fetch_service::serve(context, fetch.clone(), rooms.clone(), offline, reporter);
+
         let me = context.cluster.node();
         let layout = context.layout.clone();
         let groups = Arc::new(TopicGroups { node: me, layout, partitions: fetch.clone(), rooms: rooms.clone() });
         context.layout.add_source(&(Arc::clone(&groups) as Arc<dyn GroupSource>));
+
         Self {
             node,
             layout: context.layout.clone(),
@@ -194,22 +197,26 @@ impl Subsystem for TopicHost {
         losses::measure(self.led(), scrape);
         self.group_lags.measure(scrape);
         self.oldest_jobs.measure(&self.node, scrape);
+
         let rows = self.led().map(|partition| {
             let labels = [partition.name.topic.to_string(), partition.name.partition.to_string()];
             (labels, partition.group.read(|state| state.extent().bytes))
         });
         let help = "Size of the records that the partition keeps, on each of its replicas.";
         scrape.gauges("tiebeam_topics_stored_bytes", help, ["topic", "partition"], rows);
+
         let rows = self.led().map(|partition| {
             let labels = [partition.name.topic.to_string(), partition.name.partition.to_string()];
             (labels, partition.group.read(|state| state.end().since(state.stable_end())))
         });
         let help = "Records that readers wait for, because they follow the first one of an open transaction.";
         scrape.gauges("tiebeam_topics_unstable_records", help, ["topic", "partition"], rows);
+
         let halted = self.led().filter(|partition| partition.group.read(Partition::is_halted)).count();
         let help =
             "Partitions that this node leads, and that refuse records because they have reached their size limit.";
         scrape.gauge("tiebeam_topics_halted_partitions", help, halted);
+
         let held = self.fetch.groups();
         let bytes: u64 = held.iter().filter_map(|group| Some(group.read(Partition::segments)?.0.bytes())).sum();
         scrape.gauge("tiebeam_topics_segment_bytes", "Size of the segments of this node's replicas.", bytes);
@@ -233,9 +240,11 @@ impl Subsystem for TopicHost {
             }
         };
         status.partitions = self.led().map(describe).collect();
+
         status.refuses_records = self.rooms.full_volume(self.node.cluster.node()).is_some();
         let held = self.fetch.groups();
         status.damaged_replicas = held.iter().filter(|group| group.read(segments::is_damaged)).count() as u64;
+
         if let Some((_, directories)) =
             self.storage.as_ref().filter(|_| self.node.cluster.version() < ClusterVersion::V3)
         {

@@ -83,6 +83,7 @@ impl TransactionStore for KvTransactions {
                 }
                 Change::PutOthers(others) => others,
             };
+
             for part in others.chunks(OPS_MAX) {
                 let puts = part.iter().map(|(key, value)| Op::put(key, value.clone())).collect();
                 if self.write_if(&key, revision, puts).await?.is_none() {
@@ -148,6 +149,7 @@ async fn end_orphans(node: &NodeTopics, replicas: &Replicas) {
         if epoch.is_none() || epoch == finished || leader != Some(node.cluster.node()) {
             continue;
         }
+
         match coordinator.end_orphans().await {
             Ok(()) if scanned == epoch => finished = epoch,
             Ok(()) => scanned = epoch,

@@ -6,7 +6,7 @@ use tiebeam_topics::settings::{Storage, TopicSettings};
 /// Where a node keeps records. The order of the variants is part of the format in which cores report their room.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Volume {
-    /// The data directory.
+    /// The node's data directory, which also has the log.
     Data,
     /// The memory for topics.
     Memory,

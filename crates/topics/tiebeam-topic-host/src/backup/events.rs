@@ -129,15 +129,20 @@ impl EventBackup {
                 let marked = Record::new(event.value.unwrap_or_default()).with_header(RESTORED_EVENT_HEADER, "");
                 builder.push(&marked).map_err(|error| error.to_string())?;
             }
+
             let base_sequence = (producer.appended % SEQUENCE_MODULUS) as i32;
             let stamp = ProducerStamp { id: producer.producer_id, epoch: producer.epoch, base_sequence };
-            producer.appended = producer.appended + u64::from(builder.records_count());
-            bytes = bytes + builder.size();
+            producer.appended += u64::from(builder.records_count());
+            bytes += builder.size();
             // As the event store does, since the restored retention has room only for compressed events.
             batches.extend(builder.build(Some(stamp)).map(RecordBatch::compress_if_large));
+
             if bytes >= APPEND_BYTES || events.peek().is_none() {
                 match self.0.topics().append_all(partition, &batches, TIMEOUT).await? {
-                    AppendReply::Appended { .. } | AppendReply::Duplicate { .. } => (batches, bytes) = (Vec::new(), 0),
+                    AppendReply::Appended { .. } | AppendReply::Duplicate { .. } => {
+                        batches = Vec::new();
+                        bytes = 0;
+                    }
                     AppendReply::Invalid { reason } => return Err(reason),
                     refusal => return Err(format!("partition answered {refusal:?}")),
                 }

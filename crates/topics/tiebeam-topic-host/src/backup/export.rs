@@ -178,6 +178,7 @@ impl<'a> Export<'a> {
             self.note_unread(at, &offsets).await?;
             self.to.put(format!("{prefix}{number:04}"), format::encode(&page)).await?;
         }
+
         let prefix = format::queues_prefix(at.meta().group);
         let mut after = String::new();
         for number in 0_u64.. {
@@ -246,6 +247,7 @@ impl<'a> Export<'a> {
     /// Notes the range of a partition's records and the checkpoints of flows, and writes the producers that belong to it.
     async fn look(&self, at: At<'_>, flows: Flows) -> Result<Contents, BackupError> {
         let (mut contents, mut checkpoints) = self.contents_with_checkpoints(at).await?;
+
         let mut saved = Vec::new();
         let mut producers = Vec::new();
         for (name, appended) in std::mem::take(&mut contents.producers) {
@@ -264,6 +266,7 @@ impl<'a> Export<'a> {
             }
             producers.push((producer, appended));
         }
+
         if at.is_durable() {
             lock(&self.state).contents.insert(at.meta().group, contents.clone());
             lock(&self.state).checkpoints.insert(at.meta().group, saved);
@@ -318,6 +321,7 @@ impl<'a> Export<'a> {
         let group = at.meta().group;
         let Some(mut contents) = lock(&self.state).contents.get(&group).cloned() else { return Ok(()) };
         self.to.report(format!("topic {}", at.topic.meta.name));
+
         let mut copy = RecordCopy::begin(self.node.topics(), at.meta(), &contents, self.to).await;
         for round in 1.. {
             match copy.copy_to(&contents).await? {
@@ -332,6 +336,7 @@ impl<'a> Export<'a> {
             lock(&self.state).has_followed = true;
             copy.start = copy.start.max(contents.start);
         }
+
         contents.start = copy.start;
         lock(&self.state).contents.insert(group, contents);
         self.to.count("records", copy.finish().await?);
@@ -344,20 +349,24 @@ impl<'a> Export<'a> {
         if topic.settings.storage != Storage::Memory && lock(&self.state).deleted.contains(&name) {
             return Ok(());
         }
+
         let replicas = match self.node.catalog().replication(&name).await {
             Ok(replicas) => replicas,
             Err(TopicError::NotFound(_)) => return Ok(()),
             Err(error) => return Err(BackupError::failed(format!("topic {name} can't be read"), &error)),
         };
+
         let describe = |partition: &PartitionMeta| {
             let state = lock(&self.state);
             let group = partition.group;
-            let (start, end) = state.contents.get(&group).map_or((Offset::ZERO, Offset::ZERO), |of| (of.start, of.end));
+            let (start, end) =
+                state.contents.get(&group).map_or((Offset::ZERO, Offset::ZERO), |kept| (kept.start, kept.end));
             let flows = state.flows.get(&group).into_iter().flatten().map(|(flow, _)| flow.clone()).collect();
             SavedPartition { group, start, end, flows }
         };
         let partitions = topic.meta.partitions.iter().map(describe).collect();
         let saved = SavedTopic { name, config: topic.config.clone(), replicas, partitions };
+
         self.to.count("topics", 1);
         self.to.put(format!("{TOPICS}{}", saved.name), format::encode(&saved)).await
     }
@@ -369,6 +378,7 @@ impl<'a> Export<'a> {
             if lock(&self.state).deleted.contains(name) {
                 return Ok(());
             }
+
             let deletion = async {
                 loop {
                     tiebeam_world::sleep(DELETION_INTERVAL).await;
@@ -378,6 +388,7 @@ impl<'a> Export<'a> {
                     }
                 }
             };
+
             match select(job, pin!(deletion)).await {
                 Either::Left((Ok(()), _)) => return Ok(()),
                 Either::Left((Err(error), _)) if !self.is_deleted(at).await => {

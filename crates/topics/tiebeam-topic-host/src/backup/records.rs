@@ -135,11 +135,13 @@ impl<'a> RecordCopy<'a> {
                 Ok(batches) => (batches, "no replica has them".to_owned()),
                 Err(error) => (Vec::new(), error.last),
             };
+
             if let Some(start) = self.reader.trimmed().filter(|start| *start > next) {
                 self.start = start.min(end);
                 next = start;
                 missed = missed.max(Missed::Deleted);
             }
+
             for batch in batches {
                 // It stands for a marker or for records that aren't committed, and may be the partition's last one.
                 let is_hidden = batch.is_transactional() && batch.records_count() == 0;
@@ -151,6 +153,7 @@ impl<'a> RecordCopy<'a> {
                     self.push(batch).await?;
                 }
             }
+
             if next > asked {
                 progress = tiebeam_world::now();
             } else if tiebeam_world::now().since(progress) < STALL_MAX {

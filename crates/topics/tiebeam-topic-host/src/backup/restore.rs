@@ -72,6 +72,7 @@ impl<'a> Import<'a> {
         let mut existing = existing.map_err(|error| BackupError::failed("topics can't be listed", &error))?;
         existing.retain(|topic| topic.meta.name != InternalTopic::TRANSACTIONS);
         existing.retain(|topic| !tiebeam_topics::catalog::is_hidden_topic(&topic.meta.name));
+
         if let Some(first) = existing.first().filter(|_| self.restore.scope == RestoreScope::Everything) {
             return Err(BackupError::Refused(format!(
                 "cluster isn't empty: it has topics, such as {}; hint: restore into a new cluster before applications \
@@ -82,6 +83,7 @@ impl<'a> Import<'a> {
         if let Some(taken) = existing.iter().find(|topic| self.topics.contains_key(&topic.meta.name)) {
             return Err(exists(&taken.meta.name));
         }
+
         for (name, saved) in &self.topics {
             self.create(name, saved, Mode::Validate).await?;
         }
@@ -123,9 +125,10 @@ impl<'a> Import<'a> {
             // An earlier attempt may have released it, and then it is in use.
             if created.settings.restore.is_some() {
                 closed.insert(name);
-                partitions.extend(both.enumerate().map(|(number, of)| (name, number, of)));
+                partitions.extend(both.enumerate().map(|(number, pair)| (name, number, pair)));
             }
         }
+
         let mut jobs = Vec::new();
         for (name, number, (saved, new)) in &partitions {
             let groups = &groups;
@@ -140,6 +143,7 @@ impl<'a> Import<'a> {
             jobs.push(fill.map(move |result| result.map_err(explain)).boxed());
         }
         run_all(jobs, PARTITIONS_MAX).await?;
+
         if self.restore.scope == RestoreScope::Everything {
             let filled: Groups = partitions.iter().map(|(_, _, (saved, new))| (saved.group, new.group)).collect();
             self.flow_checkpoints(&groups, &filled).await?;
@@ -195,10 +199,12 @@ impl<'a> Import<'a> {
             }
             topics.restore_progress(new, consumers, Vec::new()).await.map_err(BackupError::Failed)?;
         }
+
         for piece in self.from.list(&format::queues_prefix(saved.group)) {
             let (queue, state) = format::read(self.from, &piece.name).await?;
             topics.restore_queue(new, queue, state).await.map_err(BackupError::Failed)?;
         }
+
         for piece in self.from.list(&format::producers_name(saved.group)) {
             let producers: Vec<(SavedProducer, u64)> = format::read(self.from, &piece.name).await?;
             let renamed = producers.into_iter().filter_map(|(producer, appended)| match producer {

@@ -62,12 +62,14 @@ impl TopicAdmin for Catalog {
             if !self.are_deletions_held().await {
                 return false;
             }
+
             let is_exempt = self.list_with_settings().await.unwrap_or_default().iter().any(|(topic, settings)| {
                 topic.partitions.iter().any(|own| own.group == partition.group) && !keeps_records(&topic.name, settings)
             });
             if is_exempt {
                 return false;
             }
+
             while tiebeam_world::now().since(began) < wait {
                 tiebeam_world::sleep(HOLD_POLL_INTERVAL).await;
                 if !self.are_deletions_held().await {

@@ -80,6 +80,7 @@ impl Catalog {
         Box::pin(async move {
             let NewTopic { name, partitions, replicas, retention } = topic;
             let chosen = if let Creation::Exclusive(chosen) = creation { chosen } else { &[] };
+
             let layout = self.layout().await?;
             let cores = layout.cores.len();
             let wanted = chosen.first().map_or_else(|| wanted_for(replicas), Vec::len);
@@ -88,6 +89,7 @@ impl Catalog {
             let can_move = self.cluster_version().await? >= ClusterVersion::V3;
             let replicas = if can_move { wanted.min(cores) } else { asked };
             check_chosen(chosen, partitions, wanted)?;
+
             if retention != Retention::default() {
                 settings = SettingChanges::new().retention(retention).then(settings);
             }
@@ -96,6 +98,7 @@ impl Catalog {
             if partitions != QUEUES || config.clone().with_restore(None) != TopicConfig::default() {
                 check_not_reserved(&name)?;
             }
+
             loop {
                 if let Some(found) = self.read(&name).await? {
                     // A program that creates its topics at each start must go on after their replicas have changed.
@@ -113,9 +116,13 @@ impl Catalog {
                     entry.meta = self.located(entry.meta);
                     return Ok(Arc::new(entry));
                 }
+
                 let empty = self.for_cluster_version(TopicEntry::new(name.clone(), Vec::new(), config.clone())).await?;
                 let (entry, mut txn, counts) = self.grow(&layout, empty, partitions, replicas, chosen).await?;
-                txn.then.extend(can_move.then(|| replication::put(&name, wanted)));
+                if can_move {
+                    txn.then.push(replication::put(&name, wanted));
+                }
+
                 if mode == Mode::Validate {
                     return Ok(Arc::new(entry));
                 }
@@ -155,6 +162,7 @@ impl Catalog {
         };
         let first = self.group_id_in_epoch(first).await?;
         let next = first + u64::from(count);
+
         let mut counts = self.count_replicas(first).await?;
         let take_ids = Txn::of(vec![Op::put(NEXT_GROUP, codec::encode(VERSION, &next))]);
         let mut txn = Txn { compare: vec![Compare::changed(NEXT_GROUP, revision)], ..take_ids };
@@ -162,6 +170,7 @@ impl Catalog {
             [] => self.place(layout, &entry, first..next, replicas, &counts).await?,
             _ => self.place_as_chosen(layout, &entry, first..next, chosen, &mut txn).await?,
         };
+
         counts.add(&added);
         check_capacity(self.cluster_version().await?, &counts, topic, &added)?;
         if let Some(directory) = &entry.settings.directory {

@@ -17,7 +17,7 @@ pub enum CreateTopicError {
     /// The number of partitions is 0 or too large.
     #[error("topic {topic} can't have {partitions} partitions: the allowed range is 1 to {PARTITIONS_MAX}")]
     Partitions {
-        /// The topic.
+        /// The topic that was to be created or changed.
         topic: String,
         /// The requested number of partitions.
         partitions: u32,
@@ -25,7 +25,7 @@ pub enum CreateTopicError {
     /// The topic has more partitions than requested, and partitions can't be removed.
     #[error("topic {topic} has {partitions} partitions and can't have {asked}: partitions can only be added")]
     Fewer {
-        /// The topic.
+        /// The topic that was to be changed.
         topic: String,
         /// The number of partitions that it has.
         partitions: u32,
@@ -35,7 +35,7 @@ pub enum CreateTopicError {
     /// The number of replicas is 0 or exceeds the number of core nodes.
     #[error("topic {topic} can't have {replication} replicas: the cluster has {cores} core nodes")]
     Replication {
-        /// The topic.
+        /// The topic that was to be created or changed.
         topic: String,
         /// The requested number of replicas.
         replication: usize,
@@ -49,9 +49,9 @@ pub enum CreateTopicError {
         .node.0
     )]
     Full {
-        /// The topic.
+        /// The topic whose new partitions exceed the limit.
         topic: String,
-        /// The node.
+        /// The core node that would exceed the limit.
         node: NodeId,
         /// The number of groups that it would hold.
         groups: usize,
@@ -62,7 +62,7 @@ pub enum CreateTopicError {
          hint: start the other cores, or ask for fewer replicas"
     )]
     CoresDown {
-        /// The topic.
+        /// The topic whose new partitions can't be placed.
         topic: String,
         /// The number of its replicas.
         replicas: usize,
@@ -81,7 +81,7 @@ pub enum CreateTopicError {
     /// The topic exists with another number of partitions or replicas.
     #[error("topic {topic} exists with {partitions} partitions of {replication} replicas")]
     Exists {
-        /// The topic.
+        /// The name that is already taken.
         topic: String,
         /// The number of its partitions.
         partitions: usize,
@@ -110,9 +110,9 @@ pub enum CreateTopicError {
         .node.0
     )]
     NotStopped {
-        /// The topic.
+        /// The topic that the catalog no longer has.
         topic: String,
-        /// The node.
+        /// A node that may still run one of its partitions.
         node: NodeId,
     },
     /// The key store can't be reached. The topic may have been created or not.
@@ -121,7 +121,7 @@ pub enum CreateTopicError {
     /// A topic's entry in the key store can't be decoded.
     #[error("entry of topic {topic} can't be decoded")]
     Entry {
-        /// The topic.
+        /// The topic whose stored data was read.
         topic: String,
         /// Why it can't be decoded.
         #[source]
@@ -133,9 +133,9 @@ pub enum CreateTopicError {
     /// The topic exists with another value of a setting.
     #[error("topic {topic} exists with another value of {setting}; hint: {}", how_to_change(.topic, .setting))]
     OtherSettings {
-        /// The topic.
+        /// The name that is already taken.
         topic: String,
-        /// The setting.
+        /// The name of a setting whose value differs from the requested one.
         setting: &'static str,
     },
     /// No node says which version the cluster has.

@@ -6,16 +6,17 @@ use serde_json::{Value, json};
 use tiebeam_admin::{Call, Problem};
 use tiebeam_api::declared::{AppliedResource, Relation, TopicSpec};
 use tiebeam_declared::provider::{Draft, KindInfo, Outcome, Provider, Reference, Resources, Specs, parse};
-use tiebeam_topics::Topics;
 use tiebeam_topics::catalog::{Mode, NewTopic, Retention};
 use tiebeam_topics::internal::InternalTopic;
 use tiebeam_topics::settings::{SETTINGS, SettingChanges, TopicConfig, TopicSettings, WhenFull};
+use tiebeam_topics::{PartitionStatus, Topics};
 use tiebeam_units::{parse_duration_ms, parse_size};
 
 use super::changes::Update;
 use super::creation::Creation;
 use super::replication::{REPLICAS_DEFAULT, replicas_key, wanted, wanted_for};
 use super::{Catalog, CreateTopicError, PREFIX, entry};
+use crate::declared_settings::DeclaredSettings;
 use crate::operations::problems::topic_problem;
 use crate::operations::settings::{of_preset, of_values};
 
@@ -39,6 +40,7 @@ impl Provider for TopicProvider {
             let entries = self.catalog.kv.list(PREFIX).await?;
             let counts = self.catalog.kv.list(&replicas_key("")).await?;
             let mut counts: BTreeMap<_, _> = counts.into_iter().map(|pair| (pair.key.clone(), pair)).collect();
+
             let mut specs = Specs::new();
             for pair in entries {
                 let name = &pair.key[PREFIX.len()..];
@@ -62,7 +64,8 @@ impl Provider for TopicProvider {
     }
 
     fn references(&self, name: &str, spec: &Value, _: &Resources) -> Vec<Reference> {
-        let is_validated = |part: &&str| spec["settings"][format!("confluent.{part}.schema.validation")] == "true";
+        let settings = DeclaredSettings::of(spec);
+        let is_validated = |part: &&str| settings.has(&format!("confluent.{part}.schema.validation"), "true");
         let subject = |part| Reference::new("settings", Relation::Uses, "schemas", &format!("{name}-{part}"));
         ["key", "value"].into_iter().filter(is_validated).map(subject).map(Reference::optional).collect()
     }
@@ -79,8 +82,11 @@ impl Provider for TopicProvider {
             if !keeps_less(&old.settings, &new.settings()) {
                 return Ok(false);
             }
+
             let partitions = self.topics.status(name).await.map_err(topic_problem)?.partitions;
-            Ok(!partitions.iter().all(|it| it.extent.as_ref().is_ok_and(|extent| extent.start == extent.end)))
+            let is_empty =
+                |partition: &PartitionStatus| partition.extent.as_ref().is_ok_and(|extent| extent.start == extent.end);
+            Ok(!partitions.iter().all(is_empty))
         })
     }
 
@@ -100,17 +106,16 @@ impl TopicProvider {
     async fn store(&self, name: &str, spec: &Value, mode: Mode) -> Result<(), Problem> {
         let (TopicSpec { partitions, replicas, .. }, config) = validate(name, spec)?;
         let settings = SettingChanges::new().replace_all(config);
+
         let Some(stored) = self.catalog.read(name).await.map_err(problem)? else {
             let partitions = partitions.unwrap_or(1);
             let topic = NewTopic { name: name.to_owned(), partitions, replicas, retention: Retention::default() };
-            return self
-                .catalog
-                .create_entry(topic, settings, Creation::Idempotent, mode)
-                .await
-                .map(drop)
-                .map_err(problem);
+            let created = self.catalog.create_entry(topic, settings, Creation::Idempotent, mode).await;
+            return created.map(drop).map_err(problem);
         };
+
         super::restore::check_restored(stored.entry).map_err(problem)?;
+
         // Setting the same number again would discard the assignments that an operator has chosen.
         let present = wanted_for(self.catalog.asked_replicas(name).await.map_err(problem)?);
         let replicas = replicas.filter(|_| wanted_for(replicas) != present);
@@ -124,6 +129,7 @@ fn validate(name: &str, spec: &Value) -> Result<(TopicSpec, TopicConfig), Proble
         return Err(Problem::invalid("this topic is internal; hint: choose another name"));
     }
     let spec: TopicSpec = parse(spec)?;
+
     let mut config = of_preset(spec.preset).apply(TopicConfig::default()).map_err(Problem::invalid)?;
     for (setting, value) in &spec.settings {
         config = with_setting(config, setting, value)?;
@@ -133,9 +139,11 @@ fn validate(name: &str, spec: &Value) -> Result<(TopicSpec, TopicConfig), Proble
 
 /// Returns whether `new` may delete records that `old` keeps.
 fn keeps_less(old: &TopicSettings, new: &TopicSettings) -> bool {
-    let bytes =
-        |it: &TopicSettings| it.retention.max_bytes.filter(|_| it.when_full != WhenFull::Halt).unwrap_or(u64::MAX);
-    let age = |it: &TopicSettings| it.retention.max_age_ms.unwrap_or(u64::MAX);
+    let bytes = |settings: &TopicSettings| {
+        // A topic that halts at its size limit deletes nothing because of it.
+        settings.retention.max_bytes.filter(|_| settings.when_full != WhenFull::Halt).unwrap_or(u64::MAX)
+    };
+    let age = |settings: &TopicSettings| settings.retention.max_age_ms.unwrap_or(u64::MAX);
     let begins_compaction = new.retention.compact && !old.retention.compact;
     let drops_reader = old.retention_readers.iter().any(|reader| !new.retention_readers.contains(reader));
     bytes(new) < bytes(old) || age(new) < age(old) || begins_compaction || drops_reader
@@ -163,7 +171,8 @@ fn to_spec(partitions: u32, replicas: usize, config: &TopicConfig) -> Value {
     let mut spec = TopicSpec::default();
     spec.partitions = Some(partitions);
     spec.replicas = (replicas != REPLICAS_DEFAULT).then_some(replicas);
-    let values = SETTINGS.iter().filter_map(|it| Some((it.name.to_owned(), Value::from(config.get(it.name)?))));
+    let values =
+        SETTINGS.iter().filter_map(|setting| Some((setting.name.to_owned(), Value::from(config.get(setting.name)?))));
     spec.settings = values.collect();
     json!(spec)
 }

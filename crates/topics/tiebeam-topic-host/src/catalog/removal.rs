@@ -39,6 +39,7 @@ pub(super) async fn wait_until_stopped(
         nodes.iter().for_each(|node| held.entry(*node).or_default().push(partition.group));
         partitions.push((nodes, minority));
     }
+
     let start = tiebeam_world::now();
     loop {
         let answers = try_join_all(held.iter().map(|(node, groups)| wait_for_node(transport, *node, groups))).await?;
@@ -46,6 +47,7 @@ pub(super) async fn wait_until_stopped(
         let in_majority = partitions
             .iter()
             .find_map(|(nodes, minority)| nodes.iter().filter(|node| silent.contains(node)).nth(*minority));
+
         match in_majority {
             None => return Ok(()),
             Some(node) if tiebeam_world::now().since(start) >= STOP_TIMEOUT => return Err(*node),

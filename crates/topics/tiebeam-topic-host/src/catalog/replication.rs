@@ -122,16 +122,19 @@ impl Catalog {
         if self.cluster_version().await? < ClusterVersion::V3 {
             return Ok(in_turn());
         }
+
         let up = self.wait_for_cores(layout, count).await;
         if up.len() == count && layout.cores.len() == count {
             return Ok(in_turn());
         }
+
         let mut allowed = None;
         if let Some(directory) = &entry.settings.directory {
             // If too few have it, the caller names one that doesn't.
             allowed =
                 Some(cores_with(directory, self.kv.list(DIRECTORIES).await?)).filter(|cores| cores.len() >= count);
         }
+
         let workflows = (0..tiebeam_layout::WORKFLOW_PARTITIONS).map(GroupSpec::of_workflows);
         let existing: Vec<GroupSpec> = specs(&entry.meta).into_iter().chain(workflows).collect();
         let others = counts.without(&entry.meta.partitions);
@@ -142,10 +145,12 @@ impl Catalog {
             spec.allowed = allowed.clone();
             spec
         };
+
         let latest = Arc::clone(&counts.layout);
         let new = groups.clone().map(new).collect::<Vec<_>>();
         let placed = tiebeam_world::blocking(move || place_groups(&latest, &up, &others, &existing, &new)).await;
         let placed = placed.unwrap_or_default();
+
         match placed.iter().map(Vec::len).min().unwrap_or(0) {
             up if up <= count / 2 => Err(CreateTopicError::CoresDown { topic: name.to_string(), replicas: count, up }),
             _ => Ok(groups.zip(placed).map(|(id, replicas)| PartitionMeta { group: GroupId(id), replicas }).collect()),

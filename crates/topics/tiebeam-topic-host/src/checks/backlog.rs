@@ -36,6 +36,7 @@ impl Backlog {
             let end = report.as_ref().and_then(|report| report.records_end).unwrap_or(status.end_offset);
             let waiting_before = |offset: u64| offset.min(end).saturating_sub(position);
             backlog.waiting += waiting_before(end);
+
             let Some(report) = report else { continue };
             backlog.due += waiting_before(report.due_before);
             backlog.old += waiting_before(report.old_before);

@@ -61,12 +61,14 @@ impl Reporter {
         let held: BTreeMap<GroupId, HostedPartition> =
             self.consumers.partitions().into_iter().map(|partition| (partition.group.id(), partition)).collect();
         histories.retain(|group, _| held.contains_key(group));
+
         let now = tiebeam_world::now();
         let mut report = Report::default();
         for (id, HostedPartition { name, group }) in held {
             let history = histories.entry(id).or_default();
             let status = group.read(Partition::status);
             history.note(now, status.end, status.consumers);
+
             if group.leader() == Some(self.node) {
                 let mut partition = self.describe(&group, history, now);
                 partition.active_groups.extend(self.consumers.names(&name.topic));
@@ -88,6 +90,7 @@ impl Reporter {
             let oldest = queue.oldest.map(Offset::get);
             queues.insert(name, QueueReport { ready, leased, dead_letters, oldest, oldest_age_ms });
         }
+
         PartitionReport {
             is_halted: group.read(Partition::is_halted),
             due_before: history.end_before(now, COMMIT_INTERVAL_MAX).get(),

@@ -60,6 +60,7 @@ pub(super) fn problems(survey: &Survey) -> Vec<ClusterProblem> {
             problems.extend(dead_letters(name, topic));
         }
     }
+
     for (core, reason) in &survey.unanswered {
         let what = format!("the queues and backlogs in the partitions that {core} leads are unknown");
         problems.push(UNKNOWN.of(core, what, "look at its log").because(reason));
@@ -88,12 +89,14 @@ fn of_group(survey: &Survey, topic: &str, group: &str) -> Vec<ClusterProblem> {
     if lag == 0 || internal == Some(InternalGroup::Redrive) {
         return Vec::new();
     }
+
     let object = format!("{topic}/{group}");
     if let Some(owner) = internal.filter(|_| survey.declared_groups.contains(group)) {
         // Routes and bridges report the size of their lag themselves. A bridge keeps its offsets in a former source.
         let is_source = matches!(owner, InternalGroup::Route(_)) || surveyed.declared_groups.contains(group);
         return of_backlog(&backlog, topic, &object, &owner.to_string()).filter(|_| is_source).into_iter().collect();
     }
+
     let mut problems = Vec::new();
     // A fast group has a large lag between two commits.
     let behind = if backlog.is_active { backlog.due } else { lag };
@@ -108,6 +111,7 @@ fn of_group(survey: &Survey, topic: &str, group: &str) -> Vec<ClusterProblem> {
         let what = format!("group {group} of {topic} is {lag} records behind");
         problems.push(GROUP_BEHIND.of(&object, what, "start more consumers, up to one for each partition"));
     }
+
     if backlog.is_established && backlog.unread > 0 {
         let Backlog { unread, unread_partitions, .. } = backlog;
         let all = surveyed.partitions.len();
@@ -118,6 +122,7 @@ fn of_group(survey: &Survey, topic: &str, group: &str) -> Vec<ClusterProblem> {
         let remedy = format!("check its consumers; tiebeam group describe {topic} {group} shows the partitions");
         problems.push(ProblemKind::Unread.problem_type().of(&object, what, remedy));
     }
+
     problems.extend(of_backlog(&backlog, topic, &object, &format!("group {group}")));
     problems
 }
@@ -127,6 +132,7 @@ fn of_queue(survey: &Survey, topic: &str, queue: &str) -> Vec<ClusterProblem> {
     if let Some(letters) = survey.topics.get(&dead_letter_topic(topic, queue)) {
         backlog.add_letters(letters, &format!("{topic}:{queue}"));
     }
+
     let Backlog { waiting, dead_letters, .. } = backlog;
     let object = format!("{topic}/{queue}");
     let mut problems = Vec::new();
@@ -138,12 +144,14 @@ fn of_queue(survey: &Survey, topic: &str, queue: &str) -> Vec<ClusterProblem> {
         let what = format!("queue {queue} of {topic} is {waiting} jobs behind");
         problems.push(QUEUE_BEHIND.of(&object, what, "start more workers"));
     }
+
     if dead_letters > 0 {
         let what = format!("queue {queue} of {topic} has dead letters: {dead_letters}");
         let remedy = format!("mend the cause, then run tiebeam queue redrive {topic} {queue}");
         problems.push(QUEUE_DEAD_LETTERS.of(&object, what, remedy));
     }
     problems.extend(of_backlog(&backlog, topic, &format!("{topic}/queue:{queue}"), &format!("queue {queue}")));
+
     // Users can't work on the queue of a model, redrive it or delete it.
     if let Some(model) = topic.strip_prefix(InternalTopic::MODEL_JOBS_PREFIX)
         && queue == InternalTopic::MODEL_QUEUE
@@ -192,6 +200,7 @@ fn dead_letters(name: &str, topic: &TopicSurvey) -> Option<ClusterProblem> {
     if !is_for_letters || !topic.partitions.iter().any(has_letters) {
         return None;
     }
+
     let command = match redrive {
         // The source of a pipeline has no topic in this cluster.
         Some(("*", group)) if InternalGroup::of(group).is_none() => format!("tiebeam group redrive {name} {group}"),

@@ -50,6 +50,7 @@ impl Survey {
         let mut survey = Self::default();
         let partitions = survey.add_partitions(&node.cluster, state);
         let ((), members, declarations) = join3(partitions, node.kv.list(MEMBERS), Declaration::list(&node.kv)).await;
+
         for member in members? {
             let mut parts = member.key[MEMBERS.len()..].split('/');
             if let Some(topic) = parts.next().and_then(|topic| survey.topics.get_mut(topic))
@@ -61,6 +62,7 @@ impl Survey {
                 }
             }
         }
+
         let names: Vec<String> = survey.topics.keys().cloned().collect();
         for declaration in declarations? {
             for source in declaration.sources(&names) {
@@ -81,6 +83,7 @@ impl Survey {
             }
         }
         let answers = join_all(requests).await;
+
         let mut all = Report::default();
         for (core, answer) in cores.into_iter().zip(answers) {
             match answer {
@@ -93,6 +96,7 @@ impl Survey {
                 Err(error) => self.unanswered.push((core.name.clone(), error.to_string())),
             }
         }
+
         for status in state.view.partitions() {
             let report = all.0.get_mut(&status.topic).and_then(|topic| topic.remove(&status.partition));
             let topic = self.topics.entry(status.topic.clone()).or_default();

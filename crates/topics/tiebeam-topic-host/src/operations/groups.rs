@@ -95,6 +95,7 @@ async fn reset(
             start_at(&topics, &topic, position.partition, time).await?
         }
     };
+
     let status = topics.reset_group(&topic, &group, start, position.partition).await.map_err(group_problem)?;
     Ok(view(status))
 }

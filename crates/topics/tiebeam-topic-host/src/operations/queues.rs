@@ -41,6 +41,7 @@ pub(super) fn operations(topics: &Topics) -> Operations {
         PostponeJobs::DECLARATION,
         RejectJobs::DECLARATION,
     ];
+
     Operations::default()
         .with_state(topics, list)
         .with_state(topics, describe)
@@ -64,10 +65,12 @@ async fn list(topics: Topics, call: Call, request: ListQueues) -> Result<Vec<Que
         topics.find(&topic).await.map_err(topic_problem)?;
         return views(&topics, &topic).await.map_err(queue_problem);
     }
+
     // Unlike `Topics::list`, this has the topics of events.
     let all = topics.admin().list().await.map_err(topic_problem)?;
     let requests: Vec<_> = all.iter().map(|topic| views(&topics, &topic.name).boxed()).collect();
     let answers: Vec<_> = stream::iter(requests).buffered(TOPICS_AT_ONCE).collect().await;
+
     let mut queues = Vec::new();
     let mut silent = Vec::new();
     for answer in answers {
@@ -76,6 +79,7 @@ async fn list(topics: Topics, call: Call, request: ListQueues) -> Result<Vec<Que
             answer => queues.extend(answer.map_err(queue_problem)?),
         }
     }
+
     warn_of_omissions(&call, "the queues", &silent);
     Ok(queues)
 }
@@ -185,6 +189,7 @@ async fn view(topics: &Topics, topic: &str, queue: String) -> Result<QueueView, 
     let (status, lost, lost_letters) =
         futures::future::join3(topics.queue(topic, &queue).status(), lost, lost_letters).await;
     let mut status = status?;
+
     let shows_failure = status.partitions.iter().any(|partition| partition.topic == topic && partition.counts.is_err());
     if !lost.is_complete && !shows_failure {
         for jobs in status.partitions.iter_mut().filter(|partition| partition.topic == topic) {
@@ -198,6 +203,7 @@ async fn view(topics: &Topics, topic: &str, queue: String) -> Result<QueueView, 
             letters.counts = Err("lost dead letters can't be read; hint: try again".to_owned());
         }
     }
+
     let mut view = QueueView::default();
     view.lost = lost.found;
     view.lost.extend(lost_letters.found);

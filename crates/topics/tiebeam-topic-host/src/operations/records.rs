@@ -51,9 +51,11 @@ async fn read(topics: Topics, call: Call, request: ReadRecords) -> Result<Record
     let filter = filter.as_deref().map(RecordFilter::parse).transpose()?;
     let start = from.as_deref().unwrap_or("beginning").parse::<Start>();
     let start = start.map_err(|error| Problem::invalid(format!("from is not valid: {error}")))?;
+
     let defaults = ReadOptions::default();
     let records_max = limit.unwrap_or(defaults.records_max).min(LIMIT_MAX);
     let options = ReadOptions { records_max, wait: Duration::from_millis(wait_ms.unwrap_or(0)), ..defaults };
+
     let has_position = start != Start::Beginning;
     let cursor = topics.cursor(&topic, start, partition).await.map_err(read_problem)?;
     let (mut page, lost) = match records_max {
@@ -64,12 +66,14 @@ async fn read(topics: Topics, call: Call, request: ReadRecords) -> Result<Record
     if has_position && !lost.is_empty() {
         call.warn(&describe_losses(&lost));
     }
+
     if decode == Some(false) && filter.is_some() {
         return Err(Problem::invalid("a filter returns decoded records, so decode can't be false"));
     }
     if decode == Some(true) || filter.is_some() {
         decode_records(&topics, &mut page).await?;
     }
+
     let Page { mut records, next } = page;
     if let Some(filter) = filter {
         records = filter.select(records, topics.now_ms()).await?;

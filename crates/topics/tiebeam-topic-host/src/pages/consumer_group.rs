@@ -39,6 +39,7 @@ pub(super) async fn detail(topics: Topics, context: &Context, address: &Address)
         futures::future::join3(find(&topics, context, topic), members(&topics, topic), lost).await;
     let (report, meta, _) = found?;
     let members = members.map(|mut members| members.remove(name).unwrap_or_default());
+
     let partitions = partitions_of(&report, &meta);
     let has_committed = partitions.iter().any(|partition| partition.offset_of(name).is_some());
     if !has_committed && members.as_ref().is_none_or(Vec::is_empty) {
@@ -49,6 +50,7 @@ pub(super) async fn detail(topics: Topics, context: &Context, address: &Address)
             PageError::Unavailable(format!("the parts of topic {topic} that answer know no group {name:?}"))
         });
     }
+
     Ok(View::of("topics", name)
         .part("facts", facts(topic, name, &partitions, members.as_deref()))
         .part("losses", losses(lost.as_ref().ok()))
@@ -106,6 +108,7 @@ fn table(address: &Address, name: &str, mut partitions: Vec<Partition<'_>>) -> R
     let end = (skipped + ROWS_MAX).min(partitions.len());
     let first = (skipped > 0).then(|| address.with(&[("skip", "")]));
     let next = (end < partitions.len()).then(|| address.with(&[("skip", &end.to_string())]));
+
     Ok(html! {
         h2 { "Partitions " span.soft { "(largest lag first)" } }
         div.scroll { table.narrow {
@@ -137,8 +140,10 @@ pub(super) async fn reset(
     if address.require("do")? != "reset" {
         return Err(PageError::Invalid("the only action on a group is reset".to_owned()));
     }
+
     let target = Target::parse(fields.get("to").trim())?;
     let partition = fields.optional_number("partition")?;
+
     let entry = topics.entry(topic).await.map_err(|error| topic_error(&error))?;
     let report = context.report().await;
     let partitions = partitions_of(&report, &entry.meta);
@@ -149,6 +154,7 @@ pub(super) async fn reset(
             Start::Cursor(cursor_at(&topics, &entry.meta, numbers, at_ms).await.map_err(PageError::Unavailable)?)
         }
     };
+
     topics.reset_group(topic, name, start, partition).await.map_err(|error| group_error(&error))?;
     Ok(Done::new(link("group", &[("topic", topic), ("name", name)]), "group-reset"))
 }

@@ -43,6 +43,7 @@ fn row(stage: &StageView) -> Markup {
         (false, 0) => (Tone::Good, "running"),
         (false, _) => (Tone::Busy, "events waiting"),
     };
+
     html! {
         tr data-key=(stage.name) {
             td { (stage.name) span.soft { ", " (stage.kind) } }

@@ -63,6 +63,7 @@ async fn detail(context: &Context, address: &Address) -> Result<View, PageError>
 async fn change(context: &Context, address: &Address, fields: &Fields) -> Result<Done, PageError> {
     let topic = address.require("topic")?;
     let name = address.require("name")?;
+
     match address.require("do")? {
         "change" => {
             let mut options = QueueChange::default();
@@ -133,6 +134,7 @@ fn table(queues: &[QueueView]) -> Markup {
             html! { code { "tiebeam queue create TOPIC NAME" } " makes jobs of a topic's records." },
         );
     }
+
     html! {
         div.scroll { table {
             thead { tr { th { "Queue" } th { "Topic" } th { "State" } (job_headings()) th.n { "Dead letters" } } }
@@ -155,6 +157,7 @@ fn facts(queue: &QueueView) -> Markup {
         ("delayed", jobs.delayed),
         ("acknowledged", jobs.acknowledged),
     ];
+
     html! {
         ul.tiles aria-label="Jobs" { @for (name, total) in totals { (tile(name, grouped(total), Tone::Neutral, "#partitions")) } }
         dl.facts {

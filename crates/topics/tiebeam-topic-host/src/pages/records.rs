@@ -57,10 +57,12 @@ pub(super) async fn read(topics: &Topics, address: &Address, all: &[Partition<'_
     }
     let filter = address.get("filter").map(RecordFilter::parse).transpose();
     let filter = filter.map_err(|problem| PageError::Invalid(problem.to_string()))?;
+
     let depth = if filter.is_some() { SEARCHED_MAX } else { RECORDS_MAX };
     let (cursor, left_out) = cursor(start.as_ref(), select(all, address.number("partition")?)?, depth);
     let records_max = if address.get("one").is_some() { 1 } else { depth };
     let options = ReadOptions { records_max, bytes_max: BYTES_MAX, ..ReadOptions::default() };
+
     let read = topics.read(address.require("name")?, &cursor, &options);
     let page = match tiebeam_world::timeout(OPTIONAL_TIMEOUT, read).await {
         Ok(Ok(mut page)) => {
@@ -117,6 +119,7 @@ pub(super) fn render(address: &Address, Records { page, left_out }: &Records) ->
     let topic = address.get("name").unwrap_or_default();
     let is_one = address.get("one").is_some();
     let newest = address.get("from").map(|_| address.with(&[("from", ""), ("one", "")]));
+
     html! {
         h2 #records-title { @if is_one { "Record" } @else if address.get("from").is_none() { "Newest records" } @else { "Records" } }
         @if !is_one {
@@ -231,7 +234,7 @@ fn text<'a>(headers: &'a [Header], name: &str) -> Option<&'a str> {
 /// Renders why a record is a dead letter, and where it comes from.
 fn failure(headers: &[Header]) -> Markup {
     let Some(topic) = text(headers, ORIGIN_TOPIC_HEADER) else { return html! {} };
-    let of = |name| text(headers, name).unwrap_or("?");
+    let header = |name| text(headers, name).unwrap_or("?");
     html! {
         p.bad { (of(ERROR_HEADER)) }
         p.soft { "From " (topic_link(topic)) ", partition " (of(ORIGIN_PARTITION_HEADER)) ", offset " (of(ORIGIN_OFFSET_HEADER)) "; group "
@@ -259,17 +262,21 @@ pub(super) async fn change(topics: Topics, address: &Address) -> Result<Done, Pa
     if address.require("do")? != "publish" {
         return Err(PageError::Invalid("the actions on a topic are add and publish".to_owned()));
     }
+
     let partition = address.require("partition")?;
     let offset = address.require("from")?;
     let letter = read_one(&topics, name, partition, offset).await?;
-    let of = |name| text(&letter.headers, name);
+
+    let header = |name| text(&letter.headers, name);
     let not_dead_letter =
         || PageError::Conflict("this record is not a dead letter, so it has no topic of origin".to_owned());
-    let origin = of(ORIGIN_TOPIC_HEADER).ok_or_else(not_dead_letter)?;
-    let mut record = match (of(VALUE_OMITTED_HEADER), of(ORIGIN_PARTITION_HEADER), of(ORIGIN_OFFSET_HEADER)) {
+    let origin = header(ORIGIN_TOPIC_HEADER).ok_or_else(not_dead_letter)?;
+    let mut record = match (header(VALUE_OMITTED_HEADER), header(ORIGIN_PARTITION_HEADER), header(ORIGIN_OFFSET_HEADER))
+    {
         (Some(_), Some(partition), Some(offset)) => read_one(&topics, origin, partition, offset).await?,
         _ => letter.clone(),
     };
+
     record.headers.retain(|header| !header.key.starts_with("tiebeam-"));
     record.timestamp_ms = -1;
     topics.publish(origin, record).await.map_err(|error| PageError::unavailable(&error))?;

@@ -158,12 +158,14 @@ impl<'a> Search<'a> {
             if partition.number < first.partition || partition.is_empty() {
                 continue;
             }
+
             let offset = if partition.number == first.partition { first.offset } else { Offset::ZERO };
             let mut at = Position { partition: partition.number, offset };
             if partition.is_offline() {
                 self.failures.push((at, SearchFailure::Offline));
                 continue;
             }
+
             // With a fixed end, producers can't keep the search from the next partition.
             let end = partition.status.map_or(Offset::MAX.get(), |status| status.end_offset);
             while at.offset.get() < end {
@@ -171,6 +173,7 @@ impl<'a> Search<'a> {
                     self.next = Some(at);
                     return;
                 }
+
                 let read = tiebeam_world::timeout(READ_TIMEOUT, self.read(topics, at)).await;
                 match read.unwrap_or(Err(SearchFailure::Timeout)) {
                     Ok(records) => at.offset = self.take(at.partition, &records).unwrap_or(Offset::MAX),
@@ -229,6 +232,7 @@ impl<'a> Search<'a> {
             .key
             .as_ref()
             .filter(|_| self.next.is_some() && partitions > 1 && address.get("partition").is_none());
+
         html! {
             @for (at, reason) in self.failures.iter().take(FAILURES_MAX) {
                 p.problem { "Partition " (at.partition) " wasn't searched" @if at.offset > Offset::ZERO { " from offset " (grouped(at.offset.get())) } ": " (reason) ". " a href=(again(at)) { "Try it again" } }

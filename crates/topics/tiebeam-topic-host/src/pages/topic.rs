@@ -26,16 +26,19 @@ pub(super) async fn detail(topics: Topics, context: &Context, address: &Address)
     let name = address.require("name")?;
     let (report, meta, config) = find(&topics, context, name).await?;
     let partitions = partitions_of(&report, &meta);
+
     let records = records::read(&topics, address, &partitions);
     let of_readers = resource::problems_where(context, |problem| is_of_records(problem, name)).boxed();
     let queues = queues::of_topic(context, name).boxed();
     let (records, members, of_readers, queues) =
         futures::future::join4(records, members(&topics, name), of_readers, queues).await;
+
     let records = records::render(address, &records?);
     let page = View::of("topics", name);
     if address.get("one").is_some() {
         return Ok(page.part("records", records));
     }
+
     let problems = report.health.problems.iter().filter(|problem| problem.topic.as_deref() == Some(name));
     Ok(page
         .part("problems", health::problems(problems.map(|problem| (problem, None))))
@@ -79,12 +82,14 @@ fn groups(topic: &str, partitions: &[Partition<'_>], members: Option<&Members>) 
     for group in members.into_iter().flat_map(Members::keys) {
         lags.entry(group.as_str()).or_insert(kept);
     }
+
     let mut lags: Vec<_> = lags.into_iter().collect();
     lags.sort_by_key(|(_, lag)| Reverse(*lag));
     let largest = |group: &str| {
         let lags = partitions.iter().filter_map(|partition| Some((partition.lag_of(group)?, partition.number)));
         lags.filter(|(lag, _)| *lag > 0).min_by_key(|(lag, _)| Reverse(*lag))
     };
+
     html! {
         h2 { "Consumer groups" }
         @if lags.is_empty() { p.soft { "No consumer group is known for this topic." } }
@@ -110,9 +115,11 @@ fn partitions_table(address: &Address, nodes: Nodes<'_>, partitions: &[Partition
         let worst = partition.health.and_then(|health| health.conditions.first().copied());
         (worst.is_none(), worst)
     });
+
     let skipped = address.number::<usize>("skip")?.unwrap_or(0).min(sorted.len());
     let end = (skipped + PARTITIONS_MAX).min(sorted.len());
     let to = |skip: &str| format!("{}#partitions", address.with(&[("skip", skip)]));
+
     Ok(html! {
         h2 { "Partitions" @if sorted.len() > PARTITIONS_MAX { " " span.soft { "(" (end - skipped) " of " (grouped(sorted.len() as u64)) ", those with problems first)" } } }
         div.scroll { table {

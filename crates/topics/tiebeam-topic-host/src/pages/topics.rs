@@ -92,6 +92,7 @@ fn rows<'a>(catalog: Option<&'a [TopicMeta]>, report: &'a Report) -> BTreeMap<&'
         let Some(topic) = &group.topic else { continue };
         rows.entry(topic).or_default().replicas = Some(group.replicas.iter().filter(|replica| replica.stays).count());
     }
+
     rows.retain(|name, row| {
         !tiebeam_topics::catalog::is_hidden_topic(name) && (catalog.is_none() || row.retention.is_some())
     });
@@ -106,6 +107,7 @@ fn render(address: &Address, catalog: Option<&[TopicMeta]>, report: &Report, rat
     let rows = &found[..found.len().min(ROWS_MAX)];
     let next = rows.last().filter(|_| found.len() > ROWS_MAX).map(|(last, _)| address.with(&[("after", *last)]));
     let first = address.get("after").map(|_| address.with(&[("after", "")]));
+
     let filter = html! {
         form.filter {
             label { "Name contains" input type="search" name="search" value=(search); }
@@ -124,6 +126,7 @@ fn render(address: &Address, catalog: Option<&[TopicMeta]>, report: &Report, rat
         }
         (pager(first, next))
     };
+
     View::new("topics", "Topics").part("filter", filter).part("topics", content)
 }
 
@@ -131,14 +134,15 @@ fn row(name: &str, topic: &Row<'_>, rate: Option<f64>) -> Markup {
     let mut lags: Vec<_> = lags(&topic.partitions).into_iter().collect();
     lags.sort_by_key(|(_, lag)| Reverse(*lag));
     let is_partial = topic.health.is_some_and(|health| health.reported_partitions < health.partitions);
+
     html! {
         tr data-key=(name) {
             td { (topic_link(name)) @if name.ends_with(DEAD_LETTERS) { " " (state(Tone::Warning, "dead letters")) } }
-            td { @if let Some(of) = topic.health { (health::condition(&of.conditions)) } @else { (unknown()) } }
-            td.n { @if let Some(of) = topic.health { (grouped(of.partitions.into())) } @else { (unknown()) } }
+            td { @if let Some(found) = topic.health { (health::condition(&found.conditions)) } @else { (unknown()) } }
+            td.n { @if let Some(found) = topic.health { (grouped(found.partitions.into())) } @else { (unknown()) } }
             td.n { @if let Some(replicas) = topic.replicas { (replicas) } @else { (unknown()) } }
-            td.n { (sum(topic.health, |of| grouped(of.records))) }
-            td.n { (sum(topic.health, |of| size(of.bytes))) }
+            td.n { (sum(topic.health, |health| grouped(health.records))) }
+            td.n { (sum(topic.health, |health| size(health.bytes))) }
             td.n { @if let Some(rate) = rate { (decimal(rate)) } @else { (unknown()) } }
             td.w {
                 @if lags.is_empty() { (unknown()) }

@@ -77,6 +77,7 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> TopicSpill<T> {
             }
         };
         let partition = found.partitions.first().cloned().ok_or_else(|| format!("topic {topic} has no partitions"))?;
+
         let config = ProducerConfig {
             batch_records_max: BATCH_RECORDS_MAX,
             batch_bytes_max: BATCH_BYTES_MAX,
@@ -84,6 +85,7 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> TopicSpill<T> {
         };
         let name = format!("{TEMPORARY_PREFIX}spill/{:016x}", tiebeam_world::random());
         let producer = Producer::of(node.client.clone(), found, &name, config)?;
+
         let extent = topics.extent(&partition).await?;
         if extent.start < extent.end && !topics.admin().is_held_for_backup(&partition, Duration::ZERO).await {
             topics.trim(&partition, extent.end, ANSWER_TIMEOUT).await?;
@@ -107,6 +109,7 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> TopicSpill<T> {
             }
             *bytes = 0;
         }
+
         let batches = client.fetch(*next, Duration::ZERO).await?;
         let mut events = Vec::new();
         let mut read = *next;
@@ -120,6 +123,7 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> TopicSpill<T> {
                 break;
             }
         }
+
         *next = read;
         Ok(events)
     }

@@ -44,6 +44,7 @@ pub async fn from_topic(
     if options.handler_timeout == ConsumeOptions::default().handler_timeout {
         options.handler_timeout = Duration::MAX;
     }
+
     let (sender, receiver) = mpsc::channel(WAITING_MAX);
     let handler = move |delivery: Delivery| {
         let sender = sender.clone();
@@ -58,6 +59,7 @@ pub async fn from_topic(
             }
         }
     };
+
     let consumption = topics.consume_with(topic, group, options, handler).await?;
     let member = Arc::new(Mutex::new(Some(GroupMember { consumption: Some(consumption), receiver })));
     let name = format!("{topic}.{group}");
@@ -146,6 +148,7 @@ impl ToTopic {
             tracing::warn!(topic = self.topic, error = error_chain(&cause), "pipeline can't publish, trying again");
             tiebeam_world::sleep(OUTAGE_BACKOFF.delay(attempt, tiebeam_world::random())).await;
             attempt = attempt.saturating_add(1);
+
             let left = indexes.iter().map(|index| (None, records[*index].clone())).collect();
             let outcomes = match self.topics.publish_each(&self.topic, left).await {
                 Ok(outcomes) => outcomes,
@@ -160,6 +163,7 @@ impl ToTopic {
                     return;
                 }
             };
+
             let mut waiting_keys = BTreeSet::new();
             for (index, outcome) in std::mem::take(&mut indexes).into_iter().zip(outcomes) {
                 let key = records[index].key.as_deref();
@@ -185,6 +189,7 @@ impl BatchConsumer for ToTopic {
     async fn handle(&mut self, records: &[Record]) -> Result<(), BoxError> {
         let mut rejected = RejectedEvents::default();
         let mut indexes: Vec<usize> = (0..records.len()).collect();
+
         loop {
             let left = indexes.iter().map(|index| (None, records[*index].clone())).collect();
             match self.topics.publish_all(&self.topic, left).await {

@@ -22,6 +22,7 @@ pub(crate) async fn deletable_before(catalog: &Catalog, partition: GroupId, expi
     if staging.partitions.iter().all(|found| found.group != partition) {
         return expired;
     }
+
     let states = match entries::list(catalog.kv()).await {
         Ok(states) => states,
         Err(ReadError::Unavailable(_)) => return Offset::ZERO,
@@ -30,9 +31,10 @@ pub(crate) async fn deletable_before(catalog: &Catalog, partition: GroupId, expi
             return Offset::ZERO;
         }
     };
+
     let is_staged_here = |id: &str| {
-        let at = partition_of(id.as_bytes(), staging.partitions.len() as u32);
-        staging.partitions.get(at as usize).is_some_and(|found| found.group == partition)
+        let number = partition_of(id.as_bytes(), staging.partitions.len() as u32);
+        staging.partitions.get(number as usize).is_some_and(|found| found.group == partition)
     };
     let needed = states.into_iter().filter(|(id, _)| is_staged_here(id)).filter_map(|(_, state)| match state {
         State::Idle => None,

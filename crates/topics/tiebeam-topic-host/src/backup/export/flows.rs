@@ -31,6 +31,7 @@ impl Export<'_> {
             if appended.is_empty() || !at.is_durable() {
                 return Ok((contents, Vec::new()));
             }
+
             let found = Checkpoint::list(&self.node.kv).await;
             let mut found = found.map_err(|error| BackupError::failed("checkpoints of flows can't be read", &error))?;
             found.retain(|(_, checkpoint)| checkpoint.group == at.meta().group);
@@ -39,6 +40,7 @@ impl Export<'_> {
             }
             earlier = found;
         }
+
         let reason = "flows that write to it make dead letters faster than its end can be read; hint: remove the cause \
                       that their letters name, or try again";
         Err(BackupError::Failed(reason.to_owned()))

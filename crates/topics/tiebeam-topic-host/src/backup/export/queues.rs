@@ -51,11 +51,13 @@ impl<'a> Export<'a> {
                     copy.insert((begun, contents.clone()))
                 }
             };
+
             copy.start = copy.start.max(contents.start);
             if copy.copy_to(&contents).await? == Missed::Nothing {
                 return Ok(());
             }
         }
+
         // Only refused records return to their queue that often.
         if at.number == REFUSED_QUEUE as usize {
             let reason = "delayed records move faster than they are read; hint: check that their topic takes records";

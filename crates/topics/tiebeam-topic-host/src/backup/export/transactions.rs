@@ -139,17 +139,20 @@ impl Export<'_> {
         if groups.is_empty() {
             return Ok(());
         }
+
         let mut reads = Vec::new();
         for at in self.durable_partitions() {
             reads.push(self.unless_deleted(at, self.offsets_of(at, &groups).boxed()));
         }
         run_all(reads, QUERIES_MAX).await?;
+
         let mut metadata: Vec<(String, Bytes)> = Vec::new();
         for group in &groups {
             let pairs = kv.list(&format!("{OFFSET_METADATA_PREFIX}{group}/")).await;
             let pairs = pairs.map_err(|error| BackupError::failed("metadata of offsets can't be read", &error))?;
             metadata.extend(pairs.into_iter().map(|pair| (pair.key, pair.value)));
         }
+
         for (number, piece) in metadata.chunks(OPS_MAX).enumerate() {
             self.put(format!("{KAFKA_OFFSETS}x{number:08}"), format::encode(&piece)).await?;
         }

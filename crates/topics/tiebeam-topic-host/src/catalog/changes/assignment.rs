@@ -30,6 +30,7 @@ impl Catalog {
             let Cached { entry, revision, .. } = self.read_existing(topic).await?;
             let usable = self.usable_cores(&layout, &entry).await?;
             let mut pins = self.read_pins(topic).await?;
+
             let mut insert = |(group, pin): &(GroupId, Pin)| {
                 let number = entry.meta.partitions.iter().position(|partition| partition.group == *group);
                 let number = number.ok_or("the topic was created again meanwhile")?;
@@ -41,12 +42,14 @@ impl Catalog {
             if results.iter().all(Result::is_err) {
                 return Ok(results);
             }
+
             let mut txn =
                 Txn { compare: vec![Compare::changed(key(topic), revision)], ..Txn::of(vec![pins.put(topic)]) };
             pins.guard(topic, &mut txn);
             // This is how Kafka's tools change the number of a topic's replicas, so later partitions get as many.
             let count = pins.common_replica_count(entry.meta.partitions.len());
             txn.then.extend(count.map(|count| replication::put(topic, count)));
+
             if let TxnReply::Done(_) = self.kv.txn(&txn).await? {
                 let partitions = results.iter().filter(|result| result.is_ok()).count();
                 tracing::info!(topic, partitions, "partitions are reassigned");
@@ -68,6 +71,7 @@ impl Catalog {
         let topic = &entry.meta.name;
         let usable = self.usable_cores(layout, entry).await?;
         chosen.iter().try_for_each(|nodes| check_nodes(entry, nodes, &usable)).map_err(CreateTopicError::Assignment)?;
+
         let up = self.wait_for_cores(layout, layout.cores.len()).await;
         let mut pins = self.read_pins(topic).await?;
         let mut added = Vec::with_capacity(chosen.len());
@@ -83,6 +87,7 @@ impl Catalog {
             pins.insert(entry.meta.partitions.len() + added.len(), Pin { nodes: nodes.clone(), previous: Vec::new() });
             added.push(PartitionMeta { group: GroupId(group), replicas });
         }
+
         pins.guard(topic, txn);
         txn.then.push(pins.put(topic));
         Ok(added)

@@ -16,17 +16,19 @@ impl Catalog {
     pub(crate) async fn renew(&self, topic: &str, lost: GroupId) -> Result<(), CreateTopicError> {
         let layout = self.layout().await?;
         loop {
-            let has_lost = |found: &Cached| found.entry.meta.partitions.iter().any(|at| at.group == lost);
+            let has_lost = |found: &Cached| found.entry.meta.partitions.iter().any(|partition| partition.group == lost);
             let Some(Cached { entry, revision, .. }) = self.read(topic).await?.filter(has_lost) else { return Ok(()) };
             let Some(ids) = self.kv.get(NEXT_GROUP).await? else { return Ok(()) };
             let first = self.group_id_in_epoch(decode(topic, &ids.value)?).await?;
             let next = first + entry.meta.partitions.len() as u64;
+
             let (mut deleted, deleted_at) = self.read_deleted(topic).await?;
             let count = self.wanted_replicas(&layout, &entry.meta).await?.min(layout.cores.len());
             let mut entry = Arc::unwrap_or_clone(entry);
             entry.meta.partitions.iter().for_each(|partition| deleted.insert(partition.group));
             let counts = self.count_replicas(first).await?;
             entry.meta.partitions = self.place(&layout, &entry, first..next, count, &counts).await?;
+
             let txn = Txn {
                 compare: vec![Compare::changed(NEXT_GROUP, ids.revision), Compare::changed(DELETED_GROUPS, deleted_at)],
                 ..Txn::of(vec![

@@ -77,6 +77,7 @@ impl Catalog {
             self.check_changeable(topic, &update).await?;
             let layout = if update.replicas.is_some() { self.latest_layout().await? } else { self.layout().await? };
             let cores = layout.cores.len();
+
             loop {
                 let Cached { entry: old, revision, .. } = self.read_existing(topic).await?;
                 let wanted = match update.replicas {
@@ -87,15 +88,18 @@ impl Catalog {
                     None => self.wanted_replicas(&layout, &old.meta).await?,
                 };
                 let replicas = wanted.min(cores);
+
                 let more = update.partitions.map_or(Ok(0), |asked| count_added(&old.meta, asked, replicas, cores))?;
                 let new = self.with_settings(&old, update.settings.as_ref()).await?;
                 if more == 0 && update.replicas.is_none() && new.config == old.config {
                     return Ok((old, replicas));
                 }
+
                 check_chosen(&update.chosen, more, replicas)?;
                 let pins = self.read_pins(topic).await?;
                 let fewest_pinned = pins.replica_counts().first().copied().filter(|_| update.replicas.is_none());
                 new.config.check(fewest_pinned.map_or(replicas, |pinned| pinned.min(replicas)))?;
+
                 let (new, mut txn, counts) = match more {
                     0 => (new, Txn::of(Vec::new()), None),
                     _ => {
@@ -107,11 +111,14 @@ impl Catalog {
                 if update.replicas.is_some() {
                     txn.then.extend([replication::put(topic, wanted), Op::Delete(Keys::One(Pins::key(topic)))]);
                 }
+
                 if mode == Mode::Validate {
                     return Ok((Arc::new(new), replicas));
                 }
                 if let Some(new) = self.write(new, revision, txn).await? {
-                    counts.into_iter().for_each(|counts| self.keep_counts(counts));
+                    if let Some(counts) = counts {
+                        self.keep_counts(counts);
+                    }
                     let partitions = new.meta.partitions.len();
                     tracing::info!(topic, partitions, replicas, settings = ?new.config, "topic altered");
                     return Ok((new, replicas));

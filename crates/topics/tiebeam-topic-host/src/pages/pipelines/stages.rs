@@ -16,6 +16,7 @@ pub(super) fn draw(pipeline: &PipelineView) -> Option<Markup> {
     if stages.len() > STAGES_MAX {
         return None;
     }
+
     let sizes: Vec<Size> = stages.iter().map(size).collect();
     let number = |name: &String| stages.iter().position(|stage| stage.name == *name);
     let edges = stages
@@ -23,6 +24,7 @@ pub(super) fn draw(pipeline: &PipelineView) -> Option<Markup> {
         .enumerate()
         .flat_map(|(to, stage)| stage.upstream.iter().filter_map(move |from| Some((number(from)?, to, false))));
     let layout = compute_layout(&sizes, &edges.collect::<Vec<_>>(), 0);
+
     let width = layout.size.width.ceil() + 2.0;
     let height = layout.size.height.ceil() + 2.0;
     Some(html! {

@@ -76,6 +76,7 @@ impl FlowLetters {
                     self.send_result(*partition, late.map_or(target, |topic| topic), record).await;
                     continue;
                 }
+
                 match results_of(create, &record) {
                     Ok(results) => {
                         for result in results {
@@ -85,6 +86,7 @@ impl FlowLetters {
                     Err(error) => self.publish_record(*partition, record, &error.to_string()).await,
                 }
             }
+
             self.letters.finish(&page).await?;
         }
         Ok(())

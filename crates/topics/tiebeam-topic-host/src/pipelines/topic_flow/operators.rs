@@ -182,16 +182,20 @@ where
             Input::Idle => window.idle_time().is_some(),
             Input::CloseWindows => !window.is_counted() || window.idle_time().is_some(),
         };
+
         let late_before = windows.late();
         let mut records = Vec::new();
         before.apply(input, late, &mut |event| match late_topic {
             Some(LateTopic { name, record }) => {
-                records.extend(windows.try_add(event, &mut emit).err().map(|event| (Arc::clone(name), record(event))));
+                if let Err(event) = windows.try_add(event, &mut emit) {
+                    records.push((Arc::clone(name), record(event)));
+                }
             }
             None => windows.add(event, &mut emit),
         });
         late.count += windows.late() - late_before;
         late.records.append(&mut records);
+
         if closes {
             windows.finish(&mut emit);
         }

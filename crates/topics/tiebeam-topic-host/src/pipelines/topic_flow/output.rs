@@ -90,12 +90,14 @@ impl Output {
         if self.partitions_in_use(written) == 0 {
             self.use_all_partitions(written);
         }
+
         let partitions = self.partitions_in_use(written);
         for (id, record) in records {
             let to = match &record.key {
                 Some(key) => partition_of(key, partitions),
                 None => self.source_partition % partitions,
             };
+
             let before = written.records.entry(self.group(to)).or_default();
             let recovery = self.recovery;
             let earlier = &self.open_partition(to).await?.earlier;
@@ -109,12 +111,14 @@ impl Output {
                 self.producer.flush().await?;
                 self.store_checkpoint(to, id, *before).await?;
             }
+
             match self.producer.send_or_restamp(to, record.clone()).await {
                 Ok(()) => *before += 1,
                 Err(error) if error.is_refusal() => self.give_up(to, id, record, *before, &error).await?,
                 Err(error) => return Err(error.into()),
             }
         }
+
         Ok(self.producer.flush().await?)
     }
 

@@ -114,14 +114,13 @@ impl ExactlyOnce {
         create: &CreateOperator<Record>,
     ) -> Self {
         let counters = node.flows.of(&plan.name);
-        let written = Written::default();
-        let outputs = BTreeMap::new();
         let naming = if node.cluster.version() >= ClusterVersion::V3 { Naming::Group } else { Naming::Partition };
         let redrive = (source.partition == 0).then(|| {
             let letters = FlowLetters::new(&node, &source.topic, &plan.name);
             let task = letters.redrive(Arc::clone(&target), plan.late_topics.clone(), Arc::clone(create));
             tiebeam_world::spawn("flow.redrive", task).into_guard()
         });
+
         Self {
             node,
             plan,
@@ -130,8 +129,8 @@ impl ExactlyOnce {
             operator: create(),
             counters,
             naming,
-            written,
-            outputs,
+            written: Written::default(),
+            outputs: BTreeMap::new(),
             state: Bytes::new(),
             _redrive: redrive,
         }
@@ -191,6 +190,7 @@ impl ExactlyOnce {
             // A flow that must wait for the next cluster version writes nothing, since it gets another name then.
             self.save()?;
         }
+
         for (topic, records) in results.by_topic {
             let output = match self.outputs.entry(topic) {
                 Entry::Occupied(entry) => entry.into_mut(),
@@ -204,6 +204,7 @@ impl ExactlyOnce {
             };
             output.write(records, &results.given_up, &mut self.written).await?;
         }
+
         self.counters.late.fetch_add(results.late_events, Ordering::Relaxed);
         Ok(())
     }
@@ -222,6 +223,7 @@ impl ExactlyOnce {
 impl Processor for ExactlyOnce {
     async fn process(&mut self, partition: &TopicPartition, records: &[Record]) -> Result<(), ProcessError> {
         self.node.cluster.clock().wait_while_pending().await;
+
         let mut results = Results::default();
         let mut failed = Vec::new();
         let mut first_unsaved = 0;
@@ -234,11 +236,13 @@ impl Processor for ExactlyOnce {
                 tiebeam_world::consume_budget().await;
             }
         }
+
         if !failed.is_empty() {
             // Opens the topics, so that the attempts that fail for a missing one don't repeat the letters.
             let by_topic = results.by_topic.keys().map(|topic| (Arc::clone(topic), Vec::new())).collect();
             self.write_results(partition, Results { by_topic, ..Results::default() }).await?;
         }
+
         // The letters come first: once a later result is written, the next attempt skips the results of their records.
         for (record, panic) in failed {
             let letters = FlowLetters::new(&self.node, &partition.topic, &self.plan.name);
@@ -246,10 +250,12 @@ impl Processor for ExactlyOnce {
             results.given_up.push(record.offset);
         }
         self.write_results(partition, results).await?;
+
         if let Some(first) = records.first().filter(|first| first.timestamp_ms > 0) {
             let latency_ms = self.node.cluster.clock().now_ms().saturating_sub(first.timestamp_ms).max(0);
             self.counters.latency.record(latency_ms as f64 / 1_000.0);
         }
+
         for output in self.outputs.values_mut() {
             output.use_new_partitions(&mut self.written).await?;
         }
