@@ -1,10 +1,16 @@
 //! The state of one partition, which depends only on its log.
 //!
 //! The partition applies [`Command`]s in the order of the log and returns [`Reply`]s. Engines and [`Query`]s read its
-//! state. Invariants: a journal only grows until its run ends or it is compacted, and only at
-//! the position that its writer expected; a
-//! finished instance never changes; counts add up. The partition reads no clock, because commands contain the time at
-//! which they were proposed.
+//! state. The partition reads no clock, because commands contain the time at which they were proposed.
+//!
+//! An entry of the log arrives in `state_machine.rs`, which decodes it. Each command in it passes through `operate`.
+//! The result of a step is an [`Append`]: `check_append` recognises repetitions and former leaders, and `append` adds
+//! its events to the journal. The leader runs the instances that are in the run queue.
+//!
+//! Invariants:
+//! - A journal only grows until its run ends or it is compacted, and only at the position that its writer expected.
+//! - A finished instance never changes.
+//! - The counts add up.
 
 mod actor_rows;
 mod answer;
@@ -56,7 +62,7 @@ pub(crate) use self::inbox::Inbox;
 use self::instance::Instance;
 pub(crate) use self::instance::{LoadedInstance, Start};
 use self::instances::Instances;
-pub(crate) use self::journal::Journal;
+pub(crate) use self::journal::{Journal, JournalSize};
 use self::open_tasks::OpenTasks;
 pub use self::open_tasks::TaskBacklog;
 use self::overload::OverloadCheck;
@@ -88,7 +94,7 @@ const WOKEN_MAX: usize = 1_024;
 pub struct Partition {
     /// The number in the run queue for the next instance that starts, resumes or wakes.
     next_queue_number: u64,
-    /// The highest term that any record carried.
+    /// The highest term that any record carried. Records of lower terms come from a former leader, and are refused.
     term: u64,
     instances: Instances,
     /// The instances to run, by their number in this queue, without stuck and sleeping ones.
@@ -99,17 +105,22 @@ pub struct Partition {
     /// The number of messages received for all instances.
     messages: u64,
     counts: Counts,
+    /// The progress of a restore from a backup into this partition.
     restoration: Restoration,
     /// Whether the log has had an entry of cluster version 4.
     has_version_4: bool,
+    /// Counts the signals that no code has read.
     unread: UnreadCounts,
-    /// The keys of the instances that the last command has ended or made stuck, for queries that wait. This and the
-    /// rest aren't replicated.
+
+    // The remaining fields belong to this replica, and aren't replicated.
+    /// The keys of the instances that the last command has ended or made stuck, for queries that wait.
     ended: Vec<u32>,
     /// Counts the restores, after which any query may have an answer.
     restores: u64,
+    /// The backup that is reading the partition, if any.
     export: ExportSlot,
     overload: OverloadCheck,
+    /// Tells queries why the engine of this node keeps a queued instance waiting.
     pub(crate) engine: EngineSlot,
 }
 
@@ -148,11 +159,13 @@ impl Partition {
         self.open_tasks.added.clear();
     }
 
+    /// Carries out a command or a batch of them. Refuses each whose reason is longer than `reason_bytes_max`.
     fn execute_within(&mut self, command: Command, reason_bytes_max: usize) -> Reply {
         let mut execute = |command: Command| match check_size("reason", command.reason_bytes(), 0, reason_bytes_max) {
             Ok(()) => self.operate(Operation::Command(command)),
             Err(refusal) => Reply::Refused(refusal),
         };
+
         match command {
             Command::Batch(commands) if commands.len() > BATCH_COMMANDS_MAX => Reply::Refused(Refusal::BatchTooLarge {
                 count: commands.len() as u64,
@@ -172,16 +185,20 @@ impl Partition {
             self.instances = stored.expect("the snapshot was written just now").instances;
             self.store_versions();
         }
-        let each = operations.into_iter().map(|operation| match operation {
+
+        let replies = operations.into_iter().map(|operation| match operation {
             Operation::Command(Command::Batch(_)) => Reply::Refused(Refusal::Nested),
             Operation::Command(command) => self.execute_within(command, REASON_BYTES_MAX),
             operation => self.operate(operation),
         });
-        Reply::Batch(each.collect())
+        Reply::Batch(replies.collect())
     }
 
+    /// Carries out one operation, and then moves the changed instances that don't run to the store.
     fn operate(&mut self, operation: Operation) -> Reply {
         if self.is_loading() {
+            // The rows so far belong to an unfinished restore, and must stay invisible.
+
             let is_definition =
                 matches!(operation, Operation::Command(Command::Deploy { .. } | Command::CopyDefinition(_)));
             if !is_definition && operation.started_id().is_none() {
@@ -190,6 +207,7 @@ impl Partition {
             // A restore never replaces the partition's own data.
             self.abandon_restore();
         }
+
         let reply = match operation {
             Operation::Command(command) => self.execute_one(command),
             Operation::Start { start, attributes } => self.start(start, attributes),
@@ -203,6 +221,7 @@ impl Partition {
             Operation::SignalWithStart(signal) => self.signal_with_start(*signal),
             Operation::Signal(signal) => self.signal(signal),
         };
+
         self.instances.settle();
         reply
     }
@@ -234,6 +253,7 @@ impl Partition {
         }
     }
 
+    /// Adds an instance to the run queue, unless its id is taken. So a client may repeat a start.
     fn start(&mut self, start: StartInstance, attributes: Attributes) -> Reply {
         if let Some(status) = self.status(&start.id)
             && !tiebeam_world::mutation("start-twice")
@@ -241,23 +261,32 @@ impl Partition {
             self.counts.duplicate_starts += 1;
             return Reply::AlreadyStarted { status };
         }
-        let sizes = check_size("id", start.id.len(), 1, ID_BYTES_MAX)
-            .and_then(|()| check_size("definition", start.definition.len(), 1, NAME_BYTES_MAX))
-            .and_then(|()| check_size("input", start.input.len(), 0, INPUT_BYTES_MAX));
-        if let Err(refusal) = sizes.and_then(|()| check_attributes(&attributes)).and_then(|()| self.check_room()) {
+
+        if let Err(refusal) = self.check_start(&start, &attributes) {
             return Reply::Refused(refusal);
         }
+        // Version 0 stands for Rust code, which isn't deployed.
         if start.version > 0 && !self.definitions.has(&start.definition, start.version) {
             return Reply::NotDeployed;
         }
+
         self.instances.indexes.statistics.count_start(start.at_ms);
         let id = start.id.clone();
         let mut instance = Instance::new(self.enqueue(&id), start.into());
         instance.attributes = attributes;
         self.instances.insert(id, instance);
+
         self.counts.started += 1;
         self.counts.running += 1;
         Reply::Started
+    }
+
+    fn check_start(&self, start: &StartInstance, attributes: &Attributes) -> Result<(), Refusal> {
+        check_size("id", start.id.len(), 1, ID_BYTES_MAX)?;
+        check_size("definition", start.definition.len(), 1, NAME_BYTES_MAX)?;
+        check_size("input", start.input.len(), 0, INPUT_BYTES_MAX)?;
+        check_attributes(attributes)?;
+        self.check_room()
     }
 
     /// Refuses another unfinished instance if there are too many.
@@ -266,31 +295,42 @@ impl Partition {
         if self.instances.unfinished_count() < limit { Ok(()) } else { Err(Refusal::Full { limit }) }
     }
 
+    /// Adds a record to the journal of an instance. Then the instance begins its next run, ends, sleeps or continues.
+    ///
+    /// `run_number` counts from 1, and grows each time that the instance continues as new.
     fn append(&mut self, run_number: u32, append: Append) -> Reply {
         if let Err(reply) = self.check_append(run_number, &append) {
             return reply;
         }
+
         let Append { id, term, node, at_ms, mut events, received, sleep, .. } = append;
+        // The event that continues as new belongs to the journal of the next run.
+
         let next_run = events.pop_if(|last| continuation::run_begun_by(last).is_some());
+        // These two need the messages, which leave the inbox below.
         self.keep_dropped_signals(&id, &events, &received);
         self.keep_last_signal(&id, &events, &received);
+
         let has_slept = self.instances.wake(&id);
         let is_large = self.becomes_large(&id, &events);
         let Some(instance) = self.instances.get_mut(&id) else { return Reply::Unknown };
         if has_slept {
             self.run_queue.insert(instance.queue_number, id.clone());
         }
+
         if !events.is_empty() {
             instance.stamp(at_ms, node, term);
         }
         let ends = events.last().is_some_and(Event::is_end);
         for event in events {
+            // This adds the event to the journal, and updates the tasks that wait for workers.
             self.open_tasks.record(&id, instance, event, &mut self.counts);
         }
         if is_large {
             instance.attributes.insert(JOURNAL_ATTRIBUTE.to_owned(), LARGE.to_owned());
         }
         instance.inbox.remove(&received);
+
         let position = instance.position();
         if let Some((next_number, input)) = next_run.as_ref().and_then(continuation::run_begun_by) {
             self.begin_run(&id, next_number, input.clone(), at_ms, node);
@@ -306,18 +346,21 @@ impl Partition {
         Reply::Recorded { position }
     }
 
-    /// Returns the reply to a record that changes no journal.
+    /// Checks that a record continues the journal. Otherwise returns its reply, which is a success for a repetition.
     fn check_append(&mut self, run_number: u32, append: &Append) -> Result<(), Reply> {
         let Append { id, position, events, .. } = append;
         // A record without events can still put the instance to sleep, or remove a message that had no effect.
-        if !(events.is_empty() && (append.sleep.is_some() || !append.received.is_empty())) {
+        let has_other_effect = append.sleep.is_some() || !append.received.is_empty();
+        if !events.is_empty() || !has_other_effect {
             check_events(events, self.step_error_bytes_max()).map_err(Reply::Refused)?;
         }
+
         if append.term < self.term {
             self.counts.conflicts += 1;
             return Err(Reply::Fenced { term: self.term });
         }
         self.term = append.term;
+
         let Some(instance) = self.instances.get(id) else {
             let status = self.status(id).ok_or(Reply::Unknown)?;
             self.counts.duplicate_records += 1;
@@ -328,6 +371,8 @@ impl Partition {
             self.counts.conflicts += 1;
             return Err(Reply::Conflict { position: instance.position() });
         }
+
+        // The proposer repeats an entry whose outcome it doesn't know, so the journal may have these events already.
         let may_be_repeated = !events.is_empty() && *position < instance.position();
         if may_be_repeated && self.instances.history(id, &instance).journal.has(*position, events) {
             self.counts.duplicate_records += 1;
@@ -341,23 +386,29 @@ impl Partition {
             self.counts.duplicate_records += 1;
             return Err(Reply::Ended { status: Status::Stuck });
         }
-        let cost: usize = events.iter().map(Event::approximate_bytes).sum();
-        // An event that ends the instance is accepted even if the journal is full. Otherwise the instance could never
-        // end.
-        // An instance whose journal is full can still be cancelled and compensated.
-        let undoes = self.is_stored() && instance.is_undone_by(events);
-        let bytes_max = JOURNAL_BYTES_MAX + if undoes { JOURNAL_BYTES_MAX / 2 } else { 0 };
-        let ends_run = events.last().is_some_and(|last| last.is_end() || continuation::run_begun_by(last).is_some());
-        if !ends_run && !self.is_before_compaction(&instance) && self.counted_bytes(&instance) + cost > bytes_max {
+
+        if !self.has_room_in_journal(&instance, events) {
             return Err(Reply::Refused(Refusal::JournalFull { limit: JOURNAL_BYTES_MAX as u64 }));
         }
         Ok(())
+    }
+
+    fn has_room_in_journal(&self, instance: &Instance, events: &[Event]) -> bool {
+        // An instance whose journal is full can still be cancelled and compensated.
+        let undoes = self.is_stored() && instance.is_undone_by(events);
+        let bytes_max = JOURNAL_BYTES_MAX + if undoes { JOURNAL_BYTES_MAX / 2 } else { 0 };
+        let added_bytes: usize = events.iter().map(Event::approximate_bytes).sum();
+
+        // An event that ends the run is always accepted. Otherwise an instance with a full journal could never end.
+        let ends_run = events.last().is_some_and(|last| last.is_end() || continuation::run_begun_by(last).is_some());
+        ends_run || self.is_before_compaction(instance) || self.counted_bytes(instance) + added_bytes <= bytes_max
     }
 
     const fn step_error_bytes_max(&self) -> usize {
         if self.has_version_4 { CAUSE_BYTES_MAX } else { ERROR_BYTES_MAX }
     }
 
+    /// Puts an instance at the end of the run queue, and returns its number there.
     fn enqueue(&mut self, id: &str) -> u64 {
         let queue_number = self.next_queue_number;
         self.next_queue_number += 1;
@@ -384,14 +435,18 @@ impl Partition {
         instance.sleeps_until_ms = Some(until_ms);
     }
 
+    /// Queues the sleeping instances whose time is `until_ms` or earlier.
     fn wake(&mut self, until_ms: i64) -> Reply {
         let limit = if self.instances.is_stored() { WOKEN_MAX } else { usize::MAX };
         let due: Vec<_> = self.instances.indexes.timers.due(&self.instances.store, until_ms).take(limit).collect();
         for (due_ms, id) in &due {
             self.instances.wake(id);
             self.requeue(id);
-            self.instances.get_mut(id).into_iter().for_each(|instance| instance.woken_ms = *due_ms);
+            if let Some(instance) = self.instances.get_mut(id) {
+                instance.woken_ms = *due_ms;
+            }
         }
+
         self.instances.indexes.timers.advance(&self.instances.store, until_ms);
         Reply::Woken { count: due.len() as u32 }
     }
@@ -484,7 +539,8 @@ impl Partition {
 
     /// Returns the data to run an instance, or `None` if it has finished or is stuck.
     pub(crate) fn load(&self, id: &str) -> Option<LoadedInstance> {
-        self.instances.get(id).filter(|i| i.status != Status::Stuck).and_then(|instance| self.loaded(id, &instance))
+        let instance = self.instances.get(id).filter(|instance| instance.status != Status::Stuck)?;
+        self.loaded(id, &instance)
     }
 
     /// As [`Partition::load`], with an empty input and an empty journal.
@@ -492,9 +548,9 @@ impl Partition {
         self.instances.get(id).map(|instance| self.loaded_with(id, &instance, History::default()))
     }
 
-    /// Returns the length of an unfinished instance's journal, and its size in bytes.
-    pub(crate) fn journal_size(&self, id: &str) -> Option<(u32, usize)> {
-        self.instances.get(id).map(|instance| (instance.position(), instance.bytes))
+    /// Returns the size of an instance's journal, or `None` if the instance has finished.
+    pub(crate) fn journal_size(&self, id: &str) -> Option<JournalSize> {
+        self.instances.get(id).map(|instance| JournalSize { events: instance.position(), bytes: instance.bytes })
     }
 
     /// Returns the ids of the stuck instances, each with the length of its journal.
@@ -502,13 +558,17 @@ impl Partition {
         if self.is_paused() || self.counts.stuck == 0 {
             return Vec::new();
         }
-        let position = |id: String| self.instances.get(&id).map(|instance| instance.position()).map(|at| (id, at));
-        self.listed_as(Status::Stuck).filter_map(position).collect()
+        let with_position = |id: String| {
+            let position = self.instances.get(&id)?.position();
+            Some((id, position))
+        };
+        self.listed_as(Status::Stuck).filter_map(with_position).collect()
     }
 
     /// Returns the data of an instance if it is stuck.
     pub(crate) fn load_stuck(&self, id: &str) -> Option<LoadedInstance> {
-        self.instances.get(id).filter(|i| i.status == Status::Stuck).and_then(|instance| self.loaded(id, &instance))
+        let instance = self.instances.get(id).filter(|instance| instance.status == Status::Stuck)?;
+        self.loaded(id, &instance)
     }
 
     /// Returns `None` if the journal can't be read, because an instance would repeat the steps that are missing.

@@ -1,4 +1,8 @@
 //! Combines the commands of many instances into few log entries.
+//!
+//! The leader of a partition has one [`Proposer`] for each term. Instances and clients put their operations into its
+//! queue. One task takes all that wait, commits them as one entry, and gives each caller its own reply. An
+//! [`Operation`] is a [`Command`], or one of the requests that later cluster versions have added.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -39,7 +43,21 @@ const STALLED_AFTER: Duration = Duration::from_millis(500);
 #[error("command may not be committed: {0}")]
 pub(crate) struct OutcomeUnknown(pub(crate) String);
 
-type Queued = (Operation, oneshot::Sender<Result<Reply, OutcomeUnknown>>);
+type ReplySender = oneshot::Sender<Result<Reply, OutcomeUnknown>>;
+
+/// An operation that waits for its entry.
+#[derive(Debug)]
+struct Queued {
+    operation: Operation,
+    reply_to: ReplySender,
+}
+
+/// The operations of one entry, and their callers in the same order.
+#[derive(Default)]
+struct Batch {
+    operations: Vec<Operation>,
+    callers: Vec<ReplySender>,
+}
 
 /// A handle to the proposing task of one term. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -68,10 +86,14 @@ impl Proposer {
 
     /// As [`Proposer::propose`]. The cluster must have version 3.
     pub(crate) fn propose_operation(&self, operation: Operation) -> BoxFuture<'static, Result<Reply, OutcomeUnknown>> {
-        let (tx, rx) = oneshot::channel();
-        let reply = rx.map(|reply| reply.unwrap_or_else(|_| Err(OutcomeUnknown("proposer is gone".to_owned()))));
+        let (reply_to, reply) = oneshot::channel();
+        let reply = reply.map(|reply| reply.unwrap_or_else(|_| Err(OutcomeUnknown("proposer is gone".to_owned()))));
+
         // The queue nearly always has room, and then the future needn't hold the operation.
-        let Err(TrySendError::Full(queued)) = self.queue.try_send((operation, tx)) else { return reply.boxed() };
+        let Err(TrySendError::Full(queued)) = self.queue.try_send(Queued { operation, reply_to }) else {
+            return reply.boxed();
+        };
+
         let queue = self.queue.clone();
         Box::pin(async move {
             // An error drops the sender of the reply.
@@ -80,12 +102,13 @@ impl Proposer {
         })
     }
 
-    /// Commits a command as [`Proposer::propose`] does. Returns it if it can't share an entry with others, or if the
-    /// log has stalled.
+    /// Commits the command of a client as [`Proposer::propose`] does. Returns it if it can't share an entry with others,
+    /// or if the log has stalled; the log then proposes it by itself.
     pub(crate) fn propose_encoded(&self, encoded: Bytes) -> Result<BatchedReply, Bytes> {
-        if lock(&self.committing_since).is_some_and(|since| tiebeam_world::now().since(since) > STALLED_AFTER) {
+        if self.is_stalled() {
             return Err(encoded);
         }
+
         // Clients send even a single start as a batch.
         let (operations, is_batch) = match Command::decode(&encoded) {
             Ok(Command::Batch(commands)) => (commands.into_iter().map(Operation::Command).collect(), true),
@@ -98,8 +121,17 @@ impl Proposer {
             Ok([Operation::Command(Command::Batch(_))]) | Err(_) => return Err(encoded),
             Ok([operation]) => operation,
         };
-        let encode = move |reply| if is_batch { Reply::Batch(vec![reply]) } else { reply }.encode();
+
+        // The client expects the reply in the form of its request.
+        let encode = move |reply: Reply| {
+            let reply = if is_batch { Reply::Batch(vec![reply]) } else { reply };
+            reply.encode()
+        };
         Ok(self.propose_operation(operation).map_ok(encode).map_err(|error| error.to_string()).boxed())
+    }
+
+    fn is_stalled(&self) -> bool {
+        lock(&self.committing_since).is_some_and(|since| tiebeam_world::now().since(since) > STALLED_AFTER)
     }
 }
 
@@ -125,24 +157,41 @@ async fn run_proposer<R: Replica>(
         {
             pending.push_back(next);
         }
+
         // A caller that has given up may have repeated its command, or reported a failure long ago.
-        pending.retain(|(_, reply)| !reply.is_closed());
+        pending.retain(|waiting| !waiting.reply_to.is_closed());
         if pending.is_empty() {
             continue;
         }
-        let (commands, waiting) = batch(&mut pending);
+
+        let Batch { operations, callers } = take_batch(&mut pending);
         // This comes after the batch is complete, so that a backup has nothing that was decided during its hold.
         while replica.read(Partition::is_held) {
             tiebeam_world::sleep(HOLD_PAUSE).await;
         }
+
         *lock(&committing_since) = Some(tiebeam_world::now());
-        let outcome = commit(&replica, term, commands).await;
+        let outcome = commit(&replica, term, operations).await;
         *lock(&committing_since) = None;
-        match outcome {
-            Ok(replies) => waiting.into_iter().zip(replies).for_each(|(to, reply)| drop(to.send(Ok(reply)))),
-            Err(error) => waiting.into_iter().for_each(|to| drop(to.send(Err(error.clone())))),
-        }
+
+        answer(callers, outcome);
         tokio::task::yield_now().await;
+    }
+}
+
+/// Gives each caller its reply. A caller that has stopped waiting needs none.
+fn answer(callers: Vec<ReplySender>, outcome: Result<Vec<Reply>, OutcomeUnknown>) {
+    match outcome {
+        Ok(replies) => {
+            for (caller, reply) in callers.into_iter().zip(replies) {
+                drop(caller.send(Ok(reply)));
+            }
+        }
+        Err(error) => {
+            for caller in callers {
+                drop(caller.send(Err(error.clone())));
+            }
+        }
     }
 }
 
@@ -151,7 +200,7 @@ async fn run_proposer<R: Replica>(
 /// A failed proposal doesn't mean that leadership is lost: the log may temporarily have no quorum or no disk space. If
 /// instances were stopped for that, their running steps would be repeated with all effects. The partition recognises a
 /// command that was committed before.
-async fn propose<R: Replica>(replica: &R, term: u64, command: Bytes) -> Result<Bytes, OutcomeUnknown> {
+async fn propose_until_deposed<R: Replica>(replica: &R, term: u64, command: Bytes) -> Result<Bytes, OutcomeUnknown> {
     let mut attempt = 0;
     loop {
         let error = match replica.propose(command.clone()).await {
@@ -164,6 +213,7 @@ async fn propose<R: Replica>(replica: &R, term: u64, command: Bytes) -> Result<B
             lost = %error,
             "command not committed, proposing it again unless the term is over"
         );
+
         let pause = tiebeam_world::sleep(RETRY.delay(attempt, tiebeam_world::random()));
         if let Either::Left(_) = select(pin!(replica.wait_until_deposed(term)), pin!(pause)).await {
             return Err(error);
@@ -173,24 +223,25 @@ async fn propose<R: Replica>(replica: &R, term: u64, command: Bytes) -> Result<B
 }
 
 /// Takes the commands that fit into one entry from the front, at least one.
-fn batch(pending: &mut VecDeque<Queued>) -> (Vec<Operation>, Vec<oneshot::Sender<Result<Reply, OutcomeUnknown>>>) {
-    let mut commands = Vec::new();
-    let mut waiting = Vec::new();
+fn take_batch(pending: &mut VecDeque<Queued>) -> Batch {
+    let mut batch = Batch::default();
     let mut bytes = 0;
-    while let Some((command, _)) = pending.front() {
-        bytes += command.approximate_bytes();
-        if !commands.is_empty() && bytes > BATCH_BYTES_MAX {
+    while let Some(next) = pending.front() {
+        bytes += next.operation.approximate_bytes();
+        if !batch.operations.is_empty() && bytes > BATCH_BYTES_MAX {
             break;
         }
-        let Some((command, to)) = pending.pop_front() else { break };
-        commands.push(command);
-        waiting.push(to);
+
+        let Some(Queued { operation, reply_to }) = pending.pop_front() else { break };
+        batch.operations.push(operation);
+        batch.callers.push(reply_to);
     }
-    (commands, waiting)
+    batch
 }
 
 /// Encodes the commands of an entry as earlier releases do, unless one is newer or the partition is to be upgraded.
 fn encode<R: Replica>(replica: &R, operations: Vec<Operation>) -> Bytes {
+    // The first entry in the format of a cluster version upgrades the partition, on all replicas at the same index.
     if replica.cluster_version() >= ClusterVersion::V4 && !replica.read(Partition::has_version_4) {
         return Operation::encode_for_version_4(&operations);
     }
@@ -198,23 +249,32 @@ fn encode<R: Replica>(replica: &R, operations: Vec<Operation>) -> Bytes {
     if upgrades || operations.iter().any(|operation| !matches!(operation, Operation::Command(_))) {
         return Operation::encode_all(&operations);
     }
-    let commands =
-        operations.into_iter().filter_map(|of| if let Operation::Command(command) = of { Some(command) } else { None });
-    <[Command; 1]>::try_from(commands.collect::<Vec<_>>()).map_or_else(Command::Batch, |[only]| only).encode()
+
+    let commands = operations.into_iter().filter_map(|operation| match operation {
+        Operation::Command(command) => Some(command),
+        _ => None,
+    });
+    match <[Command; 1]>::try_from(commands.collect::<Vec<_>>()) {
+        Ok([only]) => only.encode(),
+        Err(commands) => Command::Batch(commands).encode(),
+    }
 }
 
+/// Commits `operations` as one entry, and returns one reply for each.
 async fn commit<R: Replica>(replica: &R, term: u64, operations: Vec<Operation>) -> Result<Vec<Reply>, OutcomeUnknown> {
     let count = operations.len();
-    let reply = propose(replica, term, encode(replica, operations)).await?;
+    let reply = propose_until_deposed(replica, term, encode(replica, operations)).await?;
+
     let reply = Reply::decode(&reply).map_err(|e| OutcomeUnknown(format!("reply can't be decoded: {e}")))?;
     let replies = match reply {
         Reply::Batch(replies) => replies,
+        // A single command has a plain reply, and so has a batch that is refused as a whole.
         reply => vec![reply; count],
     };
-    if replies.len() == count {
-        return Ok(replies);
+    if replies.len() != count {
+        return Err(OutcomeUnknown(format!("batch of {count} commands got {} replies", replies.len())));
     }
-    Err(OutcomeUnknown(format!("batch of {count} commands got {} replies", replies.len())))
+    Ok(replies)
 }
 
 #[cfg(test)]
@@ -235,7 +295,7 @@ mod tests {
         let operations = |count| Operation::encode_all(&vec![Operation::Command(start()); count]);
         for encoded in [start().encode(), Command::Batch(vec![start()]).encode(), operations(1)] {
             let reply = proposer.propose_encoded(encoded.clone()).unwrap();
-            let (operation, to) = queued.try_recv().unwrap();
+            let Queued { operation, reply_to: to } = queued.try_recv().unwrap();
             assert!(matches!(operation, Operation::Command(command) if command == start()));
             to.send(Ok(Reply::Started)).unwrap();
             assert_eq!(reply.await.unwrap(), Partition::new().apply(1, &encoded));
@@ -257,7 +317,7 @@ mod tests {
         let third = propose(3);
         assert_eq!((&mut second).now_or_never(), None);
         for count in [1, 2] {
-            let (operation, reply) = queued.try_recv().unwrap();
+            let Queued { operation, reply_to: reply } = queued.try_recv().unwrap();
             assert!(
                 matches!(operation, Operation::Command(Command::Wake { until_ms }) if until_ms == i64::from(count))
             );

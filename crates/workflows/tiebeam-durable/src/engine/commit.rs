@@ -41,7 +41,9 @@ impl Answers {
 
     fn send(&mut self) {
         // An error means that the caller has stopped waiting.
-        self.all.drain(..).for_each(|(to, response)| drop(to.send(response)));
+        for (to, response) in self.all.drain(..) {
+            drop(to.send(response));
+        }
     }
 }
 
@@ -82,7 +84,10 @@ impl Engine {
     fn commit(&mut self, permit: Permit) -> BoxFuture<'static, Result<CommitStep, String>> {
         let changed = self.database.flush();
         self.last_calls = self.waiting.calls;
-        let outboxes = changed.into_iter().map(|to| (self.database.outboxes[&to].end, to)).map(|(end, to)| (to, end));
+        let outboxes = changed.into_iter().map(|to| {
+            let end = self.database.outboxes[&to].end;
+            (to, end)
+        });
         let mut committed = Committed { outboxes: outboxes.collect(), answers: std::mem::take(&mut self.waiting) };
         if tiebeam_world::mutation("reply-before-commit") {
             committed.answers.send();

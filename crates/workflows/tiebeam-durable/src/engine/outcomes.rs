@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
+use tiebeam_actor::Pid;
 use tiebeam_wire::ClusterVersion;
 
 use super::jobs::{Returned, Started, Work};
@@ -88,7 +89,7 @@ impl Engine {
 
         match (number, snapshot) {
             (Some(number), _) if deletes => self.database.delete(&actor, number),
-            (Some(number), Some(snapshot)) => self.keep(&actor, number, event_count, snapshot),
+            (Some(number), Some(snapshot)) => self.store_state(&actor, number, event_count, snapshot),
             _ => {}
         }
 
@@ -100,7 +101,7 @@ impl Engine {
                 self.fail_stored(&actor, &what, Failure { error, cause: Cause::Error });
             }
         } else if let Some(obstacle) = obstacle.filter(|_| !has_steps) {
-            self.meet(&actor, (host, number), obstacle);
+            self.handle_obstacle(&actor, host, number, obstacle);
         }
         self.release(actor);
     }
@@ -120,7 +121,7 @@ impl Engine {
     }
 
     /// Stores a state, unless it is being rebuilt and lacks events.
-    fn keep(&mut self, actor: &ActorId, number: u64, event_count: u64, snapshot: Snapshot) {
+    fn store_state(&mut self, actor: &ActorId, number: u64, event_count: u64, snapshot: Snapshot) {
         let Some(activation) = self.active.get_mut(actor) else { return };
         activation.attempt.rebuilt = None;
         if snapshot.event_count < event_count {
@@ -140,7 +141,7 @@ impl Engine {
     }
 
     /// Prepares the next job for the first work of an actor, or fails that work.
-    fn meet(&mut self, actor: &ActorId, (host, number): (Option<tiebeam_actor::Pid>, Option<u64>), obstacle: Obstacle) {
+    fn handle_obstacle(&mut self, actor: &ActorId, host: Option<Pid>, number: Option<u64>, obstacle: Obstacle) {
         let Some(attempt) = self.active.get_mut(actor).map(|activation| &mut activation.attempt) else { return };
         match obstacle {
             Obstacle::Mismatch(mismatch) => attempt.skip(host, Some(mismatch)),

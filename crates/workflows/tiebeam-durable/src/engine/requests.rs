@@ -24,22 +24,27 @@ pub(super) struct Command {
     pub(super) reply: oneshot::Sender<Response>,
 }
 
-/// Identifies a request: the key of its [`ReplyRow`], and its sequence in a session.
+/// Identifies a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Ticket(Key, Option<u64>);
+pub(super) struct Ticket {
+    /// The key of its [`ReplyRow`].
+    key: Key,
+    /// Its number in a session; `None` if it has an idempotency key instead.
+    sequence: Option<u64>,
+}
 
 /// The requests that are queued, each with its [tag](ReplyRow::tag) and the attempts that wait for it.
 pub(super) type OpenRequests = BTreeMap<Ticket, (u64, Vec<oneshot::Sender<Response>>)>;
 
 impl Ticket {
     const fn retention(&self) -> Duration {
-        if self.1.is_some() { SESSION_RETENTION } else { KEY_RETENTION }
+        if self.sequence.is_some() { SESSION_RETENTION } else { KEY_RETENTION }
     }
 
     /// Returns whether repetitions get this reply. A panic has changed nothing, and the code may be repaired before a
     /// caller repeats its idempotency key.
     const fn keeps(&self, reply: &Reply) -> bool {
-        self.1.is_some() || !matches!(reply, Reply::Failed(_))
+        self.sequence.is_some() || !matches!(reply, Reply::Failed(_))
     }
 }
 
@@ -73,7 +78,7 @@ impl Engine {
             RequestId::Session { sequence, .. } => (Some(*sequence), *sequence),
             RequestId::Key(_) => (None, fingerprint::of(&action, self.group.cluster_version())),
         };
-        let ticket = Ticket(Key::reply(&actor, id), sequence);
+        let ticket = Ticket { key: Key::reply(&actor, id), sequence };
         let is_repetition =
             |first: u64| first == tag || (sequence.is_none() && fingerprint::is_repetition(&action, first));
         let reused = || DurableError::KeyReused(format!("{actor} has had another call with this idempotency key"));
@@ -84,7 +89,7 @@ impl Engine {
         }
 
         let recorded =
-            self.database.rows.get::<ReplyRow>(&ticket.0).filter(|_| !tiebeam_world::mutation("forget-reply"));
+            self.database.rows.get::<ReplyRow>(&ticket.key).filter(|_| !tiebeam_world::mutation("forget-reply"));
         match recorded.filter(|row| ticket.keeps(&row.reply)) {
             Some(row) if is_repetition(row.tag) => {
                 let reply = self.hold_repetition(reply, row.expires_ms - millis(ticket.retention()));
@@ -115,7 +120,7 @@ impl Engine {
         if let Some((tag, _)) = self.open_requests.get(&ticket)
             && ticket.keeps(&reply)
         {
-            self.database.record_reply(ticket.0.clone(), *tag, ticket.retention(), reply.clone());
+            self.database.record_reply(ticket.key.clone(), *tag, ticket.retention(), reply.clone());
         }
         self.answer(&ticket, response(reply));
     }

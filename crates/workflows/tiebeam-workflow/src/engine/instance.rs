@@ -1,4 +1,11 @@
-//! One running instance as an actor.
+//! Runs one instance on the node that leads its partition.
+//!
+//! The supervisor of the term (`supervisor/launch.rs`) loads the instance and starts an [`InstanceActor`]. If only
+//! another node has the code, it starts a `Relay` with the same arguments instead (`remote`).
+//!
+//! A *run* executes the code from its beginning. Steps whose results are in the journal return them at once, and the
+//! first other step does real work (`wf/step.rs`). The run ends when the instance ends, sleeps, or must be loaded
+//! again. A sleeping run with a long journal is *parked*: it stays in memory, so that waking needs no replay.
 
 use std::sync::Arc;
 
@@ -11,33 +18,39 @@ use super::execution;
 use super::parked::{Parked, ParkedRun, Parking};
 use super::recorder::{Mismatch, Recorder};
 use super::replay_check::ReplayCheck;
-use crate::partition::{Inbox, LoadedInstance};
+use crate::partition::{Inbox, JournalSize, LoadedInstance};
 use crate::proposer::Proposer;
 use crate::registry::Registry;
 use crate::waiting_parents::WaitingParents;
 use crate::wf::{Code, Exit, Run, VersionSource, Write};
 
+/// Everything that one run of an instance needs.
 pub(super) struct InstanceArgs {
     pub(super) id: String,
+    /// The Raft term in which this node leads. The partition refuses the records of an earlier one.
     pub(super) term: u64,
-    /// This node.
+    /// The id of this node, which the journal keeps with each record.
     pub(super) node: u64,
-    /// Without input and journal if there is a parked run.
+    /// The stored state of the instance; without input and journal if there is a parked run.
     pub(super) load: LoadedInstance,
-    /// The length of the journal, and its size in bytes.
-    pub(super) size: (u32, usize),
+    pub(super) journal_size: JournalSize,
+    /// The previous run, if it was kept in memory while the instance slept.
     pub(super) parked: Option<ParkedRun>,
-    /// Takes this run when it sleeps.
+    /// Takes this run when it sleeps; `None` if the journal is short enough to replay.
     pub(super) parking: Option<Parking>,
     /// The inbox of the instance, updated with each new message.
     pub(super) inbox: watch::Receiver<Inbox>,
+    /// The code of this node's workflows.
     pub(super) registry: Arc<Registry>,
+    /// Commits the records of the run, together with those of other instances.
     pub(super) proposer: Proposer,
+    /// Lets another instance run in place of this one while it only waits for child workflows.
     pub(super) waiting: WaitingParents,
     pub(super) clock: ClusterClock,
     pub(super) version: VersionSource,
     /// Whether an earlier run in this term stopped before the instance ended or slept.
     pub(super) is_reload: bool,
+    /// Tells the supervisor that this node's code doesn't fit the instance, so that it tries another node.
     pub(super) mismatch: Arc<Mismatch>,
 }
 
@@ -45,6 +58,7 @@ pub(super) struct InstanceArgs {
 #[derive(Debug)]
 pub(super) struct InstanceActor;
 
+/// Tells the actor how its task has ended.
 struct Ended(Exit);
 
 impl Actor for InstanceActor {
@@ -67,14 +81,17 @@ impl Handler<Ended> for InstanceActor {
     type Reply = ();
 
     async fn handle(&mut self, Ended(exit): Ended, ctx: &mut Ctx<Self>) {
-        ctx.stop(match exit {
+        // After any reason but `Normal`, the supervisor loads the instance again.
+        let reason = match exit {
             Exit::Ended => ExitReason::Normal,
             Exit::MustReload(why) => ExitReason::Other(why),
-        });
+        };
+        ctx.stop(reason);
     }
 }
 
 impl InstanceArgs {
+    /// Returns the writer that turns the records of this run into proposals.
     pub(super) fn recorder(&self) -> Recorder {
         Recorder {
             id: self.id.clone(),
@@ -95,6 +112,7 @@ impl InstanceArgs {
             code.run().wake(load.inbox, waiting);
             return code;
         }
+
         let run = Run::new(id, term, &load, registry.workflows().cloned(), waiting, clock, version);
         begin_code(&registry, &load, &Arc::new(run))
     }
@@ -103,34 +121,44 @@ impl InstanceArgs {
 /// Runs an instance from its journal until it ends or sleeps.
 pub(super) async fn run(mut args: Box<InstanceArgs>) -> Exit {
     args.clock.wait_while_pending().await;
+
+    // An instance with a source is a deployed definition, which the interpreter runs. The rest is for Rust code.
     if let Some(source) = args.load.source.take() {
         return Box::pin(execution::run(*args, source)).await;
     }
+
     let mut write = write_with_permit(args.recorder(), args.waiting.clone());
     if args.parked.is_none()
         && let Some(check) = ReplayCheck::new(&args.registry, &args.id, &args.load)
     {
-        // The check needs the journal, which isn't loaded for a parked run.
+        // In a test kit, each record is replayed before it is written. That needs the journal, which isn't loaded
+        // for a parked run.
         args.parking = None;
         write = check.before(write);
     }
+
+    // `into_code` consumes the arguments.
     let inbox = args.inbox.clone();
     let parking = args.parking.take();
     let clock = args.clock.clone();
     let mismatch = Arc::clone(&args.mismatch);
     let mut code = args.into_code();
     let exit = run_code(&mut code, inbox, write).await;
+
     if let Exit::MustReload(why) = &exit {
         mismatch.run_stopped(why);
     } else if let Some((parking, position)) = parking.zip(code.paused_at()) {
         parking.park(Parked::Code(code), position, &clock);
     }
-    // A declined run is no crash. The supervisor learns of it from `mismatch`.
+
+    // A run that was declined because its code doesn't fit is no crash. The supervisor reads that in `mismatch`.
     if mismatch.is_declined() { Exit::Ended } else { exit }
 }
 
-/// A step begins only after the outcomes before it are recorded. So holding back the outcome of a child makes its parent
-/// wait for the permit.
+/// Returns a writer that holds each record back until the instance has its permit to run.
+///
+/// A parent may give up its permit while it waits for a child. A step begins only after the outcomes before it are
+/// recorded, so holding back the outcome of the child makes the parent wait for the permit.
 fn write_with_permit(recorder: Recorder, waiting: WaitingParents) -> Write {
     let recorder = Arc::new(recorder);
     Box::new(move |record| {

@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 
 use crate::event::StepId;
 use crate::execution::ExecutionState;
+use crate::partition::JournalSize;
 use crate::wf::Code;
 
 /// The length of a journal from which on its run is parked. Shorter ones replay in less than a commit takes.
@@ -71,17 +72,20 @@ impl ParkedRuns {
         Self { runs: BTreeMap::new(), order: BTreeMap::new(), bytes: 0, bytes_max }
     }
 
-    /// Makes room for the run with this queue number, if its journal of `position` events and `bytes` is long.
-    pub(super) fn reserve(&mut self, id: &str, queue_number: u64, (position, bytes): (u32, usize)) -> Option<Parking> {
-        if position < EVENTS_MIN && bytes < LONG_JOURNAL_BYTES {
+    /// Makes room for the run with this queue number, if its journal is long.
+    pub(super) fn reserve(&mut self, id: &str, queue_number: u64, size: JournalSize) -> Option<Parking> {
+        let JournalSize { events, bytes } = size;
+        if events < EVENTS_MIN && bytes < LONG_JOURNAL_BYTES {
             return None;
         }
+
         self.remove(id);
         while self.bytes + bytes > self.bytes_max
             && let Some((_, oldest)) = self.order.pop_first()
         {
             self.remove(&oldest);
         }
+
         let (parking, parked) = oneshot::channel();
         self.runs.insert(id.to_owned(), (queue_number, bytes, parked));
         self.order.insert(queue_number, id.to_owned());

@@ -390,5 +390,9 @@ impl<R: Replica> InstanceSupervisor<R> {
 
 /// Returns the id of the instance with this number in the run queue.
 fn queued_id(partition: &Partition, queue_number: u64) -> Option<String> {
-    partition.is_queued(queue_number).then(|| partition.queued(queue_number, 1).pop())?.map(|(_, id)| id)
+    if !partition.is_queued(queue_number) {
+        return None;
+    }
+    let (_, id) = partition.queued(queue_number, 1).pop()?;
+    Some(id)
 }

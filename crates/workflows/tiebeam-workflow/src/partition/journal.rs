@@ -21,6 +21,14 @@ pub(super) struct Stamp {
     pub(super) term: u64,
 }
 
+/// How much the journal of an unfinished instance holds.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct JournalSize {
+    /// The number of events, which is also the position of the next one.
+    pub(crate) events: u32,
+    pub(crate) bytes: usize,
+}
+
 impl Journal {
     /// A journal of version 0.1.0, which has no times.
     pub(super) const fn without_times(events: Vec<Event>) -> Self {

@@ -237,7 +237,7 @@ impl Partition {
 
     /// Lets the code of an instance try its dropped signals again.
     pub(super) fn offer_signals(&mut self, id: &str) -> Reply {
-        let Some((_, bytes)) = self.journal_size(id) else { return Reply::Unknown };
+        let Some(bytes) = self.journal_size(id).map(|size| size.bytes) else { return Reply::Unknown };
         // Each attempt is an event, and signals that no code will ever read must not fill the journal.
         if bytes <= JOURNAL_BYTES_MAX / 2 && self.return_dropped_signals(id) {
             self.messages += 1;

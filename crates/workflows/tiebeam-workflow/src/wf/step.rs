@@ -1,3 +1,12 @@
+//! Runs one step of workflow code, or returns its result from the journal.
+//!
+//! [`Step::run`] first *claims* the step: the [`Run`] looks it up in the journal by its name and occurrence. A recorded
+//! outcome is returned as it is. Otherwise the step waits until the events before it are committed, and makes attempts
+//! until one succeeds or none is left.
+//!
+//! This file writes nothing itself. It adds events to the buffer of the run, and `drive.rs` proposes them. A *ticket* is
+//! the number of events that the journal must have before something may begin.
+
 use std::fmt;
 use std::sync::Arc;
 
@@ -31,6 +40,7 @@ pub struct Step {
     run: Arc<Run>,
     name: String,
     retry: Retry,
+    /// Recorded with the start of the step, so that a replay notices changed code.
     args: Bytes,
     compensation: Option<Compensate>,
 }
@@ -112,7 +122,9 @@ impl Step {
     {
         let declared = StepDeclaration { kind: StepKind::Work, compensation: self.compensation, args: self.args };
         let (step, claim) = self.run.claim(self.name, declared);
+        // Concurrent steps get their recorded outcomes in the order of the first run.
         self.run.wait_for_turn(&step, Origin::Journal).await;
+
         match claim {
             Claim::Completed(recorded) => match result::decode(&recorded) {
                 Ok(value) => Ok(value),
@@ -122,25 +134,30 @@ impl Step {
                 }
             },
             Claim::Failed { attempts, error } => Err(WorkflowError::Step { step: step.to_string(), attempts, error }),
+            // The run is ending or the instance is stuck, so the code must not continue.
             Claim::Halted => std::future::pending().await,
             Claim::Started { failures, mut ticket, restart } => {
                 let _working = self.run.begin_attempt();
                 if let Some(start) = restart {
+                    // An earlier run has left the step unfinished. A new start fences its late records.
+
                     ticket = self.run.restart(*start).await;
                 }
                 self.run.wait_until_durable(ticket).await;
+
+                // An earlier run may have been in the pause after a failed attempt.
                 if failures.count > 0 {
                     let pause = self.run.remaining_pause(&self.retry, &self.run.key(&step), failures);
                     tiebeam_world::sleep(pause).await;
                 }
-                attempts(&self.run, step, self.retry, failures.count, work).await
+                attempt_until_outcome(&self.run, step, self.retry, failures.count, work).await
             }
         }
     }
 }
 
-/// Repeats the attempts until one ends the step.
-async fn attempts<T, W, F>(
+/// Repeats the attempts until one ends the step. `failed` is the number of those that earlier runs have recorded.
+async fn attempt_until_outcome<T, W, F>(
     run: &Run,
     step: StepId,
     retry: Retry,
@@ -160,14 +177,15 @@ where
             Ok(Err(error)) => recordable(error, run.cluster_version()),
             Err(_) => StepError::Transient(format!("no outcome within {:?}", retry.attempt_timeout)),
         };
-        let last = matches!(error, StepError::Permanent(_)) || attempt >= retry.attempts;
-        if last {
+
+        let is_last = matches!(error, StepError::Permanent(_)) || attempt >= retry.attempts;
+        if is_last {
             run.wait_for_turn(&step, Origin::ThisRun).await;
-        }
-        let ticket = run.record_failure(&step, attempt, &error, last);
-        if last {
+            run.record_failure(&step, attempt, &error, is_last);
             return Err(WorkflowError::Step { step: step.to_string(), attempts: attempt, error });
         }
+
+        let ticket = run.record_failure(&step, attempt, &error, is_last);
         failed = attempt;
         tiebeam_world::sleep(retry.pause(&run.key(&step), failed)).await;
         // The next attempt must not begin before the failure is durable. Otherwise another node could use the same
@@ -185,13 +203,16 @@ fn recordable(error: StepError, version: ClusterVersion) -> StepError {
     }
 }
 
+/// Records the result of a step and returns it. A result that the journal can't take makes the instance stuck.
+///
+/// This doesn't wait for the commit: the next step does, before it begins.
 async fn complete<T: Serialize + DeserializeOwned>(
     run: &Run,
     step: StepId,
     attempt: u32,
     value: T,
 ) -> Result<T, WorkflowError> {
-    let result = match result::encode(&value, (run.version)()) {
+    let result = match result::encode(&value, run.cluster_version()) {
         Ok(result) => result,
         Err(error) => return run.halt(format!("result of {step} can't be recorded: {error}")).await,
     };
@@ -199,6 +220,7 @@ async fn complete<T: Serialize + DeserializeOwned>(
         let size = result.len();
         return run.halt(format!("result of {step} has {size} bytes, more than the limit of {STEP_BYTES_MAX}")).await;
     }
+
     run.wait_for_turn(&step, Origin::ThisRun).await;
     run.record_completion(step, attempt, result.into());
     Ok(value)

@@ -9,6 +9,7 @@ use super::hosted::{HostedInstance, HostedInstanceArgs};
 use super::message::RunInstance;
 use crate::engine::parked::{PARTITION_BYTES_MAX, Parked, ParkedRuns};
 use crate::limits::PARTITIONS;
+use crate::partition::JournalSize;
 use crate::registry::Registry;
 
 /// Describes the actor that runs the workflows of `registry` for other nodes, as the child `id` of a supervisor. Returns
@@ -77,8 +78,10 @@ impl Handler<RunInstance> for CodeHost {
                 _ => return None,
             }
         };
+
         self.run_count += 1;
-        let parking = self.parked.reserve(&key, self.run_count, (position, usize::try_from(bytes).ok()?));
+        let size = JournalSize { events: position, bytes: usize::try_from(bytes).ok()? };
+        let parking = self.parked.reserve(&key, self.run_count, size);
         let cluster = self.cluster.clone();
         let registry = Arc::clone(&self.registry);
         let args = HostedInstanceArgs { instance, code, parking, cluster, registry };

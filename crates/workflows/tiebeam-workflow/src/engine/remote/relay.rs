@@ -14,7 +14,7 @@ use crate::engine::instance::InstanceArgs;
 use crate::engine::parked::{Parked, Parking};
 use crate::engine::recorder::Recorder;
 use crate::event::Event;
-use crate::partition::{Inbox, LoadedInstance};
+use crate::partition::{Inbox, JournalSize, LoadedInstance};
 use crate::waiting_parents::{WaitingParentGuard, WaitingParents};
 use crate::wf::Record;
 
@@ -34,7 +34,7 @@ struct HandOver {
     host: Addr<CodeHost>,
     dispatcher: Dispatcher,
     load: LoadedInstance,
-    size: (u32, usize),
+    size: JournalSize,
     is_parked: bool,
     inbox: watch::Receiver<Inbox>,
 }
@@ -46,7 +46,7 @@ impl Actor for Relay {
         let recorder = Recorder { node: host.pid().node.0, ..args.recorder() };
         // The supervisor waits for `init`, and must not wait for the host.
         let dispatcher = args.registry.dispatcher().clone();
-        let InstanceArgs { load, size, parked, parking, inbox, waiting, .. } = *args;
+        let InstanceArgs { load, journal_size: size, parked, parking, inbox, waiting, .. } = *args;
         let relay = Self { recorder, host: host.pid(), parking, parents: waiting, waiting_guard: None };
         ctx.continue_with(HandOver { host, dispatcher, load, size, is_parked: parked.is_some(), inbox });
         Ok(relay)
@@ -77,8 +77,7 @@ impl Handler<HandOver> for Relay {
         let _turn = dispatcher.turn_to_hand_over(start.input.len() + events.chain(messages).sum::<usize>()).await;
 
         let journal = (!is_parked).then_some(journal);
-        let (length, bytes) = size;
-        let size = (length, bytes as u64);
+        let size = (size.events, size.bytes as u64);
         let instance = RunInstance { relay: ctx.pid(), id, term, start, journal, size, inbox: load.inbox, woken_ms };
         let hosted = match host.call(instance).timeout(HAND_OVER_TIMEOUT).await {
             Ok(Some(hosted)) => ctx.system().addr::<HostedInstance>(hosted),

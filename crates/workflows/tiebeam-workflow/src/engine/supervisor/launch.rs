@@ -10,7 +10,7 @@ use crate::engine::instance::{InstanceActor, InstanceArgs};
 use crate::engine::parked::{Parked, ParkedRun};
 use crate::engine::recorder::Mismatch;
 use crate::engine::remote::{CodeHost, Relay};
-use crate::partition::{LoadedInstance, QueuedInstance};
+use crate::partition::{JournalSize, LoadedInstance, QueuedInstance};
 use crate::permits::{InstancePermit, Permit, Subject, Turn};
 use crate::replica::Replica;
 use crate::waiting::QueueKey;
@@ -33,8 +33,7 @@ struct Loaded {
     id: String,
     load: LoadedInstance,
     parked: Option<ParkedRun>,
-    /// The length of its journal, and its size in bytes.
-    size: (u32, usize),
+    size: JournalSize,
 }
 
 /// The node that runs an instance.
@@ -172,7 +171,7 @@ impl<R: Replica> InstanceSupervisor<R> {
             term: self.term,
             node: ctx.pid().node.0,
             load,
-            size,
+            journal_size: size,
             parked,
             parking: self.parked.reserve(&id, slot.queue_number, size),
             inbox,
@@ -204,7 +203,7 @@ impl<R: Replica> InstanceSupervisor<R> {
         let parked = parked.filter(|parked| placements.iter().any(|placement| placement.has(parked)));
         replica.read(|partition| {
             let size = partition.journal_size(&id).filter(|_| partition.is_queued(queue_number))?;
-            let parked = parked.filter(|parked| parked.position == size.0);
+            let parked = parked.filter(|parked| parked.position == size.events);
             let load = if parked.is_some() { partition.load_without_history(&id) } else { partition.load(&id) }?;
             Some(Loaded { id, load, parked, size })
         })

@@ -72,7 +72,7 @@ fn idle_runs_keep_answers_and_forget_keys_after_a_day() {
     // One further row has the place at which the expiry continues.
     for (at_ms, rows) in [(1, 10), (DAY_MS, 10), (DAY_MS + 1, 1)] {
         for _ in 0..5 {
-            let (position, _) = partition.journal_size("i").unwrap();
+            let position = partition.journal_size("i").unwrap().events;
             let events = vec![continuation::event(run_number + 1, Bytes::new())];
             partition.operate(Operation::append(run_number, append("i", position, at_ms, events)));
             run_number += 1;

@@ -37,7 +37,7 @@ fn keyed(key: &str, payload: &'static str) -> Operation {
 }
 
 fn write(partition: &mut Partition, id: &str, events: Vec<Event>) {
-    let (position, _) = partition.journal_size(id).unwrap();
+    let position = partition.journal_size(id).unwrap().events;
     let reply = partition.execute(Command::Append(append(id, position, 2, events)));
     assert!(matches!(reply, Reply::Recorded { .. }), "{reply:?}");
 }

@@ -17,7 +17,7 @@ fn with_instances(ids: &[&str]) -> Partition {
 }
 
 fn write(partition: &mut Partition, id: &str, at_ms: i64, event: Event) {
-    let (position, _) = partition.journal_size(id).unwrap();
+    let position = partition.journal_size(id).unwrap().events;
     let sleep = (!event.is_end()).then_some(Sleep { until_ms: i64::MAX, seen: 0 });
     let reply = partition.execute(Command::Append(Append { sleep, ..append(id, position, at_ms, vec![event]) }));
     assert!(matches!(reply, Reply::Recorded { .. }), "{reply:?}");
