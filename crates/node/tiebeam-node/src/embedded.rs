@@ -40,19 +40,19 @@ pub enum EmbeddedError {
     /// There is no embedded node to join.
     #[error("directory {} holds no embedded node to join", dir.display())]
     NoNode {
-        /// The directory.
+        /// The directory that was given to join, in which no embedded node has left its files.
         dir: PathBuf,
     },
     /// The embedded node doesn't run, or can't be reached.
     #[error("the node in {} can't be reached; hint: start the program that embeds it", dir.display())]
     Unreachable {
-        /// The directory.
+        /// The directory of the embedded node that doesn't answer.
         dir: PathBuf,
     },
     /// As many nodes as possible have joined.
     #[error("{PEERS_MAX} nodes have already joined the node in {}, which is the limit", dir.display())]
     TooMany {
-        /// The directory.
+        /// The directory of the embedded node that has no id left for another one.
         dir: PathBuf,
     },
 }
@@ -209,7 +209,7 @@ async fn raise_version(node: &Node, dir: &Path) {
             return;
         }
     }
-    node.status.probes().raise_if_alone().await;
+    node.backend.probes().raise_if_alone().await;
 }
 
 /// Returns by how many bytes the log in a data directory exceeds `spare_bytes`.

@@ -29,24 +29,26 @@ const CHAOS: &str = "chaos";
 pub(crate) struct Foundation<'a> {
     pub(crate) config: &'a Config,
     pub(crate) handle: &'a Handle,
-    pub(crate) status: &'a Arc<AdminBackend>,
+    pub(crate) backend: &'a Arc<AdminBackend>,
 }
 
 impl Foundation<'_> {
     /// Adds the children that follow the cluster, and that tell it about this node.
     pub(crate) fn supervise_cluster(&self, probes: Arc<Probes>) {
         let cluster = self.handle.cluster().clone();
-        let status = Arc::clone(self.status);
-        status.serve_on(&cluster, None);
+        let backend = Arc::clone(self.backend);
+        backend.serve_on(&cluster, None);
+
         let layout = self.handle.layout().clone();
         self.branch()
             .child(task("layout", move || layout.clone().follow()))
             .child(task("probes", move || Arc::clone(&probes).run()))
-            .child(task(HEALTH, move || health_reporter::run(cluster.clone(), Arc::clone(&status))));
-        if let Some(faults) = self.status.faults() {
+            .child(task(HEALTH, move || health_reporter::run(cluster.clone(), Arc::clone(&backend))));
+
+        if let Some(faults) = self.backend.faults() {
             tracing::warn!("chaos mode is allowed on this node: tiebeam chaos start kills its actors and connections");
             let handle = self.handle.clone();
-            let tree = Arc::clone(&self.status.subsystems().tree);
+            let tree = Arc::clone(&self.backend.subsystems().tree);
             let run = move || chaos::run(handle.clone(), Arc::clone(&tree), Arc::clone(&faults));
             self.branch().child(task(CHAOS, run));
         }
@@ -65,17 +67,20 @@ impl Foundation<'_> {
             let watcher = Arc::clone(&watcher);
             async move { watcher.lock().await.run().await }
         }));
+
         if self.config.is_hosted() {
             let running = running.clone();
             let cluster = cluster.clone();
-            let status = Arc::clone(self.status);
-            let set_access = move |config: &Config| status.set_access(config);
+            let backend = Arc::clone(self.backend);
+            let set_access = move |config: &Config| backend.set_access(config);
             let follow = move || crate::hosted::follow_host(running.clone(), cluster.clone(), set_access.clone());
             self.branch().child(task("host", follow));
         }
+
         if let Some(server) = issuer::open(self.config, running, &self.handle.context)? {
             self.branch().child(task("join-server", move || server.clone().run()));
         }
+
         let dir = self.config.node.dir.clone();
         self.branch().child(task("known-cores", move || known_cores::run(cluster.clone(), dir.clone())));
         Ok(())
@@ -86,19 +91,21 @@ impl Foundation<'_> {
         let monitor = self.handle.resources().clone();
         monitor.set_thresholds(self.config.resources);
         let sampler = Sampler::new(monitor.clone(), self.config.node.dir.clone());
-        let branch = self.status.subsystems().tree.branch(Branch::Orchestration);
+        let branch = self.backend.subsystems().tree.branch(Branch::Orchestration);
         branch.child(task("resource-monitor", move || sampler.clone().run()));
+
         // A container sees its own group as the root.
         if memory_guard::is_needed(Path::new("/sys/fs/cgroup")) {
             let monitor = monitor.clone();
             branch.child(task("memory-guard", move || memory_guard::run(monitor.clone())));
         }
+
         self.handle.system().set_overload_check(move || monitor.admit().is_err());
     }
 
     /// Adds the child that keeps the ballast, on a core.
     pub(crate) fn supervise_ballast(&self) {
-        if let Some(replicas) = &self.status.subsystems().replicas {
+        if let Some(replicas) = &self.backend.subsystems().replicas {
             let dir = self.config.node.dir.clone();
             let disk = replicas.groups().disk();
             self.branch().child(task("ballast", move || ballast::maintain(dir.clone(), Arc::clone(&disk))));
@@ -107,9 +114,10 @@ impl Foundation<'_> {
 
     /// Adds the child that records a core's higher tier, or that its cluster can't get workflows any more.
     pub(crate) fn supervise_tier(&self) {
-        if self.status.subsystems().replicas.is_none() {
+        if self.backend.subsystems().replicas.is_none() {
             return;
         }
+
         let dir = self.config.node.dir.clone();
         if tier_file::is_below(&dir, TIER) {
             let kv = self.handle.context.kv.clone();
@@ -126,20 +134,24 @@ impl Foundation<'_> {
     pub(crate) fn supervise_admin(&self, http: Bound, https: Option<Https>) -> (SocketAddr, String) {
         let admin = Subtree::new("admin", Strategy::OneForOne);
         let routes = self.supervise_dashboard(&admin);
-        let operations = self.status.subsystems().iter().map(|subsystem| subsystem.operations());
+        let operations = self.backend.subsystems().iter().map(|subsystem| subsystem.operations());
         let http = http.operations(operations.fold(Operations::default(), Operations::merge));
-        let server = http.into_server(self.status.clone(), routes);
-        self.status.serve_on(self.handle.cluster(), Some(server.remote()));
-        self.status.set_http_drain(server.drain());
+        let server = http.into_server(self.backend.clone(), routes);
+
+        self.backend.serve_on(self.handle.cluster(), Some(server.remote()));
+        self.backend.set_http_drain(server.drain());
         let addresses = (server.address(), server.url());
+
         let telemetry = self.handle.telemetry().clone();
         let state = server.state().clone();
         self.branch().child(task("metrics", move || telemetry.sample(state.clone())));
+
         // The socket stays bound while the listener restarts, so clients only wait.
         admin.child(task("listener", move || server.run()));
         if let Some(https) = https {
             admin.child(task("certificate", move || https.run()));
         }
+
         self.branch().subtree(&admin);
         addresses
     }
@@ -147,10 +159,10 @@ impl Foundation<'_> {
     /// Adds the dashboard's child to `admin`, and returns its routes.
     #[cfg(feature = "node")]
     fn supervise_dashboard(&self, admin: &Subtree) -> Routes {
-        let pages = self.status.subsystems().iter().map(|subsystem| subsystem.pages());
+        let pages = self.backend.subsystems().iter().map(|subsystem| subsystem.pages());
         let dashboard = Dashboard::new(pages.fold(Pages::default(), Pages::merge));
         let routes = dashboard.routes();
-        let source = Arc::clone(self.status);
+        let source = Arc::clone(self.backend);
         admin.child(task("dashboard", move || dashboard.run_with_history(source.clone())));
         routes
     }
@@ -172,6 +184,6 @@ impl Foundation<'_> {
     }
 
     fn branch(&self) -> &Subtree {
-        self.status.subsystems().tree.branch(Branch::Foundation)
+        self.backend.subsystems().tree.branch(Branch::Foundation)
     }
 }

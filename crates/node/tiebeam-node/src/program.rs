@@ -200,21 +200,19 @@ impl Program {
                 return Ok(());
             }
         };
+
         crate::process::disable_huge_pages();
+
+        // Logging is installed before any error is returned, and before the configuration is checked and warns.
         let source = ConfigSource::read(path.as_ref().ok().and_then(Option::as_deref)).with_host();
-        // Installed before the configuration is checked, since its warnings are logged.
         telemetry::install_with(source.log_format());
-        let parse = |source: ConfigSource| -> Result<Config, ConfigError> {
-            let mut config = source.parse()?;
-            always.iter().for_each(|name| _ = config.apps.entry((*name).to_owned()).or_default());
-            Ok(config)
-        };
+
         let path = path?;
-        let config = parse(source)?;
-        let read = || parse(ConfigSource::read(path.as_deref()).with_host());
-        let runtime =
-            tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(ProgramError::Runtime)?;
-        let result = runtime.block_on(serve(config, apps, read, parent_ended));
+        let config = parse_config(source, &always)?;
+        let read_again = || parse_config(ConfigSource::read(path.as_deref()).with_host(), &always);
+
+        let runtime = build_runtime()?;
+        let result = runtime.block_on(serve(config, apps, read_again, parent_ended));
         // Blocked threads must not keep the process of a stopped node alive.
         runtime.shutdown_background();
         result
@@ -232,24 +230,39 @@ impl fmt::Debug for Program {
     }
 }
 
+/// Parses the configuration, and gives each of the applications `always` an empty section if it has none.
+fn parse_config(source: ConfigSource, always: &[&str]) -> Result<Config, ConfigError> {
+    let mut config = source.parse()?;
+    for name in always {
+        config.apps.entry((*name).to_owned()).or_default();
+    }
+    Ok(config)
+}
+
+fn build_runtime() -> Result<tokio::runtime::Runtime, ProgramError> {
+    tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(ProgramError::Runtime)
+}
+
 #[cfg(feature = "durable")]
 fn run_replay(replay: &Replay, apps: &[Arc<dyn Application>]) -> Result<(), ProgramError> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(ProgramError::Runtime)?;
+    let runtime = build_runtime()?;
     let report = runtime.block_on(replay.run(apps));
     runtime.shutdown_background();
+
     let report = report.map_err(ProgramError::Replay)?;
     let _ = std::io::stdout().write_all(replay::describe(&report).as_bytes());
     let ids: Vec<String> = report.would_get_stuck.into_iter().map(|mismatch| mismatch.id).collect();
     if ids.is_empty() { Ok(()) } else { Err(ProgramError::WouldGetStuck(ids)) }
 }
 
+/// Starts the node, reloads its configuration with `read` at each SIGHUP, and stops it when there is a cause.
 async fn serve(
     config: Config,
     apps: Vec<Arc<dyn Application>>,
     read: impl Fn() -> Result<Config, ConfigError>,
     parent_ended: Option<BoxFuture<'static, ()>>,
 ) -> Result<(), ProgramError> {
-    // Before the start, so that no signal during it ends the process.
+    // The handlers are installed before the start, so that no signal during it ends the process.
     let listen = |kind| signal(kind).map_err(ProgramError::Runtime);
     let mut terminate = listen(SignalKind::terminate())?;
     let mut interrupt = listen(SignalKind::interrupt())?;
@@ -260,8 +273,9 @@ async fn serve(
             _ = interrupt.recv() => "received Ctrl-C",
         }
     };
+
     let node = Node::start(config, apps).await?;
-    let limit = if parent_ended.is_some() { ORPHAN_STOP_TIMEOUT } else { Duration::MAX };
+    let stop_timeout = if parent_ended.is_some() { ORPHAN_STOP_TIMEOUT } else { Duration::MAX };
     let parent_ended = parent_ended.unwrap_or_else(|| Box::pin(std::future::pending()));
 
     let (cause, result) = tokio::select! {
@@ -273,7 +287,7 @@ async fn serve(
 
     tracing::info!("stopping: {cause}");
     tokio::select! {
-        _ = tiebeam_world::timeout(limit, node.stop()) => {}
+        _ = tiebeam_world::timeout(stop_timeout, node.stop()) => {}
         cause = stop_signal() => tracing::warn!("ending without a graceful stop: {cause} again"),
     }
     result
@@ -300,12 +314,13 @@ async fn end_of_stdin() {
 
 /// Returns the file to read; `None` if the environment has the whole configuration.
 fn config_file(given: Option<PathBuf>) -> Result<Option<PathBuf>, LocalError> {
-    if given.is_some()
-        || ConfigSource::is_hosted()
-        || ["TIEBEAM_CLUSTER_CORES", "TIEBEAM_CLUSTER_SEEDS"].iter().any(|name| std::env::var_os(name).is_some())
-    {
+    let names_cluster =
+        || ["TIEBEAM_CLUSTER_CORES", "TIEBEAM_CLUSTER_SEEDS"].iter().any(|name| std::env::var_os(name).is_some());
+    if given.is_some() || ConfigSource::is_hosted() || names_cluster() {
         return Ok(given);
     }
+
+    // Nothing configures the node, so it gets the files of a cluster with a single core.
     let kafka = if cfg!(feature = "node") { KAFKA } else { "" };
     let nodes =
         local::lay_out(SINGLE_DIR.as_ref(), 1, 0, Ports::Default, |_| [kafka, local::SERVICES_ON_CORE].concat())?;
@@ -317,15 +332,18 @@ fn parse(arguments: impl Iterator<Item = OsString>) -> Arguments {
     if arguments.iter().any(|argument| argument == "-h" || argument == "--help") {
         return Arguments::Help;
     }
+
     // With these words, the image of a program can take the place of the image of `tiebeam`.
     let arguments = arguments.strip_prefix(&["node", "run"].map(OsString::from)).unwrap_or(&arguments);
     let mut arguments = arguments.iter().cloned().peekable();
+
     if arguments.next_if(|first| first == "replay").is_some() {
         #[cfg(feature = "durable")]
         return Replay::parse(arguments).map_or_else(Arguments::Invalid, Arguments::Replay);
         #[cfg(not(feature = "durable"))]
         return Arguments::Invalid("replay needs the feature `durable`, which this program lacks".to_owned());
     }
+
     let mut config = None;
     while let Some(argument) = arguments.next() {
         let path = match argument.to_str() {

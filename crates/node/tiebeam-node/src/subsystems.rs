@@ -111,12 +111,14 @@ impl Subsystems {
         let Setup { config, handle, .. } = setup;
         let context = &handle.context;
         let replicas = setup.replicas.clone();
+
         let lost = Arc::new(LostCores::open(Arc::clone(&setup.disk), &config.node.dir, context.cluster.clone())?);
         let dir = (!setup.is_simulated).then(|| config.node.dir.clone());
         let recovery = Recovery::new(handle, replicas.clone(), Arc::clone(&lost), dir);
         let founding = Founding::new(&setup, Arc::clone(&lost));
         let apps = Apps::new(apps, &config.apps, handle);
         let audit = Arc::new(AuditEvents::new(context));
+
         #[cfg(feature = "node")]
         let bindings = whole::bindings(config, handle)?;
         #[cfg(feature = "node")]
@@ -135,18 +137,22 @@ impl Subsystems {
             Box::new(CacheHost::new(&context.cluster, &handle.caches)),
             Box::new(RightsCopy(handle.rights.clone())),
         ];
+
         #[cfg(feature = "durable")]
         let durable = durable::add(&mut all, &setup, &apps, workflows)?;
+
         add_membership(&mut all, &setup, &recovery);
         all.push(Box::new(EpochFollower::new(handle, lost, founding.clone(), setup.running.clone())));
         all.push(Box::new(ExclusionWatch::open(&setup)?));
         all.push(Box::new(MetricService::new(&config.metrics, context, handle.telemetry().clone())));
         all.push(Box::new(handle.alerts().clone()));
         all.push(Box::new(export.clone()));
+
         #[cfg(feature = "node")]
         whole::add_before_apps(&mut all, &setup, &apps, &durable, bindings)?;
         let forwarder = replace_missing(&mut all, context);
         add_observers(&mut all, &setup);
+
         all.push(Box::new(apps.clone()));
         #[cfg(feature = "node")]
         let whole = whole::add_after_apps(&mut all, setup, &durable, &audit);
@@ -156,6 +162,7 @@ impl Subsystems {
         if replicas.is_some() {
             apps.run_consumers().await?;
         }
+
         Ok(Self {
             all,
             tree,
@@ -173,6 +180,7 @@ impl Subsystems {
         })
     }
 
+    /// Returns the subsystems in the order in which they were opened.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &dyn Subsystem> {
         self.all.iter().map(AsRef::as_ref)
     }

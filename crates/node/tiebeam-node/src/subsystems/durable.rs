@@ -44,11 +44,13 @@ pub(super) fn add(
         #[cfg(feature = "node")]
         replica_admin: topics.replica_admin(),
     };
+
     #[cfg(feature = "node")]
     let starters: [Box<dyn Subsystem>; _] = [
         Box::new(tiebeam_step_functions::StepFunctions::new(&setup.config.tasks, &handle.context, &workflows)),
         Box::new(tiebeam_scheduler::Scheduler::new(handle.schedules().clone(), setup.replicas.clone())),
     ];
+
     all.push(Box::new(topics));
     all.push(Box::new(workflows));
     all.push(Box::new(durable_host(handle, setup.replicas.clone(), apps)?));
@@ -71,6 +73,7 @@ pub(super) fn workflow_host(
     };
     let host =
         WorkflowHost::new(&config.tasks, &handle.context, replicas.clone(), handle.workflows().clone(), register)?;
+
     if let Some(name) = host.registry().duplicate() {
         return Err(StartError::DuplicateWorkflow(name.to_owned()));
     }
@@ -86,6 +89,7 @@ fn durable_host(handle: &Handle, replicas: Option<Replicas>, apps: &Apps) -> Res
         let config = ProducerConfig { batch_bytes_max: usize::MAX, ..Default::default() };
         Box::pin(async move { topics.producer(&topic, &name, config).await })
     });
+
     let clients = (handle.durable_actors().clone(), handle.workflows().clone(), open);
     Ok(DurableHost::new(&handle.context, replicas, codes, clients))
 }

@@ -57,7 +57,7 @@ async fn serve_banners(node: &Node) -> Server {
     let subsystems: [Box<dyn Subsystem>; 1] = [Box::new(Banners)];
     let inventory = tiebeam_subsystem::inventory(&handle.context, &handle.rights, &subsystems);
     let bound = Bound::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await.unwrap();
-    bound.operations(inventory.admin_operations()).serve(Arc::<AdminBackend>::clone(&node.status))
+    bound.operations(inventory.admin_operations()).serve(Arc::<AdminBackend>::clone(&node.backend))
 }
 
 /// Returns the answer, which must have `status`; null if it is empty.

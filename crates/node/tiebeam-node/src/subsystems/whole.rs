@@ -70,6 +70,7 @@ pub(super) fn add_after_apps(
 ) -> WholeParts {
     let Setup { config, handle, replicas, is_simulated, listeners, running, .. } = setup;
     let mut parts = WholeParts { agent: None, kafka: None, listener: None };
+
     all.push(Box::new(Orchestrator::new(&handle.context, replicas, handle.topics().clone())));
     if !is_simulated && config.runs_instances() {
         let agent = agent(config, handle);
@@ -77,11 +78,13 @@ pub(super) fn add_after_apps(
         parts.agent = Some(agent.clone());
         all.push(Box::new(agent));
     }
+
     if let Some(bound) = listeners.services {
         let listener = Listener::new(*bound, handle, running);
         parts.listener = Some(listener.serving.clone());
         all.push(Box::new(listener));
     }
+
     tiebeam_kafka::add_setting_checks(&handle.context.settings);
     if let Some(listener) = listeners.kafka {
         let kafka = Kafka::new(listener, handle, Arc::clone(audit));
@@ -89,6 +92,8 @@ pub(super) fn add_after_apps(
         parts.kafka = Some(kafka.address());
         all.push(Box::new(kafka));
     }
+
+    // These two cover the subsystems that are in the list by now.
     let inventory = tiebeam_subsystem::inventory(&handle.context, &handle.rights, all);
     all.push(Box::new(inventory));
     let backups = backups(config, handle, all);
