@@ -82,6 +82,7 @@ impl AdminBackend {
     pub(crate) fn new(config: &Config, handle: Handle, probes: Arc<Probes>, subsystems: Subsystems) -> Arc<Self> {
         handle.rights.set_trusts_local(config.https.trust_local);
         let monitor = Monitor::new(&handle.context, &subsystems, Arc::clone(&probes));
+
         Arc::new(Self {
             name: config.node.name.clone(),
             role: config.node.role.clone(),
@@ -166,11 +167,12 @@ impl AdminBackend {
                 if let Some(request) = FoundingRequest::decode(&request) {
                     return status.subsystems.founding.answer(from.role, request).await;
                 }
+
                 match from.role {
                     _ if request == discovery::REQUEST => Ok(discovery::answer(&status.handle.context)),
                     // The status is sent as JSON, so that nodes of different versions can ignore unknown fields.
                     _ if request.is_empty() => {
-                        serde_json::to_vec(&status.status()).map_err(|e| e.to_string()).map(Bytes::from)
+                        serde_json::to_vec(&status.status()).map_err(|error| error.to_string()).map(Bytes::from)
                     }
                     Role::Admin if let Some(remote) = remote => match from.node {
                         Identity::USER => remote.answer_user(&from.name, &request).await,
@@ -181,6 +183,7 @@ impl AdminBackend {
             }
             .boxed()
         };
+
         cluster.serve(Service::ADMIN, Arc::new(handler));
         Monitor::serve(self);
     }
@@ -234,12 +237,18 @@ impl AdminBackend {
 
     /// Returns the node's health. `describe` words the reasons that come from the tree and its subsystems.
     fn check_health(&self, describe: fn(&Unready) -> String) -> Health {
-        let mut reasons = Vec::new();
-        let mut live = true;
+        let cluster = self.handle.cluster();
+
         // This comes first, because other members get only the beginning of the reasons.
-        let exclusion = self.handle.cluster().exclusions().current().map(|exclusion| exclusion.to_string());
-        reasons.extend(exclusion.iter().cloned());
-        reasons.extend(self.is_stopping.load(Ordering::Relaxed).then(|| "node is about to leave".to_owned()));
+        let exclusion = cluster.exclusions().current();
+        let mut reasons = Vec::new();
+        if let Some(exclusion) = &exclusion {
+            reasons.push(exclusion.to_string());
+        }
+        if self.is_stopping.load(Ordering::Relaxed) {
+            reasons.push("node is about to leave".to_owned());
+        }
+
         if let Some(groups) = self.hosted_groups().filter(|groups| !serves_despite_hang(self.context(), groups)) {
             if groups.hung_disk().is_some() && !groups.hangs_beside_log() {
                 reasons.insert(0, tiebeam_api::LOG_HANGS.to_owned());
@@ -247,52 +256,61 @@ impl AdminBackend {
             reasons.extend(groups.blocked());
         }
         reasons.extend(tiebeam_resources::process::open_files_exhausted());
-        let quorum = self.handle.cluster().quorum_status();
-        let reached = self.handle.cluster().voters_reached().reached.len();
-        let voters = self.handle.cluster().voters().nodes.len();
-        match quorum {
-            QuorumStatus::Majority => {
-                let outage = self.context().availability.outage();
-                reasons.extend(outage.filter(|outage| *outage == Outage::NoLeader).map(|outage| outage.to_string()));
-            }
-            QuorumStatus::Unknown => {
-                reasons.push(format!("{reached} of {voters} core nodes are reached, no majority yet"))
-            }
-            QuorumStatus::CutOff { .. } => {
-                reasons.push(format!("cut off: {reached} of {voters} core nodes are reached"))
-            }
-        }
-        let mut stopped = self.hosted_groups().map(Groups::status).unwrap_or_default();
+
+        let quorum = cluster.quorum_status();
+        reasons.extend(self.lack_of_quorum(quorum));
+
+        let replicas = self.hosted_groups().map(Groups::status).unwrap_or_default();
         // Other groups without a leader don't count, nor does a new replica of `meta`: the node serves the rest.
-        let meta = stopped.iter().find(|group| group.group == GroupId::META && group.members.contains(&self.node()));
-        reasons.extend(meta.filter(|meta| meta.leader.is_none()).map(|_| "meta has no leader".to_owned()));
-        stopped.retain(|group| group.stopped.is_some());
-        live &= stopped.is_empty();
-        reasons.extend(stopped.iter().take(STOPPED_REPLICAS_MAX).map(|group| {
+        let meta = replicas.iter().find(|group| group.group == GroupId::META && group.members.contains(&self.node()));
+        if meta.is_some_and(|meta| meta.leader.is_none()) {
+            reasons.push("meta has no leader".to_owned());
+        }
+
+        let stopped: Vec<_> = replicas.iter().filter(|group| group.stopped.is_some()).collect();
+        let mut live = stopped.is_empty();
+        for group in stopped.iter().take(STOPPED_REPLICAS_MAX) {
             let why = group.stopped.as_deref().unwrap_or_default();
-            format!("replica of {} is stopped: {why}", self.group_name(group.group))
-        }));
+            reasons.push(format!("replica of {} is stopped: {why}", self.group_name(group.group)));
+        }
         if let more @ 1.. = stopped.len().saturating_sub(STOPPED_REPLICAS_MAX) {
             reasons.push(format!("{more} more replicas are stopped"));
         }
         reasons.extend(self.hosted_groups().and_then(Groups::unfinished_start).filter(|_| exclusion.is_none()));
-        if self.handle.cluster().is_displaced() {
+
+        if cluster.is_displaced() {
             live = false;
             reasons.push(DISPLACED.to_owned());
         }
-        if let Some(failure) = self.handle.cluster().failure() {
+        if let Some(failure) = cluster.failure() {
             live = false;
             reasons.push(describe(&Unready::new("a task of the cluster has failed").because(failure)));
         }
+
         reasons.extend(self.subsystems.tree.failures().iter().take(FAILURES_MAX).map(describe));
-        reasons
-            .extend(self.subsystems.iter().flat_map(|subsystem| subsystem.health()).map(|unready| describe(&unready)));
+        reasons.extend(self.subsystems.iter().flat_map(Subsystem::health).map(|unready| describe(&unready)));
+
         let quorum = match quorum {
             QuorumStatus::Majority => "majority",
             QuorumStatus::Unknown => "unknown",
             QuorumStatus::CutOff { .. } => "cut off",
         };
         Health { ready: reasons.is_empty(), live, node: self.node().0, reasons, standing: quorum.to_owned() }
+    }
+
+    /// Returns why the node isn't ready if it reaches no majority, or no leader within that majority.
+    fn lack_of_quorum(&self, quorum: QuorumStatus) -> Option<String> {
+        let reached = self.handle.cluster().voters_reached().reached.len();
+        let voters = self.handle.cluster().voters().nodes.len();
+
+        match quorum {
+            QuorumStatus::Majority => {
+                let outage = self.context().availability.outage();
+                outage.filter(|outage| *outage == Outage::NoLeader).map(|outage| outage.to_string())
+            }
+            QuorumStatus::Unknown => Some(format!("{reached} of {voters} core nodes are reached, no majority yet")),
+            QuorumStatus::CutOff { .. } => Some(format!("cut off: {reached} of {voters} core nodes are reached")),
+        }
     }
 
     /// Completes the start of a core that the stored layout gives no replicas, so that those that it gets later don't
@@ -338,7 +356,9 @@ impl AdminBackend {
             let request = self.handle.cluster().request(member.node, Service::ADMIN, Bytes::new(), timeout);
             serde_json::from_slice(&request.await.ok()?).ok()
         };
+
         let status: Option<NodeStatus> = answer.await;
+
         let layout = self.handle.layout().layout();
         let is_drained = layout.cores.contains(&member.node) && layout.placement.draining.contains(&member.node);
         let duty = match (member.role, layout.voter_status(member.node)) {
@@ -351,11 +371,13 @@ impl AdminBackend {
             (Role::Core, VoterStatus::Spare) => "spare",
             _ => "",
         };
+
         let (ready, unready_why) = match member.info.readiness {
             Readiness::Unknown => (None, String::new()),
             Readiness::Ready => (Some(true), String::new()),
             Readiness::NotReady(why) => (Some(false), why),
         };
+
         // Gossip forgets the zone of a node that is down.
         let stored_zone = layout.placement.zones.get(&member.node).filter(|_| member.info.zone.is_empty());
         MemberView {
@@ -469,6 +491,7 @@ impl Source for AdminBackend {
         // Figures of the real machine would change the size of messages, and a simulation wouldn't repeat.
         let is_real = self.http_drain.get().is_some();
         let disk = process::disk_space(self.handle.resources());
+
         let mut status = NodeStatus {
             id: self.node().0,
             name: self.name.clone(),
@@ -492,7 +515,9 @@ impl Source for AdminBackend {
             degraded_deployments: Vec::new(),
             catching_up: self.hosted_groups().into_iter().flat_map(Groups::catching_up).map(|group| group.0).collect(),
         };
-        self.subsystems.iter().for_each(|subsystem| subsystem.describe(&mut status));
+        for subsystem in self.subsystems.iter() {
+            subsystem.describe(&mut status);
+        }
         status
     }
 
@@ -506,7 +531,9 @@ impl Source for AdminBackend {
         tiebeam_pipeline::measure(self.handle.system(), scrape);
         self.subsystems.tree.measure(scrape);
         self.hosted_groups().inspect(|groups| groups.measure(scrape));
-        self.subsystems.iter().for_each(|subsystem| subsystem.measure(scrape));
+        for subsystem in self.subsystems.iter() {
+            subsystem.measure(scrape);
+        }
     }
 
     fn pipelines(&self) -> Vec<PipelineView> {

@@ -18,11 +18,13 @@ pub(crate) async fn maintain(dir: PathBuf, disk: Arc<dyn Disk>) {
     let ballast = Ballast::new(&dir, Arc::clone(&disk));
     let mut has_warned = false;
     let mut probed_at = tiebeam_world::now();
+
     loop {
         let is_probe_due = tiebeam_world::now().since(probed_at) >= PROBE_INTERVAL;
         if is_probe_due {
             probed_at = tiebeam_world::now();
         }
+
         let ballast = ballast.clone();
         let disk = Arc::clone(&disk);
         let check = move || {
@@ -32,10 +34,12 @@ pub(crate) async fn maintain(dir: PathBuf, disk: Arc<dyn Disk>) {
             ballast.adjust()
         };
         if let Ok(Err(error)) = tiebeam_world::blocking(check).await
-            && !std::mem::replace(&mut has_warned, true)
+            && !has_warned
         {
+            has_warned = true;
             tracing::warn!(%error, dir = %dir.display(), "ballast can't be kept: the node may not start on a full disk");
         }
+
         tiebeam_world::tick(CHECK_INTERVAL).await;
     }
 }

@@ -82,6 +82,7 @@ impl Watcher {
             expiry.warn(Chain::Cluster, cluster.certificates());
             tiebeam_world::tick(POLL_INTERVAL).await;
             let latest = config.borrow_and_update().clone();
+
             // The host renews the certificate of a hosted node.
             if !latest.is_hosted() && renewal.is_due(tiebeam_world::now(), *validity, tiebeam_world::wall_clock_ms()) {
                 match renew(&latest, cluster).await {
@@ -96,6 +97,7 @@ impl Watcher {
                     }
                 }
             }
+
             if !files.observe(stamps(&latest.tls).await) {
                 continue;
             }
@@ -142,26 +144,29 @@ async fn renew(config: &Config, cluster: &Cluster) -> Result<Credentials, Reload
 }
 
 async fn use_certificate(config: &Config, cluster: &Cluster, pem: &[u8]) -> Result<Credentials, ReloadError> {
-    let bad = |error: String| ReloadError::Issued(error);
     let config = config.clone();
     let pem = pem.to_vec();
+
     let written = tiebeam_world::blocking(move || {
         let read = |path: &std::path::Path| std::fs::read(path).map_err(|error| error.to_string());
         let authority = read(&config.tls.ca)?;
         let key = read(&config.tls.key)?;
         let credentials = Credentials::from_pem(&authority, &pem, &key).map_err(|error| error.to_string())?;
+
         if *credentials.identity() != config.identity() {
             return Err(format!("it is for {}", credentials.identity()));
         }
         // The current certificate may come from a company's authority, while the cluster's own authority issues new
         // ones.
         credentials.check_authority().map_err(|error| format!("it isn't signed by an authority in tls.ca: {error}"))?;
+
         // Write the file before using the certificate, since peers must not see one that a crash could lose.
         let pem = String::from_utf8(pem).map_err(|error| error.to_string())?;
         tiebeam_net::ca::write_certificate(&config.tls.cert, &pem).map_err(|error| error.to_string())?;
         Ok(credentials)
     });
-    let credentials = written.await.map_err(|_| ReloadError::Interrupted)?.map_err(bad)?;
+
+    let credentials = written.await.map_err(|_| ReloadError::Interrupted)?.map_err(ReloadError::Issued)?;
     cluster.rotate(credentials.clone())?;
     Ok(credentials)
 }

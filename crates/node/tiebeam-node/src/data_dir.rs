@@ -52,6 +52,7 @@ impl Owner {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(source) => return Err(DataDirError::Unwritable { dir: dir.to_owned(), source }),
         };
+
         let damaged = |reason: &str| DataDirError::Damaged { path: path.clone(), reason: reason.to_owned() };
         let text = std::str::from_utf8(&bytes).map_err(|_| damaged("it isn't text"))?;
         let owner: Self = toml::from_str(text).map_err(|error| match toml::from_str::<VersionOnly>(text) {
@@ -61,6 +62,7 @@ impl Owner {
             }
             _ => damaged(error.message()),
         })?;
+
         if owner.sum.is_some_and(|sum| sum != owner.checksum()) {
             return Err(damaged("its checksum is wrong"));
         }
@@ -80,7 +82,7 @@ pub enum DataDirError {
     /// The directory can't be created or written.
     #[error("data directory {dir} can't be written")]
     Unwritable {
-        /// The directory.
+        /// The value of `node.dir`. The failure may concern a file within it.
         dir: PathBuf,
         /// The error of the operating system.
         #[source]
@@ -89,7 +91,7 @@ pub enum DataDirError {
     /// Another process uses the directory.
     #[error("data directory {dir} is in use by another process")]
     InUse {
-        /// The directory.
+        /// The directory whose file `node.lock` the other process has locked.
         dir: PathBuf,
     },
     /// The directory belongs to another node.
@@ -98,7 +100,7 @@ pub enum DataDirError {
          not to node {id} of cluster {cluster:?}"
     )]
     Foreign {
-        /// The directory.
+        /// The value of `node.dir`, whose `node.toml` names the other node.
         dir: PathBuf,
         /// The id of the node that owns the directory.
         found_id: u64,
@@ -115,7 +117,7 @@ pub enum DataDirError {
          give the node an empty directory, or its previous one"
     )]
     Unclaimed {
-        /// The directory.
+        /// The value of `node.dir`, in which the unknown files are.
         dir: PathBuf,
     },
     /// The directory was used at a cluster version that this program doesn't support.
@@ -124,9 +126,9 @@ pub enum DataDirError {
         ClusterVersion::NEWEST
     )]
     TooNew {
-        /// The directory.
+        /// The directory that a newer program has used.
         dir: PathBuf,
-        /// Its version.
+        /// The cluster version that its `node.toml` records.
         version: ClusterVersion,
     },
     /// The directory has the data of a core with subsystems that this program lacks.
@@ -135,7 +137,7 @@ pub enum DataDirError {
          with that feature of `tiebeam`"
     )]
     MissingFeature {
-        /// The directory.
+        /// The directory that a program with more features has used.
         dir: PathBuf,
         /// The feature of the crate `tiebeam` that the data needs.
         feature: &'static str,
@@ -146,13 +148,13 @@ pub enum DataDirError {
          was removed; hint: start the program with the feature `cluster` again, and copy the keys to a new cluster"
     )]
     FounderRemoved {
-        /// The directory.
+        /// The directory whose file `feature` records the removal.
         dir: PathBuf,
     },
     /// The file `node.toml` is damaged.
     #[error("{path} is damaged: {reason}")]
     Damaged {
-        /// The file.
+        /// The damaged file: `node.toml`, or one of the lists of nodes beside it.
         path: PathBuf,
         /// What is damaged.
         reason: String,
@@ -210,12 +212,14 @@ pub(crate) fn claim(dir: &Path, id: NodeId, cluster: &str) -> Result<Claim, Data
     let unwritable = |source| DataDirError::Unwritable { dir: dir.to_owned(), source };
     fs::create_dir_all(dir).map_err(unwritable)?;
     let mut owner = owner(dir, id, cluster)?;
+
     let lock = fs::File::create(dir.join(LOCK_FILE)).map_err(unwritable)?;
     match lock.try_lock() {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => return Err(DataDirError::InUse { dir: dir.to_owned() }),
         Err(TryLockError::Error(source)) => return Err(unwritable(source)),
     }
+
     Ballast::new(dir, Arc::new(RealDisk)).release_for_start().map_err(unwritable)?;
     let is_new = !dir.join(OWNER_FILE).exists();
     owner.incarnation = (owner.incarnation + 1).max(wall_clock_s());
@@ -238,6 +242,7 @@ fn owner(dir: &Path, id: NodeId, cluster: &str) -> Result<Owner, DataDirError> {
         if entries.any(|entry| entry.is_ok_and(|entry| !may_be_without_owner(&entry.file_name()))) {
             return Err(DataDirError::Unclaimed { dir: dir.to_owned() });
         }
+
         return Ok(Owner {
             id: id.0,
             cluster: cluster.to_owned(),
@@ -246,6 +251,7 @@ fn owner(dir: &Path, id: NodeId, cluster: &str) -> Result<Owner, DataDirError> {
             sum: None,
         });
     };
+
     if owner.id != id.0 || owner.cluster != cluster {
         return Err(DataDirError::Foreign {
             dir: dir.to_owned(),

@@ -59,13 +59,17 @@ pub(crate) async fn founders(config: &Config, cluster: &Cluster) -> Result<Vec<N
     if !config.cluster.cores.is_empty() {
         return Ok(config.cores().into_keys().collect());
     }
+
+    // The configuration names only seeds.
     let dir = config.node.dir.clone();
     let stored = data_dir::read_ids(&dir, FOUNDERS_FILE)?;
     let founders = if stored.is_empty() { wait_for_answer(cluster).await?.founders } else { stored.clone() };
+
     // With an empty directory, a sole founder would found a second cluster.
     if founders.contains(&cluster.node()) {
         return Err(StartError::FounderWithoutCores);
     }
+
     if stored.is_empty() {
         store_founders(&dir, &founders)?;
     }
@@ -116,12 +120,16 @@ async fn ask(cluster: &Cluster) -> Result<Answer, String> {
     members.retain(|member| member.live && member.reach == Reach::Connected && member.node != cluster.node());
     let index = tiebeam_world::random().checked_rem(members.len() as u64).ok_or("no seed accepts a connection")?;
     let asked = &members[index as usize];
+
     let answer = cluster.request(asked.node, Service::ADMIN, REQUEST.into(), ANSWER_TIMEOUT).await;
     let answer = answer.map_err(|error| format!("{} is starting, or its program is too old: {error}", asked.name))?;
     let answer = codec::decode(FORMAT, &answer).ok().filter(|answer: &Answer| !answer.founders.is_empty());
     let answer = answer.ok_or_else(|| format!("the answer of {} can't be decoded", asked.name))?;
+
     let others = answer.cores.iter().filter(|(core, _)| **core != cluster.node());
-    others.for_each(|(core, address)| cluster.dial_core(*core, *address));
+    for (core, address) in others {
+        cluster.dial_core(*core, *address);
+    }
     Ok(answer)
 }
 

@@ -52,6 +52,7 @@ impl Handle {
         let telemetry = Telemetry::new(&context);
         #[cfg(feature = "durable")]
         let durable = durable::DurableClients::new(&context);
+
         Self {
             #[cfg(feature = "node")]
             whole: whole::WholeClients::new(&context, &durable),

@@ -30,9 +30,11 @@ impl Node {
     pub async fn reload_on_hangup(&self, read: impl Fn() -> Result<Config, ConfigError>) -> Infallible {
         // If no handler can be installed, SIGHUP ends the process, as is its default.
         let Ok(mut hangup) = signal(SignalKind::hangup()) else { return std::future::pending().await };
+
         loop {
             // `recv` returns none only when the runtime shuts down.
             let Some(()) = hangup.recv().await else { return std::future::pending().await };
+
             let error: Box<dyn Error> = match read() {
                 Ok(config) => match self.reload(config).await {
                     Ok(()) => continue,
@@ -40,8 +42,9 @@ impl Node {
                 },
                 Err(error) => error.into(),
             };
-            if matches!(error.downcast_ref::<ReloadError>(), Some(ReloadError::Certificate(_) | ReloadError::Rotate(_)))
-            {
+
+            let reload_error = error.downcast_ref::<ReloadError>();
+            if matches!(reload_error, Some(ReloadError::Certificate(_) | ReloadError::Rotate(_))) {
                 tracing::error!(
                     error,
                     "certificate in the configuration can't be used; the previous one stays in effect, and the rest was applied"

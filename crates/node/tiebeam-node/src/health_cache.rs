@@ -44,13 +44,16 @@ impl HealthCache {
         if let Some(last) = last.as_ref().filter(|last| last.cores == cores && tiebeam_world::now() < last.expires) {
             return last.clone();
         }
+
         let (view, expected) = futures::future::join(view, source.expected_groups()).await;
         let health = ClusterHealth::assess(&view, &expected);
+
         let replicas: usize = health.groups.iter().map(|group| group.replicas.len()).sum();
         let expires = tiebeam_world::now() + (AGE_MAX + AGE_PER_REPLICA * replicas as u32);
         #[cfg(feature = "durable")]
         let replica_sets =
             crate::replica_sets::from_health(&health, &view, &expected, last.as_ref().map(|last| &*last.replica_sets));
+
         let new = CachedHealth {
             #[cfg(feature = "durable")]
             replica_sets: Arc::new(replica_sets),

@@ -32,6 +32,7 @@ pub(crate) async fn follow_host(running: watch::Sender<Config>, cluster: Cluster
         let Ok(Some((section, https))) = tiebeam_world::blocking(ConfigSource::sections_of_host).await else {
             continue;
         };
+
         let current = running.borrow().clone();
         let mut changed = current.clone();
         changed.adopt_reloadable(&Config { cluster: section, ..current.clone() });
@@ -39,6 +40,7 @@ pub(crate) async fn follow_host(running: watch::Sender<Config>, cluster: Cluster
         if changed == current {
             continue;
         }
+
         set_access(&changed);
         match certificates::apply_admission(&changed, &cluster) {
             Ok(()) => {

@@ -100,19 +100,24 @@ impl Https {
             let mut failures = Failures::default();
             let mut was_valid = true;
             let mut expiry = ExpiryLog::default();
+
             loop {
                 tiebeam_world::tick(POLL_INTERVAL).await;
+
                 let error = https.prepare(None).await.map(Renewal::apply).err().map(|error| error_chain(&error));
                 if let Some(error) = failures.observe(error) {
                     tracing::error!(error, "files for HTTPS can't be used; the previous certificate stays in use");
                 }
+
                 if !https.config.lock().await.https.uses_node_certificate() {
                     expiry.warn(Chain::Https, https.tls.certificate().chain());
                 }
+
                 let is_valid = https.tls.certificate().validity().contains(tiebeam_world::wall_clock_ms());
-                if std::mem::replace(&mut was_valid, is_valid) && !is_valid {
+                if was_valid && !is_valid {
                     tracing::error!("certificate for HTTPS isn't valid now; clients refuse it until it is replaced");
                 }
+                was_valid = is_valid;
             }
         })
     }

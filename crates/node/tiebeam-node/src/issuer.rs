@@ -107,15 +107,18 @@ impl Issuer {
         if let Some(host) = tiebeam_net::hosted::host_of(peer.node, &peer.name) {
             return Err(format!("{} gets its certificates from {host}", peer.node));
         }
+
         let now = tiebeam_world::now();
         let mut issued = lock(&self.issued);
         if issued.get(&peer.node).is_some_and(|last| now.since(*last) < ISSUE_INTERVAL_MIN) {
             return Err(format!("{} got a certificate within the last minute", peer.node));
         }
+
         let cluster = self.authority.cluster().to_owned();
         let identity = Identity { node: peer.node, name: peer.name.clone(), role: peer.role, cluster };
         let certificate = self.authority.sign(identity.clone(), request, valid_for(self.lifetime));
         let certificate = certificate.map_err(|error| error.to_string())?;
+
         issued.insert(peer.node, now);
         tracing::info!(peer = %identity, "renewed a node's certificate");
         Ok(certificate)

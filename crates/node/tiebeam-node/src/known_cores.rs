@@ -27,6 +27,7 @@ pub(crate) async fn run(cluster: Cluster, dir: PathBuf) {
 async fn record(cluster: &Cluster, dir: PathBuf) {
     let mut events = cluster.subscribe();
     let mut written = String::new();
+
     while events.next().await.is_some() {
         let others = cluster.members().into_iter().filter(|member| member.node != cluster.node());
         // A seed file with more addresses would be refused.
@@ -36,6 +37,7 @@ async fn record(cluster: &Cluster, dir: PathBuf) {
         if text.is_empty() || text == written {
             continue;
         }
+
         let to = dir.clone();
         let bytes = text.clone();
         let done = tiebeam_world::blocking(move || data_dir::replace_file(&to, CORES_FILE, bytes.as_bytes())).await;

@@ -45,11 +45,11 @@ pub enum Ports {
 /// A prepared node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalNode {
-    /// Its id.
+    /// The node's id. Ids count from 1, first the cores and then the edges.
     pub id: NodeId,
     /// Its name, such as `core-1`.
     pub name: String,
-    /// Its role.
+    /// Whether the node is a core or an edge. Its name begins with the same word.
     pub role: Role,
     /// The address on which it serves HTTP.
     pub http: SocketAddr,
@@ -74,7 +74,7 @@ pub enum LocalError {
     /// A file or a directory can't be read or written.
     #[error("{} can't be read or written", path.display())]
     File {
-        /// The path.
+        /// The file or directory on which the operation has failed.
         path: PathBuf,
         /// The error of the operating system.
         #[source]
@@ -94,13 +94,13 @@ pub enum LocalError {
         dir.display()
     )]
     Id {
-        /// The directory.
+        /// The directory of the local cluster.
         dir: PathBuf,
         /// The node's name.
         name: String,
-        /// Its id.
+        /// The id that the node has in that directory.
         found: u64,
-        /// The expected id.
+        /// The id that it would get with the requested number of cores.
         id: u64,
     },
     /// A node can't be started as a process.
@@ -115,7 +115,7 @@ pub enum LocalError {
     /// Another program listens on a port.
     #[error("port {address} ({what}) is in use by another program")]
     InUse {
-        /// The address.
+        /// The loopback address and the port that a node needs.
         address: SocketAddr,
         /// `http` or `quic`.
         what: &'static str,
@@ -175,12 +175,15 @@ fn write_nodes(
     if !(1..=9).contains(&cores) || edges > 16 {
         return Err(LocalError::Shape { cores, edges });
     }
+
     fs::create_dir_all(dir).map_err(file_error(dir))?;
     let dir = dir.canonicalize().map_err(file_error(dir))?;
     let authority = Authority::load(&dir.join("ca")).or_else(|_| Authority::create(&dir.join("ca"), CLUSTER))?;
+
     let names = (1..=cores).map(|n| (Role::Core, n)).chain((1..=edges).map(|n| (Role::Edge, n)));
     let names: Vec<(NodeId, Role, String)> =
         (1..).map(NodeId).zip(names).map(|(id, (role, n))| (id, role, format!("{role}-{n}"))).collect();
+
     let found = names.iter().map(|(id, _, name)| existing_addresses(&dir, *id, name)).collect::<Result<Vec<_>, _>>()?;
     let node = |((id, role, name), (http, quic)): ((NodeId, Role, String), Addresses)| LocalNode {
         id,
@@ -191,11 +194,13 @@ fn write_nodes(
         name,
     };
     let nodes: Vec<LocalNode> = names.into_iter().zip(addresses(ports, &found)?).map(node).collect();
+
     let cookie = cookie(&dir)?;
     let voters: BTreeMap<u64, SocketAddr> =
         nodes.iter().filter(|n| n.role == Role::Core).map(|n| (n.id.0, n.quic)).collect();
     // With permits, several cores don't listen for an earlier cluster first, and never found a second one.
     let needs_permits = cores > 1 && nodes.iter().all(|node| !dir.join(&node.name).exists());
+
     for node in &nodes {
         let Some(sections) = sections(node) else { continue };
         issue(&authority, &dir.join("certs"), node)?;
@@ -203,6 +208,7 @@ fn write_nodes(
             let permit = founding_files::permit_beside(&dir.join(format!("certs/{}.pem", node.name)));
             fs::write(&permit, "").map_err(file_error(&permit))?;
         }
+
         let text = config(&dir, node, &cookie, &voters) + &sections;
         // A running node may read its file at any time, so the file is only written if it changes.
         if fs::read_to_string(&node.config).ok().as_ref() != Some(&text) {
@@ -259,6 +265,7 @@ fn addresses(ports: Ports, found: &[Option<Addresses>]) -> Result<Vec<Addresses>
     if ports == Ports::Default {
         return free_addresses(Ipv4Addr::LOCALHOST, found);
     }
+
     let host = || {
         let [a, b, ..] = tiebeam_world::random().to_le_bytes();
         Ipv4Addr::new(127, a.clamp(1, 254), b, 1)

@@ -35,7 +35,10 @@ impl LostCores {
         let stored = data_dir::read_ids_on(&*disk, dir, LOST_FILE)?;
         let damaged = |error: io::Error| DataDirError::Damaged { path: dir.join(LOST_FILE), reason: error.to_string() };
         // Not `forget`: gossip may have named a core of a later cluster by now, whose registrations must stay.
-        stored.iter().try_for_each(|core| cluster.ban(*core)).map_err(io::Error::other).map_err(damaged)?;
+        for core in &stored {
+            cluster.ban(*core).map_err(|error| damaged(io::Error::other(error)))?;
+        }
+
         // Without this file the list counts for the cluster that the node meets next, which is the safe side.
         let text = data_dir::read_text(&*disk, &dir.join(LOST_EPOCH_FILE)).unwrap_or_default();
         let first_epoch = Mutex::new(first_epoch_file::decode(&text));
@@ -100,7 +103,10 @@ pub(crate) fn read(dir: &Path) -> Result<BTreeSet<NodeId>, DataDirError> {
 }
 
 fn refuse(cluster: &Cluster, cores: &BTreeSet<NodeId>) -> io::Result<()> {
-    cores.iter().try_for_each(|core| cluster.forget(*core)).map_err(io::Error::other)
+    for core in cores {
+        cluster.forget(*core).map_err(io::Error::other)?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

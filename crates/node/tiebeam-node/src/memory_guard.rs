@@ -61,11 +61,13 @@ fn kill_largest(proc_dir: &Path, limit_bytes: u64) -> Option<u64> {
             leaders.push(process);
         }
     }
+
     let largest = leaders.iter().max_by_key(|leader| group_bytes[&leader.group])?;
     let bytes = group_bytes[&largest.group];
     if bytes < limit_bytes / SMALL_SHARE {
         return None;
     }
+
     let group = Pid::from_raw(i32::try_from(largest.group).ok()?)?;
     kill_process_group(group, Signal::KILL).ok()?;
     tracing::error!(

@@ -20,6 +20,7 @@ fn stage(stage: StageInfo) -> StageView {
         _ => "processor",
     };
     let micros = |latency: Duration| u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
+
     StageView {
         name: stage.name,
         kind: kind.to_owned(),

@@ -121,6 +121,7 @@ impl Probes {
             // The configuration names only the founder, and the cluster may have grown since.
             drop(self.layout.changed_from(None).await);
         }
+
         let mut events = self.cluster.subscribe();
         let mut interval = INTERVAL_MIN;
         let started = tiebeam_world::now();
@@ -128,6 +129,7 @@ impl Probes {
             let outcomes = self.probe_voters().await;
             self.clock.compare(self.cluster.node(), &outcomes);
             self.versions.learn(&outcomes).await;
+
             let is_only_core = self.layout.layout().cores.iter().eq([&self.cluster.node()]);
             let has_waited = tiebeam_world::now().since(started) >= EDGES_WAIT;
             if is_only_core
@@ -137,6 +139,7 @@ impl Probes {
             {
                 tracing::debug!(reason, "cluster version stays");
             }
+
             interval = match tiebeam_world::timeout(interval, events.next()).await {
                 Ok(Some(_)) => INTERVAL_MIN,
                 Ok(None) => return std::future::pending().await,
@@ -194,6 +197,7 @@ impl Probes {
         if node == self.cluster.node() {
             return Outcome::Answered { answer: self.own_answer(), read_at: tiebeam_world::now() };
         }
+
         let sent = tiebeam_world::now();
         let answer = match self.cluster.request(node, Service::ADMIN, Probe { version }.encode(), ANSWER_TIMEOUT).await
         {
@@ -202,6 +206,7 @@ impl Probes {
             Err(_) => return Outcome::Silent,
         };
         let Some(answer) = answer else { return Outcome::Unsupported };
+
         match tiebeam_world::now().since(sent) {
             // This node was paused, and can't tell when the other one read its clock.
             round_trip if round_trip > ANSWER_TIMEOUT => Outcome::Silent,

@@ -240,6 +240,7 @@ impl Monitor {
             let members = cluster.members();
             let ((state, mut findings), reports) =
                 join(self.check_cluster(backend, members.clone()), self.ask_nodes(members.clone())).await;
+
             let mut running = RunningNodes::default();
             let mut left = Vec::new();
             let mut voters = Vec::new();
@@ -251,6 +252,7 @@ impl Monitor {
                         continue;
                     }
                 };
+
                 findings.add_outcomes(Some(member.node), report.outcomes);
                 left.extend(report.left);
                 running.add(&report.reached, &members);
@@ -261,6 +263,7 @@ impl Monitor {
                     voters.push(member);
                 }
             }
+
             let share = Request::Adopt(self.update_ledger(&state, findings, &left, &running));
             if self.is_voter(cluster.node()) {
                 // A voter that misses this gets the ledger of the next round.
@@ -274,7 +277,9 @@ impl Monitor {
         let mut findings = Findings::of_health(&state);
         findings.add_outcomes(None, findings::check_cluster(&self.checks, &state).await);
         if self.context.cluster.role() == Role::Edge {
-            findings::without_reporter(&self.context.name).into_iter().for_each(|problem| findings.add(problem));
+            for problem in findings::without_reporter(&self.context.name) {
+                findings.add(problem);
+            }
         }
         (state, findings)
     }
@@ -319,21 +324,29 @@ impl Monitor {
         let now_ms = u64::try_from(cluster.clock().now_ms()).unwrap_or(0);
         // A minority takes the others for down. It records no events, and adopts their ledger when it returns.
         let speaks_for_cluster = self.is_voter(cluster.node()) && cluster.quorum_status() == QuorumStatus::Majority;
+
         let mut state = lock(&self.state);
         state.refreshed = now();
         let ledger = &mut state.ledger;
         ledger.groups = reported.health.groups.len() as u32;
+
         ledger.down_edges.update(&running.mark_up(&reported.view.members), left, &layout.layout().removed);
         ledger.down_edges.remove_departed(|edge| cluster.has_departed(edge));
-        ledger.down_edges.problems().for_each(|problem| findings.add(problem));
+        for problem in ledger.down_edges.problems() {
+            findings.add(problem);
+        }
+
         if cluster.quorum_status() != QuorumStatus::Majority {
             findings.suspect_own_network(&self.context.name);
         }
         running.correct(&mut findings, &self.context.name);
+
         ledger.update(findings, now_ms);
         if speaks_for_cluster {
             ledger.version = ledger.version.saturating_add(1);
-            ledger.take_events(now_ms).into_iter().for_each(|event| events.record_system(event));
+            for event in ledger.take_events(now_ms) {
+                events.record_system(event);
+            }
         }
         ledger.clone()
     }

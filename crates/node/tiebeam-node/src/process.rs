@@ -30,10 +30,12 @@ pub(crate) fn measure(resources: &ResourceMonitor, scrape: &mut Scrape) {
         scrape.gauge("process_open_fds", "Files and sockets that the process has open.", open);
     }
     scrape.gauge("process_max_fds", "Files and sockets that the process may have open.", open_files_max());
+
     let help = "Log lines dropped since they could not be written at once.";
     scrape.counter("tiebeam_node_dropped_log_lines_total", help, telemetry::dropped_lines());
     let help = "Spans of traces dropped since the collector didn't take them in time.";
     scrape.counter("tiebeam_node_dropped_spans_total", help, otlp::dropped_spans());
+
     if let Some(disk) = disk_space(resources) {
         scrape.gauge("tiebeam_storage_disk_bytes", "Size of the disk with the node's directory.", disk.total_bytes);
         scrape.gauge("tiebeam_storage_disk_free_bytes", "What the node may still write to that disk.", disk.free_bytes);

@@ -97,8 +97,15 @@ impl<T: Send + 'static> IntoFuture for BackgroundTask<T> {
 impl Tasks {
     pub(crate) fn new(node: Arc<str>, system: System, limits: &BackgroundSection) -> Self {
         let slots = Arc::new(Semaphore::new(limits.tasks_max as usize));
-        let (supervisor, is_stopping) = Default::default();
-        Self { node, system, limits: limits.clone(), slots, running: Arc::default(), supervisor, is_stopping }
+        Self {
+            node,
+            system,
+            limits: limits.clone(),
+            slots,
+            running: Arc::default(),
+            supervisor: watch::Sender::default(),
+            is_stopping: watch::Sender::default(),
+        }
     }
 
     /// Starts `work` as a task. While `background.tasks_max` tasks run, it waits until one has ended; callers get their

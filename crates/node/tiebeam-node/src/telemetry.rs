@@ -83,6 +83,7 @@ pub(crate) fn install_with(format: LogFormat) {
         Ok(base) => (base, filter::doubt(&directives)),
         Err(error) => (EnvFilter::new(DEFAULT_FILTER), Some(format!("{error}, so the default filter applies"))),
     };
+
     let names_openraft = base.to_string().contains("openraft");
     let (filter, mut live) = filter::reloadable(base);
     let colours = io::IsTerminal::is_terminal(&io::stderr()) && std::env::var_os("NO_COLOR").is_none();
@@ -91,16 +92,19 @@ pub(crate) fn install_with(format: LogFormat) {
     if subscriber.with(text.event_format(TextUnlessJson)).try_init().is_err() {
         return;
     }
+
     // `tiebeam_log` would hide openraft's lines for the whole life of a replica. The filter can show them later.
     if !names_openraft && !tracing::enabled!(target: "openraft", Level::DEBUG) {
         live.extend_base("openraft=off");
     }
     tiebeam_log::show_raft_log();
     live.activate();
+
     EnteredSpans::rely_on_count();
     IS_INSTALLED.store(true, Ordering::Relaxed);
     KEEPS_LINES.store(true, Ordering::Relaxed);
     secrets::mask_panics();
+
     if format == LogFormat::Json {
         use_json();
     }

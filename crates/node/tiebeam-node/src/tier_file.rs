@@ -35,6 +35,7 @@ pub(crate) fn adopt(dir: &Path, own: Tier) -> Result<(), DataDirError> {
             _ => Err(DataDirError::FounderRemoved { dir: dir.to_owned() }),
         };
     }
+
     let stored = read(dir).map_err(unwritable)?;
     if stored == own || (stored < own && has_log) {
         return Ok(());
@@ -56,6 +57,7 @@ pub(crate) async fn raise(kv: Kv, dir: PathBuf, own: Tier) {
     while kv.get(TIER_FILE).await.is_err() {
         tiebeam_world::sleep(MAJORITY_PAUSE).await;
     }
+
     let mut retry = Retry::default();
     loop {
         let dir = dir.clone();
@@ -73,6 +75,7 @@ pub(crate) async fn record_removed_founder(manager: LayoutManager, dir: PathBuf)
         layout = manager.changed_from(Some(&layout)).await;
     }
     tracing::warn!("a founding core was removed, so this cluster can't get the feature `durable` or `node`");
+
     let mut retry = Retry::default();
     loop {
         let dir = dir.clone();

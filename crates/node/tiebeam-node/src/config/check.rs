@@ -68,6 +68,7 @@ impl Config {
                 return invalid_value(key, "(secret)", "expected the path of a file, not its content");
             }
         }
+
         let is_empty = |path: &Path| path.as_os_str().is_empty();
         let missing = [
             ("node.id", node.id == 0),
@@ -80,7 +81,10 @@ impl Config {
             ("cluster.cookie", cluster.cookie.is_empty()),
             ("cluster.cores", cluster.cores.is_empty() && cluster.seeds.is_empty()),
         ];
-        missing.iter().find(|(_, missing)| *missing).map_or(Ok(()), |(key, _)| Err(ConfigError::Missing(key)))
+        match missing.iter().find(|(_, is_missing)| *is_missing) {
+            Some((key, _)) => Err(ConfigError::Missing(key)),
+            None => Ok(()),
+        }
     }
 
     fn check_names(&self) -> Result<(), ConfigError> {
@@ -91,9 +95,11 @@ impl Config {
                 return invalid_value(key, name, "a name has 1 to 16 lower-case letters, digits or hyphens");
             }
         }
+
         if self.node.zone.len() > ZONE_BYTES_MAX {
             return invalid_value("node.zone", &self.node.zone, "a zone has at most 64 bytes");
         }
+
         for (key, cookie) in
             [("cluster.cookie", &self.cluster.cookie), ("cluster.cookie_previous", &self.cluster.cookie_previous)]
         {
@@ -101,6 +107,7 @@ impl Config {
                 return invalid_value(key, "(secret)", "a cookie has at least 16 bytes");
             }
         }
+
         match self.deny_list() {
             Ok(_) => Ok(()),
             Err(error) => {
@@ -129,6 +136,7 @@ impl Config {
             ("resources.files_alarm_percent", resources.files_alarm_percent.into(), 10..=100),
             ("resources.files_refuse_percent", resources.files_refuse_percent.into(), 10..=100),
         ];
+
         for (key, value, range) in ranges {
             if !range.contains(&value) {
                 return invalid_value(
@@ -154,10 +162,12 @@ impl Config {
                 return invalid_value(key, value, &format!("expected {one} or {other}; did you mean {nearest:?}?"));
             }
         }
+
         if self.role() != Role::Core && !self.join.authority.as_os_str().is_empty() {
             let authority = self.join.authority.display().to_string();
             return invalid_value("join.authority", &authority, "only a core node issues certificates");
         }
+
         if self.role() == Role::Core && self.node.is_temporary() {
             return invalid_value("node.temporary", "true", "only an edge can be temporary, since a core keeps data");
         }
@@ -174,9 +184,11 @@ impl Config {
                 format!("expected at most {LABELS_MAX}, each with a name and at most {LABEL_BYTES_MAX} bytes");
             return invalid_value("node.labels", &format!("{} labels", labels.len()), &expected);
         }
+
         // The limit of open files is known only when the node starts.
         super::listener::ListenerSettings::read(&self.services, &self.node.dir, u64::MAX)
             .map_err(|InvalidValue { key, value, reason }| ConfigError::Value { key, value, reason })?;
+
         if !self.runs_instances() && (self.services.configures_instances() || !labels.is_empty()) {
             let reason = "node.labels or another key of [services] is set on a core node, so expected true";
             return invalid_value("services.on_core", "false", reason);
@@ -214,22 +226,26 @@ impl Config {
                 return invalid_value(key, "", "a certificate and its key are set together");
             }
         }
+
         if cluster.seeds.len() > SEEDS_MAX {
             return invalid_value("cluster.seeds", &cluster.seeds.join(", "), "expected at most 64 seeds");
         }
         if let Some(error) = cluster.seeds.iter().find_map(|seed| seed.parse::<Seed>().err()) {
             return invalid_value("cluster.seeds", &error.seed, error.why);
         }
-        let advertise = Some(("listen.advertise", &listen.advertise)).filter(|(_, at)| !at.is_empty());
-        for (key, at) in cluster.cores.values().map(|at| ("cluster.cores", at)).chain(advertise) {
-            match at.parse() {
+
+        let advertise = Some(("listen.advertise", &listen.advertise)).filter(|(_, address)| !address.is_empty());
+        for (key, address) in cluster.cores.values().map(|address| ("cluster.cores", address)).chain(advertise) {
+            match address.parse() {
                 Ok(Seed::Address(_) | Seed::Name { .. }) => {}
-                Ok(Seed::File(_)) => return invalid_value(key, at, "a node is at ADDRESS:PORT or NAME:PORT"),
+                Ok(Seed::File(_)) => return invalid_value(key, address, "a node is at ADDRESS:PORT or NAME:PORT"),
                 Err(error) => {
-                    return invalid_value(key, at, &format!("a node is at ADDRESS:PORT or NAME:PORT: {}", error.why));
+                    let reason = format!("a node is at ADDRESS:PORT or NAME:PORT: {}", error.why);
+                    return invalid_value(key, address, &reason);
                 }
             }
         }
+
         let cores = self.cores();
         if cores.len() != cluster.cores.len() || cores.len() > 9 {
             let keys: Vec<_> = cluster.cores.keys().cloned().collect();
@@ -239,12 +255,14 @@ impl Config {
                 "expected 1 to 9 core nodes as ID = \"ADDRESS:PORT\"",
             );
         }
-        let others = || cores.iter().filter(|(id, _)| **id != self.id()).map(|(_, at)| at);
-        let is_v6 = |at: &Seed| matches!(at, Seed::Address(at) if at.is_ipv6());
+
+        let others = || cores.iter().filter(|(id, _)| **id != self.id()).map(|(_, seed)| seed);
+        let is_v6 = |seed: &Seed| matches!(seed, Seed::Address(address) if address.is_ipv6());
         if listen.quic.is_ipv4() && others().next().is_some() && others().all(is_v6) {
             let reason = "no core node can be reached from there: all have IPv6 addresses; expected \"[::]\"";
             return invalid_value("listen.quic", &listen.quic.to_string(), reason);
         }
+
         if self.role() == Role::Edge && cores.contains_key(&self.id()) {
             return invalid_value("node.role", "edge", "this node's id is listed in cluster.cores");
         }

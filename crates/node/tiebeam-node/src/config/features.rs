@@ -29,6 +29,7 @@ pub(super) fn remove_missing(tier: Tier, table: &mut Table) -> Result<(), Missin
         table.remove("models");
         remove_key(table, "node", "labels");
     }
+
     for (section, keys) in table.iter() {
         for (key, value) in keys.as_table().into_iter().flatten() {
             let needed = tier_of(section, key);
@@ -38,6 +39,7 @@ pub(super) fn remove_missing(tier: Tier, table: &mut Table) -> Result<(), Missin
             }
         }
     }
+
     for section in missing_sections(tier) {
         // Anything else is refused as an unknown key.
         if table.get(section).is_some_and(Value::is_table) {

@@ -68,6 +68,7 @@ fn optional<T: FromStr>(key: &'static str, text: &str, expected: &str) -> Result
 fn check_certificates(section: &ServicesSection) -> Result<(), InvalidValue> {
     let certs = section.https_certs.len();
     let keys = section.https_keys.len();
+
     if section.listen_https.is_empty() && certs > 0 {
         return Err(InvalidValue::new(
             "services.listen_https",
@@ -79,6 +80,7 @@ fn check_certificates(section: &ServicesSection) -> Result<(), InvalidValue> {
         let expected = format!("expected 1 to {ENTRIES_MAX} for services.listen_https");
         return Err(InvalidValue::new("services.https_certs", format!("{certs} entries"), expected));
     }
+
     if keys != certs {
         let expected = format!("expected {certs}, one for each of services.https_certs");
         return Err(InvalidValue::new("services.https_keys", format!("{keys} entries"), expected));

@@ -34,8 +34,15 @@ pub struct NodeSection {
 
 impl Default for NodeSection {
     fn default() -> Self {
-        let (name, role, zone, labels) = Default::default();
-        Self { id: 0, name, role, zone, labels, dir: "/var/lib/tiebeam".into(), drain_ms: 500 }
+        Self {
+            id: 0,
+            name: String::new(),
+            role: String::new(),
+            zone: String::new(),
+            labels: BTreeMap::new(),
+            dir: "/var/lib/tiebeam".into(),
+            drain_ms: 500,
+        }
     }
 }
 

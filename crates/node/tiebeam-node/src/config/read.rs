@@ -39,7 +39,7 @@ pub enum ConfigError {
     /// The file can't be read.
     #[error("configuration file {path} can't be read")]
     Read {
-        /// The file.
+        /// The path as the caller has given it.
         path: PathBuf,
         /// The error of the operating system.
         #[source]
@@ -51,7 +51,7 @@ pub enum ConfigError {
     /// The file isn't valid TOML, or a value has the wrong type.
     #[error("configuration {path} is not valid: {reason}")]
     Parse {
-        /// The file.
+        /// The configuration file. A value of the wrong type may also come from an environment variable.
         path: PathBuf,
         /// What is wrong, and where.
         reason: String,
@@ -59,7 +59,7 @@ pub enum ConfigError {
     /// The configuration has an unknown key.
     #[error("configuration {path} has unknown key {key:?}; did you mean {nearest:?}?")]
     UnknownKey {
-        /// The file.
+        /// The configuration file in which the key stands.
         path: PathBuf,
         /// The key, with its section.
         key: String,
@@ -82,7 +82,7 @@ pub enum ConfigError {
     Value {
         /// The key, with its section.
         key: &'static str,
-        /// Its value.
+        /// The value that is refused, or a stand-in such as `(secret)` for one that must not be shown.
         value: String,
         /// What is expected.
         reason: String,
@@ -132,7 +132,9 @@ impl ConfigSource {
     /// Returns `log.format` even if other keys are wrong, so that their errors can have that format.
     pub(crate) fn log_format(&self) -> LogFormat {
         let mut table: Table = self.text.as_ref().ok().and_then(|text| text.parse().ok()).unwrap_or_default();
-        self.environment.iter().for_each(|(name, value)| override_key(&mut table, name, value));
+        for (name, value) in &self.environment {
+            override_key(&mut table, name, value);
+        }
         trim_values(&mut table);
         table.get("log").and_then(|log| log.get("format")?.clone().try_into().ok()).unwrap_or_default()
     }
@@ -190,6 +192,7 @@ impl Config {
                 features::override_missing(TIER, &mut table, &name, &value);
             }
         }
+
         if let Err(MissingFeature { key, feature }) = features::remove_missing(TIER, &mut table) {
             return Err(ConfigError::MissingFeature { key, feature });
         }
@@ -197,11 +200,14 @@ impl Config {
             features::remove_optional_images(&mut table);
         }
         check_keys(path, &table)?;
+
+        // Two values are also needed as they were typed, before the trimming.
         let typed = |section: &str, key: &str| Some(table.get(section)?.get(key)?.as_str()?.to_owned());
         let cookie = typed("cluster", "cookie");
         let dir = typed("node", "dir");
         trim_values(&mut table);
         resolve_addresses(&mut table)?;
+
         let mut config: Self = serde_path_to_error::deserialize(table).map_err(|error| {
             let key = error.path().to_string();
             if SECRET_KEYS.iter().any(|secret| key.starts_with(secret)) {
@@ -209,6 +215,7 @@ impl Config {
             }
             invalid(format!("{}: {}", if key == "." { "file" } else { &key }, error.inner().message()))
         })?;
+
         config.keep_untrimmed(cookie, dir)?;
         config.check()?;
         Ok(config)
@@ -300,6 +307,7 @@ fn resolve_addresses(table: &mut Table) -> Result<(), ConfigError> {
         ("services", "listen", "services.listen", 80),
         ("services", "listen_https", "services.listen_https", 443),
     ];
+
     for (section, name, key, default_port) in listen {
         let Some(Value::String(text)) = table.get_mut(section).and_then(|section| section.get_mut(name)) else {
             continue;
@@ -308,6 +316,7 @@ fn resolve_addresses(table: &mut Table) -> Result<(), ConfigError> {
         if matches!(section, "kafka" | "services") && text.is_empty() {
             continue;
         }
+
         let wrong = |reason: String| ConfigError::Value { key, value: text.clone(), reason };
         let typed = input::HostPort::parse(text, Some(default_port)).map_err(|error| wrong(error.why.to_owned()))?;
         let address = typed.resolve_blocking().map_err(|error| wrong(error.to_string()))?[0];

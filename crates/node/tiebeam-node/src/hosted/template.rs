@@ -44,9 +44,11 @@ fn files(host: &Config, seeds: Vec<String>, slot: u64, dir: &Path, data: &Path) 
         let limits = format!("a node hosts at most {SLOTS_MAX} others, and only if its id is at most {HOST_ID_MAX}");
         return Err(io::Error::other(limits));
     };
+
     let credentials = certificates::credentials(host).map_err(io::Error::other)?;
     let issued = credentials.issue_hosted(identity.clone()).map_err(io::Error::other)?;
     let authorities = credentials.authorities_pem();
+
     let path = |name: &str| dir.join(name).display().to_string();
     let cluster = ClusterSection { seeds, ..host.cluster.clone() };
     let config = json!({
@@ -68,6 +70,7 @@ fn files(host: &Config, seeds: Vec<String>, slot: u64, dir: &Path, data: &Path) 
         "tasks": { "hosts": host.tasks.hosts },
     });
     let config = toml::to_string(&config).map_err(io::Error::other)?;
+
     let certificate = (credentials.serial().to_string(), credentials.validity().until_ms);
     Ok(NodeFiles {
         node: identity.node,

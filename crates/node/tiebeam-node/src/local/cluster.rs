@@ -89,9 +89,11 @@ impl LocalCluster {
         if self.children[index].is_some() {
             return Ok(());
         }
+
         let node = &self.nodes[index];
         let log = self.log(index);
         let log = File::options().create(true).append(true).open(&log).map_err(file_error(&log))?;
+
         let child = Command::new(&self.programs[index])
             .args(["node", "run", "--exit-with-stdin", "--config"])
             .arg(&node.config)
@@ -103,6 +105,7 @@ impl LocalCluster {
             .process_group(0)
             .spawn()
             .map_err(|source| LocalError::Process { name: node.name.clone(), source })?;
+
         self.children[index] = Some(child);
         Ok(())
     }

@@ -80,9 +80,11 @@ impl ClockCheck {
         let is_only_other = outcomes.len() == 1 && !outcomes.contains_key(&me);
         let time_ms = if is_only_other { Outcome::agreed_ms } else { Outcome::wall_clock_ms };
         let ahead_ms: Vec<i64> = outcomes.values().filter_map(time_ms).map(|ms| ms.saturating_sub(own_ms)).collect();
+
         // Older programs can't tell their time, so they abstain.
         let older = outcomes.values().filter(|outcome| matches!(outcome, Outcome::Unsupported)).count();
         let mut voters = outcomes.len() - older;
+
         let is_verified = self.clock.verified_now_ms().is_some();
         let has_quorum = ahead_ms.len() + older > outcomes.len() / 2;
         let is_overdue = !is_verified && tiebeam_world::now().since(self.started) >= PATIENCE;
@@ -90,22 +92,26 @@ impl ClockCheck {
         if is_overdue && older > 0 && has_quorum {
             voters = ahead_ms.len();
         }
+
         let is_alone = !outcomes.is_empty() && (voters == 0 || voters == 1 && outcomes.contains_key(&me));
         if !is_alone && self.trusts_own.swap(false, Ordering::Relaxed) {
             // Go on by the monotonic clock until a majority agrees, so that a jump of the wall clock has no effect.
             self.clock.set_agreed(own_ms);
         }
+
         let verdict = if is_alone { Verdict::Ahead(0) } else { majority_time(ahead_ms, voters) };
         if has_quorum && !is_verified && !matches!(verdict, Verdict::Ahead(_)) {
             // No better time is to be had, and a cluster with a quorum must take records and start workflows.
             self.clock.set_unverified();
         }
+
         match verdict {
             Verdict::NoMajority => return,
             Verdict::Contradictory => {}
             Verdict::Ahead(_) if is_alone => self.trust_own(),
             Verdict::Ahead(ms) => self.clock.set_agreed(own_ms.saturating_add(ms)),
         }
+
         let before = std::mem::replace(&mut *lock(&self.last), verdict);
         if verdict.is_alarming() != before.is_alarming() || before == Verdict::Contradictory && verdict != before {
             log(verdict);

@@ -19,6 +19,7 @@ impl Probes {
         let up = members.iter().filter(|member| member.live).map(|member| (member.node, member.role));
         let roles: BTreeMap<NodeId, Role> = cores.chain(up).collect();
         let outcomes = self.probe_all(roles.keys().copied(), self.cluster.version()).await;
+
         let view = |(node, outcome): (NodeId, Outcome)| {
             let (version, supported) = match outcome {
                 Outcome::Answered { answer, .. } => (Some(answer.version.0), Some(answer.supported.0)),
@@ -34,6 +35,7 @@ impl Probes {
             NodeVersionView { id, name, role, version, supported, clock_skew_ms, waits_for_time }
         };
         let nodes: Vec<NodeVersionView> = outcomes.into_iter().map(view).collect();
+
         let mut obstacles: Vec<String> = nodes.iter().filter_map(obstacle).collect();
         if self.cluster.version() < ClusterVersion::V3 {
             let cores = nodes.iter().filter(|node| obstacle(node).is_none()).map(|node| NodeId(node.id));
@@ -63,9 +65,11 @@ impl Probes {
         if self.role != Role::Core {
             return Err("an edge can't raise the cluster version; hint: ask a core with --node".to_owned());
         }
+
         // Until the stored layout is known, this node may not know all cores.
         let known = tiebeam_world::timeout(super::ANSWER_TIMEOUT * 5, self.layout.changed_from(None)).await;
         known.map_err(|_| "cluster version can't be raised, because this node reaches no replica of meta")?;
+
         let before = self.status().await;
         if !before.obstacles.is_empty() {
             let obstacles = before.obstacles.join("; ");
@@ -74,6 +78,7 @@ impl Probes {
                  room on them, or remove them with `tiebeam cluster remove`"
             ));
         }
+
         self.versions.adopt(newest).await;
         // These probes carry the new version, which each node adopts before it answers.
         let after = self.status().await.nodes;

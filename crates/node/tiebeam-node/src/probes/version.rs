@@ -28,7 +28,10 @@ impl Versions {
         if cluster.role() == Role::Edge {
             cluster.expect_version();
         }
-        file.iter().for_each(|file| cluster.raise_version(file.stored()));
+        if let Some(file) = &file {
+            cluster.raise_version(file.stored());
+        }
+
         Self {
             cluster,
             is_founding: AtomicBool::new(is_founding),
@@ -72,9 +75,14 @@ impl Versions {
                 Outcome::Silent => common = None,
             }
         }
+
         let founds = self.is_founding() && !self.is_held() && outcomes.contains_key(&self.cluster.node());
-        let founded_at = common.filter(|_| founds);
-        self.adopt(founded_at.map_or(highest, |version| version.max(highest))).await;
+        let version = match common {
+            Some(common) if founds => common.max(highest),
+            _ => highest,
+        };
+        self.adopt(version).await;
+
         if self.cluster.role() == Role::Edge && outcomes.values().any(|outcome| !matches!(outcome, Outcome::Silent)) {
             // Ends the wait for the version also in a cluster that has the lowest one.
             self.cluster.raise_version(self.cluster.version());
@@ -88,12 +96,14 @@ impl Versions {
         if version <= self.cluster.version() {
             return;
         }
+
         if let Some(file) = self.file.clone() {
             let stored = tiebeam_world::blocking(move || file.store(version)).await;
             if let Err(error) = stored.unwrap_or_else(|error| Err(std::io::Error::other(error.to_string()))) {
                 return tracing::warn!(%version, %error, "cluster version can't be stored, so it isn't used yet");
             }
         }
+
         self.cluster.raise_version(version);
         tracing::info!(%version, "cluster version raised");
     }

@@ -86,6 +86,7 @@ impl Findings {
             };
             findings.problems.push((origin, problem.into()));
         }
+
         for member in state.view.members.iter().filter(|member| member.up && member.status.is_none()) {
             findings.add(silence(&member.name));
             findings.incomplete.insert(Origin::status(Some(NodeId(member.id))));
@@ -213,13 +214,16 @@ fn outcome(check: &Check, result: Result<Vec<ClusterProblem>, String>, mut failu
         Ok(found) => (found, None),
         Err(error) => (Vec::new(), Some(error)),
     };
+
     problems.sort_by_key(|problem| problem.severity);
     problems.truncate(CHECK_PROBLEMS_MAX);
+
     let is_complete = error.is_none();
     if let Some(error) = error {
         failure.area = check.types.first().map_or(failure.area, |first| first.area);
         problems.push(failure.because(error));
     }
+
     for ClusterProblem { object, what, cause, remedy, .. } in &mut problems {
         for text in [&mut object.name, what, remedy].into_iter().chain(cause) {
             text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));

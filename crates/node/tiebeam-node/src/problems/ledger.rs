@@ -110,6 +110,7 @@ impl Ledger {
         for (kind, object) in self.open().map(Entry::key).filter(|(_, object)| object.name != ProblemObject::OMITTED) {
             listed.entry(kind).or_default().push(object);
         }
+
         let mut omitted: BTreeMap<String, Vec<Entry>> = BTreeMap::new();
         for ((kind, object), entry) in std::mem::take(found) {
             let objects = listed.entry(kind.clone()).or_default();
@@ -122,6 +123,7 @@ impl Ledger {
             }
             found.insert((kind, object), entry);
         }
+
         for entries in omitted.into_values() {
             let summary = entries[0].summary(entries.len());
             found.insert(summary.key(), summary);
@@ -138,6 +140,7 @@ fn merge(problems: Vec<(Origin, ClusterProblem)>, now_ms: u64) -> BTreeMap<Key, 
         }
         let mut entry = Entry { problem, origin, count: 1, seen_ms: now_ms, gone_ms: None, has_event: false };
         let key = entry.key();
+
         if let Some(other) = merged.get_mut(&key)
             && let Some((here, there)) = entry.problem.count.zip(other.problem.count)
         {
@@ -145,6 +148,7 @@ fn merge(problems: Vec<(Origin, ClusterProblem)>, now_ms: u64) -> BTreeMap<Key, 
             entry.problem.set_count(sum);
             other.problem.set_count(sum);
         }
+
         if merged.get(&key).is_none_or(|other| entry.problem.since_ms < other.problem.since_ms) {
             merged.insert(key, entry);
         }

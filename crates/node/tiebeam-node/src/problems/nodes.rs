@@ -60,10 +60,12 @@ fn of_probes(cluster: &str, view: &UpgradeView) -> Vec<ClusterProblem> {
             let name = format!("core {}", node.id);
             problems.push(DOWN.of(&name, format!("{name} is down, or can't be reached"), "start it"));
         }
+
         if node.waits_for_time && node.role == "core" {
             let what = format!("{name} knows no time on which a majority agrees, so its timers and retention wait");
             problems.push(CLOCK_UNVERIFIED.of(name, what, "synchronise the clocks, and start the cores that are down"));
         }
+
         let skew_ms = node.clock_skew_ms.unwrap_or(0);
         let skew = Duration::from_millis(skew_ms.unsigned_abs());
         if skew > tiebeam_world::CLOCK_SKEW_MAX {
@@ -72,6 +74,7 @@ fn of_probes(cluster: &str, view: &UpgradeView) -> Vec<ClusterProblem> {
             problems.push(CLOCK_SKEWED.of(name, what, "synchronise it"));
         }
     }
+
     if view.version < view.newest && view.obstacles.is_empty() {
         let what = format!("all nodes support cluster version {}, but {} is in use", view.newest, view.version);
         problems.push(UPGRADE_UNFINISHED.of(cluster, what, "when no node has to go back: tiebeam upgrade finalize"));

@@ -24,18 +24,21 @@ pub(super) fn check(backend: &AdminBackend, node: NodeId) -> BoxFuture<'_, StopC
         let asked: Vec<_> =
             subsystems.map(|subsystem| within(OBSTACLES_TIMEOUT, subsystem.stop_obstacles(node))).collect();
         let (health, list, answers) = join3(backend.cluster_health(), backend.problems(), join_all(asked)).await;
+
         let Context { cluster, name, .. } = backend.context();
         let mut obstacles = link_obstacles(cluster, node);
         obstacles.extend(list.problems.iter().filter_map(clone_obstacle));
         if node != cluster.node() && cluster.quorum_status() != QuorumStatus::Majority {
             obstacles.push(format!("{name} reaches no majority, so it doesn't know what the other nodes do"));
         }
+
         for answer in answers {
             match answer {
                 Ok(named) => obstacles.extend(named),
                 Err(error) => obstacles.push(format!("it is unknown what else depends on it: {error}")),
             }
         }
+
         obstacles.dedup();
         health.can_stop(node.0).with_obstacles(obstacles)
     })

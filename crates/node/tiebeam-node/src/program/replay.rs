@@ -41,11 +41,13 @@ impl Replay {
                 "--name" => &mut name,
                 _ => return Err(format!("unexpected argument {argument:?}")),
             };
+
             let value = value.or_else(|| arguments.next()).filter(|value| !value.is_empty());
             if slot.replace(value.ok_or_else(|| format!("{option} needs a value"))?).is_some() {
                 return Err(format!("{option} is given twice"));
             }
         }
+
         let to = to.ok_or("replay needs --to with the address of a node")?;
         Ok(Self {
             to: HostPort::parse(&to.to_string_lossy(), Some(NODE_PORT)).map_err(|error| error.to_string())?,
@@ -57,13 +59,17 @@ impl Replay {
     /// Replays the cluster's instances with the workflows of `apps`, without starting those.
     pub(super) async fn run(&self, apps: &[Arc<dyn Application>]) -> Result<ReplayReport, AppError> {
         let client = self.connect().await?;
+
         // Applications need a handle to register their code. It belongs to an empty node, so that code with an effect
         // outside its steps can't change the cluster. The environment is ignored, since it may configure a real node.
         let dir = TemporaryDir::new()?;
         let nodes = local::lay_out(dir.path(), 1, 0, Ports::Free, |_| String::new())?;
         let node = Node::start(Config::load(&nodes[0].config, [])?, Vec::new()).await?;
+
         let mut registry = Registry::new();
-        apps.iter().for_each(|app| app.workflows(node.handle(), &mut registry));
+        for app in apps {
+            app.workflows(node.handle(), &mut registry);
+        }
         let report = registry.replay(client.workflows()).await;
         node.stop().await;
         Ok(report?)
@@ -74,16 +80,19 @@ impl Replay {
         let credentials = Credentials::load(&self.dir.join("ca.pem"), &file("pem"), &file("key")).map_err(|error| {
             format!("{}; hint: name an administrator's certificate with --dir and --name", error_chain(&error))
         })?;
+
         let cookie = match std::env::var(COOKIE_VARIABLE) {
             Ok(cookie) if !cookie.trim().is_empty() => cookie,
             _ => input::read_file(&self.dir.join("cookie"))
                 .map_err(|error| format!("{}; hint: or set {COOKIE_VARIABLE}", error_chain(&error)))?,
         };
         let cookie = Cookie::new(input::value(&cookie))?;
+
         let unreachable = |why: String| format!("node {} can't be reached: {why}", self.to);
         let mut addresses = self.to.resolve().await.map_err(|error| unreachable(error.to_string()))?;
         // Nodes listen on IPv4 by default.
         addresses.sort_by_key(std::net::SocketAddr::is_ipv6);
+
         // A client would repeat a refused connection until its timeout.
         let probe = AdminConnector::new(credentials.clone(), cookie.clone(), addresses.clone())?;
         probe.peer().await.map_err(|refusal| unreachable(refusal.to_string()))?;

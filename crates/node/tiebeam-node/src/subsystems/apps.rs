@@ -41,12 +41,14 @@ impl Apps {
         let mut handles = BTreeMap::from([(PROGRAM, node.clone())]);
         let mut running = Vec::new();
         let mut supervisors = Vec::new();
+
         for application in all {
             let name = application.name();
             let Some(settings) = sections.get(name).cloned() else {
                 tracing::info!(app = name, "application doesn't run: the configuration has no section [apps.{name}]");
                 continue;
             };
+
             let handle = handles.entry(name).or_insert_with(|| {
                 let handle = node.for_application(name);
                 supervisors.push(handle.supervisor.clone());
@@ -56,6 +58,7 @@ impl Apps {
             let progress = Mutex::new(Progress::Starting);
             running.push(Arc::new(App { application, handle, settings, progress }));
         }
+
         // The program's own children may use the applications, so they stop first.
         supervisors.push(node.supervisor.clone());
         Self { running, supervisors }
@@ -71,7 +74,9 @@ impl Apps {
 #[cfg(feature = "durable")]
 impl Apps {
     pub(crate) fn register_workflows(&self, registry: &mut tiebeam_workflow::Registry) {
-        self.running.iter().for_each(|app| app.application.workflows(&app.handle, registry));
+        for app in &self.running {
+            app.application.workflows(&app.handle, registry);
+        }
     }
 
     #[cfg(feature = "node")]
@@ -147,6 +152,8 @@ impl App {
 /// Groups applications by their names. Those with the same name share a section and a supervisor.
 fn by_name(apps: &[Arc<App>]) -> impl Iterator<Item = Vec<Arc<App>>> {
     let mut groups: BTreeMap<&str, Vec<Arc<App>>> = BTreeMap::new();
-    apps.iter().for_each(|app| groups.entry(app.application.name()).or_default().push(Arc::clone(app)));
+    for app in apps {
+        groups.entry(app.application.name()).or_default().push(Arc::clone(app));
+    }
     groups.into_values()
 }

@@ -60,6 +60,7 @@ impl Background {
                 })
             }
         });
+
         Self { cluster: cluster.clone(), tasks: tasks.clone() }
     }
 }

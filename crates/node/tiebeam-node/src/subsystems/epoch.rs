@@ -74,10 +74,12 @@ impl EpochFollower {
     async fn follow(&self) -> Result<(), FollowError> {
         let kv = self.handle.kv();
         let entered = *lock(&self.entered);
+
         // A replica may be behind, so only the leader's answer changes anything.
         let is_unchanged = entered.is_some() && kv.stale_epoch().await? == entered;
         let current = if is_unchanged { entered } else { kv.epoch().await? };
         let Some(epoch) = current else { return Ok(()) };
+
         if current != entered {
             self.enter(epoch, entered).await?;
         }
@@ -93,10 +95,12 @@ impl EpochFollower {
             }
             None => self.lost.first_epoch().await,
         };
+
         if first.is_some_and(|first| first != epoch.first) {
             self.forget_earlier_cluster().await?;
             self.founding.note_new_cluster();
         }
+
         *lock(&self.entered) = Some(epoch);
         tracing::info!(epoch = epoch.number, cause = %epoch.cause, "epoch entered");
         Ok(())
@@ -107,6 +111,7 @@ impl EpochFollower {
         let layout = self.handle.layout();
         layout.reload().await?;
         self.lost.retain(&layout.layout().removed).await?;
+
         let revoked = self.config.borrow().deny_list().map_err(Box::new)?;
         let cluster = self.handle.cluster();
         cluster.retain_forgotten(&|node| layout.layout().removed.contains(node));

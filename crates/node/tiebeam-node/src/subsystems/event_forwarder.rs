@@ -114,11 +114,13 @@ impl EventForwarder {
         if tier_of_cores == Some(Tier::Cluster) {
             return Ok(());
         }
+
         let request = encode(events);
         let mut cores = self.cluster.members();
         cores.retain(|member| member.live && member.role == Role::Core);
         // A core that is stopping may have closed its store.
         cores.sort_by_key(|core| core.info.readiness != Readiness::Ready);
+
         for core in cores {
             match self.cluster.request(core.node, Service::EVENTS, request.clone(), ANSWER_TIMEOUT).await {
                 Ok(_) => return Ok(()),

@@ -82,21 +82,20 @@ impl fmt::Debug for KafkaSection {
 
 impl Default for KafkaSection {
     fn default() -> Self {
-        let (listen, advertise, require_sign_in, users, cert, key, client_ca) = Default::default();
         Self {
-            listen,
-            advertise,
+            listen: String::new(),
+            advertise: String::new(),
             create_topics: true,
             partitions: 1,
             offsets_retention_ms: 7 * 24 * 3_600_000,
             consumer_session_timeout_ms: 45_000,
             consumer_heartbeat_interval_ms: 5_000,
             required: true,
-            require_sign_in,
-            users,
-            cert,
-            key,
-            client_ca,
+            require_sign_in: false,
+            users: BTreeMap::new(),
+            cert: PathBuf::new(),
+            key: PathBuf::new(),
+            client_ca: PathBuf::new(),
         }
     }
 }
@@ -132,11 +131,13 @@ impl Section for KafkaSection {
             return Err(InvalidValue::new("kafka.partitions", self.partitions.to_string(), expected));
         }
         self.check_groups()?;
+
         if let Err(error) = self.advertise.parse::<Advertised>()
             && !self.advertise.is_empty()
         {
             return Err(InvalidValue::new("kafka.advertise", &self.advertise, error.to_string()));
         }
+
         for (key, path, other) in [("kafka.cert", &self.cert, &self.key), ("kafka.key", &self.key, &self.cert)] {
             if path.as_os_str().is_empty() && !other.as_os_str().is_empty() {
                 return Err(InvalidValue::new(key, "", "a certificate and its key are set together"));
@@ -161,6 +162,7 @@ impl KafkaListener {
     /// Binds the configured address. Returns `None` if there is no address, or if it can't be bound and isn't required.
     pub(crate) async fn bind(section: &KafkaSection, cluster: &str) -> Result<Option<Self>, StartError> {
         let Ok(listen) = section.listen.parse::<SocketAddr>() else { return Ok(None) };
+
         let has_certificate = !section.cert.as_os_str().is_empty();
         let client_ca = Some(section.client_ca.as_path()).filter(|path| !path.as_os_str().is_empty());
         let load_tls = || Tls::load_with_client_authorities(&section.cert, &section.key, client_ca);
@@ -174,6 +176,7 @@ impl KafkaListener {
             users: section.users.clone(),
             tls: has_certificate.then(load_tls).transpose()?,
         };
+
         match Bound::bind(listen).await {
             Ok(bound) => Ok(Some(Self { bound, config, requires_sign_in })),
             Err(error) if section.required => Err(error.into()),

@@ -39,10 +39,12 @@ impl Subsystem for KeyStore {
     fn open(&self) -> BoxFuture<'_, Result<(), ReplicaError>> {
         async move {
             let Some(replicas) = &self.replicas else { return Ok(()) };
-            let founding = match replicas.is_founder() {
-                true => Founding::Everyone,
-                false if replicas.found_at_start().contains(&GroupId::META) => Founding::Never,
-                false => return Ok(()),
+            let founding = if replicas.is_founder() {
+                Founding::Everyone
+            } else if replicas.found_at_start().contains(&GroupId::META) {
+                Founding::Never
+            } else {
+                return Ok(());
             };
             open_meta(replicas, replicas.founders().to_vec(), founding).await
         }
@@ -52,6 +54,7 @@ impl Subsystem for KeyStore {
     fn supervise(&mut self, tree: &Tree) {
         let Some(replicas) = self.replicas.clone() else { return };
         let keys = Subtree::new("keys", Strategy::OneForOne);
+
         // A spare core gets its replica when it is added.
         if self.meta().is_none() {
             let layout = self.handle.context.layout.clone();
@@ -65,18 +68,21 @@ impl Subsystem for KeyStore {
                 }
             }));
         }
+
         #[cfg(feature = "durable")]
         {
             let replicas = replicas.clone();
             let handle = self.handle.clone();
             keys.child(task("setting-changes", move || store_setting_changes(replicas.clone(), handle.clone())));
         }
+
         // With topics, their host reports that the core has opened all its replicas.
         #[cfg(not(feature = "durable"))]
         {
             let replicas = replicas.clone();
             keys.child(task("start", move || finish_opening(replicas.clone())));
         }
+
         keys.child(task("leases", move || {
             let replicas = replicas.clone();
             async move { tiebeam_kv::expire_leases(replicas.wait_for(GroupId::META).await).await }

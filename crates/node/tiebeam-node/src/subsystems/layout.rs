@@ -39,9 +39,11 @@ impl LayoutController {
 impl Subsystem for LayoutController {
     fn supervise(&mut self, tree: &Tree) {
         let Some((replicas, controller)) = self.core.clone() else { return };
+
         let layout = self.handle.layout().clone();
         let groups = replicas.groups().clone();
         let departure = move || layout.clone().leave_when_unneeded(groups.clone());
+
         let layout = self.handle.layout().clone();
         let replace_after = self.replace_after;
         let controller = move || {
@@ -54,6 +56,7 @@ impl Subsystem for LayoutController {
                 join(moves, controller.run(meta)).await;
             }
         };
+
         tree.branch(Branch::Orchestration)
             .child(task("replica-controller", controller))
             .child(task("departure", departure));

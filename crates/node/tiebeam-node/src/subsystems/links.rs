@@ -85,12 +85,14 @@ fn link_problems(link: &LinkView) -> Vec<ClusterProblem> {
     ends.sort_unstable();
     let object = ends.join("/");
     let both = ends.join(" and ");
+
     let mut problems = Vec::new();
     if let Some(via) = &link.via {
         problems.push(RELAYED.of(&object, format!("{both} reach each other only through {via}"), REMEDY));
     } else if link.state == LinkStatus::Broken {
         problems.push(broken_link(&link.from, &link.to));
     }
+
     if link.is_lossy {
         let what = format!("the path between {both} loses many datagrams");
         problems.push(LOSSY.of(&object, what, "check the network between them for errors and overload"));

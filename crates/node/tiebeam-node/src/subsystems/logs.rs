@@ -53,7 +53,9 @@ impl Subsystem for Logs {
     }
 
     fn operations(&self) -> Operations {
-        let [for_list, for_follow, for_filters] = [(); 3].map(|()| self.0.cluster.clone());
+        let for_list = self.0.cluster.clone();
+        let for_follow = self.0.cluster.clone();
+        let for_filters = self.0.cluster.clone();
         Operations::default()
             .with(move |_, request| list(for_list.clone(), request))
             .with(move |call, request| follow(for_follow.clone(), call, request))
@@ -87,6 +89,7 @@ async fn follow(
     if let Some(cursor) = cursor {
         reader.continue_at(&cursor)?;
     }
+
     let first = reader.read().await?;
     let later = stream::unfold(Some((reader, first.unanswered.clone(), permit)), |state| async move {
         let (mut reader, unanswered, permit) = state?;

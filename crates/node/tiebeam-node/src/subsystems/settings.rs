@@ -74,6 +74,7 @@ impl SettingsCopy {
         while !self.may_save() {
             tiebeam_world::sleep(RETRY_PAUSE).await;
         }
+
         let mut changes = self.context.settings.changes();
         let mut is_failing = false;
         loop {
@@ -85,7 +86,8 @@ impl SettingsCopy {
                     let _ = changes.changed().await;
                 }
                 Err(error) => {
-                    if !std::mem::replace(&mut is_failing, true) {
+                    if !is_failing {
+                        is_failing = true;
                         warn_of_unsaved(&error);
                     }
                     tiebeam_world::sleep(RETRY_PAUSE).await;

@@ -33,9 +33,14 @@ pub(super) fn new(level: LogLevel, target: &str, message: String) -> LogLine {
     let actor = tiebeam_actor::current_actor();
     line.node = match read_lock(&NODES).as_slice() {
         [(_, only)] => Some(only.clone()),
-        nodes => actor.and_then(|(pid, _)| nodes.iter().find(|(node, _)| *node == pid.node)).map(|of| of.1.clone()),
+        nodes => {
+            actor.and_then(|(pid, _)| nodes.iter().find(|(node, _)| *node == pid.node)).map(|(_, name)| name.clone())
+        }
     };
-    (line.actor, line.actor_type) = actor.map(|(pid, kind)| (pid.to_string(), kind.to_owned())).unzip();
+    if let Some((pid, kind)) = actor {
+        line.actor = Some(pid.to_string());
+        line.actor_type = Some(kind.to_owned());
+    }
     line.trace = spans::current().map(|context| format!("{:032x}", context.trace));
     line
 }

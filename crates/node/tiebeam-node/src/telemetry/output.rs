@@ -80,10 +80,14 @@ impl Lines {
             }
             let notice = format!("{end}{notice}\n");
             match write_all(out, notice.as_bytes(), false) {
-                Ok(()) => (state.unreported, state.is_cut) = (0, false),
+                Ok(()) => {
+                    state.unreported = 0;
+                    state.is_cut = false;
+                }
                 Err(written) => state.is_cut |= written > 0,
             }
         }
+
         let may_wait = state.written >= LINES_BEFORE_WAITING;
         let result = if state.unreported > 0 { Err(0) } else { write_all(out, line, may_wait) };
         match result {

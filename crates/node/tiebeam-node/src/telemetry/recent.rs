@@ -92,6 +92,7 @@ impl RecentLines {
                 && query.since_ms.is_none_or(|since_ms| entry.at_ms >= since_ms)
                 && (query.trace.is_none() || entry.trace == query.trace)
         };
+
         let ring = lock(&self.0);
         let first = ring.first;
         let next = ring.first + ring.entries.len() as u64;
@@ -100,6 +101,7 @@ impl RecentLines {
         let found: Vec<_> = unseen.filter(matches).map(|entry| Arc::clone(&entry.json)).collect();
         // Threads that log must not wait while the lines are decoded.
         drop(ring);
+
         let beyond_limit = found.len().saturating_sub(query.limit);
         let decode = |json: &Arc<str>| {
             let mut line: LogLine = serde_json::from_str(json).expect("it was encoded from a line");

@@ -1,6 +1,6 @@
 use serde::{Deserialize, Serialize};
 
-/// The log output.
+/// The section `[log]` of the configuration: how the node writes its log lines.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]

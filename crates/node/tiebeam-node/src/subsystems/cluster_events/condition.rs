@@ -22,6 +22,7 @@ const UNREADY_CHECKS: u32 = 3;
 pub(super) async fn observe(context: &Context) {
     let mut alarms = Vec::new();
     let mut readiness = ReadinessChanges::default();
+
     loop {
         let due = now() + CHECK_INTERVAL;
         tiebeam_world::sleep_until(due).await;
@@ -31,8 +32,10 @@ pub(super) async fn observe(context: &Context) {
             let event = Event::new("node.paused").at_ms(context.cluster.clock().now_ms().saturating_sub(ms));
             context.events.record_system(event.data(&json!({ "duration_ms": ms })));
         }
+
         let before = std::mem::replace(&mut alarms, context.resources.alarms());
         record_alarms(&context.aggregator, &before, &alarms);
+
         // A lost majority makes hundreds of edges unready, and has an event of its own.
         let has_majority = context.cluster.quorum_status() == QuorumStatus::Majority;
         if has_majority && let Some(event) = readiness.check(context.cluster.readiness()) {

@@ -40,15 +40,20 @@ pub(crate) struct LifeCycle {
 impl LifeCycle {
     /// Records the start.
     pub(crate) fn start(context: &Context, claim: Option<&Claim>) -> Self {
-        let last_stop = claim.map_or(LastStop::Unknown, |claim| match mark_running(&claim.dir) {
-            _ if claim.is_new => LastStop::None,
-            last_stop => last_stop,
-        });
+        let last_stop = match claim {
+            Some(claim) => {
+                let marked = mark_running(&claim.dir);
+                if claim.is_new { LastStop::None } else { marked }
+            }
+            None => LastStop::Unknown,
+        };
+
         let role = context.cluster.role().to_string();
         let incarnation = context.cluster.incarnation().0;
         let version = env!("CARGO_PKG_VERSION");
         let data = json!({ "role": role, "version": version, "incarnation": incarnation, "last_stop": last_stop });
         context.events.record_system(Event::new("node.started").data(&data));
+
         let joining = (last_stop == LastStop::None).then(|| {
             let cluster = context.cluster.clone();
             let events = context.events.clone();
@@ -58,6 +63,7 @@ impl LifeCycle {
             };
             tiebeam_world::spawn("node.joining", record).into_guard()
         });
+
         Self { context: context.clone(), dir: claim.map(|claim| claim.dir.clone()), _joining: joining }
     }
 
@@ -74,7 +80,9 @@ impl LifeCycle {
 
     /// Marks the stop as clean. This is the node's last step.
     pub(crate) fn finish(&self) {
-        self.dir.iter().for_each(|dir| mark(dir, RUNNING_FILE, STOPPED_FILE));
+        if let Some(dir) = &self.dir {
+            mark(dir, RUNNING_FILE, STOPPED_FILE);
+        }
     }
 }
 

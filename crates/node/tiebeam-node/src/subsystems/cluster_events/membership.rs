@@ -17,6 +17,7 @@ pub(super) async fn observe_members(context: &Context) {
     let mut changes = context.cluster.subscribe();
     let mut names = BTreeMap::new();
     let mut unreachable = BTreeSet::new();
+
     while let Some(change) = changes.next().await {
         let (kind, name) = match change {
             MemberEvent::Up(Member { node, name, .. }) => {
@@ -39,6 +40,7 @@ pub(super) async fn observe_members(context: &Context) {
                 }
             }
         };
+
         if cluster.voters().nodes.contains(&cluster.node()) {
             context.aggregator.add(Occurrence::new(kind, "nodes", &name), Value::Null);
         }
@@ -50,6 +52,7 @@ pub(super) async fn observe_quorum(context: &Context) {
     let cluster = &context.cluster;
     let mut changes = context.cluster.watch_quorum_status();
     let mut lost_at = None;
+
     while let Some(status) = changes.next().await {
         let elapsed_ms = |since| u64::try_from(tiebeam_world::now().since(since).as_millis()).unwrap_or(u64::MAX);
         let event = match (status, lost_at) {
@@ -74,11 +77,14 @@ pub(super) async fn observe_quorum(context: &Context) {
 pub(super) async fn observe_layout(context: &Context) {
     let cluster = &context.cluster;
     let mut before = context.layout.changed_from(None).await;
+
     loop {
         // The cluster forgets the name of a node when it is removed.
         let mut members = cluster.members();
         let now = context.layout.changed_from(Some(&before)).await;
         members.extend(cluster.members());
+
+        // Only the first voter that is up records the change, so that there is one event.
         if now.voters.iter().find(|voter| cluster.is_up(**voter)) == Some(&cluster.node()) {
             let record = |kind, nodes: BTreeSet<NodeId>| {
                 let nodes: Vec<_> = nodes.into_iter().map(|node| name_of(&members, node)).collect();
@@ -92,6 +98,7 @@ pub(super) async fn observe_layout(context: &Context) {
             }
             record("node.removed", &now.removed - &before.removed);
         }
+
         before = now;
     }
 }

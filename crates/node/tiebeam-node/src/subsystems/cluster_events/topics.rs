@@ -80,6 +80,7 @@ async fn follow(context: &Context, meta: &Group<KvState>) -> Result<Infallible, 
         if is_durable && noted.written_at == Revision(0) {
             noted.replace(&context.kv, &progress).await?;
         }
+
         let changes = meta.read(|state| progress.advance(state));
         let events = to_events(&changes, context.cluster.clock().now_ms());
         if is_durable && !events.is_empty() {
@@ -90,6 +91,7 @@ async fn follow(context: &Context, meta: &Group<KvState>) -> Result<Infallible, 
                 context.events.record_system(event);
             }
         }
+
         tiebeam_world::sleep(PAUSE).await;
         // The version changes without an entry in the log.
         if is_durable {
@@ -119,6 +121,7 @@ impl Progress {
         let keys = Keys::Prefix(TOPICS.to_owned());
         let mut found = Vec::new();
         let mut has_gap = false;
+
         while self.revision < state.revision() {
             match state.changes(&keys, self.revision) {
                 Ok((upto, revisions)) => {
@@ -134,6 +137,7 @@ impl Progress {
                 }
             }
         }
+
         if has_gap {
             for topic in &self.topics - &names(state, TOPICS) {
                 found.push(self.delete(&topic));

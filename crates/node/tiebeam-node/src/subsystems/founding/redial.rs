@@ -26,7 +26,9 @@ pub(super) async fn run(context: &Context) {
                 return std::future::pending().await;
             }
         } else {
-            founders.iter().for_each(|founder| cluster.redial_core(*founder));
+            for founder in &founders {
+                cluster.redial_core(*founder);
+            }
             tiebeam_world::tick(DIAL_INTERVAL).await;
         }
     }

@@ -155,6 +155,7 @@ impl KeyBackup {
         let mut count = 0;
         let mut after = String::new();
         let mut known = None;
+
         loop {
             let page = self.page(&after).await?;
             let is_last = page.pairs.is_empty();
@@ -165,6 +166,7 @@ impl KeyBackup {
                     pairs.push(pair.key, Some(pair.value)).await?;
                 }
             }
+
             // The store keeps its changes only for a while, so they are read after each page.
             let mut upto = known.unwrap_or(page.revision);
             while upto < page.revision {
@@ -173,13 +175,14 @@ impl KeyBackup {
                     result => result.map_err(failed)?,
                 };
                 upto = revision;
-                for change in found.into_iter().flat_map(|of| of.changes) {
+                for change in found.into_iter().flat_map(|at_revision| at_revision.changes) {
                     if is_saved(&change.key) && (is_last || change.key <= after) {
                         changes.push(change.key, change.value.filter(|_| change.lease.is_none())).await?;
                     }
                 }
             }
             known = Some(upto);
+
             if is_last {
                 pairs.flush().await?;
                 changes.flush().await?;
@@ -199,6 +202,7 @@ impl KeyBackup {
         // Without keys to restore, no rights get mixed. So a cluster that has only users still awaits its restore.
         let has_keys = !from.list(PAIRS).is_empty() || !from.list(CHANGES).is_empty();
         let conflicts = |key: &str| prevents_restore(key) && (has_keys || !key.starts_with(RIGHTS_PREFIX));
+
         let mut after = String::new();
         loop {
             let page = self.page(&after).await?;
@@ -214,6 +218,7 @@ impl KeyBackup {
                     pair.key
                 )));
             }
+
             let Some(last) = page.pairs.last() else { return Ok(()) };
             after.clone_from(&last.key);
         }
@@ -232,6 +237,7 @@ impl KeyBackup {
             let Some(Some(versions)) = saved.get(&format!("{SCHEMAS_PREFIX}subjects/{name}-{part}")) else { continue };
             let versions: Vec<serde_json::Value> = serde_json::from_slice(versions)
                 .map_err(|error| BackupError::Damaged(format!("subject {name}-{part} can't be decoded: {error}")))?;
+
             for version in versions {
                 let id = &version["id"];
                 let key = format!("{SCHEMAS_PREFIX}ids/{id}");
@@ -244,6 +250,7 @@ impl KeyBackup {
                     )));
                 }
             }
+
             if self.0.get(&format!("{SCHEMAS_PREFIX}subjects/{target}-{part}")).await.map_err(failed)?.is_none() {
                 warning = Some(format!(
                     "there is no subject {target}-{part}, so topic {target} refuses new records if it validates them; \

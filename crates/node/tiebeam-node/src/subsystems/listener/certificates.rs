@@ -65,6 +65,7 @@ impl Certificates {
                 Err(error) => outcome = Err(error),
             }
         }
+
         let mut all: Vec<ServerCertificate> =
             section.https_certs.iter().filter_map(|cert| by_file.get(cert).cloned()).collect();
         if outcome.is_ok() {
@@ -73,6 +74,7 @@ impl Certificates {
         // A file that is no longer listed may be the one that the bad file should replace.
         let unlisted = by_file.iter().filter(|(cert, _)| !section.https_certs.contains(cert));
         all.extend(unlisted.map(|(_, certificate)| certificate.clone()));
+
         if !all.is_empty() && all != in_use {
             self.tls.set_all(all);
             tracing::info!("new certificates for services are in use");

@@ -71,6 +71,7 @@ impl LogReader {
         let members = gather::select(&self.cluster, self.node.as_deref())?;
         let requests = members.into_iter().map(|member| (member.clone(), self.request_for(&member))).collect();
         let mut answers = gather::ask_each(&self.cluster, Service::LOGS, requests);
+
         let mut page = LogPage::default();
         while let Some(answer) = answers.next().await {
             match answer {
@@ -86,6 +87,7 @@ impl LogReader {
                 Err(unanswered) => page.unanswered.push(unanswered),
             }
         }
+
         page.unanswered.sort_by(|a, b| a.node.cmp(&b.node));
         self.positions.retain(|node, _| !self.cluster.has_departed(*node));
         page.cursor = cursor(&self.positions);

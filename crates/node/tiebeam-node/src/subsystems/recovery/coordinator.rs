@@ -123,9 +123,12 @@ impl Coordinator<'_> {
             self.fence_producers().await?;
             *epoch = NewEpoch::ProducersFenced;
         }
+
         let plan = self.plan().await?;
         let is_wanted = |group: &&StalledGroup| self.request.accept_empty || !group.replicas.is_empty();
         let groups: Vec<&StalledGroup> = plan.groups.iter().filter(is_wanted).collect();
+
+        // The branches are the steps in this module's documentation. Each call takes the first one that is due.
         if plan.survivors.values().any(|report| !lost.is_subset(&report.refused)) {
             let request = Request::Refuse(lost.clone());
             let answers = join_all(plan.survivors.keys().map(|core| self.send::<()>(*core, &request))).await;
@@ -165,6 +168,7 @@ impl Coordinator<'_> {
                 Err(error) => return Err(failed(core, &error)),
             }
         }
+
         for (core, report) in &reports {
             if let Some(other) = report.connected.iter().find(|other| !reports.contains_key(other)) {
                 return Err(StepError::NotYet(format!(
@@ -173,6 +177,7 @@ impl Coordinator<'_> {
                 )));
             }
         }
+
         let source = plan::replicas(&reports, GroupId::META).first().ok_or(Refusal::NoMeta)?.0;
         let inventory = self.send(source, &Request::Inventory).await?;
         let plan = Plan::new(&self.request, &inventory, reports)?;

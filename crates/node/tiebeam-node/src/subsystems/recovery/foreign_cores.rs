@@ -35,6 +35,7 @@ pub(super) async fn report(context: &Context, replicas: &Replicas, dir: Option<&
         if cluster.version() < ClusterVersion::V4 {
             continue;
         }
+
         let Some(own) = first_epoch(replicas) else { continue };
         cluster.set_first_epoch(own);
         if let Some(dir) = dir
@@ -45,6 +46,7 @@ pub(super) async fn report(context: &Context, replicas: &Replicas, dir: Option<&
                 Err(error) => tracing::debug!(%error, "first epoch can't be stored yet"),
             }
         }
+
         let mut cores = cluster.members();
         cores.retain(|member| member.live && member.role == Role::Core && member.node != cluster.node());
         cores.retain(|core| compared.get(&core.node) != Some(&core.incarnation));
@@ -52,6 +54,7 @@ pub(super) async fn report(context: &Context, replicas: &Replicas, dir: Option<&
         let asked: Vec<_> =
             cores.iter().map(|core| message::send::<Option<u64>>(cluster, core.node, &request)).collect();
         let answers = join_all(asked).await;
+
         for (core, answer) in cores.iter().zip(answers) {
             let Ok(Some(theirs)) = answer else { continue };
             compared.insert(core.node, core.incarnation);
@@ -60,6 +63,7 @@ pub(super) async fn report(context: &Context, replicas: &Replicas, dir: Option<&
                 record(context, &core.name, theirs, own);
             }
         }
+
         exclude_if_outnumbered(cluster, replicas);
     }
 }

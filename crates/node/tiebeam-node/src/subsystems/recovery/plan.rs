@@ -113,12 +113,15 @@ impl Plan {
         if let Some(core) = lost.iter().find(|core| reports.get(core).is_some_and(Report::has_data)) {
             return Err(Refusal::Up(*core));
         }
+
         // The lost cores that are up have no entries, so they have no influence on this.
         let groups = stalled_groups(inventory, &reports);
         let voters: BTreeSet<NodeId> = groups.iter().flat_map(StalledGroup::voters).collect();
-        let is_lost = |core: &&NodeId| reports.get(core).is_none_or(|has| !has.has_data() && voters.contains(core));
+        let is_lost =
+            |core: &&NodeId| reports.get(core).is_none_or(|report| !report.has_data() && voters.contains(core));
         let is_inferred = lost.is_empty() && !request.confirm;
         let unnamed: Vec<NodeId> = inventory.cores.difference(&lost).filter(is_lost).copied().collect();
+
         let is_refused = |core: &NodeId| reports.values().any(|report| report.refused.contains(core));
         let has_begun = lost.iter().chain(unnamed.iter().filter(|core| is_refused(core))).any(is_refused);
         // A confirmed request that finds its work done succeeds, so that it can be repeated.
@@ -126,12 +129,14 @@ impl Plan {
         if groups.is_empty() && (!has_begun || is_done) {
             return Err(Refusal::NotNeeded);
         }
+
         match unnamed.first() {
             Some(_) if is_inferred => lost.extend(unnamed),
             Some(core) if reports.contains_key(core) => return Err(Refusal::Empty(*core)),
             Some(core) => return Err(Refusal::Down(*core)),
             None => {}
         }
+
         for group in &groups {
             if let Some((core, _)) = group.replicas.iter().find(|(_, log)| log.state == ReplicaLogState::Stopped) {
                 return Err(Refusal::Stopped { core: *core, name: group.name.clone() });
@@ -145,6 +150,7 @@ impl Plan {
         {
             return Err(Refusal::OnlyEmpty);
         }
+
         let survivors = reports.into_iter().filter(|(core, _)| !lost.contains(core)).collect();
         Ok(Self { is_recorded: lost.is_subset(&inventory.removed), lost, survivors, groups })
     }
@@ -173,8 +179,10 @@ impl Plan {
             group.kept_until = ends.max().copied();
             group
         };
+
         let mut groups: Vec<&StalledGroup> = self.groups.iter().collect();
         groups.sort_by_key(|group| (group.id != GroupId::META, !group.replicas.is_empty()));
+
         let mut view = RecoveryView::default();
         view.lost = self.lost.iter().map(|core| core.0).collect();
         view.survivors = self.survivors.keys().map(|core| core.0).collect();

@@ -51,17 +51,20 @@ async fn delayed_record_that_is_refused_during_the_backup_is_in_it() {
     let source = source(cluster.handle());
     create(handle, "reminders", 1, &[]).await;
     let topics = handle.topics();
+
     let large = Record::new(vec![7; 2_000]);
     topics.publish_delayed("reminders", "holds the backup", Duration::from_secs(60)).await.unwrap();
     topics.publish_delayed("reminders", large.clone(), Duration::from_secs(6)).await.unwrap();
     topics.alter_settings("reminders", SettingChanges::new().set("max.message.bytes", 1_000)).await.unwrap();
     until(async || waiting(handle).await[0] == 0).await;
+
     let hook = at_first_records(handle, |handle| async move {
         while waiting(&handle).await[1..=REFUSED_QUEUE as usize] != [0, 0, 1, 1] {
             tiebeam_world::sleep(Duration::from_millis(100)).await;
         }
     });
     let saved = Saved { hook: Some(hook), ..Saved::default() }.export(&source).await;
+
     saved.restore(&source, only("reminders", "copy")).await.unwrap();
     let restored = records(handle, &delay_topic("copy")).await;
     assert!(restored.iter().any(|(queue, record)| *queue == REFUSED_QUEUE && record.value == large.value));
@@ -78,12 +81,14 @@ async fn backup_keeps_a_delayed_record_that_leaves_its_queue_after_it_was_read()
             tiebeam_world::sleep(Duration::from_millis(100)).await;
         }
     }
+
     let cluster = Cluster::start(1, &[]).await;
     let handle = cluster.handle();
     let source = source(cluster.handle());
     create(handle, "reminders", 1, &[]).await;
     publish(handle, "read", 200).await;
     publish(handle, "holds the backup", 60).await;
+
     let hook = at_first_records(handle, |handle| async move {
         publish(&handle, "unread", 200).await;
         let queues = handle.topics().find(&delay_topic("reminders")).await.unwrap().partitions;
@@ -91,6 +96,7 @@ async fn backup_keeps_a_delayed_record_that_leaves_its_queue_after_it_was_read()
         publish(&handle, "new", 200).await;
     });
     let saved = Saved { hook: Some(hook), ..Saved::default() }.export(&source).await;
+
     saved.restore(&source, only("reminders", "copy")).await.unwrap();
     saved.next().export(&source).await.restore(&source, only("copy", "second")).await.unwrap();
     for topic in ["copy", "second"] {

@@ -103,13 +103,16 @@ async fn keys_that_only_resemble_those_of_the_cluster_are_restored() {
     for key in keys {
         old.handle().kv().put(key, "mine").await.unwrap();
     }
+
     let saved = Saved::default().export(&KeyBackup(old.handle().kv().clone())).await;
     assert_eq!(saved.counted("keys"), 3);
+
     let target = KeyBackup(new.handle().kv().clone());
     saved.restore(&target, RestoreScope::Everything).await.unwrap();
     for key in keys {
         assert_eq!(target.0.get(key).await.unwrap().unwrap().value, "mine");
     }
+
     old.stop().await;
     new.stop().await;
 }
@@ -138,6 +141,7 @@ async fn export_begins_again_if_changes_are_forgotten_while_the_repository_stall
     let new = Cluster::start(1, &[]).await;
     let kv = old.handle().kv().clone();
     fill(&kv).await;
+
     let writer = kv.clone();
     let has_stalled = AtomicBool::new(false);
     let hook: super::Hook = Box::new(move |name| {
@@ -152,11 +156,14 @@ async fn export_begins_again_if_changes_are_forgotten_while_the_repository_stall
             Ok(())
         })
     });
+
     let saved = Saved { hook: Some(hook), ..Saved::default() }.export(&KeyBackup(kv)).await;
     assert_eq!(saved.counted("keys"), 1);
+
     let target = KeyBackup(new.handle().kv().clone());
     saved.restore(&target, RestoreScope::Everything).await.unwrap();
     assert_eq!(pairs(&target.0).await, [(key(0), Bytes::from("only"))]);
+
     old.stop().await;
     new.stop().await;
 }

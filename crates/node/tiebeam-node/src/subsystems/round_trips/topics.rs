@@ -85,11 +85,13 @@ async fn first_batch(handle: &Handle, topic: &str) -> Bytes {
 async fn fill_orders(handle: &Handle) {
     let topics = handle.topics();
     let partitions = create(handle, "orders", 3, &[("min.insync.replicas", "2")]).await;
+
     let mut batch = BatchBuilder::default();
     for timestamp_ms in 1..=10 {
         batch.push(&Record { timestamp_ms, ..Record::new("order").with_header("h", "v") }).unwrap();
     }
     let batch = batch.build(None).unwrap().with_compression(Compression::Zstd, MB).unwrap();
+
     for (partition, start) in partitions.iter().zip([13, 30]) {
         for _ in 0..3 {
             topics.append(partition, &batch, TIMEOUT).await.unwrap();
@@ -97,6 +99,7 @@ async fn fill_orders(handle: &Handle) {
         topics.delete_records(partition, at(start), TIMEOUT).await.unwrap();
         topics.commit_offset(partition, "billing", None, at(17), TIMEOUT).await.unwrap();
     }
+
     let producer = handle.producer("orders", "shop", ProducerConfig::default()).await.unwrap();
     producer.send_to(0, Record::new("last")).await.unwrap();
     producer.flush().await.unwrap();
@@ -193,6 +196,7 @@ async fn compacted_topic_keeps_its_gaps_and_every_key() {
     let source = source(cluster.handle());
     create(handle, "prices", 1, &[("cleanup.policy", "compact"), ("max.compaction.lag.ms", "1")]).await;
     publish_large(handle, "prices", 0..100).await;
+
     let writer = handle.clone();
     let has_written = AtomicBool::new(false);
     let hook: Hook = Box::new(move |name| {
@@ -208,11 +212,13 @@ async fn compacted_topic_keeps_its_gaps_and_every_key() {
             Ok(())
         })
     });
+
     let first = Saved::default().export(&source).await;
     let racing = Saved { hook: Some(hook), ..Saved::default() }.export(&source);
     let racing = tiebeam_world::timeout(TIMEOUT, racing).await.unwrap();
     let later = first.next().export(&source).await;
     assert!(later.new_bytes() < 2 * MB, "unchanged pieces are sent again: {} bytes", later.new_bytes());
+
     for (saved, copy) in [(racing, "racing"), (later, "later")] {
         saved.restore(&source, only("prices", copy)).await.unwrap();
         assert_eq!(saved.counted("records"), 100);
@@ -228,15 +234,18 @@ async fn topic_that_is_deleted_during_a_backup_is_left_out() {
         create(cluster.handle(), topic, 1, &[]).await;
         cluster.handle().topics().publish(topic, "record").await.unwrap();
     }
+
     let topics = cluster.handle().topics().clone();
     let hook: Hook = Box::new(move |_| {
         let topics = topics.clone();
         // All but the first call find no topic.
         Box::pin(async move { topics.delete("goes").await.or(Ok(())) })
     });
+
     let source = source(cluster.handle());
     let saved = Saved { hook: Some(hook), ..Saved::default() }.export(&source).await;
     assert_eq!(saved.counted("topics"), 1);
+
     assert_refused(saved.restore(&source, only("goes", "goes")).await, "backup has no topic \"goes\"");
     assert_refused(saved.restore(&source, only("stays", "stays")).await, "topic stays exists");
     assert_refused(saved.restore(&source, only("stays", "a b")).await, "is not valid");

@@ -61,9 +61,11 @@ async fn transaction_that_commits_after_the_offsets_were_saved_keeps_its_offset(
     let old = Cluster::start(1, &[]).await;
     let mut transfers = Transfers::start(old.handle()).await;
     transfers.commit_next().await;
+
     let mut saved = Saved::default();
     source(old.handle()).prepare_export(&saved).await.unwrap();
     transfers.commit_next().await;
+
     let transfers = Arc::new(Mutex::new(transfers));
     let hook: Hook = Box::new(move |_| {
         let transfers = Arc::clone(&transfers);
@@ -76,6 +78,7 @@ async fn transaction_that_commits_after_the_offsets_were_saved_keeps_its_offset(
     source(old.handle()).export(&saved).await.unwrap();
     saved.hook = None;
     old.stop().await;
+
     assert_eq!(restored_transfers(&saved).await, 2);
 }
 
@@ -84,6 +87,7 @@ async fn backups_beside_a_stream_of_commits_have_whole_transactions() {
     let old = Cluster::start(1, &[]).await;
     let mut transfers = Transfers::start(old.handle()).await;
     transfers.commit_next().await;
+
     let is_done = AtomicBool::new(false);
     let commits = async {
         while !is_done.load(Ordering::Relaxed) {
@@ -99,6 +103,7 @@ async fn backups_beside_a_stream_of_commits_have_whole_transactions() {
         is_done.store(true, Ordering::Relaxed);
         all
     };
+
     let ((), all) = futures::future::join(commits, backups).await;
     old.stop().await;
     for saved in &all {
@@ -110,11 +115,13 @@ async fn backups_beside_a_stream_of_commits_have_whole_transactions() {
 async fn compaction_waits_until_the_value_that_belongs_to_the_backup_is_copied() {
     /// Longer than the interval of compactions.
     const STALL: Duration = Duration::from_secs(12);
+
     let cluster = Cluster::start(1, &[]).await;
     let handle = cluster.handle();
     Transfers::start(handle).await;
     create(handle, "prices", 1, &[("cleanup.policy", "compact"), ("max.compaction.lag.ms", "1")]).await;
     handle.topics().publish("prices", Record::new("old").with_key("tea")).await.unwrap();
+
     let writer = handle.clone();
     let hook: Hook = Box::new(move |name| {
         let handle = writer.clone();
@@ -126,9 +133,11 @@ async fn compaction_waits_until_the_value_that_belongs_to_the_backup_is_copied()
             Ok(())
         })
     });
+
     let mut saved = Saved { hook: Some(hook), ..Saved::default() }.export(&source(handle)).await;
     saved.hook = None;
     saved.restore(&source(handle), only("prices", "copy")).await.unwrap();
+
     let values = async |topic: &str| -> Vec<bytes::Bytes> {
         records(handle, topic).await.into_iter().filter_map(|(_, record)| record.value).collect()
     };
@@ -144,6 +153,7 @@ async fn limits_of_age_and_deletions_of_clients_wait_for_the_copy() {
     let cluster = Cluster::start(1, &[]).await;
     let handle = cluster.handle();
     Transfers::start(handle).await.commit_next().await;
+
     let admin = handle.topics().clone();
     let hook: Hook = Box::new(move |name| {
         let topics = admin.clone();
@@ -158,8 +168,10 @@ async fn limits_of_age_and_deletions_of_clients_wait_for_the_copy() {
             Ok(())
         })
     });
+
     let mut saved = Saved { hook: Some(hook), ..Saved::default() }.export(&source(handle)).await;
     saved.hook = None;
+
     let debits = handle.topics().find("debits").await.unwrap();
     assert_eq!(handle.topics().delete_records(&debits.partitions[0], at(1), TIMEOUT).await, Ok(at(1)));
     until(async || extents(handle, "credits").await[0].0 > at(0)).await;

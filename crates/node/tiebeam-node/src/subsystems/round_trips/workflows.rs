@@ -153,10 +153,12 @@ async fn second_backup_sends_only_the_pieces_of_changed_instances() {
     for number in 0..2_000 {
         until_asleep(&source.0, &number.to_string()).await;
     }
+
     let first = Saved::default().export(&source).await;
     source.0.signal("7", "go", "").await.unwrap();
     result(&source.0, "7").await;
     let second = first.next().export(&source).await;
+
     assert!(
         (1..first.new_bytes() / 10).contains(&second.new_bytes()),
         "{} of {}",
