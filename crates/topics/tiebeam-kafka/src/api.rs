@@ -47,13 +47,16 @@ impl Request {
         if first.len() < 8 {
             return Err(ApiError::Short(frame.len()));
         }
+
         let number = first.get_i16();
         let version = first.get_i16();
         let correlation = first.get_i32();
+
         let unsupported = ApiError::Unsupported { key: number, version };
         let Some((key, subject, served)) = table::find(number) else {
             return Err(unsupported);
         };
+
         let turns = Arc::default();
         let unknown_offset = UnknownOffset::default();
         let is_supported = served.versions.contains(&version) && (key != ApiKey::Produce || version >= PRODUCE_MIN);
@@ -77,8 +80,10 @@ impl Request {
                 _ => Err(unsupported),
             };
         }
+
         let entries = shape::check(key, version, served.fields, &frame);
         let entries = entries.map_err(|error| ApiError::Unreadable { key, version, reason: error.to_string() })?;
+
         let mut body = frame;
         let header = RequestHeader::decode(&mut body, key.request_header_version(version));
         let header = header.map_err(|error| ApiError::Unreadable { key, version, reason: error.to_string() })?;

@@ -23,7 +23,7 @@ const ADVERTISED: &str = "advertised";
 pub struct Advertised {
     /// A name, or an address without brackets.
     pub host: String,
-    /// The port.
+    /// The TCP port; parsing refuses 0. Behind a proxy it may differ from the one that the listener binds.
     pub port: u16,
 }
 

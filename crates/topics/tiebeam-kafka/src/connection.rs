@@ -102,24 +102,26 @@ async fn handshake_and_run(stream: TcpStream, from: SocketAddr, broker: &Broker)
         let (reader, writer) = stream.into_split();
         return run(reader, writer, from.ip(), Session::Begun(anonymous), broker).await;
     };
+
     let timed_out = |_| ConnectionError::Handshake(io::ErrorKind::TimedOut.into());
-    let encrypted =
-        tiebeam_world::timeout(HANDSHAKE_TIMEOUT, tls.acceptor().accept(stream)).await.map_err(timed_out)?;
-    let encrypted = match encrypted {
-        Err(error)
-            if matches!(
-                error.get_ref().and_then(|inner| inner.downcast_ref()),
-                Some(rustls::Error::InvalidCertificate(_))
-            ) =>
-        {
+    let handshake = tiebeam_world::timeout(HANDSHAKE_TIMEOUT, tls.acceptor().accept(stream)).await;
+    let encrypted = match handshake.map_err(timed_out)? {
+        Ok(encrypted) => encrypted,
+        Err(error) if is_invalid_certificate(&error) => {
             broker.audit(Outcome::Unauthenticated, format!("certificate from {}", from.ip())).await;
             return Err(ConnectionError::Certificate(error));
         }
-        encrypted => encrypted.map_err(ConnectionError::Handshake)?,
+        Err(error) => return Err(ConnectionError::Handshake(error)),
     };
+
     let identity = ClientCertificate::of(encrypted.get_ref().1).map(Identity::Certified).or(anonymous);
     let (reader, writer) = tokio::io::split(encrypted);
     run(reader, writer, from.ip(), Session::Begun(identity), broker).await
+}
+
+fn is_invalid_certificate(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|inner| inner.downcast_ref());
+    matches!(cause, Some(rustls::Error::InvalidCertificate(_)))
 }
 
 async fn run(
@@ -138,6 +140,7 @@ async fn run(
         is_stopping: broker.is_stopping.subscribe(),
         unknown_offset: UnknownOffset::default(),
     };
+
     while let Some(frame) = connection.next(&session).await? {
         if session.has_failed() {
             return Err(Failed::default().into());
@@ -145,6 +148,7 @@ async fn run(
         let Some(frame) = connection.produce_concurrently(frame, &mut writer, (from, &session), broker).await? else {
             continue;
         };
+
         let mut request = Request::read(frame.bytes.clone())?;
         request.unknown_offset = connection.unknown_offset;
         broker.counters.count_request(request.key);
@@ -164,10 +168,12 @@ async fn run(
                 None => return Ok(()),
             },
         };
+
         drop(frame);
         if let Some(answer) = answer {
             write(&mut writer, &answer).await?;
         }
+
         // librdkafka asks the broker to which it has a connection, even one that the metadata doesn't name.
         if names_others {
             connection.closes_at.get_or_insert_with(|| tiebeam_world::now() + REFERRAL_TIME);
@@ -191,7 +197,7 @@ async fn policy(broker: &Broker) -> Result<Arc<Policy>, ApiError> {
 /// Returns who the client is, if it is still signed in.
 fn principal(policy: &Policy, (from, session): (IpAddr, &Session), broker: &Broker) -> Option<Principal> {
     let is_revoked =
-        matches!(session.identity(), Some(Identity::Certified(of)) if broker.brokers.is_revoked(&of.serial));
+        matches!(session.identity(), Some(Identity::Certified(client)) if broker.brokers.is_revoked(&client.serial));
     session.principal(policy, from).filter(|_| !is_revoked)
 }
 
@@ -257,16 +263,19 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             broker.audit(Outcome::Unauthenticated, format!("{:?} from {from}", request.key)).await;
             return Err(ApiError::Unauthenticated);
         };
+
         let meter = broker.meter(&request, &principal.name);
         let request = match &meter {
             Some(meter) => request.within(meter)?,
             None => request,
         };
+
         let answer = broker.answer_authorized(&request, &principal, &policy, &host);
-        let answer = match meter.is_some() && request.key == ApiKey::Produce {
+        let answer = if meter.is_some() && request.key == ApiKey::Produce {
             // Requests that are read ahead would keep their memory from other clients during the pause.
-            true => Some(answer.await),
-            false => self.read_ahead_during(answer, &request).await,
+            Some(answer.await)
+        } else {
+            self.read_ahead_during(answer, &request).await
         };
         let Some(answer) = answer.transpose()? else { return Ok(None) };
         match meter {
@@ -297,6 +306,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         if ends_with_client && self.ended.is_some() {
             return None;
         }
+
         let mut work = pin!(work);
         loop {
             let may_read = self.may_read_ahead();

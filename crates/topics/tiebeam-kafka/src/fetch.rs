@@ -65,11 +65,13 @@ impl Broker {
             let code = ResponseError::FetchSessionIdNotFound.code();
             return (FetchResponse::default().with_error_code(code), None);
         }
+
         let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(FETCH_WAIT_MAX);
         let deadline = now() + wait;
         let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).clamp(1, ANSWER_BYTES_MAX);
         let bytes_min = usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max);
         let isolation = isolation_of(request.isolation_level);
+
         let mut topics = Vec::with_capacity(request.topics.len());
         let mut wanted = Vec::new();
         let mut seen = HashSet::new();
@@ -87,6 +89,7 @@ impl Broker {
             }
             topics.push((topic, partitions));
         }
+
         let mut memory = self.fetch_memory.acquire(bytes_max).await;
         self.read_all(&mut wanted, bytes_max).await;
         while size(&wanted) < bytes_min && wanted.iter().all(|wanted| wanted.partition.is_ok()) && now() < deadline {
@@ -94,8 +97,10 @@ impl Broker {
             shrink(&mut memory, size(&wanted));
             self.wait_for_more(&mut wanted, deadline.since(now())).await;
         }
+
         shrink(&mut memory, size(&wanted));
         self.counters.fetched_bytes.fetch_add(size(&wanted) as u64, Ordering::Relaxed);
+
         let mut wanted = wanted.into_iter();
         let answers = topics.into_iter().map(|(topic, partitions)| {
             let partitions = partitions.iter().zip(&mut wanted).map(|(asked, wanted)| answer(asked.partition, wanted));
@@ -192,6 +197,7 @@ impl Broker {
         if is_upgraded {
             reader.read_log(wanted.isolation);
         }
+
         let mut batches = reader.fetch_next_encoded(from, wait).await.map_err(|error| {
             tracing::debug!(%error, "partition can't be read for a Kafka client");
             ResponseError::NotLeaderOrFollower
@@ -199,6 +205,7 @@ impl Broker {
         if reader.trimmed().is_some() {
             return Err(ResponseError::OffsetOutOfRange);
         }
+
         let end = reader.end();
         if batches.is_empty() && end.is_some_and(|end| from > end) {
             // The replica may only lag behind, so the offset can still be valid.
@@ -207,18 +214,22 @@ impl Broker {
                 return Err(ResponseError::OffsetOutOfRange);
             }
         }
+
         let next = batches.last().map(|batch| batch.end_offset());
         // A restore leaves empty batches in place of markers and aborted records, and kafka-go panics at two in a row.
         // A client needs only the last one, to get past it.
         batches.retain(|batch| batch.records_count() > 0 || Some(batch.end_offset()) == next);
         let bytes = match &batches[..] {
-            [one] => one.bytes().clone(),
+            [only] => only.bytes().clone(),
             many => {
                 let mut bytes = BytesMut::with_capacity(many.iter().map(|batch| batch.bytes().len()).sum());
-                many.iter().for_each(|batch| bytes.extend_from_slice(batch.bytes()));
+                for batch in many {
+                    bytes.extend_from_slice(batch.bytes());
+                }
                 bytes.freeze()
             }
         };
+
         let status = Some(reader.status()).filter(|_| is_upgraded);
         Ok(Fetched {
             bytes,

@@ -95,12 +95,14 @@ impl<R: AsyncRead + Unpin> Frames<R> {
                 let size = i64::from((&self.buffer[..4]).get_i32());
                 let length = usize::try_from(size).ok().filter(|length| *length <= self.bytes_max);
                 let length = length.ok_or(FrameError::Size { size, limit: self.bytes_max })?;
+
                 let memory = self.memory.acquire(length).await;
                 self.buffer.advance(4);
                 self.buffer.reserve(length.saturating_sub(self.buffer.len()));
                 self.begun = Some((length, memory));
                 tiebeam_world::shorten_time_slices();
             }
+
             if let Some((length, memory)) = self.begun.take_if(|(length, _)| *length <= self.buffer.len()) {
                 let bytes = self.buffer.split_to(length).freeze();
                 if length > KEPT_BUFFER_BYTES_MAX {
@@ -108,6 +110,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
                 }
                 return Ok(Some(Frame { bytes, _memory: memory }));
             }
+
             let read = self.stream.read_buf(&mut self.buffer);
             let read = match self.begun {
                 None => read.await?,

@@ -96,6 +96,7 @@ impl Broker {
             self.before_answer(&hosted, joined.as_ref().err().map(|(code, _)| code)).await.map_err(refusal)?;
             joined
         };
+
         match joined.await {
             Ok(joined) => joined_answer(joined),
             Err((code, id)) => {
@@ -156,6 +157,7 @@ impl Broker {
             );
             return Err(ResponseError::InvalidRequest);
         }
+
         let session = milliseconds(request.session_timeout_ms);
         if (SESSION_TIMEOUT_MIN..=SESSION_TIMEOUT_MAX).contains(&session) {
             Ok(())
@@ -175,6 +177,7 @@ impl Broker {
         let protocol = (request.protocol_type.as_deref(), request.protocol_name.as_deref());
         let assignments =
             request.assignments.iter().map(|assigned| (assigned.member_id.to_string(), detached(&assigned.assignment)));
+
         let synced = async {
             let hosted = self.load_group(&group).await?;
             let synced = match hosted.sync(caller, protocol, assignments.collect()).await {
@@ -185,13 +188,12 @@ impl Broker {
             };
             self.before_answer(&hosted, synced.as_ref().err()).await.and(synced)
         };
+
         match synced.await {
             Ok(synced) => {
                 let answer = answer.with_assignment(synced.assignment);
-                let kind = synced.protocol_type;
-                let protocol = synced.protocol;
-                let answer = answer.with_protocol_type(Some(StrBytes::from_string(kind)));
-                answer.with_protocol_name(Some(StrBytes::from_string(protocol)))
+                let answer = answer.with_protocol_type(Some(StrBytes::from_string(synced.protocol_type)));
+                answer.with_protocol_name(Some(StrBytes::from_string(synced.protocol)))
             }
             Err(code) => answer.with_error_code(code.code()),
         }
@@ -203,6 +205,7 @@ impl Broker {
             instance: request.group_instance_id.as_deref(),
             generation: request.generation_id,
         };
+
         let result = async {
             let hosted = self.load_group(&request.group_id).await?;
             let list = self.topics_for(&hosted, LIST_AGE_MAX).await?;
@@ -215,6 +218,7 @@ impl Broker {
                 // The group has just changed its protocol, or has lost its last member.
                 (Group::Consumer(group), None) => group.sync_classic(now(), caller).map(|_| BTreeSet::new()),
             });
+
             self.before_answer(&hosted, withheld.as_ref().err()).await?;
             self.check_still_offline(&withheld?).await
         };

@@ -55,6 +55,7 @@ mod staging;
 pub mod testkit;
 mod tls;
 mod topic_ids;
+mod topic_partition;
 mod transactions;
 mod turns;
 mod withdrawal;

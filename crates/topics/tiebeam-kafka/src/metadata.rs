@@ -28,6 +28,7 @@ use crate::error_code::code_of;
 use crate::internal::{check_not_internal, is_listed};
 use crate::leader_epochs::{NO_EPOCH, epoch_of};
 use crate::topic_ids::topic_id;
+use crate::topic_partition::TopicPartition;
 
 /// The kinds of coordinators: of groups, and of transactions.
 const COORDINATORS: [i8; 2] = [0, 1];
@@ -76,11 +77,11 @@ impl Broker {
         Ok((found.ok_or(ResponseError::UnknownTopicOrPartition)?.clone(), entry))
     }
 
-    /// Returns when `partition` is no longer the one at `(topic, index)`. Its replicas have stopped then, and never answer.
-    pub(crate) async fn until_deleted(&self, (topic, index): (&str, i32), partition: &PartitionMeta) {
+    /// Returns when `partition` is no longer the one called `name`. Its replicas have stopped then, and never answer.
+    pub(crate) async fn until_deleted(&self, name: TopicPartition<'_>, partition: &PartitionMeta) {
         loop {
             tiebeam_world::sleep(DELETION_CHECK_INTERVAL).await;
-            match Box::pin(self.partition(topic, index)).await {
+            match Box::pin(self.partition(name.topic, name.index)).await {
                 Ok(found) if found.group != partition.group => return,
                 Err(ResponseError::UnknownTopicOrPartition) => return,
                 _ => {}
@@ -112,6 +113,7 @@ impl Broker {
         if self.brokers.is_withdrawn() && self.brokers.others().is_empty() {
             brokers.insert(self.brokers.me(), self.brokers.address().clone());
         }
+
         let may_create = self.config.create_topics && request.allow_auto_topic_creation;
         let asked = request.topics.filter(|topics| version >= ALL_IS_NULL || !topics.is_empty());
         let topics = match asked {
@@ -124,12 +126,14 @@ impl Broker {
                 // Repeating the name of a topic must not multiply the answer.
                 let mut seen = HashSet::new();
                 asked.retain(|topic| seen.insert((topic.name.clone(), topic.topic_id)));
+
                 let mut topics = Vec::with_capacity(asked.len());
                 // Java's client sends an empty name beside an id.
                 let with_id = async |id: Uuid| {
                     if id.is_nil() { None } else { Some(until(deadline, self.topic_with_id(id)).await) }
                 };
                 let with_ids = join_all(asked.iter().map(|topic| with_id(topic.topic_id))).await;
+
                 for (asked, with_id) in asked.into_iter().zip(with_ids) {
                     let described = match (with_id, &asked.name) {
                         (Some(found), _) => found,
@@ -147,6 +151,7 @@ impl Broker {
                 topics
             }
         };
+
         let mut racks = self.brokers.racks();
         let brokers = brokers.into_iter().map(|(node, Advertised { host, port })| {
             let broker = MetadataResponseBroker::default().with_node_id(BrokerId(broker_id(node)));
@@ -205,6 +210,7 @@ impl Broker {
             let (mut in_sync, down): (Vec<NodeId>, Vec<NodeId>) =
                 replicas.iter().copied().partition(|node| self.brokers.is_up(*node));
             in_sync.retain(|node| known.is_none_or(|set| set.in_sync.contains(node)));
+
             let described = MetadataResponsePartition::default().with_partition_index(index);
             let described = described.with_leader_epoch(known.map_or(NO_EPOCH, epoch_of));
             let described = described.with_replica_nodes(broker_ids(replicas)).with_isr_nodes(broker_ids(&in_sync));
@@ -215,6 +221,7 @@ impl Broker {
                     .with_error_code(ResponseError::LeaderNotAvailable.code())
                     .with_leader_id(BrokerId(-1));
             }
+
             // Any broker serves any partition, but the leader needs no forwarding.
             let mut leaders = known.and_then(|set| set.leader).into_iter().chain(hint);
             let leader = leaders.find(|leader| brokers.contains_key(leader));
@@ -222,6 +229,7 @@ impl Broker {
                 leader.unwrap_or_else(|| preferred(brokers, &partition.group.0.to_be_bytes(), self.brokers.me()));
             described.with_leader_id(BrokerId(broker_id(leader)))
         });
+
         MetadataResponseTopic::default()
             .with_name(Some(TopicName(StrBytes::from_string(topic.name.clone()))))
             .with_topic_id(topic_id(topic))
@@ -245,6 +253,7 @@ impl Broker {
     pub(crate) fn find_coordinator(&self, request: FindCoordinatorRequest, version: i16) -> FindCoordinatorResponse {
         let mut brokers = self.brokers.all();
         brokers.insert(self.brokers.me(), self.brokers.address().clone());
+
         let find = |key: &StrBytes| {
             let coordinator = Coordinator::default().with_key(key.clone()).with_error_message(None);
             if !COORDINATORS.contains(&request.key_type) {
@@ -253,6 +262,7 @@ impl Broker {
                 let refusal = coordinator.with_error_code(code).with_error_message(Some(reason));
                 return refusal.with_node_id(BrokerId(-1)).with_port(-1);
             }
+
             let node = self.coordinator_of(key);
             let Some(Advertised { host, port }) = brokers.get(&node).cloned() else {
                 let code = ResponseError::CoordinatorNotAvailable.code();
@@ -261,10 +271,12 @@ impl Broker {
             let coordinator = coordinator.with_node_id(BrokerId(broker_id(node)));
             coordinator.with_host(StrBytes::from_string(host)).with_port(i32::from(port))
         };
+
         if version >= 4 {
             let found = request.coordinator_keys.iter().map(find);
             return FindCoordinatorResponse::default().with_coordinators(found.collect());
         }
+
         let Coordinator { error_code, error_message, node_id, host, port, .. } = find(&request.key);
         let answer = FindCoordinatorResponse::default().with_error_code(error_code).with_node_id(node_id);
         answer.with_host(host).with_port(port).with_error_message(error_message)

@@ -43,6 +43,7 @@ impl Counters {
         let requests: Vec<(String, u64)> = lock(&self.requests).values().cloned().collect();
         let rows = requests.into_iter().map(|(kind, count)| ([kind], count));
         scrape.counters("tiebeam_kafka_requests_total", "Requests of Kafka's clients.", ["request"], rows);
+
         let mut counter = |name: &str, help: &str, counter: &AtomicU64| {
             scrape.counter(name, help, counter.load(Ordering::Relaxed));
         };
@@ -56,6 +57,7 @@ impl Counters {
         counter("tiebeam_kafka_refused_batches_total", help, &self.refused_batches);
         let help = "Connections closed since their requests could not be served, or since there were too many.";
         counter("tiebeam_kafka_refused_connections_total", help, &self.refused_connections);
+
         let help = "Time for which connections of Kafka's clients were paused by their quotas.";
         let seconds = self.throttled_ms.load(Ordering::Relaxed) as f64 / 1e3;
         scrape.counter("tiebeam_kafka_throttled_seconds_total", help, seconds);

@@ -49,6 +49,7 @@ impl Broker {
                     self.check_leader_epoch(&partition, asked.current_leader_epoch).await?;
                     let found = self.offset_at(&name, &partition, asked.timestamp, isolation).await?;
                     let Some((offset, timestamp)) = found else { return Ok((-1, -1, NO_EPOCH)) };
+
                     let epoch = if version >= WITH_EPOCHS {
                         self.leader_epoch_at(&partition, offset, asked.timestamp == LATEST).await?
                     } else {
@@ -56,6 +57,7 @@ impl Broker {
                     };
                     Ok::<_, ResponseError>((offset.get() as i64, timestamp, epoch))
                 };
+
                 match found.await {
                     Ok((offset, timestamp, epoch)) => {
                         answer.with_offset(offset).with_timestamp(timestamp).with_leader_epoch(epoch)
@@ -63,6 +65,7 @@ impl Broker {
                     Err(code) => answer.with_error_code(code.code()).with_offset(-1).with_timestamp(-1),
                 }
             });
+
             let partitions = join_all(partitions).await;
             ListOffsetsTopicResponse::default().with_name(name).with_partitions(partitions)
         });
@@ -80,10 +83,12 @@ impl Broker {
         if self.topics.is_offline(partition).await {
             return Err(ResponseError::NotLeaderOrFollower);
         }
+
         let unavailable = |reason| {
             tracing::debug!(topic, reason, "offsets of a partition can't be read for a Kafka client");
             ResponseError::NotLeaderOrFollower
         };
+
         let watermarks = || self.topics.watermarks(partition);
         let found = match timestamp {
             LATEST => watermarks().await.map(|known| Some((known.limit(isolation), -1))),

@@ -5,8 +5,10 @@ mod failures;
 mod forward;
 mod locks;
 mod unknown_offset;
+mod writable;
 
 use std::collections::HashMap;
+use std::fmt::Display;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -33,11 +35,13 @@ use self::checks::{Rejected, check_keys, check_schemas, check_timestamps};
 pub(crate) use self::failures::FailedBatches;
 pub(crate) use self::locks::AppendLocks;
 pub(crate) use self::unknown_offset::UnknownOffset;
+use self::writable::WritablePartition;
 use crate::broker::Broker;
 use crate::forwarding::Forwarded;
 use crate::frames::shrink;
 use crate::internal::check_not_internal;
 use crate::records::{self, Format, InvalidRecords, Kind, UNCOMPRESSED_BYTES_MAX};
+use crate::topic_partition::TopicPartition;
 use crate::transactions::OpenTransaction;
 use crate::turns::{Turn, Turns};
 
@@ -75,6 +79,23 @@ pub(crate) enum Command {
     Append,
     /// For the batches of a staged transaction, when it is committed.
     AppendCommitted,
+}
+
+impl Command {
+    const fn kind(self) -> Kind {
+        match self {
+            Self::Produce(produce) if produce.transaction > 0 => Kind::Transaction,
+            _ => Kind::Plain,
+        }
+    }
+}
+
+/// How the records of a request get into their partition.
+enum Delivery<'a> {
+    /// They are appended now.
+    Direct(Command),
+    /// They wait in another topic until their transaction commits, as before cluster version 3.
+    Staged { transactional_id: &'a str },
 }
 
 /// Why records were not stored, or possibly not.
@@ -121,35 +142,42 @@ impl Broker {
         let timeout = Duration::from_millis(u64::from(request.timeout_ms.unsigned_abs())).min(TIMEOUT_MAX);
         let transactional_id = request.transactional_id.as_ref().map(|id| id.as_str());
         let appends = Appends { transactional_id, transaction: OnceCell::new(), timeout, turns };
+
         let mut mentions: HashMap<_, usize> = HashMap::new();
         for topic in &request.topic_data {
             for data in &topic.partition_data {
                 *mentions.entry((topic.name.clone(), data.index)).or_default() += 1;
             }
         }
+
         let topics = request.topic_data.into_iter().map(async |topic: TopicProduceData| {
             let TopicProduceData { name, partition_data, .. } = topic;
             let partitions = partition_data.into_iter().map(async |data: PartitionProduceData| {
+                let target = TopicPartition::new(&name, data.index);
                 let records = data.records.unwrap_or_default();
                 let stamp = records::first_producer(&records).map(|(stamp, _)| stamp);
                 let unknown_offset = unknown_offset.of_batch(records::count(&records));
+
                 let appended = match mentions[&(name.clone(), data.index)] {
                     _ if !(-1..=1).contains(&request.acks) => Err(ResponseError::InvalidRequiredAcks.into()),
-                    1 => self.append(&appends, (&name, data.index), records).await,
+                    1 => self.append(&appends, target, records).await,
                     // Their order would be undefined, and each would have the limits of a partition to itself.
                     _ => Err(ResponseError::InvalidRequest.into()),
                 };
-                let turn = turns.of((&name, data.index));
+
+                let turn = turns.of(target);
                 turn.wait_for_outcome().await;
                 if let Some(stamp) = stamp {
-                    self.failed_batches.note((&name, data.index), stamp, appended.as_ref().err().map(Failure::code));
+                    self.failed_batches.note(target, stamp, appended.as_ref().err().map(Failure::code));
                 }
                 turn.finish().await;
                 self.partition_response(&name, data.index, appended, unknown_offset)
             });
+
             let partitions = join_all(partitions).await;
             TopicProduceResponse::default().with_name(name).with_partition_responses(partitions)
         });
+
         let topics = join_all(topics).await;
         wants_answer.then(|| ProduceResponse::default().with_responses(topics))
     }
@@ -174,6 +202,7 @@ impl Broker {
                 {
                     tracing::warn!(topic, partition, reason, "records of a Kafka client refused");
                 }
+
                 let reason = reason.map(StrBytes::from_string);
                 let rejected = rejected.into_iter().map(|number| {
                     let error = BatchIndexAndErrorMessage::default().with_batch_index(number);
@@ -191,64 +220,131 @@ impl Broker {
         Ok(version >= ClusterVersion::V3)
     }
 
-    async fn append(&self, request: &Appends<'_>, at: (&str, i32), records: Bytes) -> Result<Stored, Failure> {
+    /// Checks the records that a request has for one partition, and stores them.
+    async fn append(
+        &self,
+        request: &Appends<'_>,
+        target: TopicPartition<'_>,
+        records: Bytes,
+    ) -> Result<Stored, Failure> {
         let timeout = request.timeout;
-        let first = records::first_producer(&records);
-        check_not_internal(at.0)?;
+        check_not_internal(target.topic)?;
+
         // Wait before reserving memory: the earlier request may still need it, and both would deadlock.
-        let turn = request.turns.of(at);
+        let turn = request.turns.of(target);
         turn.wait_for_unpacking().await;
-        let (partition, settings) = self.partition_and_settings(at.0, at.1).await?;
-        if self.topics.is_offline(&partition).await {
-            return Err(ResponseError::NotLeaderOrFollower.into());
-        }
-        // Append times and the limits of timestamps need the time of the cores.
-        self.clock.timestamp_ms(timeout).await.ok_or(ResponseError::RequestTimedOut)?;
-        let mut produce = Produce::default();
-        if let (Some((stamp, true)), Some(id)) = (first, request.transactional_id) {
-            let open = request.transaction.get_or_init(|| self.find_transaction(id, stamp)).await;
-            match self.number_of(open.as_ref().map_err(|code| *code)?, id, stamp, at, &partition).await? {
-                Some(number) => produce.transaction = number,
-                None => return Box::pin(self.stage_records(id, at, (&partition, &settings), records, timeout)).await,
+
+        let partition = self.writable_partition(target, timeout).await?;
+        let command = match self.choose_delivery(request, &partition, &records).await? {
+            Delivery::Direct(command) => command,
+            Delivery::Staged { transactional_id } => {
+                return Box::pin(self.stage_records(transactional_id, &partition, records, timeout)).await;
             }
-        }
-        let kind = if produce.transaction > 0 { Kind::Transaction } else { Kind::Plain };
-        let command = if kind == Kind::Transaction || self.is_upgraded(timeout).await? {
-            Command::Produce(produce)
-        } else {
-            Command::Append
         };
-        let (mut batches, _memory) = self.unpack(records, kind, (at.0, &settings), timeout).await?;
-        let producer_of = |stamp: ProducerStamp| (stamp.id, stamp.epoch);
-        // The coordinator was asked about the first one only. Nobody would end the transaction of another producer.
-        let is_other = |batch: &EncodedBatch| batch.producer().map(producer_of) != first.map(|of| producer_of(of.0));
-        if kind == Kind::Transaction && batches.iter().any(is_other) {
-            return Err(ResponseError::InvalidRecord.into());
-        }
-        if settings.timestamp_type == TimestampType::Broker {
-            let now_ms = self.clock.now_ms();
-            batches = batches.into_iter().map(|batch| batch.with_append_time(now_ms)).collect();
-        }
+
+        let (batches, _memory) = self.prepare_batches(&partition, records, command.kind(), timeout).await?;
         let count = batches.iter().map(|batch| u64::from(batch.records_count())).sum();
         let bytes = size(&batches) as u64;
-        let deadline = tiebeam_world::now() + timeout;
-        // The connection's later answers wait for this one. The records may be stored, as after any timeout.
-        let append = std::pin::pin!(self.append_in_turn(turn, (at, &partition), batches, command, timeout));
-        let stored = tokio::select! {
-            biased;
-            stored = self.topics.unless_offline(&partition, append) => stored.ok_or(ResponseError::RequestTimedOut)?,
-            () = self.until_deleted(at, &partition) => return Err(ResponseError::UnknownTopicOrPartition.into()),
-        };
-        // A leader that stops for a deletion fails its appends at once, while the cache may still have the topic.
-        if stored.as_ref().is_err_and(|failure| failure.code == ResponseError::RequestTimedOut)
-            && Box::pin(self.is_deleted(at.0, &partition, deadline)).await
-        {
-            return Err(ResponseError::UnknownTopicOrPartition.into());
-        }
-        let stored = stored?;
+        let stored = self.append_unless_deleted(turn, &partition, batches, command, timeout).await?;
+
         self.counters.produced_records.fetch_add(count, Ordering::Relaxed);
         self.counters.produced_bytes.fetch_add(bytes, Ordering::Relaxed);
         Ok(stored)
+    }
+
+    /// Finds a partition, and fails unless this broker can take records for it now.
+    async fn writable_partition<'a>(
+        &self,
+        name: TopicPartition<'a>,
+        timeout: Duration,
+    ) -> Result<WritablePartition<'a>, ResponseError> {
+        let (meta, settings) = self.partition_and_settings(name.topic, name.index).await?;
+        if self.topics.is_offline(&meta).await {
+            return Err(ResponseError::NotLeaderOrFollower);
+        }
+
+        // Append times and the limits of timestamps need the time of the cores.
+        self.clock.timestamp_ms(timeout).await.ok_or(ResponseError::RequestTimedOut)?;
+        Ok(WritablePartition { name, meta, settings })
+    }
+
+    /// Chooses by the transaction of the first batch, if it belongs to one, and else by the cluster's version.
+    async fn choose_delivery<'a>(
+        &self,
+        request: &Appends<'a>,
+        partition: &WritablePartition<'_>,
+        records: &[u8],
+    ) -> Result<Delivery<'a>, ResponseError> {
+        let mut produce = Produce::default();
+        if let Some(id) = request.transactional_id
+            && let Some((stamp, is_transactional)) = records::first_producer(records)
+            && is_transactional
+        {
+            let open = request.transaction.get_or_init(|| self.find_transaction(id, stamp)).await;
+            let open = open.as_ref().map_err(|code| *code)?;
+            match self.number_of(open, id, stamp, partition.name, &partition.meta).await? {
+                Some(number) => produce.transaction = number,
+                None => return Ok(Delivery::Staged { transactional_id: id }),
+            }
+        }
+
+        if produce.transaction > 0 || self.is_upgraded(request.timeout).await? {
+            Ok(Delivery::Direct(Command::Produce(produce)))
+        } else {
+            Ok(Delivery::Direct(Command::Append))
+        }
+    }
+
+    /// Returns the batches as the partition will store them, with the permit for their memory if they were compressed.
+    async fn prepare_batches(
+        &self,
+        partition: &WritablePartition<'_>,
+        records: Bytes,
+        kind: Kind,
+        timeout: Duration,
+    ) -> Result<(Vec<EncodedBatch>, Option<OwnedSemaphorePermit>), Failure> {
+        let producer_of = |stamp: ProducerStamp| (stamp.id, stamp.epoch);
+        let first_producer = records::first_producer(&records).map(|(stamp, _)| producer_of(stamp));
+        let (mut batches, memory) = self.unpack(records, kind, partition, timeout).await?;
+
+        // The coordinator was asked about the first one only. Nobody would end the transaction of another producer.
+        let has_other_producer = |batch: &EncodedBatch| batch.producer().map(producer_of) != first_producer;
+        if kind == Kind::Transaction && batches.iter().any(has_other_producer) {
+            return Err(ResponseError::InvalidRecord.into());
+        }
+
+        if partition.settings.timestamp_type == TimestampType::Broker {
+            let now_ms = self.clock.now_ms();
+            batches = batches.into_iter().map(|batch| batch.with_append_time(now_ms)).collect();
+        }
+        Ok((batches, memory))
+    }
+
+    /// Appends batches, but gives up when the partition goes offline or is deleted, since the connection's later
+    /// answers wait for this one. The records may be stored then, as after any timeout.
+    async fn append_unless_deleted(
+        &self,
+        turn: Turn<'_>,
+        partition: &WritablePartition<'_>,
+        batches: Vec<EncodedBatch>,
+        command: Command,
+        timeout: Duration,
+    ) -> Result<Stored, Failure> {
+        let WritablePartition { name, meta, .. } = partition;
+        let deadline = tiebeam_world::now() + timeout;
+        let append = std::pin::pin!(self.append_in_turn(turn, partition, batches, command, timeout));
+        let stored = tokio::select! {
+            biased;
+            stored = self.topics.unless_offline(meta, append) => stored.ok_or(ResponseError::RequestTimedOut)?,
+            () = self.until_deleted(*name, meta) => return Err(ResponseError::UnknownTopicOrPartition.into()),
+        };
+
+        // A leader that stops for a deletion fails its appends at once, while the cache may still have the topic.
+        let has_timed_out = stored.as_ref().is_err_and(|failure| failure.code == ResponseError::RequestTimedOut);
+        if has_timed_out && Box::pin(self.is_deleted(name.topic, meta, deadline)).await {
+            return Err(ResponseError::UnknownTopicOrPartition.into());
+        }
+        stored
     }
 
     /// Appends batches after those of the connection's earlier requests.
@@ -258,30 +354,36 @@ impl Broker {
     async fn append_in_turn(
         &self,
         turn: Turn<'_>,
-        (at, partition): ((&str, i32), &PartitionMeta),
+        writable: &WritablePartition<'_>,
         batches: Vec<EncodedBatch>,
         command: Command,
         timeout: Duration,
     ) -> Result<Stored, Failure> {
+        let partition = &writable.meta;
         let current = || match (command, batches.first()) {
-            (Command::Produce(produce), Some(batch)) => Command::Produce(self.after_failures(at, produce, batch)),
+            (Command::Produce(produce), Some(batch)) => {
+                Command::Produce(self.after_failures(writable.name, produce, batch))
+            }
             _ => command,
         };
+
         if let (Command::Produce(produce), [batch]) = (command, &batches[..])
             && !self.topics.is_led_here(partition)
             && self.topics.cluster_version(timeout).await.is_ok_and(|version| version >= ClusterVersion::V4)
         {
             let began = tiebeam_world::now();
-            match Box::pin(self.forward_with_others(turn, (at, partition), (produce, batch.clone()), timeout)).await {
-                Forwarded::Answered(reply) => return produce_result(Ok(reply), batch.append_time_ms()),
+            match Box::pin(self.forward_with_others(turn, writable, produce, batch.clone(), timeout)).await {
+                Forwarded::Answered(reply) => return produce_result(reply, batch.append_time_ms()),
                 // The leader can't deduplicate it. Only the producer may retry.
                 Forwarded::Unknown if batch.producer().is_none() => return Err(ResponseError::RequestTimedOut.into()),
                 Forwarded::Unknown | Forwarded::NotAppended => turn.wait_for_outcome().await,
             }
+
             let command = current();
             let left = timeout.saturating_sub(tiebeam_world::now().since(began));
             return self.append_batches(partition, batches, command, left).await;
         }
+
         let in_term = turn.wait_for_append().await;
         let began = tiebeam_world::now();
         let left = || timeout.saturating_sub(tiebeam_world::now().since(began));
@@ -296,9 +398,10 @@ impl Broker {
                 };
                 self.topics.produce_locally(partition, (produce, &batches), in_term, on_appended).await
             };
+
             let reply = tiebeam_world::timeout(timeout, local).await.map_err(|_| ResponseError::RequestTimedOut)?;
             match reply {
-                Some(reply) => return produce_result(Ok(reply), batch.append_time_ms()),
+                Some(reply) => return produce_result(reply, batch.append_time_ms()),
                 // The next leader may have the batch, and can't deduplicate it. Only the producer may retry.
                 None if is_appended && batch.producer().is_none() => {
                     // Wait up to 5 s for that leader. A deleted topic gets none, and the caller notices that meanwhile.
@@ -308,15 +411,16 @@ impl Broker {
                 None => turn.withdraw(),
             }
         }
+
         turn.wait_for_outcome().await;
         let command = current();
         self.append_batches(partition, batches, command, left()).await
     }
 
     /// Returns `produce` with the sequences that the producer of `batch` may begin with, after its failures so far.
-    fn after_failures(&self, at: (&str, i32), produce: Produce, batch: &EncodedBatch) -> Produce {
+    fn after_failures(&self, target: TopicPartition<'_>, produce: Produce, batch: &EncodedBatch) -> Produce {
         match batch.producer() {
-            Some(stamp) => Produce { first_sequence: self.failed_batches.first_sequence(at, stamp), ..produce },
+            Some(stamp) => Produce { first_sequence: self.failed_batches.first_sequence(target, stamp), ..produce },
             None => produce,
         }
     }
@@ -325,14 +429,13 @@ impl Broker {
     async fn stage_records(
         &self,
         id: &str,
-        at: (&str, i32),
-        (target, settings): (&PartitionMeta, &TopicSettings),
+        partition: &WritablePartition<'_>,
         records: Bytes,
         timeout: Duration,
     ) -> Result<Stored, Failure> {
-        self.check_not_halted(target, settings).await?;
-        let (batches, _memory) = self.unpack(records, Kind::Staged, (at.0, settings), timeout).await?;
-        let staged = self.stage_batches(id, at, batches, timeout).await;
+        self.check_not_halted(&partition.meta, &partition.settings).await?;
+        let (batches, _memory) = self.unpack(records, Kind::Staged, partition, timeout).await?;
+        let staged = self.stage_batches(id, partition.name, batches, timeout).await;
         staged.map(|()| Stored::default()).map_err(|code| match code {
             // Not all producers retry a batch after the code of a coordinator.
             ResponseError::CoordinatorNotAvailable => ResponseError::RequestTimedOut.into(),
@@ -346,9 +449,12 @@ impl Broker {
             return Ok(());
         }
         let extent = self.topics.extent(partition).await.map_err(|_| ResponseError::RequestTimedOut)?;
-        let refusal =
-            |reason| Failure { code: ResponseError::PolicyViolation, reason: Some(reason), rejected: Vec::new() };
-        Full::halt_reason(settings, extent.bytes).map(refusal).map_or(Ok(()), Err)
+        match Full::halt_reason(settings, extent.bytes) {
+            Some(reason) => {
+                Err(Failure { code: ResponseError::PolicyViolation, reason: Some(reason), rejected: Vec::new() })
+            }
+            None => Ok(()),
+        }
     }
 
     /// Reads the batches that a producer sent, and checks them against the topic's settings. Returns them with the
@@ -357,20 +463,24 @@ impl Broker {
         &self,
         records: Bytes,
         kind: Kind,
-        (topic, settings): (&str, &TopicSettings),
+        partition: &WritablePartition<'_>,
         timeout: Duration,
     ) -> Result<(Vec<EncodedBatch>, Option<OwnedSemaphorePermit>), Failure> {
+        let settings = &*partition.settings;
         let version = self.topics.cluster_version(timeout).await.map_err(|_| ResponseError::RequestTimedOut)?;
         let format = Format::new(kind, settings, version);
         let retention = settings.retention;
         let timestamps = TimestampLimits::of(settings, || self.clock.now_ms());
-        let memory = match records::is_compressed(&records) {
+
+        let memory = if records::is_compressed(&records) {
             // The records exist twice for a moment: decompressed, and in their new batches.
-            true => Some(self.unpack_memory.acquire(2 * UNCOMPRESSED_BYTES_MAX).await),
-            false => None,
+            Some(self.unpack_memory.acquire(2 * UNCOMPRESSED_BYTES_MAX).await)
+        } else {
+            None
         };
         let is_quick = memory.is_none() && !format.compresses() && records.len() <= INLINE_BYTES_MAX;
         let validates = settings.validates();
+
         let read = move || {
             let batches = if version >= ClusterVersion::V3 {
                 records::read_for_one_append(records, format)?
@@ -379,6 +489,7 @@ impl Broker {
             };
             check_keys(&batches, retention)?;
             check_timestamps(&batches, timestamps)?;
+
             let to_validate = if validates { batches.clone() } else { Vec::new() };
             let batches: Vec<EncodedBatch> = batches.into_iter().map(EncodedBatch::from).collect();
             if version < ClusterVersion::V3 || kind == Kind::Staged {
@@ -387,13 +498,15 @@ impl Broker {
             }
             Ok::<_, Failure>((batches, to_validate, memory))
         };
+
         let (batches, to_validate, mut memory) = if is_quick {
             read()?
         } else {
             tiebeam_world::blocking(read).await.map_err(|_| ResponseError::UnknownServerError)??
         };
+
         if validates {
-            Box::pin(check_schemas(to_validate, &self.topics.schemas(), topic, settings)).await?;
+            Box::pin(check_schemas(to_validate, &self.topics.schemas(), partition.name.topic, settings)).await?;
         }
         if let Some(memory) = &mut memory {
             shrink(memory, size(&batches));
@@ -420,6 +533,7 @@ impl Broker {
         let guards =
             async { if is_single { (Some(lock.read().await), None) } else { (None, Some(lock.write().await)) } };
         let _guards = tiebeam_world::timeout(timeout, guards).await.map_err(|_| ResponseError::RequestTimedOut)?;
+
         let mut appended = Vec::new();
         let mut rest = &batches[..];
         let mut count_max = usize::MAX;
@@ -441,6 +555,7 @@ impl Broker {
                 }
             }
         }
+
         Ok(Stored { base_offset: first_if_consecutive(&appended), append_time_ms, start })
     }
 
@@ -453,11 +568,14 @@ impl Broker {
     ) -> Result<Stored, Failure> {
         let append_time_ms = batches.first().and_then(EncodedBatch::append_time_ms);
         if let Command::Produce(produce) = command {
-            return produce_result(self.topics.produce(partition, produce, batches, timeout).await, append_time_ms);
+            let reply = self.topics.produce(partition, produce, batches, timeout).await.map_err(no_answer)?;
+            return produce_result(reply, append_time_ms);
         }
         let Some(client) = batches.first().and_then(EncodedBatch::producer) else {
-            return append_result(self.topics.append_all(partition, batches, timeout).await, append_time_ms);
+            let reply = self.topics.append_all(partition, batches, timeout).await.map_err(no_answer)?;
+            return append_result(reply, append_time_ms);
         };
+
         let mut has_reopened = false;
         loop {
             let ProducerStamp { id, epoch, .. } =
@@ -466,13 +584,15 @@ impl Broker {
                 batch.clone().with_producer(batch.producer().map(|stamp| ProducerStamp { id, epoch, ..stamp }))
             };
             let stamped: Vec<EncodedBatch> = batches.iter().map(stamp).collect();
+
             let reply = match command {
                 Command::AppendCommitted => self.topics.append_committed(partition, &stamped, timeout).await,
                 _ => self.topics.append_all(partition, &stamped, timeout).await,
             };
-            match reply {
+            match reply.map_err(no_answer)? {
                 // The partition may have forgotten an idle producer when it reached its limit.
-                Ok(AppendReply::Fenced { .. }) if !std::mem::replace(&mut has_reopened, true) => {
+                AppendReply::Fenced { .. } if !has_reopened => {
+                    has_reopened = true;
                     self.producers.forget(partition, client);
                 }
                 reply => return append_result(reply, append_time_ms),
@@ -506,45 +626,45 @@ pub(crate) fn init_producer(request: &InitProducerIdRequest) -> InitProducerIdRe
     answer.with_producer_id(ProducerId(id)).with_producer_epoch(epoch)
 }
 
-fn produce_result(reply: Result<ProduceReply, String>, append_time_ms: Option<i64>) -> Result<Stored, Failure> {
+fn produce_result(reply: ProduceReply, append_time_ms: Option<i64>) -> Result<Stored, Failure> {
     match reply {
-        Ok(ProduceReply::WrongTransaction) => Err(ResponseError::InvalidTxnState.into()),
-        Ok(ProduceReply::Append { reply: AppendReply::OutOfOrder { .. }, .. }) => {
+        ProduceReply::WrongTransaction => Err(ResponseError::InvalidTxnState.into()),
+        ProduceReply::Append { reply: AppendReply::OutOfOrder { .. }, .. } => {
             Err(ResponseError::OutOfOrderSequenceNumber.into())
         }
-        Ok(ProduceReply::Append { reply, start }) => {
-            append_result(Ok(reply), append_time_ms).map(|stored| Stored { start: Some(start), ..stored })
+        ProduceReply::Append { reply, start } => {
+            append_result(reply, append_time_ms).map(|stored| Stored { start: Some(start), ..stored })
         }
-        Err(reason) => append_result(Err(reason), None),
     }
 }
 
-fn append_result(reply: Result<AppendReply, String>, append_time_ms: Option<i64>) -> Result<Stored, Failure> {
+fn append_result(reply: AppendReply, append_time_ms: Option<i64>) -> Result<Stored, Failure> {
     match reply {
-        Ok(AppendReply::Appended { base_offset }) => {
+        AppendReply::Appended { base_offset } => {
             Ok(Stored { base_offset: Some(base_offset), append_time_ms, start: None })
         }
-        Ok(AppendReply::Duplicate { base_offset }) => Ok(Stored { base_offset, ..Stored::default() }),
+        AppendReply::Duplicate { base_offset } => Ok(Stored { base_offset, ..Stored::default() }),
         // The partition has forgotten the producer, since its records were deleted or it was idle for long. It may
         // start again.
-        Ok(AppendReply::OutOfOrder { expected: 0 }) => Err(ResponseError::UnknownProducerId.into()),
-        Ok(AppendReply::OutOfOrder { .. }) => Err(ResponseError::OutOfOrderSequenceNumber.into()),
-        Ok(AppendReply::Fenced { .. }) => Err(ResponseError::InvalidProducerEpoch.into()),
-        Ok(AppendReply::Invalid { reason }) if let Some(full) = Full::of(&reason) => {
+        AppendReply::OutOfOrder { expected: 0 } => Err(ResponseError::UnknownProducerId.into()),
+        AppendReply::OutOfOrder { .. } => Err(ResponseError::OutOfOrderSequenceNumber.into()),
+        AppendReply::Fenced { .. } => Err(ResponseError::InvalidProducerEpoch.into()),
+        AppendReply::Invalid { reason } if let Some(full) = Full::of(&reason) => {
             // Producers retry after a storage error. A topic's own limit is a decision that no retry changes.
             let code =
                 if full == Full::Storage { ResponseError::KafkaStorageError } else { ResponseError::PolicyViolation };
             Err(Failure { code, reason: Some(reason), rejected: Vec::new() })
         }
-        Ok(AppendReply::Invalid { reason }) => {
+        AppendReply::Invalid { reason } => {
             Err(Failure { code: ResponseError::InvalidRecord, reason: Some(reason), rejected: Vec::new() })
         }
-        // Producers retry after this code.
-        Err(reason) => {
-            tracing::debug!(reason, "partition doesn't answer a Kafka client");
-            Err(ResponseError::RequestTimedOut.into())
-        }
     }
+}
+
+/// Returns the failure for a partition that hasn't answered. Producers retry after its code.
+fn no_answer(reason: impl Display) -> Failure {
+    tracing::debug!(%reason, "partition doesn't answer a Kafka client");
+    ResponseError::RequestTimedOut.into()
 }
 
 #[cfg(test)]

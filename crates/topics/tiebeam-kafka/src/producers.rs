@@ -65,6 +65,7 @@ impl Producers {
                     open(topics, partition, before, FENCE, timeout).await?;
                 }
                 let opened = open(topics, partition, client, USE, timeout).await?;
+
                 let mut known = self.known();
                 if known.len() >= KNOWN_MAX {
                     known.clear();

@@ -185,6 +185,7 @@ pub(crate) fn read_batches(mut records: Bytes, format: Format) -> Result<Vec<Rec
         if header.magic != MAGIC {
             return Err(old_format(header.magic));
         }
+
         let batch = records.split_to(first_length(&records).ok_or_else(short)?);
         let batch = check_attributes(&header, batch, format.kind)?;
         let sent = Compression::from_attributes(header.attributes).ok_or_else(|| {
@@ -196,6 +197,7 @@ pub(crate) fn read_batches(mut records: Bytes, format: Format) -> Result<Vec<Rec
             None => repack(&header, &batch, sent, format, &mut room, &mut batches)?,
         }
     }
+
     if batches.is_empty() {
         Err(InvalidRecords::new(ResponseError::InvalidRecord, "there are no records"))
     } else {
@@ -237,10 +239,13 @@ fn check_checksum(found: u32, batch: &[u8]) -> Result<(), BatchError> {
 /// Refuses attributes that `kind` doesn't allow. A staged batch loses its transaction flag, since its partition gets it
 /// after the commit, as an ordinary one.
 fn check_attributes(header: &Header, batch: Bytes, kind: Kind) -> Result<Bytes, InvalidRecords> {
-    if header.attributes & !COMPRESSION == if kind == Kind::Transaction { TRANSACTION } else { 0 } {
+    let expected_flags = if kind == Kind::Transaction { TRANSACTION } else { 0 };
+    if header.attributes & !COMPRESSION == expected_flags {
         return Ok(batch);
     }
+
     check_checksum(header.checksum, &batch)?;
+
     if header.attributes & TRANSACTION != 0 && kind == Kind::Plain {
         let reason = "batch belongs to a transaction, but its producer has no transactional id";
         return Err(InvalidRecords::new(ResponseError::InvalidTxnState, reason));
@@ -252,6 +257,7 @@ fn check_attributes(header: &Header, batch: Bytes, kind: Kind) -> Result<Bytes, 
     if kind == Kind::Transaction {
         return Err(InvalidRecords::new(ResponseError::InvalidRecord, "only some batches belong to the transaction"));
     }
+
     let mut batch = BytesMut::from(batch);
     batch[CHECKED..CHECKED + 2].copy_from_slice(&(header.attributes & COMPRESSION).to_be_bytes());
     let checksum = checksum::crc32c(&batch[CHECKED..]);
@@ -300,12 +306,14 @@ fn repack(
         let Header { producer_id: id, producer_epoch: epoch, base_sequence: sequence, .. } = *header;
         return Err(BatchError::Producer { id, epoch, sequence }.into());
     }
+
     let records = sent.decompress(batch.slice(BATCH_HEADER_BYTES..), *room).map_err(BatchError::from)?;
     *room = room.saturating_sub(records.len());
     let count = u32::try_from(header.count).ok().filter(|count| *count > 0);
     let count = count.ok_or_else(|| {
         InvalidRecords::new(ResponseError::InvalidRecord, format!("batch has {} records", header.count))
     })?;
+
     let mut stamp = header.stamp();
     let new_builder = || BatchBuilder::large(format.bytes_max, BATCH_RECORDS_MAX);
     let mut finish = |builder: BatchBuilder| {
@@ -315,6 +323,7 @@ fn repack(
         // A codec enlarges records that don't compress, and a full batch would then exceed the limit.
         batches.push(plain.with_compression(format.compression.unwrap_or(sent), format.bytes_max).unwrap_or(plain));
     };
+
     let mut builder = new_builder();
     for record in iter_records(&records, count, header.base_timestamp_ms) {
         let record = record?;

@@ -52,6 +52,7 @@ impl Broker {
                 Err(code) => return Err(code),
             }
         }
+
         let new_id = (tiebeam_world::random() >> 1).cast_signed();
         entry::change(&self.kv, id, |before| {
             let Some(before) = before else { return Ok(Entry::new(new_id, 0, timeout_ms)) };
@@ -84,9 +85,11 @@ impl Broker {
         if matches!(before.state, State::Open { .. }) && has_group {
             return Ok(());
         }
+
         let staging = self.staging_partition(id).await?;
         let extent = self.topics.extent(&staging).await.map_err(|_| ResponseError::CoordinatorNotAvailable)?;
         let now_ms = self.topics.timestamp_ms().await.map_err(|_| ResponseError::CoordinatorNotAvailable)?;
+
         let changed = entry::change(&self.kv, id, |found| {
             let mut entry = found.ok_or(ResponseError::InvalidProducerIdMapping)?;
             entry.check(producer, epoch)?;
@@ -144,12 +147,14 @@ impl Broker {
     ) -> Result<(), ResponseError> {
         let staging = self.staging_partition(id).await?;
         let to = self.topics.extent(&staging).await.map_err(|_| ResponseError::CoordinatorNotAvailable)?.end;
+
         if is_commit && let Some(entry) = entry::load(&self.kv, id).await? {
             entry.check(producer, epoch)?;
             if let State::Open { from, .. } = entry.state {
                 self.check_complete(id, &staging, &entry, (from, to)).await?;
             }
         }
+
         let decided = entry::change(&self.kv, id, |found| {
             let mut entry = found.ok_or(ResponseError::InvalidProducerIdMapping)?;
             entry.check(producer, epoch)?;

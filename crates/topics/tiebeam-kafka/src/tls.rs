@@ -45,11 +45,11 @@ pub enum TlsError {
     /// A file can't be read, or lacks the expected content.
     #[error("{} has no {what} in PEM format", path.display())]
     File {
-        /// The file.
+        /// The file that was given for the certificate, the key or the authorities.
         path: PathBuf,
         /// The expected content.
         what: &'static str,
-        /// The cause.
+        /// Why the file can't be read or parsed.
         #[source]
         source: pem::Error,
     },
@@ -58,16 +58,16 @@ pub enum TlsError {
     Unusable {
         /// The certificate's file.
         path: PathBuf,
-        /// The cause.
+        /// Why rustls refuses the pair.
         #[source]
         source: rustls::Error,
     },
     /// The file with the authorities of clients has a certificate that can't be one.
     #[error("{} can't be used to verify the certificates of clients: {reason}", path.display())]
     Authority {
-        /// The file.
+        /// The file that was given for the authorities of clients.
         path: PathBuf,
-        /// The cause.
+        /// Why rustls refuses its certificates.
         reason: String,
     },
 }
@@ -107,6 +107,7 @@ impl Tls {
             let files = Arc::clone(&self.files);
             let read = tiebeam_world::blocking(move || (files.contents(), files.load())).await;
             let Ok((contents, loaded)) = read else { continue };
+
             let is_new = known.as_ref() != Some(&contents);
             known = Some(contents);
             match loaded {
@@ -136,11 +137,13 @@ impl Files {
         let chain = read_certificates(certificate)?;
         let no_key = |source| TlsError::File { path: key.to_owned(), what: "private key", source };
         let private = PrivateKeyDer::from_pem_file(key).map_err(no_key)?;
+
         let unusable = |source| TlsError::Unusable { path: certificate.to_owned(), source };
         #[allow(deprecated, reason = "newer versions of rustls warn that ring has no post-quantum algorithms")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = ServerConfig::builder_with_provider(Arc::clone(&provider));
         let config = config.with_safe_default_protocol_versions().map_err(unusable)?;
+
         let config = match authorities {
             None => config.with_no_client_auth(),
             Some(path) => {
@@ -168,7 +171,7 @@ fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsErr
 /// The verified certificate of a client.
 #[derive(Clone, Debug)]
 pub(crate) struct ClientCertificate {
-    /// The common name.
+    /// The common name of its subject, under which the client has its rights.
     pub(crate) user: Arc<str>,
     pub(crate) serial: Serial,
 }

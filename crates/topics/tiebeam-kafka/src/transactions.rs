@@ -27,6 +27,7 @@ use crate::error_code::code;
 use crate::internal::check_not_internal;
 use crate::staging::entry;
 use crate::staging::staged::APPEND_TIMEOUT;
+use crate::topic_partition::TopicPartition;
 
 /// The versions from which on clients know `PRODUCER_FENCED`: of `InitProducerId`, and of the other requests.
 const INIT_KNOWS_FENCED: i16 = 4;
@@ -66,6 +67,7 @@ impl Broker {
         let is_allowed = |ms: &u32| (1..=TIMEOUT_MAX.as_millis()).contains(&u128::from(*ms));
         let timeout_ms = u32::try_from(request.transaction_timeout_ms).ok().filter(is_allowed);
         let timeout_ms = timeout_ms.ok_or(ResponseError::InvalidTransactionTimeout)?;
+
         let asking = ProducerEpoch { id: request.producer_id.0, epoch: request.producer_epoch };
         let timeout = Duration::from_millis(timeout_ms.into());
         let current = (asking.id >= 0).then_some(asking);
@@ -87,16 +89,18 @@ impl Broker {
         let id = request.v3_and_below_transactional_id.as_str();
         let producer =
             ProducerEpoch { id: request.v3_and_below_producer_id.0, epoch: request.v3_and_below_producer_epoch };
+
         let mut found = Vec::new();
         for topic in &request.v3_and_below_topics {
             for partition in &topic.partitions {
-                found.push(self.writable_member((&topic.name, *partition)).await);
+                found.push(self.writable_member(&topic.name, *partition).await);
             }
         }
         let added = match found.iter().cloned().collect::<Result<Vec<Member>, _>>() {
             Ok(members) => self.extend(id, producer, &members, None).await,
             Err(_) => Err(ResponseError::OperationNotAttempted),
         };
+
         let mut codes = found.into_iter().map(|member| code_since(member.and(added), version, KNOWS_FENCED));
         let topics = request.v3_and_below_topics.iter().map(|topic| {
             let result = |(partition, code): (&i32, i16)| {
@@ -109,7 +113,7 @@ impl Broker {
         AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(topics.collect())
     }
 
-    async fn writable_member(&self, (topic, partition): (&str, i32)) -> Result<Member, ResponseError> {
+    async fn writable_member(&self, topic: &str, partition: i32) -> Result<Member, ResponseError> {
         check_not_internal(topic)?;
         let meta = self.partition(topic, partition).await.map_err(|code| match code {
             ResponseError::UnknownTopicOrPartition => code,
@@ -149,6 +153,7 @@ impl Broker {
             if let Some(added) = unless_staged(added) {
                 return added;
             }
+
             let is_upgraded = self.is_upgraded(APPEND_TIMEOUT).await == Ok(true);
             if !is_upgraded || !entry::convert(&self.kv, id, self.clock.now_ms()).await? {
                 return Box::pin(self.open_staged(id, (producer.id, producer.epoch), group)).await;
@@ -178,7 +183,7 @@ impl Broker {
         open: &OpenTransaction,
         id: &str,
         stamp: ProducerStamp,
-        (topic, number): (&str, i32),
+        name: TopicPartition<'_>,
         partition: &PartitionMeta,
     ) -> Result<Option<u64>, ResponseError> {
         let OpenTransaction::Log { producer, number: transaction, scope } = open else { return Ok(None) };
@@ -188,7 +193,10 @@ impl Broker {
         if scope.members.get(&partition.group).is_some_and(|member| member.has_records) {
             return Ok(Some(*transaction));
         }
-        let has_name = |of: &&Member| of.has_records && of.topic == topic && of.partition == number.unsigned_abs();
+
+        let has_name = |member: &&Member| {
+            member.has_records && member.topic == name.topic && member.partition == name.index.unsigned_abs()
+        };
         let named = scope.members.values().find(has_name).ok_or(ResponseError::InvalidTxnState)?;
         // The topic was deleted and created again, and the client doesn't add its partition a second time.
         let members = [Member { meta: partition.clone(), ..named.clone() }];

@@ -6,6 +6,7 @@ use tiebeam_log::Term;
 use tokio::sync::watch;
 
 use crate::forwarding::{Queue, QueueEnd, Waiting};
+use crate::topic_partition::TopicPartition;
 
 /// How far a request has come in one partition.
 #[derive(Clone, Debug)]
@@ -56,8 +57,8 @@ impl LastTurns {
 }
 
 impl Turns {
-    pub(crate) fn of(&self, (topic, partition): (&str, i32)) -> Turn<'_> {
-        Turn(self.0.get(&(topic.to_owned(), partition)))
+    pub(crate) fn of(&self, target: TopicPartition<'_>) -> Turn<'_> {
+        Turn(self.0.get(&target.to_key()))
     }
 
     /// Finishes all turns, also those of partitions that were refused before their records were read.
@@ -149,7 +150,7 @@ mod tests {
         builder.push(&Record::new(vec![7; 1_000 * kilobytes])).unwrap();
         let batch = builder.build(None).unwrap().into();
         let waiting = Waiting { produce: Produce::default(), batch, outcome: oneshot::channel().0 };
-        request.of(("t", 0)).queue_for_leader(waiting).now_or_never().unwrap()
+        request.of(TopicPartition::new("t", 0)).queue_for_leader(waiting).now_or_never().unwrap()
     }
 
     fn kilobytes(queue: Queue) -> Vec<usize> {
@@ -182,7 +183,7 @@ mod tests {
     }
 
     fn may_append(request: &Turns, partition: i32) -> Option<Option<Term>> {
-        request.of(("t", partition)).wait_for_append().now_or_never()
+        request.of(TopicPartition::new("t", partition)).wait_for_append().now_or_never()
     }
 
     /// Fails if a request that is refused early lets the next one overtake an earlier one.
@@ -198,9 +199,9 @@ mod tests {
     #[test]
     fn request_follows_an_appended_one_in_its_term_unless_that_is_repeated() {
         let [first, second] = requests([&[0], &[0]]);
-        first.of(("t", 0)).set_appended(Term(7));
+        first.of(TopicPartition::new("t", 0)).set_appended(Term(7));
         assert_eq!(may_append(&second, 0), Some(Some(Term(7))));
-        first.of(("t", 0)).withdraw();
+        first.of(TopicPartition::new("t", 0)).withdraw();
         assert_eq!(may_append(&second, 0), None);
     }
 }

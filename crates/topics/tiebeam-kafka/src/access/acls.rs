@@ -154,6 +154,7 @@ impl Filter<'_> {
 impl Broker {
     pub(crate) async fn describe_acls(&self, request: &DescribeAclsRequest) -> DescribeAclsResponse {
         let found = async { Ok((filter_of!(request).check()?, self.rights.latest_policy().await?)) }.await;
+
         let mut resources: BTreeMap<(i8, StrBytes, i8), Vec<AclDescription>> = BTreeMap::new();
         if let Ok((filter, policy)) = &found {
             for acl in policy.acls().filter(|acl| filter.selects(acl)).map(write_acl) {
@@ -162,6 +163,7 @@ impl Broker {
                 resources.entry((acl.resource_type, acl.resource_name, acl.pattern_type)).or_default().push(entry);
             }
         }
+
         let resources = resources.into_iter().map(|((resource, name, pattern), acls)| {
             let described = DescribeAclsResource::default().with_resource_type(resource).with_resource_name(name);
             described.with_pattern_type(pattern).with_acls(acls)

@@ -37,22 +37,27 @@ impl Broker {
         let (code, message) = code_and_message(&policy);
         let answer = DescribeUserScramCredentialsResponse::default().with_error_code(code).with_error_message(message);
         let Ok(policy) = policy else { return answer };
+
         let mut mentions: BTreeMap<StrBytes, usize> = BTreeMap::new();
-        request.users.into_iter().flatten().for_each(|user| *mentions.entry(user.name).or_default() += 1);
+        for user in request.users.into_iter().flatten() {
+            *mentions.entry(user.name).or_default() += 1;
+        }
         if mentions.is_empty() {
             let users = policy.users().filter(|(_, user)| !user.credentials().is_empty());
             mentions.extend(users.map(|(name, _)| (name.to_owned().into(), 1)));
         }
+
         let results = mentions.into_iter().map(|(name, mentions)| {
             let found = match policy.user(&name).map(User::credentials).unwrap_or_default() {
                 _ if mentions > 1 => Err(Failure::new(ResponseError::DuplicateResource, "user is named twice")),
                 [] => Err(RightsError::NotFound(format!("password of user {name:?}")).into()),
                 credentials => Ok(credentials),
             };
+
             let (code, message) = code_and_message(&found);
-            let infos = found.unwrap_or_default().iter().map(|of| {
-                let info = CredentialInfo::default().with_mechanism(mechanism_code(of.mechanism));
-                info.with_iterations(of.iterations.get() as i32)
+            let infos = found.unwrap_or_default().iter().map(|credential| {
+                let info = CredentialInfo::default().with_mechanism(mechanism_code(credential.mechanism));
+                info.with_iterations(credential.iterations.get() as i32)
             });
             let result = DescribeUserScramCredentialsResult::default().with_user(name).with_error_code(code);
             result.with_error_message(message).with_credential_infos(infos.collect())
@@ -65,8 +70,13 @@ impl Broker {
         request: &AlterUserScramCredentialsRequest,
     ) -> AlterUserScramCredentialsResponse {
         let mut of_users: BTreeMap<&StrBytes, Vec<Change<'_>>> = BTreeMap::new();
-        request.deletions.iter().for_each(|of| of_users.entry(&of.name).or_default().push((of.mechanism, None)));
-        request.upsertions.iter().for_each(|of| of_users.entry(&of.name).or_default().push((of.mechanism, Some(of))));
+        for deletion in &request.deletions {
+            of_users.entry(&deletion.name).or_default().push((deletion.mechanism, None));
+        }
+        for upsertion in &request.upsertions {
+            of_users.entry(&upsertion.name).or_default().push((upsertion.mechanism, Some(upsertion)));
+        }
+
         let mut results = Vec::new();
         for (name, changes) in of_users {
             let (code, message) = code_and_message(&self.change_credentials(name, &changes).await);
@@ -82,6 +92,7 @@ impl Broker {
             RightsError::Invalid(reason) => Failure::new(ResponseError::UnacceptableCredential, reason),
             other => other.into(),
         };
+
         let mut checked: Vec<(Mechanism, Option<Credential>)> = Vec::new();
         for (code, new) in changes {
             let Some(mechanism) = Mechanism::ALL.into_iter().find(|known| mechanism_code(*known) == *code) else {
@@ -92,11 +103,18 @@ impl Broker {
                 let reason = format!("password for {} is changed twice", mechanism.name());
                 return Err(Failure::new(ResponseError::DuplicateResource, reason));
             }
-            let credential = new.map(|of| {
-                Credential::from_salted(mechanism, &of.salted_password, &of.salt, of.iterations.try_into().unwrap_or(0))
+
+            let credential = new.map(|new| {
+                Credential::from_salted(
+                    mechanism,
+                    &new.salted_password,
+                    &new.salt,
+                    new.iterations.try_into().unwrap_or(0),
+                )
             });
             checked.push((mechanism, credential.transpose().map_err(unacceptable)?));
         }
+
         let change = |stored: &mut Option<User>| {
             let user = stored.get_or_insert_default();
             for (mechanism, credential) in &checked {

@@ -145,6 +145,7 @@ impl Broker {
 fn read_change(entry: &alter_client_quotas_request::EntryData) -> Result<(QuotaSubject, impl Fn(&mut Quota)), Failure> {
     let subject = quota_subject(entry.entity.iter().map(|part| (&part.entity_type, &part.entity_name)))?;
     check_quota(&Quota { subject: subject.clone(), ..Quota::default() })?;
+
     let mut produce = None;
     let mut fetch = None;
     for op in &entry.ops {
@@ -157,6 +158,7 @@ fn read_change(entry: &alter_client_quotas_request::EntryData) -> Result<(QuotaS
                 return Err(Failure::invalid(format!("quota {key:?} is not supported, expected {PRODUCE} or {FETCH}")));
             }
         };
+
         if !(op.remove || (value >= 1.0 && value.fract() == 0.0)) {
             return Err(Failure::invalid(format!("{key} is {value}, expected a whole number of at least 1")));
         }
@@ -164,6 +166,7 @@ fn read_change(entry: &alter_client_quotas_request::EntryData) -> Result<(QuotaS
             return Err(Failure::invalid(format!("{key} is changed twice")));
         }
     }
+
     Ok((subject, move |quota: &mut Quota| {
         quota.produce_bytes_per_second = produce.unwrap_or(quota.produce_bytes_per_second);
         quota.fetch_bytes_per_second = fetch.unwrap_or(quota.fetch_bytes_per_second);

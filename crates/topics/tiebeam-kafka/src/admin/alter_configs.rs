@@ -120,12 +120,14 @@ impl Broker {
             Others::AreReset => GroupSettings::default(),
         };
         alteration.configs.iter().try_for_each(|config| change_for_group(&mut settings, config))?;
+
         let GroupsConfig { session_timeout, heartbeat_interval, .. } = settings.over(&self.config.groups);
         if heartbeat_interval > session_timeout / 2 {
             let reason =
                 format!("heartbeats every {heartbeat_interval:?} are too rare for sessions of {session_timeout:?}");
             return Err((ResponseError::InvalidConfig, reason));
         }
+
         let allowed = self.brokers.cluster_version().require(ClusterVersion::V3, "changing the settings of groups");
         allowed.map_err(|needed| invalid(needed.to_string()))?;
         if alteration.mode == Mode::Validate {
@@ -144,6 +146,7 @@ impl Broker {
         if alteration.mode == Mode::Validate {
             return Ok(());
         }
+
         for stored in self.settings.read().await.map_err(|error| unavailable(&error))? {
             let value = match alteration.configs.iter().find(|config| *config.name == *stored.setting.name()) {
                 Some(config) => config.value.as_deref().filter(|_| config.config_operation == SET),

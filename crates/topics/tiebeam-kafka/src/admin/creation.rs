@@ -39,6 +39,7 @@ impl Broker {
         let defaults = self.settings.read().await.ok();
         let mut results = Vec::with_capacity(request.topics.len());
         let mut opening = Vec::new();
+
         // One after the other: each creation changes the same entry of the catalog.
         for (topic, is_distinct) in distinct(request.topics, |topic| topic.name.clone()) {
             let mut result = CreatableTopicResult::default().with_name(topic.name.clone());
@@ -47,6 +48,7 @@ impl Broker {
                 Err(refusal) => Err(refusal),
             };
             (result.error_code, result.error_message) = outcome(&created);
+
             if let Ok((created, chosen)) = created {
                 let partitions = &created.meta.partitions;
                 result.num_partitions = partitions.len() as i32;
@@ -59,6 +61,7 @@ impl Broker {
             }
             results.push(result);
         }
+
         self.open_all(&opening, request.timeout_ms).await;
         CreateTopicsResponse::default().with_topics(results)
     }
@@ -70,20 +73,25 @@ impl Broker {
             Some(nodes) => (chosen.len() as u32, Some(nodes.len())),
             None => self.counts_of(&topic)?,
         };
-        let settings =
-            topic.configs.iter().fold(SettingChanges::new(), |all, of| set(all, &of.name, of.value.as_deref()));
+        let settings = topic
+            .configs
+            .iter()
+            .fold(SettingChanges::new(), |all, config| set(all, &config.name, config.value.as_deref()));
+
         match self.topics.find_latest(&name).await {
             Err(TopicError::NotFound(_)) => {}
             Ok(_) => return Err((ResponseError::TopicAlreadyExists, format!("topic {name} exists"))),
             Err(error) => return Err(refusal_of(&error)),
         }
         self.topics.check_may_create(&name).map_err(|error| refusal_of(&error))?;
+
         let new = NewTopic { name, partitions, replicas, retention: Retention::default() };
         let created = match self.replica_admin() {
             Ok(admin) => admin.create_topic(new, settings, &chosen, mode).await,
             Err(refusal) if !chosen.is_empty() => return Err(refusal),
             Err(_) => self.topics.admin().create_with_settings(new, settings, mode).await.map_err(AssignError::Topic),
         };
+
         let created = created.map_err(|error| match refusal_to_create(error) {
             (ResponseError::InvalidReplicationFactor, reason) if !chosen.is_empty() => {
                 (ResponseError::InvalidReplicaAssignment, reason)

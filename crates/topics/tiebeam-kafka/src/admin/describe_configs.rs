@@ -79,6 +79,7 @@ impl Broker {
                 Err(refusal) => Err(refusal.clone()),
             };
             let (code, reason) = outcome(&settings);
+
             let mut settings = settings.unwrap_or_default();
             let keys = configuration_keys.unwrap_or_default();
             settings.retain(|setting| keys.is_empty() || keys.contains(&setting.name));
@@ -86,6 +87,7 @@ impl Broker {
                 setting.synonyms.retain(|_| request.include_synonyms);
                 setting.documentation.take_if(|_| !request.include_documentation);
             }
+
             let result = DescribeConfigsResult::default().with_error_code(code).with_error_message(reason);
             results.push(
                 result.with_resource_type(resource_type).with_resource_name(resource_name).with_configs(settings),
@@ -101,14 +103,15 @@ impl Broker {
                 SETTINGS.iter().map(|setting| of_topic(&config, setting, stored)).collect()
             }
             Resource::Broker(Level::ThisBroker) => {
-                let dynamic = stored.iter().filter_map(|of| of_broker(of, set_values(of).collect()));
+                let dynamic = stored.iter().filter_map(|stored| of_broker(stored, set_values(stored).collect()));
                 dynamic.chain(self.fixed_settings()).collect()
             }
             // Kafka lists only the values that are set for all brokers.
             Resource::Broker(Level::AllBrokers) => {
-                let value =
-                    |of: &Stored| Some(synonym(of.setting.name(), of.at(Level::AllBrokers)?, Source::AllBrokers));
-                stored.iter().filter_map(|of| of_broker(of, vec![value(of)?])).collect()
+                let value = |stored: &Stored| {
+                    Some(synonym(stored.setting.name(), stored.at(Level::AllBrokers)?, Source::AllBrokers))
+                };
+                stored.iter().filter_map(|stored| of_broker(stored, vec![value(stored)?])).collect()
             }
             Resource::Group(group) => {
                 let settings = GroupSettings::read(&self.kv, group).await.map_err(|error| unavailable(&error))?;
@@ -137,6 +140,7 @@ impl Broker {
             ("num.partitions", Kind::Int, self.config.partitions.to_string()),
         ];
         let rack = self.brokers.racks().remove(&me).map(|rack| ("broker.rack", Kind::String, rack.to_string()));
+
         let configured = configured
             .into_iter()
             .chain(rack)
@@ -170,6 +174,7 @@ impl Broker {
         if !kinds.iter().all(|kind| [TOPIC, BROKER, GROUP].contains(kind) || WITHOUT_SETTINGS.contains(kind)) {
             return answer.with_error_code(ResponseError::UnsupportedVersion.code());
         }
+
         let is_asked = |kind| version > 0 && (kinds.is_empty() || kinds.contains(&kind));
         let mut found = Vec::new();
         if is_asked(BROKER) {
@@ -187,6 +192,7 @@ impl Broker {
                 Err(error) => return answer.with_error_code(code_of(&error).code()),
             }
         }
+
         let resource = |(kind, name): (i8, String)| {
             ConfigResource::default().with_resource_type(kind).with_resource_name(name.into())
         };

@@ -24,9 +24,16 @@ impl Broker {
         let topics = listed.as_deref().unwrap_or_default();
         let mut asked: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
         match &request.topic_partitions {
-            Some(named) => named.iter().for_each(|of| asked.entry(&of.topic).or_default().extend(&of.partitions)),
-            None => asked.extend(topics.iter().map(|of| (&*of.name, (0..of.partitions.len() as i32).collect()))),
+            Some(named) => {
+                for topic in named {
+                    asked.entry(&topic.topic).or_default().extend(&topic.partitions);
+                }
+            }
+            None => {
+                asked.extend(topics.iter().map(|topic| (&*topic.name, (0..topic.partitions.len() as i32).collect())))
+            }
         }
+
         let groups =
             asked.iter().flat_map(|(name, all)| all.iter().filter_map(|index| group_of(topics, name, *index).ok()));
         let groups: Vec<GroupId> = groups.collect();
@@ -36,6 +43,7 @@ impl Broker {
             (_, UNCLEAN) => Ok(self.elect_unclean(&groups).await),
             (_, other) => Err((ResponseError::InvalidRequest, format!("there are no elections of type {other}"))),
         };
+
         let answer = |name: &str, index: i32| {
             let result = results.as_ref().map_err(Clone::clone);
             let (code, reason) = outcome(&result.and_then(|all| all[&group_of(topics, name, index)?].clone()));
@@ -45,6 +53,7 @@ impl Broker {
                 PartitionResult::default().with_partition_id(index).with_error_code(code).with_error_message(reason)
             })
         };
+
         let answers = asked.iter().map(|(name, indexes)| {
             let topic = ReplicaElectionResult::default().with_topic(TopicName((*name).to_owned().into()));
             topic.with_partition_result(indexes.iter().filter_map(|index| answer(name, *index)).collect())

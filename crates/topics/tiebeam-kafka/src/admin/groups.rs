@@ -144,6 +144,7 @@ impl Broker {
         for topic in &topics {
             self.check_stateless(id, topic).await?;
         }
+
         for topic in topics {
             match self.topics.delete_group(&topic, id).await {
                 Ok(()) | Err(GroupError::NotFound { .. }) => {}
@@ -154,6 +155,7 @@ impl Broker {
                 }
             }
         }
+
         // The metadata that remains has no meaning without its offsets, so the deletion still succeeds.
         if let Err(error) = offset_metadata::delete_all(&self.kv, id).await {
             tracing::debug!(group = id, %error, "metadata of the offsets of a deleted group stays");

@@ -22,8 +22,9 @@ impl Broker {
     pub(crate) async fn describe_log_dirs(&self, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
         let dirs = self.log_dirs().await;
         let asked: Option<HashSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
-            topics.iter().flat_map(|of| of.partitions.iter().map(|index| (&**of.topic, *index))).collect()
+            topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (&**topic.topic, *index))).collect()
         });
+
         let topic = |(name, sizes): (String, BTreeMap<u32, u64>)| {
             let is_asked =
                 |index| asked.as_ref().map_or_else(|| is_listed(&name), |asked| asked.contains(&(&*name, index)));
@@ -33,6 +34,7 @@ impl Broker {
             });
             DescribeLogDirsTopic::default().with_partitions(partitions.collect()).with_name(TopicName(name.into()))
         };
+
         let results = dirs.into_iter().map(|LogDir { path, total_and_usable_bytes, replicas }| {
             let (total, usable) =
                 total_and_usable_bytes.map_or((-1, -1), |(total, usable)| (total as i64, usable as i64));
@@ -48,7 +50,8 @@ impl Broker {
         let dirs = self.log_dirs().await;
         let check = |path: &str, topic: &str, index: i32| {
             let holds = |dir: &LogDir| {
-                dir.replicas.get(topic).zip(u32::try_from(index).ok()).is_some_and(|(all, at)| all.contains_key(&at))
+                let Ok(index) = u32::try_from(index) else { return false };
+                dir.replicas.get(topic).is_some_and(|sizes| sizes.contains_key(&index))
             };
             match dirs.iter().find(|dir| dir.path == path) {
                 None => Err(ResponseError::LogDirNotFound),
@@ -57,6 +60,7 @@ impl Broker {
                 Some(_) => Err(ResponseError::ReplicaNotAvailable),
             }
         };
+
         let asked = request.dirs.iter().flat_map(|dir| dir.topics.iter().map(move |topic| (&dir.path, topic)));
         let results = asked.map(|(path, topic)| {
             let partitions = topic.partitions.iter().map(|index| {

@@ -21,10 +21,12 @@ impl Broker {
         let health = self.topics.replica_sets().await;
         let meta = health.get(&GroupId::META).cloned().unwrap_or_default();
         let mut answer = DescribeQuorumResponse::default();
+
         let [topic] = &request.topics[..] else { return answer.with_error_code(ResponseError::InvalidRequest.code()) };
         let [asked] = &topic.partitions[..] else {
             return answer.with_error_code(ResponseError::InvalidRequest.code());
         };
+
         let refused =
             |code: ResponseError| PartitionData::default().with_error_code(code.code()).with_leader_id(BrokerId(-1));
         let partition = match (&**topic.topic_name, asked.partition_index, meta.leader) {
@@ -34,6 +36,7 @@ impl Broker {
         };
         let partitions = vec![partition.with_partition_index(asked.partition_index)];
         answer.topics.push(TopicData::default().with_topic_name(topic.topic_name.clone()).with_partitions(partitions));
+
         if version >= HAS_NODES {
             let voters = self.brokers.all().into_iter().filter(|(node, _)| meta.replicas.contains(node));
             answer.nodes.extend(voters.map(|(node, Advertised { host, port })| {

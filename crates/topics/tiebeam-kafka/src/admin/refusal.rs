@@ -64,7 +64,9 @@ pub(super) fn outcome<T>(result: &Result<T, Refusal>) -> (i16, Option<StrBytes>)
 /// Returns the first of the `entries` with each `key`. As in Kafka, one that the request repeats comes with a refusal.
 pub(super) fn distinct<T, K: Eq + Hash>(entries: Vec<T>, key: impl Fn(&T) -> K) -> Vec<(T, Result<(), Refusal>)> {
     let mut counts: HashMap<K, usize> = HashMap::new();
-    entries.iter().for_each(|entry| *counts.entry(key(entry)).or_default() += 1);
+    for entry in &entries {
+        *counts.entry(key(entry)).or_default() += 1;
+    }
     let judge = |entry: T| match counts.remove(&key(&entry))? {
         1 => Some((entry, Ok(()))),
         count => Some((entry, Err((ResponseError::InvalidRequest, format!("the request names it {count} times"))))),

@@ -22,19 +22,23 @@ impl Broker {
         request: DescribeTopicPartitionsRequest,
     ) -> Option<DescribeTopicPartitionsResponse> {
         let DescribeTopicPartitionsRequest { topics, response_partition_limit, cursor, .. } = request;
-        let from =
-            cursor.map(|at| Cursor::default().with_topic_name(at.topic_name).with_partition_index(at.partition_index));
-        let is_valid = |at: &Cursor| at.partition_index >= 0 && topics.iter().any(|topic| topic.name == at.topic_name);
+        let from = cursor.map(|asked| {
+            Cursor::default().with_topic_name(asked.topic_name).with_partition_index(asked.partition_index)
+        });
+        let is_valid =
+            |from: &Cursor| from.partition_index >= 0 && topics.iter().any(|topic| topic.name == from.topic_name);
         if !topics.is_empty() && !from.as_ref().is_none_or(is_valid) {
             let refused = Topic::default().with_error_code(ResponseError::InvalidRequest.code());
             let refused = topics.into_iter().map(|topic| refused.clone().with_name(Some(topic.name)));
             return Some(DescribeTopicPartitionsResponse::default().with_topics(refused.collect()));
         }
+
         let named: Vec<_> =
             topics.into_iter().map(|topic| MetadataRequestTopic::default().with_name(Some(topic.name))).collect();
         let request = MetadataRequest::default().with_topics(Some(named).filter(|named| !named.is_empty()));
         let request = request.with_allow_auto_topic_creation(false).with_include_topic_authorized_operations(true);
         let described = self.metadata(request, METADATA_VERSION).await?.topics;
+
         Some(page(
             described,
             &from.unwrap_or_default(),
@@ -47,12 +51,14 @@ impl Broker {
 fn page(mut topics: Vec<MetadataResponseTopic>, from: &Cursor, mut room: usize) -> DescribeTopicPartitionsResponse {
     topics.retain(|topic| topic.name.as_ref() >= Some(&from.topic_name));
     topics.sort_by(|a, b| a.name.cmp(&b.name));
+
     let mut page = DescribeTopicPartitionsResponse::default();
     for mut topic in topics {
         let name = topic.name.unwrap_or_default();
         topic
             .partitions
             .retain(|partition| name != from.topic_name || partition.partition_index >= from.partition_index);
+
         let next = topic.partitions.get(room).map(|partition| partition.partition_index);
         if room > 0 || next.is_none() {
             let partitions: Vec<_> = topic.partitions.into_iter().take(room).map(partition).collect();
@@ -62,6 +68,7 @@ fn page(mut topics: Vec<MetadataResponseTopic>, from: &Cursor, mut room: usize) 
             let described = described.with_topic_authorized_operations(topic.topic_authorized_operations);
             page.topics.push(described.with_partitions(partitions));
         }
+
         if let Some(index) = next {
             return page.with_next_cursor(Some(Cursor::default().with_topic_name(name).with_partition_index(index)));
         }

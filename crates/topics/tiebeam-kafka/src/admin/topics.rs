@@ -78,6 +78,7 @@ impl Broker {
                 // Each partition reports the error.
                 Err(_) => Some(Readers::default()),
             };
+
             let partitions = partitions.into_iter().map(async |asked: DeleteRecordsPartition| {
                 let result = DeleteRecordsPartitionResult::default().with_partition_index(asked.partition_index);
                 match self.delete_before(&name, asked.partition_index, asked.offset, readers.as_ref()).await {
@@ -85,6 +86,7 @@ impl Broker {
                     Err(code) => result.with_error_code(code.code()).with_low_watermark(-1),
                 }
             });
+
             let partitions = join_all(partitions).await;
             DeleteRecordsTopicResult::default().with_name(name).with_partitions(partitions)
         });

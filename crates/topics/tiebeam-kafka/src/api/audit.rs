@@ -45,6 +45,7 @@ pub(super) fn changes(request: &Request, answer: &Bytes) -> Result<Vec<String>, 
             list.iter().filter(|$entry| $is_done).map(|$entry| $name.to_string()).collect()
         }};
     }
+
     Ok(match request.key {
         ApiKey::CreateTopics if !request.decode::<messages::CreateTopicsRequest>()?.validate_only => {
             done!(CreateTopicsResponse.topics, |topic| topic.error_code == 0 => topic.name)

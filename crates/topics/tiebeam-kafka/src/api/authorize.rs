@@ -147,6 +147,7 @@ impl Broker {
         } else {
             policy.permissions(principal)
         };
+
         let answer = match self.decide(request, &principal.name, &permissions).await? {
             Decision::Pass => self.answer(request, host, &permissions).await?,
             Decision::Answer(answer) => return Ok(answer),
@@ -159,6 +160,7 @@ impl Broker {
                 None => None,
             },
         };
+
         let mut changes = answer.as_ref().map_or(Ok(Vec::new()), |answer| audit::changes(request, answer))?;
         if changes.len() > AUDITED_CHANGES_MAX {
             let rest = changes.split_off(AUDITED_CHANGES_MAX);
@@ -183,10 +185,12 @@ impl Broker {
         if !reports_rights && permissions.allows_everything() {
             return Ok(Decision::Pass);
         }
+
         let Some(rule) = rule_of(key, version) else {
             self.audit(Outcome::Forbidden(user), format!("{key:?} needs all rights")).await;
             return Err(ApiError::Forbidden(key));
         };
+
         let mut check = Check::new(permissions.clone(), version);
         let decision = rule(self, request, &mut check).await;
         if let Some(lacking) = check.lacking() {

@@ -41,17 +41,20 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         let mut last_turns = LastTurns::default();
         let mut next = Some(first);
         let mut alone = None;
+
         loop {
             match next.take().map(|frame| begin_produce(frame, &mut last_turns, client, self.unknown_offset, broker)) {
                 Some(Ok(answer)) => running.push_back(answer),
                 Some(Err(frame)) => alone = Some(frame),
                 None => {}
             }
+
             let has_room = alone.is_none() && running.len() < CONCURRENT_PRODUCES_MAX;
             if has_room && !self.queue.is_empty() {
                 next = self.queue.pop_front();
                 continue;
             }
+
             let may_read = self.may_read_ahead();
             tokio::select! {
                 biased;
@@ -70,23 +73,32 @@ impl<R: AsyncRead + Unpin> Connection<R> {
 fn begin_produce<'a>(
     frame: Frame,
     last_turns: &mut LastTurns,
-    client: (IpAddr, &Session),
+    (from, session): (IpAddr, &Session),
     unknown_offset: UnknownOffset,
     broker: &'a Broker,
 ) -> Result<BoxFuture<'a, Answer>, Frame> {
     let mut admit = || {
-        let request = frame
-            .bytes
-            .starts_with(&(ApiKey::Produce as i16).to_be_bytes())
-            .then(|| Request::read(frame.bytes.clone()))?;
-        let mut request = request.ok()?;
-        let policy = Some(broker.rights.policy()).filter(|policy| policy.is_loaded())?;
-        let principal = principal(&policy, client, broker).filter(|of| broker.meter(&request, &of.name).is_none())?;
+        if !frame.bytes.starts_with(&(ApiKey::Produce as i16).to_be_bytes()) {
+            return None;
+        }
+        let mut request = Request::read(frame.bytes.clone()).ok()?;
+
+        let policy = broker.rights.policy();
+        if !policy.is_loaded() {
+            return None;
+        }
+        let principal = principal(&policy, (from, session), broker)?;
+        if broker.meter(&request, &principal.name).is_some() {
+            return None;
+        }
+
         request.turns = Arc::new(last_turns.enqueue(request.concurrent_partitions()?.into_iter()));
         request.unknown_offset = unknown_offset;
         Some((request, policy, principal))
     };
-    let (Some((request, policy, principal)), host) = (admit(), format!("/{}", client.0)) else { return Err(frame) };
+    let Some((request, policy, principal)) = admit() else { return Err(frame) };
+
+    let host = format!("/{from}");
     broker.counters.count_request(request.key);
     Ok(Box::pin(async move {
         let answer = broker.answer_authorized(&request, &principal, &policy, &host).await;

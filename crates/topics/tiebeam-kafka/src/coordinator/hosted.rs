@@ -88,8 +88,13 @@ impl Drop for Waiting<'_> {
 
 impl HostedGroup {
     pub(super) fn new(name: &str, shared: Arc<Shared>) -> Self {
-        let (state, is_closed, stored) = Default::default();
-        Self { name: name.to_owned(), shared, state, is_closed, stored }
+        Self {
+            name: name.to_owned(),
+            shared,
+            state: Mutex::default(),
+            is_closed: AtomicBool::new(false),
+            stored: tokio::sync::Mutex::default(),
+        }
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -131,13 +136,15 @@ impl HostedGroup {
 
     fn after_change(&self, state: &mut State) {
         if state.group.take_change() {
-            state.changes = state.changes + 1;
+            state.changes += 1;
             state.idle = None;
             self.shared.changed.notify_one();
         }
+
         let bytes = if state.group.is_unused() { 0 } else { state.group.bytes() };
         self.shared.bytes.fetch_add(bytes, Ordering::Relaxed);
         self.shared.bytes.fetch_sub(std::mem::replace(&mut state.bytes, bytes), Ordering::Relaxed);
+
         for (ticket, answer) in state.group.classic().map(ClassicGroup::take_answers).unwrap_or_default() {
             if let Some(sender) = state.waiting.remove(&ticket) {
                 // An error means that the connection has just ended.
@@ -147,8 +154,11 @@ impl HostedGroup {
         if let Group::Consumer(_) = state.group {
             // These have waited since before the group changed its protocol.
             let refusal = Answer::JoinRefused(ResponseError::RebalanceInProgress, String::new());
-            state.waiting.drain().for_each(|(_, sender)| drop(sender.send(refusal.clone())));
+            for (_, sender) in state.waiting.drain() {
+                let _ = sender.send(refusal.clone());
+            }
         }
+
         let next = state.group.next_deadline();
         if next.is_some_and(|next| lock(&self.shared.wakes_at).is_none_or(|wakes_at| next < wakes_at)) {
             self.shared.earlier_deadline.notify_one();

@@ -70,6 +70,7 @@ impl Broker {
             check_heartbeat(&request, version)?;
             check_group_not_internal(&request.group_id)?;
             self.check_group(&request.group_id)?;
+
             let timeouts = self.timeouts_of(&request.group_id).await?;
             let session_timeout = timeouts.session_timeout;
             let beat = Heartbeat { host: host.to_owned(), session_timeout, ..parse_heartbeat(&request, client)? };
@@ -94,6 +95,7 @@ impl Broker {
         let age_max = if beat.topics.is_some() || beat.pattern.is_some() { Duration::ZERO } else { LIST_AGE_MAX };
         let list = self.topic_lists.get(&self.topics, age_max).await?;
         let catalog = VisibleTopics { list: &list, permissions };
+
         let handle = |group: &mut Group| {
             let consumers = match beat.epoch {
                 JOIN_EPOCH => group.switch_to_consumer(now(), &catalog).ok_or_else(needs_classic_leader)?,
@@ -144,6 +146,7 @@ fn check_heartbeat(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Res
     let ids = [("member", member), ("instance", request.instance_id.as_ref()), ("rack", request.rack_id.as_ref())];
     let is_invalid = |id: &StrBytes| id.trim().is_empty() || id.len() > ID_BYTES_MAX;
     let mut topics = request.subscribed_topic_names.iter().flatten();
+
     let reason = if let Some((kind, _)) = ids.into_iter().find(|(_, id)| id.is_some_and(is_invalid)) {
         &format!("{kind} id must have 1 to {ID_BYTES_MAX} bytes")
     } else if let Some(topic) = topics.find(|topic| topic.len() > TOPIC_NAME_BYTES_MAX) {
@@ -173,9 +176,12 @@ fn parse_heartbeat(request: &ConsumerGroupHeartbeatRequest, client: &str) -> Res
         })
     });
     let owned = request.topic_partitions.as_ref().map(|topics| {
-        topics.iter().flat_map(|of| of.partitions.iter().map(|number| (TopicId(of.topic_id.as_u128()), *number)))
+        topics
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().map(|number| (TopicId(topic.topic_id.as_u128()), *number)))
     });
     let topics = request.subscribed_topic_names.as_ref();
+
     Ok(Heartbeat {
         member: if request.member_id.is_empty() { new_member_id(client) } else { request.member_id.to_string() },
         epoch: request.member_epoch,
@@ -217,6 +223,7 @@ fn describe(group: &ConsumerGroup) -> DescribedGroup {
         });
         described::Assignment::default().with_topic_partitions(topics.collect())
     };
+
     let members = group.members().iter().map(|(id, member)| {
         described::Member::default()
             .with_member_id(text(id))
@@ -231,6 +238,7 @@ fn describe(group: &ConsumerGroup) -> DescribedGroup {
             .with_target_assignment(assignment(&member.target))
             .with_member_type(i8::from(member.classic_protocol.is_none()))
     });
+
     DescribedGroup::default()
         .with_group_state(StrBytes::from_static_str(group.state_name()))
         .with_group_epoch(group.epoch())

@@ -67,6 +67,7 @@ impl Broker {
         if heads.is_empty() {
             return Ok(());
         }
+
         let mut all = self.progress_of_groups().await.ok_or(ResponseError::CoordinatorLoadInProgress)?;
         for (name, head) in heads {
             let progress = all.remove(&name).unwrap_or_default();
@@ -86,19 +87,23 @@ impl Broker {
     ) -> Result<(), ResponseError> {
         let seen = Idle { since_ms: now_ms, offsets: progress.offsets.len(), checksum: progress.checksum() };
         let Some(idle) = mark else { return self.mark_idle(name, None, seen).await };
+
         let age = Duration::from_millis(u64::try_from(now_ms.saturating_sub(idle.since_ms)).unwrap_or(0));
         // A commit or a transaction that was accepted before the mark may still change the offsets.
         let is_recent = age < 2 * self.sweep_interval();
         let is_over = age >= self.config.groups.offsets_retention || progress.offsets.is_empty();
-        match seen.checksum == idle.checksum {
-            true if is_over && !is_recent => self.expire(name, idle, progress).await,
-            true => Ok(()),
-            // Offsets also vanish with their topic.
-            false if is_recent || seen.offsets < idle.offsets => {
-                self.mark_idle(name, mark, Idle { since_ms: idle.since_ms, ..seen }).await
-            }
-            false => self.expire(name, idle, &Progress::default()).await,
+        let is_unchanged = seen.checksum == idle.checksum;
+        if is_unchanged {
+            return if is_over && !is_recent { self.expire(name, idle, progress).await } else { Ok(()) };
         }
+
+        // Offsets also vanish with their topic.
+        if is_recent || seen.offsets < idle.offsets {
+            return self.mark_idle(name, mark, Idle { since_ms: idle.since_ms, ..seen }).await;
+        }
+
+        // Tiebeam's own consumers or tools have taken the group over, so its offsets stay.
+        self.expire(name, idle, &Progress::default()).await
     }
 
     /// Returns the topics in which a group has offsets. Fails unless all partitions answer.
@@ -158,6 +163,7 @@ impl Broker {
                 return Ok(());
             }
         }
+
         try_join_all(progress.offsets.iter().map(|(partition, _)| self.delete_offset(name, partition))).await?;
         offset_metadata::delete_all(&self.kv, name).await.map_err(|_| ResponseError::CoordinatorNotAvailable)?;
         tracing::info!(group = name, offsets = progress.offsets.len(), "idle group of Kafka's clients has expired");

@@ -28,6 +28,7 @@ const WRITES_AT_ONCE: usize = 16;
 pub(crate) async fn maintain_groups(broker: Arc<Broker>) {
     loop {
         tiebeam_world::tick(CHECK_INTERVAL).await;
+
         let are_stored = broker.stores_groups();
         let maintain = async |hosted: Arc<HostedGroup>| match broker.check_coordinator(hosted.name()) {
             Err(_) if broker.has_just_withdrawn() => {}
@@ -36,6 +37,7 @@ pub(crate) async fn maintain_groups(broker: Arc<Broker>) {
             _ => _ = broker.store_group(&hosted).await,
         };
         stream::iter(broker.coordinator.hosted()).for_each_concurrent(WRITES_AT_ONCE, maintain).await;
+
         let is_safe = |hosted: &HostedGroup| !are_stored || hosted.unstored_change().is_none();
         broker.coordinator.release(|hosted| hosted.view(Group::is_unused) == Ok(true) && is_safe(hosted));
     }
@@ -54,6 +56,7 @@ impl Broker {
         if hosted.is_loaded() {
             return Ok(hosted);
         }
+
         let load = async {
             let mut stored = hosted.stored.lock().await;
             if stored.is_none() {
@@ -99,6 +102,7 @@ impl Broker {
             // A group that was closed meanwhile has lost its changes.
             return hosted.view(|_| ());
         };
+
         let write = async {
             let mut stored = hosted.stored.lock().await;
             if let (Some(keys), Some((snapshot, change))) = (stored.as_mut(), hosted.snapshot(needed)?) {
@@ -134,6 +138,7 @@ impl Broker {
         if hosted.view(Group::has_members)? {
             return Err(ResponseError::NonEmptyGroup);
         }
+
         prepare.await?;
         let deleted = match stored.as_mut().filter(|_| self.stores_groups()) {
             Some(keys) => keys.delete(&self.kv).await.map_err(|error| failed(hosted, &error)),

@@ -37,12 +37,14 @@ pub(crate) async fn announce(topics: Topics, coordinator: Coordinator) {
     let mut announced = BTreeSet::new();
     loop {
         // After a restart there are members that were never announced here.
-        match announced.is_empty() && members(&coordinator).is_empty() {
-            true => coordinator.members_changed().await,
-            // The members are announced in both cases.
-            false => _ = tiebeam_world::timeout(REFRESH_INTERVAL, coordinator.members_changed()).await,
+        if announced.is_empty() && members(&coordinator).is_empty() {
+            coordinator.members_changed().await;
+        } else {
+            // The members are announced whether they have changed or not.
+            let _ = tiebeam_world::timeout(REFRESH_INTERVAL, coordinator.members_changed()).await;
         }
         tiebeam_world::sleep(DEBOUNCE).await;
+
         let members = members(&coordinator);
         if members.is_empty() && announced.is_empty() {
             continue;

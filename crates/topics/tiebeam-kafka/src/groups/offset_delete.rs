@@ -14,6 +14,7 @@ use super::members::subscriptions;
 use crate::broker::Broker;
 use crate::error_code::code;
 use crate::internal::check_group_not_internal;
+use crate::topic_partition::TopicPartition;
 
 impl Broker {
     pub(crate) async fn delete_offsets(&self, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
@@ -22,12 +23,14 @@ impl Broker {
             Ok(topics) => topics,
             Err(code) => return OffsetDeleteResponse::default().with_error_code(code.code()),
         };
+
         let mut topics = Vec::with_capacity(request.topics.len());
         for OffsetDeleteRequestTopic { name, partitions, .. } in request.topics {
             let is_read =
                 if subscribed.contains(&**name) { Ok(true) } else { self.has_announced_members(&name, group).await };
             let partitions = partitions.iter().map(async |asked| {
-                let deleted = self.delete_unread(group, (&name, asked.partition_index), is_read).await;
+                let target = TopicPartition::new(&name, asked.partition_index);
+                let deleted = self.delete_unread(group, target, is_read).await;
                 let answer = OffsetDeleteResponsePartition::default().with_partition_index(asked.partition_index);
                 answer.with_error_code(code(deleted))
             });
@@ -45,6 +48,7 @@ impl Broker {
         if !hosted.exists() && !self.topics_of_groups().await?.contains_key(name) {
             return Err(ResponseError::GroupIdNotFound);
         }
+
         self.announce_now().await?;
         hosted.view(|group: &Group| {
             if group.has_members() && group.protocol_type() != CONSUMER {
@@ -58,13 +62,13 @@ impl Broker {
     async fn delete_unread(
         &self,
         group: &str,
-        at: (&str, i32),
+        target: TopicPartition<'_>,
         is_read: Result<bool, ResponseError>,
     ) -> Result<(), ResponseError> {
-        let partition = self.partition(at.0, at.1).await?;
+        let partition = self.partition(target.topic, target.index).await?;
         if is_read? {
             return Err(ResponseError::GroupSubscribedToTopic);
         }
-        self.delete_with_metadata(group, at, &partition).await
+        self.delete_with_metadata(group, target, &partition).await
     }
 }

@@ -13,6 +13,8 @@ use tiebeam_kv_client::{Kv, KvError, OPS_MAX, Op, Txn};
 use tiebeam_topics::Offset;
 use tiebeam_topics::kafka::OFFSET_METADATA_PREFIX as PREFIX;
 
+use crate::topic_partition::TopicPartition;
+
 /// The largest metadata in bytes; Kafka's default of `offset.metadata.max.bytes`.
 pub(super) const METADATA_BYTES_MAX: usize = 4_096;
 
@@ -34,13 +36,18 @@ impl OffsetMetadata {
     }
 }
 
-pub(super) async fn write(kv: &Kv, group: &str, at: (&str, i32), metadata: &OffsetMetadata) -> Result<(), KvError> {
-    kv.put(&key(group, at), metadata.encode()).await.map(drop)
+pub(super) async fn write(
+    kv: &Kv,
+    group: &str,
+    target: TopicPartition<'_>,
+    metadata: &OffsetMetadata,
+) -> Result<(), KvError> {
+    kv.put(&key(group, target), metadata.encode()).await.map(drop)
 }
 
 /// Returns the key and the value that [`write`] would store.
-pub(crate) fn pair(group: &str, at: (&str, i32), metadata: &OffsetMetadata) -> (String, Bytes) {
-    (key(group, at), metadata.encode().into())
+pub(crate) fn pair(group: &str, target: TopicPartition<'_>, metadata: &OffsetMetadata) -> (String, Bytes) {
+    (key(group, target), metadata.encode().into())
 }
 
 /// Returns the metadata of a group by topic and partition.
@@ -50,22 +57,23 @@ pub(super) async fn read(kv: &Kv, group: &str) -> Result<BTreeMap<(String, i32),
     Ok(pairs.into_iter().filter_map(|pair| entry(pair.key.strip_prefix(&prefix)?, &pair.value)).collect())
 }
 
-pub(super) async fn delete(kv: &Kv, group: &str, at: (&str, i32)) -> Result<(), KvError> {
-    kv.delete(key(group, at)).await.map(drop)
+pub(super) async fn delete(kv: &Kv, group: &str, target: TopicPartition<'_>) -> Result<(), KvError> {
+    kv.delete(key(group, target)).await.map(drop)
 }
 
 /// Deletes the metadata of a group. The keys of a group `a/b` begin like those of `a`, so they are deleted one by one.
 pub(crate) async fn delete_all(kv: &Kv, group: &str) -> Result<(), KvError> {
     let found = read(kv, group).await?.into_keys();
-    let ops: Vec<Op> = found.map(|(topic, partition)| Op::Delete(key(group, (&topic, partition)).into())).collect();
+    let ops: Vec<Op> =
+        found.map(|(topic, partition)| Op::Delete(key(group, TopicPartition::new(&topic, partition)).into())).collect();
     for ops in ops.chunks(OPS_MAX) {
         kv.txn(&Txn::of(ops.to_vec())).await?;
     }
     Ok(())
 }
 
-fn key(group: &str, (topic, partition): (&str, i32)) -> String {
-    format!("{PREFIX}{group}/{topic}/{partition}")
+fn key(group: &str, TopicPartition { topic, index }: TopicPartition<'_>) -> String {
+    format!("{PREFIX}{group}/{topic}/{index}")
 }
 
 /// Decodes a key without its prefix, and its value. Returns nothing if the key belongs to another group, whose name has

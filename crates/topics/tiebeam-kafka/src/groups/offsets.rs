@@ -25,6 +25,7 @@ use super::offset_metadata::{self, METADATA_BYTES_MAX, OffsetMetadata};
 use crate::broker::Broker;
 use crate::error_code::{code, code_of};
 use crate::internal::check_group_not_internal;
+use crate::topic_partition::TopicPartition;
 
 /// The most offsets that are remembered; beyond that, the node forgets all and looks them up again.
 const KNOWN_MAX: usize = 100_000;
@@ -89,6 +90,7 @@ impl Broker {
         };
         let group = &request.group_id;
         let allowed = self.check_committer(group, caller, Commit::Plain).await;
+
         let topics = request.topics.into_iter().map(async |topic: OffsetCommitRequestTopic| {
             let OffsetCommitRequestTopic { name, partitions, .. } = topic;
             let partitions = partitions.into_iter().map(async |asked: OffsetCommitRequestPartition| {
@@ -96,7 +98,8 @@ impl Broker {
                     Ok(()) => {
                         let text = asked.committed_metadata.as_deref().unwrap_or_default();
                         let position = (asked.committed_offset, asked.committed_leader_epoch);
-                        self.commit_with_epoch(group, (&name, asked.partition_index), position, text).await
+                        let target = TopicPartition::new(&name, asked.partition_index);
+                        self.commit_with_epoch(group, target, position, text).await
                     }
                     Err(code) => Err(code),
                 };
@@ -113,70 +116,74 @@ impl Broker {
     pub(crate) async fn check_offset(
         &self,
         group: &str,
-        at: (&str, i32),
+        target: TopicPartition<'_>,
         offset: i64,
         text: &str,
     ) -> Result<(), ResponseError> {
-        let (partition, Some(to)) = self.parse_offset(at, offset, text).await? else { return Ok(()) };
-        self.topics.check_offset(&partition, group, to).await.map_err(|error| refusal(group, at, offset, &error))
+        let (partition, Some(to)) = self.parse_offset(target, offset, text).await? else { return Ok(()) };
+        self.topics.check_offset(&partition, group, to).await.map_err(|error| refusal(group, target, offset, &error))
     }
 
     /// A negative offset means none, since that is what it means to a consumer that reads it.
     pub(crate) async fn parse_offset(
         &self,
-        (topic, partition): (&str, i32),
+        target: TopicPartition<'_>,
         offset: i64,
         text: &str,
     ) -> Result<(PartitionMeta, Option<Offset>), ResponseError> {
         if text.len() > METADATA_BYTES_MAX {
             return Err(ResponseError::OffsetMetadataTooLarge);
         }
-        let at = self.partition(topic, partition).await?;
-        if self.topics.is_offline(&at).await {
+        let partition = self.partition(target.topic, target.index).await?;
+        if self.topics.is_offline(&partition).await {
             return Err(ResponseError::CoordinatorNotAvailable);
         }
-        Ok((at, u64::try_from(offset).ok().and_then(Offset::new)))
+        Ok((partition, u64::try_from(offset).ok().and_then(Offset::new)))
     }
 
     /// Stores an offset of a group. Any broker may call it.
     pub(crate) async fn commit(
         &self,
         group: &str,
-        at: (&str, i32),
+        target: TopicPartition<'_>,
         offset: i64,
         text: &str,
     ) -> Result<(), ResponseError> {
-        self.commit_with_epoch(group, at, (offset, -1), text).await
+        self.commit_with_epoch(group, target, (offset, -1), text).await
     }
 
     async fn commit_with_epoch(
         &self,
         group: &str,
-        at: (&str, i32),
+        target: TopicPartition<'_>,
         (offset, leader_epoch): (i64, i32),
         text: &str,
     ) -> Result<(), ResponseError> {
-        let (partition, to) = self.parse_offset(at, offset, text).await?;
-        let Some(to) = to else { return self.delete_with_metadata(group, at, &partition).await };
+        let (partition, to) = self.parse_offset(target, offset, text).await?;
+        let Some(to) = to else { return self.delete_with_metadata(group, target, &partition).await };
+
         let expected = self.known_offsets.get(group, &partition);
         let committed = self.topics.set_offset(&partition, group, expected, (to, leader_epoch.try_into().ok())).await;
         self.known_offsets.set(group, &partition, committed.is_ok().then_some(to));
-        committed.map_err(|error| refusal(group, at, offset, &error))?;
+        committed.map_err(|error| refusal(group, target, offset, &error))?;
+
         if text.is_empty() {
             return Ok(());
         }
         let metadata = OffsetMetadata { offset: to, text: text.to_owned() };
-        offset_metadata::write(&self.kv, group, at, &metadata).await.map_err(|_| ResponseError::CoordinatorNotAvailable)
+        offset_metadata::write(&self.kv, group, target, &metadata)
+            .await
+            .map_err(|_| ResponseError::CoordinatorNotAvailable)
     }
 
     pub(super) async fn delete_with_metadata(
         &self,
         group: &str,
-        at: (&str, i32),
+        target: TopicPartition<'_>,
         partition: &PartitionMeta,
     ) -> Result<(), ResponseError> {
         self.delete_offset(group, partition).await?;
-        offset_metadata::delete(&self.kv, group, at).await.map_err(|_| ResponseError::CoordinatorNotAvailable)
+        offset_metadata::delete(&self.kv, group, target).await.map_err(|_| ResponseError::CoordinatorNotAvailable)
     }
 
     /// Deletes the offset of a group in a partition, if it has one there.
@@ -194,29 +201,9 @@ impl Broker {
 
     pub(crate) async fn fetch_offsets(&self, request: OffsetFetchRequest, version: i16) -> OffsetFetchResponse {
         if version >= MANY_GROUPS {
-            // One group at a time and each only once, since a few bytes ask for all offsets of a group.
-            let mut groups = Vec::new();
-            let mut seen = HashSet::new();
-            for asked in request.groups {
-                if !seen.insert(asked.group_id.clone()) {
-                    continue;
-                }
-                let topics = asked.topics.map(|topics| {
-                    topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect::<Vec<_>>()
-                });
-                let answer = OffsetFetchResponseGroup::default().with_group_id(asked.group_id.clone());
-                let offsets =
-                    match self.check_fetcher(&asked.group_id, asked.member_id.as_deref(), asked.member_epoch).await {
-                        Ok(()) => self.requested_offsets(&asked.group_id, topics, request.require_stable).await,
-                        Err(code) => Err(code),
-                    };
-                groups.push(match offsets {
-                    Ok(offsets) => answer.with_topics(offsets.into_iter().map(topics_of_group).collect()),
-                    Err(code) => answer.with_error_code(code.code()),
-                });
-            }
-            return OffsetFetchResponse::default().with_groups(groups);
+            return self.fetch_offsets_of_groups(request).await;
         }
+
         let topics = request
             .topics
             .map(|topics| topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect::<Vec<_>>());
@@ -231,6 +218,33 @@ impl Broker {
             }
             Err(code) => OffsetFetchResponse::default().with_error_code(code.code()),
         }
+    }
+
+    /// Answers for one group at a time and for each only once, since a few bytes ask for all offsets of a group.
+    async fn fetch_offsets_of_groups(&self, request: OffsetFetchRequest) -> OffsetFetchResponse {
+        let mut groups = Vec::new();
+        let mut seen = HashSet::new();
+        for asked in request.groups {
+            if !seen.insert(asked.group_id.clone()) {
+                continue;
+            }
+
+            let topics = asked.topics.map(|topics| {
+                topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect::<Vec<_>>()
+            });
+            let offsets =
+                match self.check_fetcher(&asked.group_id, asked.member_id.as_deref(), asked.member_epoch).await {
+                    Ok(()) => self.requested_offsets(&asked.group_id, topics, request.require_stable).await,
+                    Err(code) => Err(code),
+                };
+
+            let answer = OffsetFetchResponseGroup::default().with_group_id(asked.group_id);
+            groups.push(match offsets {
+                Ok(offsets) => answer.with_topics(offsets.into_iter().map(topics_of_group).collect()),
+                Err(code) => answer.with_error_code(code.code()),
+            });
+        }
+        OffsetFetchResponse::default().with_groups(groups)
     }
 
     /// Refuses a member of the consumer protocol with an outdated epoch. Other clients name no member.
@@ -286,9 +300,11 @@ impl Broker {
                 all.collect()
             }
         };
+
         let found = topics.into_iter().map(async |(topic, partitions): (TopicName, Vec<i32>)| {
             let offsets = partitions.into_iter().map(async |partition| {
-                let offset = if requires_stable { self.check_stable(group, (&topic, partition)).await } else { Ok(()) };
+                let target = TopicPartition::new(&topic, partition);
+                let offset = if requires_stable { self.check_stable(group, target).await } else { Ok(()) };
                 let offset = match offset {
                     Ok(()) => self.committed_offset(group, &topic, partition).await,
                     Err(code) => Err(code),
@@ -300,6 +316,7 @@ impl Broker {
             (topic, offsets)
         });
         let mut found: Offsets = stream::iter(found).buffered(TOPICS_AT_ONCE).collect().await;
+
         // A transaction writes its metadata before its offsets, so this order finds that of each offset that was read.
         let metadata =
             offset_metadata::read(&self.kv, group).await.map_err(|_| ResponseError::CoordinatorLoadInProgress)?;
@@ -313,6 +330,7 @@ impl Broker {
                 }
             }
         }
+
         if is_everything {
             found.iter_mut().for_each(|(_, partitions)| partitions.retain(|(_, offset)| !matches!(offset, Ok(None))));
             found.retain(|(_, partitions)| !partitions.is_empty());
@@ -336,7 +354,8 @@ impl Broker {
 }
 
 /// Logs why an offset is not committed, and returns the error code for it.
-fn refusal(group: &str, (topic, partition): (&str, i32), offset: i64, error: &CommitError) -> ResponseError {
+fn refusal(group: &str, target: TopicPartition<'_>, offset: i64, error: &CommitError) -> ResponseError {
+    let TopicPartition { topic, index: partition } = target;
     tracing::warn!(group, topic, partition, offset, %error, "offset of a Kafka client is not committed");
     match error {
         CommitError::Unavailable(_) => ResponseError::CoordinatorNotAvailable,

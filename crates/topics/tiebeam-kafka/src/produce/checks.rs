@@ -41,6 +41,7 @@ pub(super) async fn check_schemas(
 ) -> Result<(), Rejected> {
     let mut rejected = None;
     let mut number = 0;
+
     for batch in batches {
         let records: Vec<_> = batch.records().collect();
         for record in records {

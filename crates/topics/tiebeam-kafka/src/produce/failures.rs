@@ -13,6 +13,8 @@ use tiebeam_topics::partition::FirstSequence;
 use tiebeam_wire::Instant;
 use tiebeam_world::{lock, now};
 
+use crate::topic_partition::TopicPartition;
+
 /// The most batches that a node remembers; beyond that, it forgets all.
 const KNOWN_MAX: usize = 100_000;
 
@@ -30,19 +32,23 @@ pub(crate) struct FailedBatches(Mutex<HashMap<Key, (i32, Instant)>>);
 
 impl FailedBatches {
     /// Returns the sequences with which the producer of `stamp` may begin.
-    pub(super) fn first_sequence(&self, (topic, partition): (&str, i32), stamp: ProducerStamp) -> FirstSequence {
+    pub(super) fn first_sequence(&self, target: TopicPartition<'_>, stamp: ProducerStamp) -> FirstSequence {
         let known = lock(&self.0);
-        let failed = (!known.is_empty()).then(|| known.get(&(stamp.id, stamp.epoch, topic.to_owned(), partition)));
-        match failed.flatten() {
+        // Usually nothing has failed, and no key needs to be allocated.
+        if known.is_empty() {
+            return FirstSequence::Any;
+        }
+
+        match known.get(&key_of(target, stamp)) {
             Some((failed, at)) if *failed < stamp.base_sequence && now().since(*at) < KNOWN_FOR => FirstSequence::Zero,
             _ => FirstSequence::Any,
         }
     }
 
     /// Notes the `error` of a batch, or its success.
-    pub(super) fn note(&self, (topic, partition): (&str, i32), stamp: ProducerStamp, error: Option<ResponseError>) {
+    pub(super) fn note(&self, target: TopicPartition<'_>, stamp: ProducerStamp, error: Option<ResponseError>) {
         let mut known = lock(&self.0);
-        let key = || (stamp.id, stamp.epoch, topic.to_owned(), partition);
+        let key = || key_of(target, stamp);
         match error {
             None if known.is_empty() => {}
             None => drop(known.remove(&key())),
@@ -59,6 +65,10 @@ impl FailedBatches {
     }
 }
 
+fn key_of(target: TopicPartition<'_>, stamp: ProducerStamp) -> Key {
+    (stamp.id, stamp.epoch, target.topic.to_owned(), target.index)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -68,7 +78,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn failure_holds_back_later_batches_only_for_a_while() {
         let failed = FailedBatches::default();
-        let at = ("orders", 0);
+        let at = TopicPartition::new("orders", 0);
         let stamp = |base_sequence| ProducerStamp { id: 7, epoch: 0, base_sequence };
         let is_held_back = |sequence| matches!(failed.first_sequence(at, stamp(sequence)), FirstSequence::Zero);
         failed.note(at, stamp(100), Some(ResponseError::RequestTimedOut));

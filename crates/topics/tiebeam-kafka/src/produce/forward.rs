@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use tiebeam_topics::batch::EncodedBatch;
-use tiebeam_topics::catalog::PartitionMeta;
 use tiebeam_topics::partition::Produce;
 use tokio::sync::oneshot;
 
+use super::writable::WritablePartition;
 use crate::broker::Broker;
 use crate::forwarding::{Forwarded, Waiting};
 use crate::turns::Turn;
@@ -16,8 +16,9 @@ impl Broker {
     pub(super) async fn forward_with_others(
         &self,
         turn: Turn<'_>,
-        (at, partition): ((&str, i32), &PartitionMeta),
-        (produce, batch): (Produce, EncodedBatch),
+        partition: &WritablePartition<'_>,
+        produce: Produce,
+        batch: EncodedBatch,
         timeout: Duration,
     ) -> Forwarded {
         let deadline = tiebeam_world::now() + timeout;
@@ -28,30 +29,29 @@ impl Broker {
             if batches.len() == 1 {
                 return Forwarded::NotAppended;
             }
-            self.forward_all((at, partition), batches, deadline.since(tiebeam_world::now())).await;
+            self.forward_all(partition, batches, deadline.since(tiebeam_world::now())).await;
         }
         forwarded.await.unwrap_or(Forwarded::Unknown)
     }
 
-    async fn forward_all(
-        &self,
-        (at, partition): ((&str, i32), &PartitionMeta),
-        batches: Vec<Waiting>,
-        timeout: Duration,
-    ) {
+    async fn forward_all(&self, partition: &WritablePartition<'_>, batches: Vec<Waiting>, timeout: Duration) {
         // The failures of all earlier requests are known by now.
-        let append = |of: &Waiting| (self.after_failures(at, of.produce, &of.batch), of.batch.clone());
+        let append = |waiting: &Waiting| {
+            (self.after_failures(partition.name, waiting.produce, &waiting.batch), waiting.batch.clone())
+        };
         let appends: Vec<_> = batches.iter().map(append).collect();
-        let lock = self.append_locks.of(partition.group);
+
+        let lock = self.append_locks.of(partition.meta.group);
         let forward = async {
             let _shared = lock.read().await;
-            self.topics.produce_all(partition, &appends, timeout).await
+            self.topics.produce_all(&partition.meta, &appends, timeout).await
         };
         let mut replies = match tiebeam_world::timeout(timeout, forward).await {
             Ok(Ok(replies)) => replies.into_iter(),
             Ok(Err(reason)) => return tracing::debug!(reason, "partition doesn't answer a Kafka client"),
             Err(_) => return,
         };
+
         for waiting in batches {
             // An error means that its request has ended.
             let _ = waiting.outcome.send(replies.next().map_or(Forwarded::NotAppended, Forwarded::Answered));

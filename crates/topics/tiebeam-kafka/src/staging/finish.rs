@@ -14,6 +14,7 @@ use super::entry::{self, CheckProducer as _};
 use super::staged::{APPEND_TIMEOUT, ReadError, Staged, StagedContent};
 use crate::broker::Broker;
 use crate::produce::Command;
+use crate::topic_partition::TopicPartition;
 
 /// How often a broker looks for abandoned transactions.
 const SCAN_INTERVAL: Duration = Duration::from_secs(3);
@@ -33,12 +34,14 @@ impl Broker {
             State::Aborting { from, to } => (from, to, false),
             State::Idle | State::Open { .. } => return Ok(()),
         };
+
         let _lock = self.transaction_locks.of(id).await;
         let current = entry::load(&self.kv, id).await?.ok_or(ResponseError::InvalidProducerIdMapping)?;
         if current != decided {
             // Another task or broker has finished it meanwhile.
             return check_epoch(&current, &decided);
         }
+
         let producer = (decided.producer, decided.epoch);
         let mut staged = self.staged(&self.staging_partition(id).await?, producer, from, to);
         let mut progress = decided.progress.clone();
@@ -53,30 +56,37 @@ impl Broker {
                 // An abort needs only the sequences. Without them, the producer's next batch is refused.
                 Ok(None) | Err(ReadError::Lost) => break,
             };
+
             for Staged { topic, partition, content } in parts {
                 match content {
                     StagedContent::Records(batch) => {
-                        let at = (topic, partition);
-                        let waiting = out_of_order.entry(at.clone()).or_default();
+                        let key = (topic, partition);
+                        let waiting = out_of_order.entry(key.clone()).or_default();
                         waiting.push(batch);
-                        let of_partition = progress.entry(at.clone()).or_default();
-                        while let Some(batch) = take_next(of_partition, waiting) {
-                            if is_commit && !postponed.contains(&at) {
-                                let append =
-                                    self.append_committed((&at.0, at.1), producer, of_partition, batch.clone());
-                                postponed.extend(append.await.err().map(|_| at.clone()));
+
+                        let target = TopicPartition::new(&key.0, partition);
+                        let progress = progress.entry(key.clone()).or_default();
+                        while let Some(batch) = take_next(progress, waiting) {
+                            if is_commit && !postponed.contains(&key) {
+                                let appended = self.append_committed(target, producer, progress, batch.clone()).await;
+                                if appended.is_err() {
+                                    postponed.insert(key.clone());
+                                }
                             }
-                            of_partition.advance(batch.records_count());
+                            progress.advance(batch.records_count());
                         }
                     }
                     StagedContent::Offset { group, offset, text } if is_commit && postponed.is_empty() => {
-                        let committed = self.commit_staged_offset(&group, (&topic, partition), offset, &text).await;
-                        postponed.extend(committed.err().map(|_| (topic, partition)));
+                        let target = TopicPartition::new(&topic, partition);
+                        if self.commit_staged_offset(&group, target, offset, &text).await.is_err() {
+                            postponed.insert((topic, partition));
+                        }
                     }
                     StagedContent::Offset { .. } => {}
                 }
             }
         }
+
         if !postponed.is_empty() {
             return Err(ResponseError::CoordinatorNotAvailable);
         }
@@ -122,11 +132,12 @@ impl Broker {
     async fn commit_staged_offset(
         &self,
         group: &str,
-        (topic, partition): (&str, i32),
+        target: TopicPartition<'_>,
         offset: i64,
         text: &str,
     ) -> Result<(), ResponseError> {
-        match self.commit(group, (topic, partition), offset, text).await {
+        let TopicPartition { topic, index: partition } = target;
+        match self.commit(group, target, offset, text).await {
             Ok(()) => Ok(()),
             Err(ResponseError::UnknownTopicOrPartition) => self.confirm_deleted(topic, partition).await,
             // The partition would have accepted the offset when it was staged, but a retry can't help now.
@@ -159,22 +170,23 @@ impl Broker {
     /// Appends a batch of a committed transaction, unless its partition has it.
     async fn append_committed(
         &self,
-        (topic, partition): (&str, i32),
+        TopicPartition { topic, index: partition }: TopicPartition<'_>,
         (id, epoch): (i64, i16),
         progress: &mut Progress,
         batch: EncodedBatch,
     ) -> Result<(), ResponseError> {
-        let at = match self.partition(topic, partition).await {
-            Ok(at) => at,
+        let meta = match self.partition(topic, partition).await {
+            Ok(meta) => meta,
             Err(ResponseError::UnknownTopicOrPartition) => return self.confirm_deleted(topic, partition).await,
             Err(_) => return Err(ResponseError::CoordinatorNotAvailable),
         };
+
         let records = u64::from(batch.records_count());
         loop {
             let base_sequence = (progress.committed % SEQUENCE_MODULUS) as i32;
             let stamped = batch.clone().with_producer(Some(ProducerStamp { id, epoch, base_sequence }));
-            let append = pin!(self.append_batches(&at, vec![stamped], Command::AppendCommitted, APPEND_TIMEOUT));
-            match self.topics.unless_offline(&at, append).await.ok_or(ResponseError::CoordinatorNotAvailable)? {
+            let append = pin!(self.append_batches(&meta, vec![stamped], Command::AppendCommitted, APPEND_TIMEOUT));
+            match self.topics.unless_offline(&meta, append).await.ok_or(ResponseError::CoordinatorNotAvailable)? {
                 Ok(_) => {
                     progress.committed += records;
                     return Ok(());
@@ -212,9 +224,11 @@ pub(crate) async fn end_abandoned(broker: Arc<Broker>) {
     loop {
         let has_staged = broker.has_staged.load(Ordering::Relaxed);
         tiebeam_world::tick(if has_staged { SCAN_INTERVAL } else { UPGRADED_SCAN_INTERVAL }).await;
+
         let is_upgraded = broker.is_upgraded(APPEND_TIMEOUT).await == Ok(true);
         let Ok(entries) = entry::list(&broker.kv).await else { continue };
         broker.has_staged.store(!is_upgraded || !entries.is_empty(), Ordering::Relaxed);
+
         for (id, entry) in entries.into_iter().filter(|(id, _)| broker.check_coordinator(id).is_ok()) {
             let ended = match entry.state {
                 State::Idle if is_upgraded => entry::convert(&broker.kv, &id, broker.clock.now_ms()).await.map(drop),

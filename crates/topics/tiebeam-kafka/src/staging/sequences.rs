@@ -13,6 +13,7 @@ use tiebeam_world::lock;
 
 use super::staged::{ReadError, Staged, StagedContent};
 use crate::broker::Broker;
+use crate::topic_partition::TopicPartition;
 
 /// The most partitions of producers that a node remembers; beyond that, it forgets all and reads the staged records.
 const KNOWN_MAX: usize = 100_000;
@@ -33,9 +34,9 @@ struct Replay {
 }
 
 impl Replay {
-    fn add(&mut self, at: (String, i32), sequence: i32, records: u32) {
-        let progress = self.progress.entry(at.clone()).or_default();
-        let waiting = self.waiting.entry(at).or_default();
+    fn add(&mut self, partition: (String, i32), sequence: i32, records: u32) {
+        let progress = self.progress.entry(partition.clone()).or_default();
+        let waiting = self.waiting.entry(partition).or_default();
         waiting.entry(sequence).or_insert(records);
         while let Some(records) = waiting.remove(&progress.next_sequence()) {
             progress.advance(records);
@@ -53,7 +54,7 @@ impl Broker {
     pub(crate) async fn stage_batches(
         &self,
         id: &str,
-        (topic, partition): (&str, i32),
+        TopicPartition { topic, index: partition }: TopicPartition<'_>,
         batches: Vec<EncodedBatch>,
         timeout: Duration,
     ) -> Result<(), ResponseError> {
@@ -61,30 +62,35 @@ impl Broker {
         let ProducerStamp { id: producer, epoch, .. } = stamp(batches.first().ok_or(ResponseError::InvalidRecord)?)?;
         let (entry, from) = self.open_transaction(id, (producer, epoch)).await?;
         let staging = self.staging_partition(id).await?;
-        let at = (topic.to_owned(), partition);
+
+        let partition_key = (topic.to_owned(), partition);
         let key = (producer, epoch, topic.to_owned(), partition);
         let known = lock(&self.sequences.0).get(&key).copied().filter(|(begin, _)| *begin == from);
         let mut progress =
-            known.map(|(_, known)| known).or_else(|| entry.progress.get(&at).copied()).unwrap_or_default();
+            known.map(|(_, known)| known).or_else(|| entry.progress.get(&partition_key).copied()).unwrap_or_default();
+
         for batch in batches {
             let stamp = stamp(&batch)?;
             if (stamp.id, stamp.epoch) != (producer, epoch) {
                 return Err(ResponseError::InvalidRecord);
             }
+
             if progress.order_of(stamp.base_sequence) == SequenceOrder::Ahead {
                 // The batches in between may have come through another broker.
                 let to = self.topics.extent(&staging).await.map_err(|_| ResponseError::RequestTimedOut)?.end;
                 let replay = self.replay(&staging, &entry, from, to).await.map_err(ReadError::before_decision)?;
-                progress = replay.progress.get(&at).copied().unwrap_or_default();
+                progress = replay.progress.get(&partition_key).copied().unwrap_or_default();
             }
             match progress.order_of(stamp.base_sequence) {
                 SequenceOrder::Ahead => return Err(ResponseError::OutOfOrderSequenceNumber),
                 SequenceOrder::Duplicate => continue,
                 SequenceOrder::Next => progress.advance(batch.records_count()),
             }
+
             let staged = Staged { topic: topic.to_owned(), partition, content: StagedContent::Records(batch) };
             self.stage(&staging, (producer, epoch), staged, timeout).await?;
         }
+
         let mut known = lock(&self.sequences.0);
         if known.len() >= KNOWN_MAX {
             known.clear();

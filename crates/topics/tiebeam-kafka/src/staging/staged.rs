@@ -134,6 +134,7 @@ impl StagedReader {
             // The transaction would end before it began, so the topic was deleted and created again.
             Ordering::Greater => return Err(ReadError::Lost),
         }
+
         let batches = self.reader.fetch(self.next, Duration::from_secs(5)).await.map_err(|error| {
             tracing::warn!(%error, "records of a transaction can't be read yet");
             ReadError::Unavailable
@@ -146,6 +147,7 @@ impl StagedReader {
             let extent = self.topics.extent(&self.staging).await.map_err(|_| ReadError::Unavailable)?;
             return Err(if extent.end < self.to { ReadError::Lost } else { ReadError::Unavailable });
         };
+
         let mut found = Vec::new();
         for record in batches.iter().flat_map(RecordBatch::records) {
             let is_wanted = self.next <= record.offset && record.offset < self.to;
@@ -196,6 +198,7 @@ impl Broker {
             .push(&staged.into_record(producer, epoch, self.clock.now_ms()))
             .map_err(|_| ResponseError::MessageTooLarge)?;
         let batch = batch.build(None).ok_or(ResponseError::UnknownServerError)?;
+
         match self.topics.append_all(staging, &[batch.into()], timeout).await {
             Ok(AppendReply::Appended { .. }) => Ok(()),
             Ok(AppendReply::Invalid { reason }) if Full::of(&reason).is_some() => Err(ResponseError::KafkaStorageError),

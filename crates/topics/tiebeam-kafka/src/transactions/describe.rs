@@ -46,11 +46,13 @@ impl Broker {
         let Ok(pattern) = pattern.map(|pattern| Regex::new(&format!("^(?:{pattern})$"))).transpose() else {
             return refusal(ResponseError::InvalidRegularExpression);
         };
+
         let all = match unless_staged(self.transactions.list().await).unwrap_or(Err(ResponseError::UnsupportedVersion))
         {
             Ok(all) => all,
             Err(code) => return refusal(code),
         };
+
         let ListTransactionsRequest { state_filters: states, producer_id_filters: producers, duration_filter, .. } =
             request;
         let now_ms = self.clock.now_ms();
@@ -62,6 +64,7 @@ impl Broker {
                 && (duration_filter < 0 || scope_of(entry).is_some_and(is_long))
                 && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
         };
+
         let found = all.into_iter().filter(is_wanted).map(|(id, entry)| {
             list_transactions_response::TransactionState::default()
                 .with_transactional_id(TransactionalId(StrBytes::from_string(id)))

@@ -26,6 +26,7 @@ const GROUP_SETTINGS: i8 = 32;
 pub(super) fn create_topics(asked: &mut CreateTopicsRequest, check: &mut Check) -> Verdict<CreateTopicsResponse> {
     let permissions = check.permissions.clone();
     let has_settings = check.version >= 5;
+
     Verdict::parts(
         &mut asked.topics,
         |answer: &mut CreateTopicsResponse| &mut answer.topics,

@@ -53,13 +53,15 @@ pub(super) fn commit_offsets(asked: &mut OffsetCommitRequest, check: &mut Check)
     if of_group.is_some() && asked.topics.is_empty() {
         return Verdict::Refuse(OffsetCommitResponse::default());
     }
+
     Verdict::parts(
         &mut asked.topics,
         |answer: &mut OffsetCommitResponse| &mut answer.topics,
         |topic| {
             let code = of_group.or_else(|| check.topic(Read, &topic.name))?;
             let refused = OffsetCommitResponsePartition::default().with_error_code(code);
-            let partitions = topic.partitions.iter().map(|of| refused.clone().with_partition_index(of.partition_index));
+            let partitions =
+                topic.partitions.iter().map(|asked| refused.clone().with_partition_index(asked.partition_index));
             Some(
                 OffsetCommitResponseTopic::default()
                     .with_name(topic.name.clone())
@@ -76,9 +78,12 @@ pub(super) fn fetch_offsets(asked: &mut OffsetFetchRequest, check: &mut Check) -
     if of_group.is_some() && (check.version > 1 || asked.topics.as_ref().is_none_or(Vec::is_empty)) {
         return Verdict::whole(of_group, OffsetFetchResponse::with_error_code);
     }
+
     let Some(topics) = &mut asked.topics else {
         let is_visible = check.filter(Topic);
-        return Verdict::amend(move |answer: &mut OffsetFetchResponse| answer.topics.retain(|of| is_visible(&of.name)));
+        return Verdict::amend(move |answer: &mut OffsetFetchResponse| {
+            answer.topics.retain(|topic| is_visible(&topic.name))
+        });
     };
     Verdict::parts(
         topics,
@@ -106,20 +111,20 @@ pub(super) fn fetch_offsets_of_groups(
             Some(refused.with_error_code(check.group(Describe, &group.group_id)?))
         },
     );
+
     let mut refused_topics = Vec::new();
     for group in &mut asked.groups {
-        group.topics.iter_mut().for_each(|topics| {
-            topics.retain(|topic| {
-                let Some(code) = check.topic(Describe, &topic.name) else { return true };
-                let refused = OffsetFetchResponsePartitions::default().with_error_code(code).with_committed_offset(-1);
-                let partitions =
-                    topic.partition_indexes.iter().map(|index| refused.clone().with_partition_index(*index));
-                let answer = OffsetFetchResponseTopics::default().with_name(topic.name.clone());
-                refused_topics.push((group.group_id.clone(), answer.with_partitions(partitions.collect())));
-                false
-            });
+        let Some(topics) = &mut group.topics else { continue };
+        topics.retain(|topic| {
+            let Some(code) = check.topic(Describe, &topic.name) else { return true };
+            let refused = OffsetFetchResponsePartitions::default().with_error_code(code).with_committed_offset(-1);
+            let partitions = topic.partition_indexes.iter().map(|index| refused.clone().with_partition_index(*index));
+            let answer = OffsetFetchResponseTopics::default().with_name(topic.name.clone());
+            refused_topics.push((group.group_id.clone(), answer.with_partitions(partitions.collect())));
+            false
         });
     }
+
     let is_visible = check.filter(Topic);
     verdict.and(move |answer| {
         answer.groups.iter_mut().for_each(|group| group.topics.retain(|topic| is_visible(&topic.name)));
@@ -141,7 +146,8 @@ pub(super) fn delete_offsets(asked: &mut OffsetDeleteRequest, check: &mut Check)
         |answer: &mut OffsetDeleteResponse| &mut answer.topics,
         |topic| {
             let refused = OffsetDeleteResponsePartition::default().with_error_code(check.topic(Read, &topic.name)?);
-            let partitions = topic.partitions.iter().map(|of| refused.clone().with_partition_index(of.partition_index));
+            let partitions =
+                topic.partitions.iter().map(|asked| refused.clone().with_partition_index(asked.partition_index));
             Some(
                 OffsetDeleteResponseTopic::default()
                     .with_name(topic.name.clone())
@@ -185,6 +191,7 @@ pub(super) fn describe_consumers(
         |id, code| consumer_group_describe_response::DescribedGroup::default().with_group_id(id).with_error_code(code);
     let operations = asked.include_authorized_operations.then(|| check.authorized_operations(Group));
     let is_visible = check.filter(Topic);
+
     Verdict::parts(
         &mut asked.group_ids,
         |answer: &mut ConsumerGroupDescribeResponse| &mut answer.groups,

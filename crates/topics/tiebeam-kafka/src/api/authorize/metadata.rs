@@ -33,10 +33,12 @@ pub(super) async fn metadata(
     if check.permissions.allows_everything() && of_cluster.is_none() && of_topic.is_none() {
         return Verdict::Allow;
     }
+
     // In version 0 an empty list asks for all topics.
     if asked.topics.as_ref().is_none_or(|topics| topics.is_empty() && check.version == 0) {
         drop(check.list_filter(Topic));
     }
+
     let may_create = broker.config.create_topics && asked.allow_auto_topic_creation;
     let mut refused = Vec::new();
     if let Some(topics) = &mut asked.topics {
@@ -56,6 +58,7 @@ pub(super) async fn metadata(
             }
         }
     }
+
     let is_visible = check.filter(Topic);
     Verdict::amend(move |answer: &mut MetadataResponse| {
         answer.topics.retain(|topic| topic.name.as_ref().is_none_or(|name| is_visible(name)));
@@ -99,6 +102,7 @@ pub(super) async fn describe_partitions(
             return Verdict::Refuse(DescribeTopicPartitionsResponse::default());
         }
     }
+
     let operations = check.authorized_operations(Topic);
     Verdict::parts(
         &mut asked.topics,
@@ -141,6 +145,7 @@ pub(super) fn find_coordinator(
         OF_TRANSACTIONS => check.transactional_id(Describe, key),
         _ => check.group(Describe, key),
     };
+
     if is_single {
         return Verdict::whole(code_of(&asked.key), |answer: FindCoordinatorResponse, code| {
             answer.with_error_code(code).with_node_id(BrokerId(-1)).with_port(-1)

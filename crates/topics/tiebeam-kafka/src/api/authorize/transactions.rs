@@ -67,13 +67,15 @@ pub(super) fn commit_offsets(
     if of_all.is_some() && asked.topics.is_empty() {
         return Verdict::Refuse(TxnOffsetCommitResponse::default());
     }
+
     Verdict::parts(
         &mut asked.topics,
         |answer: &mut TxnOffsetCommitResponse| &mut answer.topics,
         |topic| {
             let code = of_all.or_else(|| check.topic(Read, &topic.name))?;
             let refused = TxnOffsetCommitResponsePartition::default().with_error_code(code);
-            let partitions = topic.partitions.iter().map(|of| refused.clone().with_partition_index(of.partition_index));
+            let partitions =
+                topic.partitions.iter().map(|asked| refused.clone().with_partition_index(asked.partition_index));
             Some(
                 TxnOffsetCommitResponseTopic::default()
                     .with_name(topic.name.clone())
