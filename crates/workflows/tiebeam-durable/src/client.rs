@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tiebeam_log::{Answer, Client, Route};
+use tiebeam_log::{Answer, Client, ClientError, Route};
 use tiebeam_resilience::Backoff;
 use tiebeam_wire::{ClusterVersion, codec};
 use tiebeam_world::lock;
@@ -38,6 +38,15 @@ enum Transport {
     Memory(Vec<Arc<MemoryLog>>),
 }
 
+/// Why a request has no answer. It may have had its effect.
+#[derive(Debug, thiserror::Error)]
+enum TransportError {
+    #[error(transparent)]
+    Cluster(ClientError),
+    #[error("{0:?} have passed; hint: was the test kit dropped?")]
+    TestKitTimeout(Duration),
+}
+
 impl DurableActors {
     /// Makes a client. `routes` lead to the partitions of workflows.
     #[must_use]
@@ -59,11 +68,11 @@ impl DurableActors {
         actor.check().map_err(DurableError::Invalid)?;
         let partition = actor.partition();
         if let Some(key) = key {
-            return self
-                .request(partition, &Request::Actor { actor, id: RequestId::Key(key), action }, timeout)
-                .await
-                .0;
+            let request = Request::Actor { actor, id: RequestId::Key(key), action };
+            let (response, _) = self.request(partition, &request, timeout).await;
+            return response;
         }
+
         let unused = lock(&self.0.sessions).pop();
         let (session, last) = unused.unwrap_or_else(|| ([tiebeam_world::random(), tiebeam_world::random()], 0));
         let request = Request::Actor { actor, id: RequestId::Session { session, sequence: last + 1 }, action };
@@ -123,15 +132,15 @@ impl DurableActors {
 }
 
 impl Transport {
-    async fn send(&self, partition: usize, command: Bytes, timeout: Duration) -> Result<Answer, String> {
+    async fn send(&self, partition: usize, command: Bytes, timeout: Duration) -> Result<Answer, TransportError> {
         match self {
             Self::Cluster(client, routes) => {
                 let answer = client.propose_reporting_retries(&routes[partition], command, timeout).await;
-                answer.map_err(|error| error.to_string())
+                answer.map_err(TransportError::Cluster)
             }
             Self::Memory(logs) => {
                 let answer = tiebeam_world::timeout(timeout, logs[partition].request(command)).await;
-                answer.map_err(|_| format!("{timeout:?} have passed; hint: was the test kit dropped?"))
+                answer.map_err(|_| TransportError::TestKitTimeout(timeout))
             }
         }
     }

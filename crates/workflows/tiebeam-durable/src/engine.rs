@@ -22,14 +22,14 @@ use futures::future::{BoxFuture, OptionFuture};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use tiebeam_actor::Pid;
-use tiebeam_cluster::Cluster;
+use tiebeam_cluster::{Cluster, WatchError};
 use tiebeam_log::{Group, Term};
 use tiebeam_wire::codec;
 use tiebeam_workflow::{Partition, Workflows};
 use tiebeam_world::lock;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use self::commit::{Answers, CommitStep};
+use self::commit::{Answers, CommitError, CommitStep};
 use self::jobs::{Activation, BusyHost, Returned};
 use self::requests::{Command, OpenRequests};
 use crate::client::DurableActors;
@@ -92,6 +92,20 @@ struct Engine {
     progress: mpsc::UnboundedSender<Progress>,
 }
 
+/// Why a run of an engine has ended while this node may still lead.
+#[derive(Debug, thiserror::Error)]
+enum RunEnded {
+    #[error("a restore runs")]
+    RestoreRuns,
+    #[error("a restore has begun")]
+    RestoreBegan,
+    /// The nodes that offer code can't be watched.
+    #[error(transparent)]
+    Hosts(WatchError),
+    #[error(transparent)]
+    Commit(CommitError),
+}
+
 impl Engines {
     /// Prepares the engines of a node that has `codes`. `overload` returns why it takes no new work, and must not block.
     ///
@@ -119,7 +133,7 @@ impl Engines {
                 tokio::select! {
                     () = group.deposed(term) => {}
                     reason = Engine::run(&shared, partition, &replica, term) => {
-                        tracing::debug!(partition, reason, "engine of durable actors begins again");
+                        tracing::debug!(partition, %reason, "engine of durable actors begins again");
                         tiebeam_world::sleep(PAUSE).await;
                     }
                 }
@@ -136,7 +150,7 @@ impl fmt::Debug for Engines {
 
 /// Runs the actors of a partition in a test kit, where no commit fails.
 pub(crate) async fn run_in_memory(shared: Arc<Shared>, partition: u32, replica: Replica) {
-    let reason = Box::pin(Engine::run(&shared, partition, &replica, Term(1))).await;
+    let reason = Box::pin(Engine::run(&shared, partition, &replica, Term(1))).await.to_string();
     tracing::error!(partition, reason, "engine of the test kit has ended");
 }
 
@@ -159,8 +173,8 @@ impl Drop for Led<'_> {
 
 impl Engine {
     /// Runs until a commit fails, and returns why.
-    async fn run(shared: &Arc<Shared>, partition: u32, group: &Replica, term: Term) -> String {
-        let Some(last_batch) = group.read(Partition::last_actor_batch) else { return "a restore runs".to_owned() };
+    async fn run(shared: &Arc<Shared>, partition: u32, group: &Replica, term: Term) -> RunEnded {
+        let Some(last_batch) = group.read(Partition::last_actor_batch) else { return RunEnded::RestoreRuns };
 
         let (progress, reports) = mpsc::unbounded_channel();
         let mut engine = Self {
@@ -188,16 +202,16 @@ impl Engine {
         engine.serve(reports).await
     }
 
-    async fn serve(&mut self, mut reports: mpsc::UnboundedReceiver<Progress>) -> String {
+    async fn serve(&mut self, mut reports: mpsc::UnboundedReceiver<Progress>) -> RunEnded {
         let group = &self.group.clone();
         let (_intercepting, mut requests) = intercept(group);
         let hosts = self.shared.cluster.as_ref().map(|cluster| cluster.groups().scope(SCOPE).events());
         let mut hosts = match hosts.transpose() {
             Ok(hosts) => hosts,
-            Err(error) => return error.to_string(),
+            Err(error) => return RunEnded::Hosts(error),
         };
 
-        let mut commit_step: Option<BoxFuture<'static, Result<CommitStep, String>>> = None;
+        let mut commit_step: Option<BoxFuture<'static, Result<CommitStep, CommitError>>> = None;
         let mut woke = None;
         loop {
             let Some(now_ms) = group.clock().verified_now_ms() else {
@@ -226,7 +240,7 @@ impl Engine {
                     match ended {
                         Ok(CommitStep::Admitted(permit)) => self.permit = Some(permit),
                         Ok(CommitStep::Committed(committed)) => self.committed(committed),
-                        Err(reason) => return reason,
+                        Err(error) => return RunEnded::Commit(error),
                     }
                 }
                 Some(()) = self.held_replies.next() => {}
@@ -234,7 +248,7 @@ impl Engine {
                 Some(returned) = self.remote.next(), if has_room => self.returned(returned),
                 request = requests.recv(), if has_room => woke = request,
                 Some(_) = async { hosts.as_mut()?.next().await } => {}
-                () = group.restored(), if self.last_batch == 0 => return "a restore has begun".to_owned(),
+                () = group.restored(), if self.last_batch == 0 => return RunEnded::RestoreBegan,
                 () = tiebeam_world::sleep(pause), if !pause.is_zero() => {}
                 () = std::future::ready(()), if pause.is_zero() => {}
             }

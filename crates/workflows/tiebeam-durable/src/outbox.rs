@@ -6,6 +6,7 @@
 //! | a topic | the number of records of the producer; see `topic` |
 //! | a workflow | the id of the instance, or the key of the signal |
 
+mod error;
 mod topic;
 mod workflow;
 
@@ -19,6 +20,7 @@ use tiebeam_wire::Instant;
 use tiebeam_world::{TaskGuard, lock};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use self::error::{MissingRow, OutboxError};
 use self::topic::TopicWriter;
 use crate::effects::Destination;
 use crate::job::JOB_BYTES;
@@ -117,14 +119,15 @@ impl Task {
             }
 
             let attempt = tiebeam_world::timeout(ATTEMPT_TIMEOUT, Box::pin(self.send_chunk())).await;
-            let error = attempt.unwrap_or_else(|_| Err(format!("it gave no answer within {ATTEMPT_TIMEOUT:?}"))).err();
-            let Some(error) = error else {
+            let sent = attempt.unwrap_or_else(|_| Err(OutboxError::Timeout(ATTEMPT_TIMEOUT)));
+            let Err(error) = sent else {
                 if std::mem::take(&mut failures) > 0 {
                     lock(&self.shared.problems).remove(&(self.partition, self.to.clone()));
                 }
                 continue;
             };
 
+            let error = error.to_string();
             let blockage = Blockage { since, error: error.clone() };
             lock(&self.shared.problems).insert((self.partition, self.to.clone()), blockage);
             // A change of a leader is over before that.
@@ -138,7 +141,7 @@ impl Task {
         }
     }
 
-    async fn send_chunk(&mut self) -> Result<(), String> {
+    async fn send_chunk(&mut self) -> Result<(), OutboxError> {
         let rows = self.read(self.outbox.first..self.outbox.end)?;
         let first = self.outbox.first + rows.len() as u64;
 
@@ -151,7 +154,7 @@ impl Task {
                 });
                 let request =
                     Request::Deliver { source: self.partition, first: self.outbox.first, messages: messages.collect() };
-                self.shared.client.deliver(partition, &request).await.map_err(|error| error.to_string())?;
+                self.shared.client.deliver(partition, &request).await.map_err(OutboxError::Partition)?;
             }
             Destination::Topic(topic) => match &Arc::clone(&self.shared).topics {
                 Topics::Cluster(open_producer) => return self.write_records(open_producer, &topic, rows).await,
@@ -165,7 +168,7 @@ impl Task {
     }
 
     /// Returns the first rows of `numbers`, at least one.
-    fn read(&self, numbers: Range<u64>) -> Result<Vec<Outgoing>, String> {
+    fn read(&self, numbers: Range<u64>) -> Result<Vec<Outgoing>, MissingRow> {
         let committed = Overlay::new(self.group.clone());
         let prefix = Key::destination(OUTGOING, &self.to);
         let mut bytes = 0;
@@ -176,7 +179,7 @@ impl Task {
             Some(row)
         };
         let rows: Vec<Outgoing> = numbers.take(CHUNK_ROWS).map_while(row).collect();
-        if rows.is_empty() { Err(format!("row {first} of the outbox is missing")) } else { Ok(rows) }
+        if rows.is_empty() { Err(MissingRow { number: first }) } else { Ok(rows) }
     }
 
     /// Makes the engine commit the progress, and waits for that.

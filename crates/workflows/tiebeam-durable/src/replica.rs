@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
-use tiebeam_log::{Answer, BatchingGuard, Group, StateMachine};
+
+use tiebeam_log::{Answer, BatchedReply, BatchingGuard, Group, ProposeError, StateMachine};
 use tiebeam_wire::ClusterVersion;
 use tiebeam_workflow::Partition;
 use tiebeam_world::{ClusterClock, lock};
@@ -21,7 +21,7 @@ const TEST_SLEEP_MAX: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 const RESTORE_PAUSE: Duration = Duration::from_millis(100);
 
 /// Answers a request to an engine, or gives back a command that isn't one.
-pub(crate) type Serve = Box<dyn Fn(Bytes) -> Result<BoxFuture<'static, Result<Bytes, String>>, Bytes> + Send + Sync>;
+pub(crate) type Serve = Box<dyn Fn(Bytes) -> Result<BatchedReply, Bytes> + Send + Sync>;
 
 /// Cheap to clone. The methods are those of [`Group`].
 #[derive(Clone)]
@@ -46,16 +46,16 @@ impl Replica {
         }
     }
 
-    pub(crate) async fn propose(&self, command: Bytes) -> Result<Bytes, String> {
+    pub(crate) async fn propose(&self, command: Bytes) -> Result<Bytes, ProposeError> {
         match self {
-            Self::Raft(group) => group.propose(command).await.map_err(|error| error.to_string()),
+            Self::Raft(group) => group.propose(command).await,
             Self::Memory(log, _) => Ok(log.apply(&command)),
         }
     }
 
-    pub(crate) async fn linearize(&self) -> Result<(), String> {
+    pub(crate) async fn linearize(&self) -> Result<(), ProposeError> {
         match self {
-            Self::Raft(group) => group.linearize().await.map_err(|error| error.to_string()),
+            Self::Raft(group) => group.linearize().await,
             Self::Memory(..) => Ok(()),
         }
     }

@@ -3,6 +3,8 @@
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tiebeam_states::value::Value;
 
+use crate::error::RequestError;
+
 /// Longest query or form, in bytes. An array repeats its name, so the input of a task doesn't bound it.
 const FORM_BYTES_MAX: usize = 1024 * 1024;
 
@@ -21,25 +23,25 @@ pub(crate) enum ArrayFormat {
 
 impl ArrayFormat {
     /// Reads the `Transform` of an `http:invoke`. Returns `None` if it leaves the body as it is.
-    pub(crate) fn of_transform(transform: &Value) -> Result<Option<Self>, String> {
+    pub(crate) fn of_transform(transform: &Value) -> Result<Option<Self>, RequestError> {
         let format = transform.get("RequestEncodingOptions").and_then(|options| options.get("ArrayFormat"));
         let format = match format.map_or(Some("INDICES"), Value::as_str) {
             Some("INDICES") => Self::Indices,
             Some("REPEAT") => Self::Repeat,
             Some("COMMAS") => Self::Commas,
             Some("BRACKETS") => Self::Brackets,
-            _ => return Err("ArrayFormat must be INDICES, REPEAT, COMMAS or BRACKETS".to_owned()),
+            _ => return Err(RequestError::ArrayFormat),
         };
         match transform.get("RequestBodyEncoding").map_or(Some("NONE"), Value::as_str) {
             Some("NONE") => Ok(None),
             Some("URL_ENCODED") => Ok(Some(format)),
-            _ => Err("RequestBodyEncoding must be NONE or URL_ENCODED".to_owned()),
+            _ => Err(RequestError::BodyEncoding),
         }
     }
 }
 
 /// Writes the fields of an object as `name=value&..`. An array repeats its name, and an inner object is JSON.
-pub(crate) fn flat(parameters: &Value) -> Result<String, String> {
+pub(crate) fn flat(parameters: &Value) -> Result<String, RequestError> {
     let mut text = String::new();
     for (name, value) in parameters.as_object().into_iter().flatten() {
         for value in value.as_array().unwrap_or_else(|| std::slice::from_ref(value)) {
@@ -50,7 +52,7 @@ pub(crate) fn flat(parameters: &Value) -> Result<String, String> {
 }
 
 /// Writes an object as a form in which a field of an inner object is `outer[inner]=value`.
-pub(crate) fn nested(parameters: &Value, format: ArrayFormat) -> Result<String, String> {
+pub(crate) fn nested(parameters: &Value, format: ArrayFormat) -> Result<String, RequestError> {
     let mut text = String::new();
     for (name, value) in parameters.as_object().into_iter().flatten() {
         push_nested(&mut text, name, value, format)?;
@@ -58,7 +60,7 @@ pub(crate) fn nested(parameters: &Value, format: ArrayFormat) -> Result<String, 
     Ok(text)
 }
 
-fn push_nested(text: &mut String, name: &str, value: &Value, format: ArrayFormat) -> Result<(), String> {
+fn push_nested(text: &mut String, name: &str, value: &Value, format: ArrayFormat) -> Result<(), RequestError> {
     match value {
         Value::Object(fields) => {
             fields.iter().try_for_each(|(field, value)| push_nested(text, &format!("{name}[{field}]"), value, format))
@@ -66,8 +68,8 @@ fn push_nested(text: &mut String, name: &str, value: &Value, format: ArrayFormat
         Value::Array(items) if format == ArrayFormat::Commas => {
             push(text, name, &items.iter().map(plain_text).collect::<Vec<_>>().join(","))
         }
-        Value::Array(items) => items.iter().enumerate().try_for_each(|(at, item)| match format {
-            ArrayFormat::Indices => push_nested(text, &format!("{name}[{at}]"), item, format),
+        Value::Array(items) => items.iter().enumerate().try_for_each(|(index, item)| match format {
+            ArrayFormat::Indices => push_nested(text, &format!("{name}[{index}]"), item, format),
             ArrayFormat::Brackets => push_nested(text, &format!("{name}[]"), item, format),
             _ => push_nested(text, name, item, format),
         }),
@@ -75,11 +77,11 @@ fn push_nested(text: &mut String, name: &str, value: &Value, format: ArrayFormat
     }
 }
 
-fn push(text: &mut String, name: &str, value: &str) -> Result<(), String> {
+fn push(text: &mut String, name: &str, value: &str) -> Result<(), RequestError> {
     let separator = if text.is_empty() { "" } else { "&" };
     text.extend([separator, &encoded(name), "=", &encoded(value)]);
     if text.len() > FORM_BYTES_MAX {
-        return Err(format!("the parameters of http:invoke have more than {FORM_BYTES_MAX} bytes"));
+        return Err(RequestError::FormTooLarge { limit: FORM_BYTES_MAX });
     }
     Ok(())
 }

@@ -12,6 +12,7 @@
 //! Every request has the header `Via`. Nodes and `tiebeam proxy` never give such a request the rights of their machine.
 
 mod content;
+mod error;
 mod form;
 mod request;
 mod response;

@@ -12,6 +12,7 @@ use tiebeam_workflow::binding::HTTP_INVOKE_FIELDS as FIELDS;
 use tiebeam_workflow::{HTTP_INVOKE, HTTP_INVOKE_WITH_TOKEN, TaskCall, TaskError};
 
 use crate::content;
+use crate::error::RequestError;
 use crate::form::{self, ArrayFormat, plain_text};
 
 /// Headers that belong to the connection, and that a task therefore can't set. With a wrong length, the body would be
@@ -29,7 +30,8 @@ pub(crate) fn is_http_invoke(resource: &Resource) -> bool {
 /// Builds the request of a task, or returns an error if its input or resource isn't valid.
 pub(crate) fn build(task: &TaskCall) -> Result<Request<Full<Bytes>>, TaskError> {
     let request = if is_http_invoke(&task.resource) { http_invoke(&task.input) } else { post(task) };
-    let mut request = request.map_err(|cause| TaskError::new(names::TASK_FAILED, cause))?;
+    let mut request = request.map_err(|cause| TaskError::new(names::TASK_FAILED, cause.to_string()))?;
+
     let headers = request.headers_mut();
     headers.entry(ACCEPT).or_insert(HeaderValue::from_static("application/json, */*;q=0.5"));
     for (name, value) in [
@@ -44,31 +46,31 @@ pub(crate) fn build(task: &TaskCall) -> Result<Request<Full<Bytes>>, TaskError> 
 }
 
 /// Builds the request of a task whose resource is a URL.
-fn post(task: &TaskCall) -> Result<Request<Full<Bytes>>, String> {
+fn post(task: &TaskCall) -> Result<Request<Full<Bytes>>, RequestError> {
     let url = task.resource.name();
     let mut request = Request::new(Full::new(task.input.to_string().into()));
     *request.method_mut() = Method::POST;
-    *request.uri_mut() = url.parse().map_err(|error| format!("the resource is not a URL: {error}"))?;
+    *request.uri_mut() = url.parse().map_err(RequestError::Resource)?;
     request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     Ok(request)
 }
 
 /// Builds the request that the input of `http:invoke` defines.
-fn http_invoke(input: &Value) -> Result<Request<Full<Bytes>>, String> {
-    let fields = input.as_object().ok_or("the input of http:invoke is not an object")?;
+fn http_invoke(input: &Value) -> Result<Request<Full<Bytes>>, RequestError> {
+    let fields = input.as_object().ok_or(RequestError::NotAnObject)?;
     if let Some(unknown) = fields.keys().find(|key| !FIELDS.contains(&&***key)) {
-        return Err(format!("http:invoke has no field {unknown:?} here; it has {}", FIELDS.join(", ")));
+        return Err(RequestError::UnknownField(unknown.to_string()));
     }
 
-    let text = |name: &str| {
-        let value = input.get(name).ok_or_else(|| format!("http:invoke needs the field {name:?}"))?;
-        value.as_str().ok_or_else(|| format!("{name} of http:invoke must be a string, but is of type {}", value.kind()))
+    let text = |name: &'static str| {
+        let value = input.get(name).ok_or(RequestError::MissingField(name))?;
+        value.as_str().ok_or_else(|| RequestError::NotAString { field: name, kind: value.kind() })
     };
     let endpoint = text("ApiEndpoint")?;
     let method = text("Method")?;
-    let method = Method::try_from(method).map_err(|_| format!("{method:?} is not an HTTP method"))?;
+    let method = Method::try_from(method).map_err(|_| RequestError::Method(method.to_owned()))?;
     if method == Method::CONNECT {
-        return Err("http:invoke can't open a tunnel with CONNECT".to_owned());
+        return Err(RequestError::Tunnel);
     }
 
     let mut headers = headers(input.get("Headers"))?;
@@ -82,14 +84,14 @@ fn http_invoke(input: &Value) -> Result<Request<Full<Bytes>>, String> {
     Ok(request)
 }
 
-fn headers(given: Option<&Value>) -> Result<HeaderMap, String> {
+fn headers(given: Option<&Value>) -> Result<HeaderMap, RequestError> {
     let mut headers = HeaderMap::new();
     for (name, value) in given.and_then(Value::as_object).into_iter().flatten() {
-        let parsed = HeaderName::try_from(&**name).map_err(|_| format!("{name:?} is not a valid header name"))?;
-        let value =
-            HeaderValue::try_from(plain_text(value)).map_err(|_| format!("header {name} can't have this value"))?;
+        let parsed = HeaderName::try_from(&**name).map_err(|_| RequestError::HeaderName(name.to_string()))?;
+        let value = HeaderValue::try_from(plain_text(value))
+            .map_err(|_| RequestError::HeaderValue { name: name.to_string() })?;
         if headers.len() == HEADERS_MAX {
-            return Err(format!("http:invoke has more than {HEADERS_MAX} headers"));
+            return Err(RequestError::TooManyHeaders { limit: HEADERS_MAX });
         }
         if !CONNECTION_HEADERS.contains(&parsed.as_str()) {
             headers.insert(parsed, value);
@@ -99,13 +101,14 @@ fn headers(given: Option<&Value>) -> Result<HeaderMap, String> {
 }
 
 /// Returns the bytes of `RequestBody` as `headers` describe them, and adds a `Content-Type` if there is none.
-fn body(value: &Value, format: Option<ArrayFormat>, headers: &mut HeaderMap) -> Result<Bytes, String> {
+fn body(value: &Value, format: Option<ArrayFormat>, headers: &mut HeaderMap) -> Result<Bytes, RequestError> {
     if format.is_some() {
         headers.entry(CONTENT_TYPE).or_insert(HeaderValue::from_static("application/x-www-form-urlencoded"));
     }
     let is_plain = value.as_str().is_some_and(|text| Value::parse(text).is_err());
     let default = if is_plain { "text/plain; charset=utf-8" } else { "application/json" };
     headers.entry(CONTENT_TYPE).or_insert(HeaderValue::from_static(default));
+
     let media_type = content::media_type(headers).unwrap_or_default();
     let text = match (value, format) {
         (Value::Object(_), Some(format)) => form::nested(value, format)?,
@@ -114,21 +117,21 @@ fn body(value: &Value, format: Option<ArrayFormat>, headers: &mut HeaderMap) -> 
         _ if is_plain && (media_type == "application/json" || media_type.ends_with("+json")) => value.to_string(),
         _ => plain_text(value),
     };
-    content::encode(headers, &text).map(Bytes::from).map_err(|error| format!("RequestBody {error}"))
+    content::encode(headers, &text).map(Bytes::from).map_err(RequestError::Body)
 }
 
 /// The messages don't quote the endpoint: in a malformed URL, nobody can tell which part is secret.
-fn with_query(endpoint: &str, parameters: Option<&Value>) -> Result<Uri, String> {
+fn with_query(endpoint: &str, parameters: Option<&Value>) -> Result<Uri, RequestError> {
     let mut url = endpoint.split('#').next().unwrap_or_default().to_owned();
     let query = parameters.map(form::flat).transpose()?.unwrap_or_default();
     if !query.is_empty() {
         url.push(if url.contains('?') { '&' } else { '?' });
         url.push_str(&query);
     }
-    let uri: Uri = url.parse().map_err(|error| format!("ApiEndpoint is not a URL: {error}"))?;
+    let uri: Uri = url.parse().map_err(RequestError::Endpoint)?;
     match uri.scheme_str() {
         Some("http" | "https") => Ok(uri),
-        _ => Err("ApiEndpoint doesn't begin with http:// or https://".to_owned()),
+        _ => Err(RequestError::Scheme),
     }
 }
 

@@ -8,7 +8,7 @@ use tiebeam_states::execution::{Outcome, TaskId, TaskRequest};
 use crate::client::WorkflowsError;
 use crate::event::{Event, RecordedEvent, effective, effective_positions};
 use crate::execution::{ExecutionState, parse};
-use crate::history::{self, HistoryEntry, HistoryError};
+use crate::history::{self, HistoryEntry, HistoryError, ReplayError};
 use crate::query::{InstanceDetails, Status};
 
 /// The most events that a dry run adds. A definition with a loop may never end.
@@ -113,14 +113,14 @@ struct RecordedOutcome {
 /// with `outcome`. Later tasks end as they did in the journal, waits pass at once, and compensations succeed.
 ///
 /// # Errors
-/// A message if the journal can't be replayed.
+/// The outer error if the journal can't be replayed.
 pub(crate) fn run(
     source: &str,
     details: &InstanceDetails,
     journal: &[RecordedEvent],
     event: u64,
     outcome: &TaskOutcome,
-) -> Result<Result<DryRun, DryRunError>, String> {
+) -> Result<Result<DryRun, DryRunError>, ReplayError> {
     let mut outcomes = Vec::new();
     let entries = history::entries_with_positions(source, details, journal, |position, execution| {
         let event = &journal[position].event;
@@ -182,7 +182,7 @@ impl Continuation {
         Self { execution, states: HashMap::new(), history: Vec::new(), assumed: Vec::new(), now_ms: 0 }
     }
 
-    fn apply(&mut self, recorded: &RecordedEvent) -> Result<(), String> {
+    fn apply(&mut self, recorded: &RecordedEvent) -> Result<(), ReplayError> {
         self.now_ms = self.now_ms.max(recorded.at_ms);
         self.history.extend(history::entries(&mut self.execution, recorded, &mut self.states)?);
         Ok(())
@@ -195,7 +195,7 @@ impl Continuation {
         task: &TaskRequest,
         outcome: &TaskOutcome,
         mut recorded: Vec<RecordedOutcome>,
-    ) -> Result<(), String> {
+    ) -> Result<(), ReplayError> {
         for _ in 0..ADDED_EVENTS_MAX {
             if self.execution.outcome().is_some() {
                 return Ok(());
@@ -250,7 +250,9 @@ fn outcome_event(TaskId(task): TaskId, outcome: &TaskOutcome) -> Event {
 /// Checks that the output of a user-supplied outcome is valid JSON.
 pub(crate) fn check(outcome: &TaskOutcome) -> Result<(), DryRunError> {
     match outcome {
-        TaskOutcome::Succeeded { output } => parse(output).map(drop).map_err(DryRunError::Output),
+        TaskOutcome::Succeeded { output } => {
+            parse(output).map(drop).map_err(|error| DryRunError::Output(error.to_string()))
+        }
         TaskOutcome::Failed { .. } => Ok(()),
     }
 }

@@ -20,6 +20,7 @@ use tiebeam_states::value::Value;
 use tiebeam_wire::ClusterVersion;
 use tiebeam_wire::checksum::crc32c;
 
+pub(crate) use self::checkpoint::CheckpointError;
 use self::checkpoint::Uncompacted;
 use crate::compaction::{self, CHECKPOINT};
 use crate::compensation::{Action, Request};
@@ -139,13 +140,29 @@ pub(crate) struct Mismatch {
     what: String,
 }
 
+/// Why bytes are no JSON text.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InvalidJson {
+    #[error(transparent)]
+    Encoding(#[from] std::str::Utf8Error),
+    #[error(transparent)]
+    Syntax(#[from] serde_json::Error),
+}
+
+/// The input of an instance can't be given to its definition.
+#[derive(Debug, thiserror::Error)]
+#[error("input is no JSON: {cause}")]
+pub(crate) struct InvalidInput {
+    cause: InvalidJson,
+}
+
 impl ExecutionState {
     /// Prepares the execution of instance `id`.
     ///
     /// # Errors
     /// If the input isn't JSON.
-    pub(crate) fn new(machine: Arc<StateMachine>, id: &str, start: &Start) -> Result<Self, String> {
-        let input = parse(&start.input).map_err(|error| format!("input is no JSON: {error}"))?;
+    pub(crate) fn new(machine: Arc<StateMachine>, id: &str, start: &Start) -> Result<Self, InvalidInput> {
+        let input = parse(&start.input).map_err(|cause| InvalidInput { cause })?;
         let identity = Identity {
             id: id.into(),
             state_machine_id: (&*start.definition).into(),
@@ -561,12 +578,12 @@ fn stopped(reason: &str) -> Input {
 }
 
 /// Reads JSON text; empty input counts as an empty object.
-pub(crate) fn parse(bytes: &[u8]) -> Result<Value, String> {
+pub(crate) fn parse(bytes: &[u8]) -> Result<Value, InvalidJson> {
     if bytes.is_empty() {
         return Ok(Value::empty_object());
     }
-    let text = std::str::from_utf8(bytes).map_err(|error| error.to_string())?;
-    Value::parse(text).map_err(|error| error.to_string())
+    let text = std::str::from_utf8(bytes)?;
+    Ok(Value::parse(text)?)
 }
 
 #[cfg(test)]

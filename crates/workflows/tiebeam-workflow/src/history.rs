@@ -12,9 +12,9 @@ use crate::client::WorkflowsError;
 use crate::compaction;
 use crate::compensation::{self, Action, Request};
 use crate::continuation;
-use crate::definition::{declared_events_max, parse_definition};
+use crate::definition::{DefinitionProblem, declared_events_max, parse_definition};
 use crate::event::{Event, RecordedEvent, effective};
-use crate::execution::{Budget, ExecutionState};
+use crate::execution::{Budget, ExecutionState, InvalidInput, Mismatch};
 use crate::failure::Failure;
 use crate::partition::Start;
 use crate::query::InstanceDetails;
@@ -92,16 +92,32 @@ impl HistoryError {
     }
 }
 
+/// Why the journal of an instance can't be replayed with its definition. Users get it as [`HistoryError::Replay`].
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReplayError {
+    /// The first problem that this release finds in the definition.
+    #[error("{0}")]
+    Definition(Box<DefinitionProblem>),
+    #[error("the definition can't be read")]
+    UnreadableDefinition,
+    #[error(transparent)]
+    Input(#[from] InvalidInput),
+    #[error(transparent)]
+    Mismatch(#[from] Mismatch),
+}
+
 /// The history of an instance of code: its journal.
 pub(crate) fn of_code(journal: &[RecordedEvent]) -> Vec<HistoryEntry> {
     journal.iter().map(of_event).collect()
 }
 
 /// Prepares the execution of an instance.
-pub(crate) fn execution(source: &str, details: &InstanceDetails) -> Result<ExecutionState, String> {
-    let machine = parse_definition(source).map_err(|problems| {
-        problems.first().map_or_else(|| "the definition can't be read".to_owned(), ToString::to_string)
+pub(crate) fn execution(source: &str, details: &InstanceDetails) -> Result<ExecutionState, ReplayError> {
+    let machine = parse_definition(source).map_err(|problems| match problems.into_iter().next() {
+        Some(first) => ReplayError::Definition(Box::new(first)),
+        None => ReplayError::UnreadableDefinition,
     })?;
+
     let start = Start {
         definition: details.view.definition.clone(),
         version: details.version,
@@ -116,11 +132,11 @@ pub(crate) fn events_of_execution(
     source: &str,
     details: &InstanceDetails,
     journal: &[RecordedEvent],
-) -> Result<Vec<HistoryEvent>, String> {
+) -> Result<Vec<HistoryEvent>, ReplayError> {
     let mut replay = execution(source, details)?;
     let mut events = Vec::new();
     for recorded in effective(journal) {
-        events.extend(replay.apply(recorded.at_ms, &recorded.event).map_err(|mismatch| mismatch.to_string())?);
+        events.extend(replay.apply(recorded.at_ms, &recorded.event)?);
     }
     Ok(events)
 }
@@ -129,11 +145,11 @@ pub(crate) fn report(
     source: &str,
     details: &InstanceDetails,
     journal: &[RecordedEvent],
-) -> Result<ExecutionReport, String> {
+) -> Result<ExecutionReport, ReplayError> {
     let mut replay = execution(source, details)?;
     replay.record_iterations();
     for recorded in effective(journal) {
-        replay.apply(recorded.at_ms, &recorded.event).map_err(|mismatch| mismatch.to_string())?;
+        replay.apply(recorded.at_ms, &recorded.event)?;
     }
     let Some(execution) = replay.interpreter() else { return Ok(ExecutionReport::default()) };
     Ok(ExecutionReport { map_runs: execution.map_runs().to_vec(), can_redrive: execution.can_redrive() })
@@ -144,7 +160,7 @@ pub(crate) fn of_execution(
     source: &str,
     details: &InstanceDetails,
     journal: &[RecordedEvent],
-) -> Result<Vec<HistoryEntry>, String> {
+) -> Result<Vec<HistoryEntry>, ReplayError> {
     Ok(entries_with_positions(source, details, journal, |_, _| {})?.into_iter().map(|(_, entry)| entry).collect())
 }
 
@@ -153,7 +169,7 @@ pub(crate) fn positions(
     source: &str,
     details: &InstanceDetails,
     journal: &[RecordedEvent],
-) -> Result<Vec<usize>, String> {
+) -> Result<Vec<usize>, ReplayError> {
     Ok(entries_with_positions(source, details, journal, |_, _| {})?.into_iter().map(|(position, _)| position).collect())
 }
 
@@ -164,7 +180,7 @@ pub(crate) fn entries_with_positions(
     details: &InstanceDetails,
     journal: &[RecordedEvent],
     mut before: impl FnMut(usize, &ExecutionState),
-) -> Result<Vec<(usize, HistoryEntry)>, String> {
+) -> Result<Vec<(usize, HistoryEntry)>, ReplayError> {
     let mut replay = execution(source, details)?;
     let mut history = Vec::new();
     let mut states = HashMap::new();
@@ -188,10 +204,10 @@ pub(crate) fn needs_compensation(
     source: &str,
     details: &InstanceDetails,
     journal: &[RecordedEvent],
-) -> Result<bool, String> {
+) -> Result<bool, ReplayError> {
     let mut replay = execution(source, details)?;
     for recorded in journal {
-        replay.apply(recorded.at_ms, &recorded.event).map_err(|mismatch| mismatch.to_string())?;
+        replay.apply(recorded.at_ms, &recorded.event)?;
     }
     Ok(replay.needs_compensation() || replay.compensating_step().is_some())
 }
@@ -202,11 +218,11 @@ pub(crate) fn failure(
     source: &str,
     details: &InstanceDetails,
     journal: &[RecordedEvent],
-) -> Result<Option<Failure>, String> {
+) -> Result<Option<Failure>, ReplayError> {
     let mut replay = execution(source, details)?;
     let mut left = FAILURE_REPLAY;
     for recorded in effective(journal) {
-        let work = replay.begin(recorded.at_ms, &recorded.event).map_err(|mismatch| mismatch.to_string())?;
+        let work = replay.begin(recorded.at_ms, &recorded.event)?;
         let Some(mut work) = work else { continue };
         left = work.run(left);
         if !work.is_done() {
@@ -232,8 +248,8 @@ pub(crate) fn entries(
     replay: &mut ExecutionState,
     recorded: &RecordedEvent,
     states: &mut States,
-) -> Result<Vec<HistoryEntry>, String> {
-    let events = replay.apply(recorded.at_ms, &recorded.event).map_err(|mismatch| mismatch.to_string())?;
+) -> Result<Vec<HistoryEntry>, ReplayError> {
+    let events = replay.apply(recorded.at_ms, &recorded.event)?;
     let mut entries: Vec<HistoryEntry> = events.iter().map(|event| of_history_event(recorded, event, states)).collect();
     if let Some(request) = Request::from_event(&recorded.event) {
         entries.insert(0, HistoryEntry { name: request.step.name, ..of_event(recorded) });

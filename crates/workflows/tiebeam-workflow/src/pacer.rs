@@ -9,7 +9,7 @@ use std::num::NonZero;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use tiebeam_world::lock;
+use tiebeam_world::{TaskError, lock};
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 
 use crate::execution::{Budget, Work};
@@ -58,6 +58,15 @@ impl SlowThreads {
     }
 }
 
+/// Why work on a blocking thread has no result. The execution is lost with it.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum WorkLost {
+    #[error(transparent)]
+    NoThread(#[from] AcquireError),
+    #[error(transparent)]
+    Task(#[from] TaskError),
+}
+
 /// Decides where the work of one execution runs.
 #[derive(Debug)]
 pub(crate) struct Pacer {
@@ -87,20 +96,22 @@ impl Pacer {
     ///
     /// # Errors
     /// If the interpreter panicked on a blocking thread, or the node is stopping.
-    pub(crate) async fn advance(&mut self, mut work: Work) -> Result<Work, String> {
+    pub(crate) async fn advance(&mut self, mut work: Work) -> Result<Work, WorkLost> {
         if !self.is_slow() {
             self.left = work.run(self.left);
             return Ok(work);
         }
+
         // A simulation runs blocking work in place.
         tokio::task::yield_now().await;
-        let permits = self.threads.acquire(&self.definition).await.map_err(|error| error.to_string())?;
+        let permits = self.threads.acquire(&self.definition).await?;
         let slice = tiebeam_world::blocking(move || {
             let _permits = permits;
             let left = work.run(SLICE);
             (work, left)
         });
-        let (work, left) = slice.await.map_err(|error| error.to_string())?;
+        let (work, left) = slice.await?;
+
         if work.is_done() && SLICE.time.saturating_sub(left.time) < INLINE.time {
             self.left = INLINE;
         }

@@ -39,7 +39,7 @@ pub struct ActorRef {
 #[must_use = "a call is sent only when it is awaited"]
 pub struct Call<T, E = Infallible> {
     request: Untyped,
-    decode_error: fn(&str) -> Result<E, String>,
+    decode_error: fn(&str) -> Result<E, ReplyError>,
     reply: PhantomData<fn() -> T>,
 }
 
@@ -54,6 +54,16 @@ struct Untyped {
     origin: Origin,
     idempotency_key: Option<String>,
     timeout: Duration,
+}
+
+/// Why a reply or an error doesn't fit the types of the caller.
+#[derive(Debug, thiserror::Error)]
+enum ReplyError {
+    #[error(transparent)]
+    Json(serde_json::Error),
+    /// The caller's version of the method returns no `Result`.
+    #[error("it is the error {json}")]
+    UnexpectedError { json: String },
 }
 
 impl<A: Durable> Actors<A> {
@@ -98,7 +108,7 @@ impl DurableActors {
 impl ActorRef {
     /// Prepares the call of a method that can't fail.
     pub fn call<T>(&self, method: &str, arguments: ArgumentWriter) -> Call<T> {
-        let unexpected = |json: &str| Err(format!("it is the error {json}"));
+        let unexpected = |json: &str| Err(ReplyError::UnexpectedError { json: json.to_owned() });
         Call::new(self.clone(), method, arguments.finish(), Origin::Typed, unexpected)
     }
 
@@ -114,7 +124,7 @@ impl<T, E> Call<T, E> {
         method: &str,
         arguments: Result<String, String>,
         origin: Origin,
-        decode_error: fn(&str) -> Result<E, String>,
+        decode_error: fn(&str) -> Result<E, ReplyError>,
     ) -> Self {
         let method = method.to_owned();
         let request = Untyped { to, method, arguments, origin, idempotency_key: None, timeout: CALL_TIMEOUT };
@@ -140,7 +150,7 @@ impl<T: DeserializeOwned + 'static, E: 'static> IntoFuture for Call<T, E> {
     type IntoFuture = BoxFuture<'static, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let decode_reply: fn(&str) -> Result<T, String> =
+        let decode_reply: fn(&str) -> Result<T, ReplyError> =
             if self.request.origin == Origin::Outside { decode_untyped } else { decode };
         let response = self.request.send();
         let decode_error = self.decode_error;
@@ -162,8 +172,10 @@ impl JsonCall {
     #[must_use]
     pub fn text(self) -> BoxFuture<'static, Result<String, DurableError<Value>>> {
         let response = self.request.send();
-        let refused =
-            |json: String| decode_untyped::<Value>(&json).map_or_else(DurableError::BadReply, DurableError::Refused);
+        let refused = |json: String| match decode_untyped::<Value>(&json) {
+            Ok(error) => DurableError::Refused(error),
+            Err(unreadable) => DurableError::BadReply(unreadable.to_string()),
+        };
         Box::pin(async move { response.await.map_err(|error| error.on_refusal(refused)) })
     }
 }
@@ -189,12 +201,12 @@ impl Untyped {
 }
 
 /// A caller may ignore fields of a reply, since it stores nothing.
-fn decode<T: DeserializeOwned>(json: &str) -> Result<T, String> {
-    serde_json::from_str(json).map_err(|error| error.to_string())
+fn decode<T: DeserializeOwned>(json: &str) -> Result<T, ReplyError> {
+    serde_json::from_str(json).map_err(ReplyError::Json)
 }
 
 /// Reads a [`Value`], which has integers of more than 64 bits as strings.
-fn decode_untyped<T: DeserializeOwned>(json: &str) -> Result<T, String> {
+fn decode_untyped<T: DeserializeOwned>(json: &str) -> Result<T, ReplyError> {
     decode(&quote_large_integers(json))
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use tiebeam_log::ProposeError;
 use tiebeam_workflow::{ActorBatch, Partition};
 use tokio::sync::oneshot;
 
@@ -61,9 +62,21 @@ pub(super) enum CommitStep {
     Committed(Committed),
 }
 
+/// Why a batch may not be committed. The rows in memory are then unreliable, so the run of the engine ends.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CommitError {
+    /// The state store of this replica can't be read.
+    #[error("{failure}")]
+    Store { failure: String },
+    #[error(transparent)]
+    Log(#[from] ProposeError),
+    #[error("the partition has rows of another run")]
+    OtherRun,
+}
+
 impl Engine {
     /// Begins to commit the changes or to wait for a permit, if there are any changes or an answer waits.
-    pub(super) fn next_commit_step(&mut self) -> Option<BoxFuture<'static, Result<CommitStep, String>>> {
+    pub(super) fn next_commit_step(&mut self) -> Option<BoxFuture<'static, Result<CommitStep, CommitError>>> {
         let permit = self.permit.take();
         let has_changes = self.database.has_changes();
         if self.waiting.all.is_empty() && !has_changes {
@@ -81,7 +94,7 @@ impl Engine {
         })
     }
 
-    fn commit(&mut self, permit: Permit) -> BoxFuture<'static, Result<CommitStep, String>> {
+    fn commit(&mut self, permit: Permit) -> BoxFuture<'static, Result<CommitStep, CommitError>> {
         let changed = self.database.flush();
         self.last_calls = self.waiting.calls;
         let outboxes = changed.into_iter().map(|to| {
@@ -141,13 +154,13 @@ impl Engine {
 }
 
 /// Commits a batch. If it has no rows, only makes sure that the engine has seen all committed ones.
-async fn commit(group: &Replica, mut batch: ActorBatch) -> Result<(), String> {
+async fn commit(group: &Replica, mut batch: ActorBatch) -> Result<(), CommitError> {
     if let Some(failure) = group.read(|partition| Some(partition.actor_rows()?.failure()?.to_owned())) {
         // Rows may have seemed to be missing. The replica stops at the next entry, and another one takes over.
         batch.rows = Vec::new();
         batch.id = batch.after;
         drop(group.propose(batch.encode()).await);
-        return Err(failure);
+        return Err(CommitError::Store { failure });
     }
 
     if batch.rows.is_empty() {
@@ -162,7 +175,7 @@ async fn commit(group: &Replica, mut batch: ActorBatch) -> Result<(), String> {
 
     let is_last = group.read(Partition::last_actor_batch) == Some(batch.id);
     if !is_last {
-        return Err("the partition has rows of another run".to_owned());
+        return Err(CommitError::OtherRun);
     }
     Ok(())
 }

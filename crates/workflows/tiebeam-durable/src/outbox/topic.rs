@@ -12,6 +12,7 @@ use tiebeam_topics::producer::{OpenError, Producer};
 use tiebeam_world::{error_chain, lock};
 
 use super::Task;
+use super::error::{MissingRow, OutboxError};
 use crate::services::{MemoryRecords, OpenProducer};
 use crate::tables::Outgoing;
 
@@ -32,7 +33,7 @@ impl Task {
         open_producer: &OpenProducer,
         topic: &str,
         rows: Vec<Outgoing>,
-    ) -> Result<(), String> {
+    ) -> Result<(), OutboxError> {
         let is_fresh = |writer: &TopicWriter| tiebeam_world::now().since(writer.opened) < PRODUCER_LIFETIME;
         let mut writer = match self.writer.take().filter(is_fresh) {
             Some(writer) => writer,
@@ -44,7 +45,7 @@ impl Task {
                     self.report(first, Vec::new(), rejected).await;
                     return Ok(());
                 }
-                Err(error) => return Err(error_chain(&error)),
+                Err(error) => return Err(OutboxError::OpenProducer(error)),
             },
         };
 
@@ -61,7 +62,7 @@ impl Task {
                 writer.surplus[to] -= 1;
             } else if let Err(error) = writer.producer.send_or_restamp(to as u32, record).await {
                 if !error.is_refusal() {
-                    return Err(error_chain(&error));
+                    return Err(OutboxError::Send(error));
                 }
                 rejected.push((row, error_chain(&error)));
                 break;
@@ -69,7 +70,7 @@ impl Task {
             written[to] += 1;
         }
 
-        writer.producer.flush().await.map_err(|error| error_chain(&error))?;
+        writer.producer.flush().await.map_err(OutboxError::Flush)?;
         self.writer = Some(writer);
         self.report(first, written, rejected).await;
         Ok(())
@@ -89,9 +90,9 @@ impl Task {
     }
 
     /// Fences earlier producers, and finds the rows that they have written.
-    async fn take_over(&mut self, producer: Producer) -> Result<TopicWriter, String> {
+    async fn take_over(&mut self, producer: Producer) -> Result<TopicWriter, OutboxError> {
         let each = (0..producer.partitions()).map(|partition| producer.appended(partition));
-        let appended = futures::future::try_join_all(each).await.map_err(|error| error_chain(&error))?;
+        let appended = futures::future::try_join_all(each).await.map_err(OutboxError::Send)?;
         // Earlier producers are fenced now. If this node still leads, any later one will fence this one.
         self.group.linearize().await?;
 
@@ -109,7 +110,7 @@ impl Task {
     }
 
     /// Returns how many rows of the outbox each partition in use has already.
-    fn surplus(&self, appended: &[u64]) -> Result<Vec<u64>, String> {
+    fn surplus(&self, appended: &[u64]) -> Result<Vec<u64>, MissingRow> {
         let written = self.outbox.written.iter();
         let most: Vec<u64> = appended.iter().zip(written).map(|(has, had)| has.saturating_sub(*had)).collect();
         let mut surplus = vec![0; most.len()];

@@ -9,6 +9,7 @@ use tiebeam_workflow::{OperateError, Refusal, StartDeployedError};
 use tiebeam_world::{error_chain, lock};
 
 use super::Task;
+use super::error::OutboxError;
 use crate::effects::{WorkflowSignal, WorkflowStart};
 use crate::limits::{INBOX_WAIT_MAX, SIGNAL_WAIT_MAX};
 use crate::tables::Outgoing;
@@ -21,7 +22,7 @@ struct Undelivered {
 
 impl Task {
     /// Sends the first rows of the outbox. Returns those that are refused for good, with the reasons.
-    pub(super) async fn send_to_workflows(&self, rows: Vec<Outgoing>) -> Result<Vec<(Outgoing, String)>, String> {
+    pub(super) async fn send_to_workflows(&self, rows: Vec<Outgoing>) -> Result<Vec<(Outgoing, String)>, OutboxError> {
         // Refusals outlast their chunk, or an instance that is signalled often would hold up each chunk anew.
         lock(&self.refusals).retain(|_, times| tiebeam_world::now().since(times.end) < INBOX_WAIT_MAX);
         let mut by_instance: BTreeMap<&str, Vec<(u64, &Outgoing)>> = BTreeMap::new();
@@ -39,7 +40,7 @@ impl Task {
         let has_failed_start = failures.iter().any(|(row, _)| matches!(row, Outgoing::Workflow { .. }));
         self.awaited_from.send_replace(if has_failed_start { u64::MAX } else { self.outbox.first + rows.len() as u64 });
         if let Some((_, reason)) = failures.into_iter().next() {
-            return Err(reason);
+            return Err(OutboxError::Workflow { reason });
         }
         let mut settled = std::mem::take(&mut *lock(&self.settled));
         let numbered = (self.outbox.first..).zip(rows);

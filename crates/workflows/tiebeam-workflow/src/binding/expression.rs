@@ -82,14 +82,33 @@ pub enum Action {
     Delete(Operand),
 }
 
+/// Why a text is no expression.
+#[derive(Debug, thiserror::Error)]
+enum ParseError {
+    #[error("an expression has at most {TOKENS_MAX} words and {GROUPS_MAX} parentheses")]
+    TooLong,
+    #[error("expected {expected}, but found {found}")]
+    Unexpected { expected: String, found: String },
+    #[error("{parameter} has no {token}")]
+    UnknownPlaceholder { parameter: &'static str, token: String },
+    #[error("the name {token} isn't a text")]
+    NameIsNoText { token: String },
+    #[error("the function {name} is unknown, or can't be used here")]
+    UnknownFunction { name: String },
+    #[error("there is no comparison `{operator}`")]
+    UnknownComparison { operator: String },
+    #[error("a path has at most {PATH_STEPS_MAX} parts")]
+    PathTooLong,
+    #[error("the paths {} and {} overlap", path_text(.outer), path_text(.inner))]
+    Overlap { outer: Path, inner: Path },
+}
+
 /// Parses a `ConditionExpression`.
 ///
 /// # Errors
 /// Says where the text is wrong.
 pub fn parse_condition(text: &str, placeholders: Placeholders<'_>) -> Result<Condition, String> {
-    let mut parser = Parser::new(text, placeholders)?;
-    let condition = parser.any()?;
-    if parser.rest.is_empty() { Ok(condition) } else { Err(parser.expected("AND, OR or the end")) }
+    Parser::new(text, placeholders).and_then(Parser::condition).map_err(|error| error.to_string())
 }
 
 /// Parses an `UpdateExpression`.
@@ -97,19 +116,7 @@ pub fn parse_condition(text: &str, placeholders: Placeholders<'_>) -> Result<Con
 /// # Errors
 /// Says where the text is wrong.
 pub fn parse_update(text: &str, placeholders: Placeholders<'_>) -> Result<Vec<(Path, Action)>, String> {
-    let mut parser = Parser::new(text, placeholders)?;
-    let mut actions = Vec::new();
-    while !parser.rest.is_empty() {
-        let clause = ["SET", "REMOVE", "ADD", "DELETE"].into_iter().find(|clause| parser.take(clause));
-        let clause = clause.ok_or_else(|| parser.expected("SET, REMOVE, ADD or DELETE"))?;
-        actions.extend(parser.list(",", |parser| Ok((parser.path()?, parser.action(clause)?)))?);
-    }
-    let mut paths: Vec<&Path> = actions.iter().map(|(path, _)| path).collect();
-    paths.sort_unstable();
-    match paths.windows(2).find(|pair| pair[1].starts_with(pair[0])) {
-        Some(pair) => Err(format!("the paths {} and {} overlap", path_text(pair[0]), path_text(pair[1]))),
-        None => Ok(actions),
-    }
+    Parser::new(text, placeholders).and_then(Parser::update).map_err(|error| error.to_string())
 }
 
 /// Writes a path as an expression does, without placeholders.
@@ -130,7 +137,7 @@ struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
-    fn new(mut text: &'a str, placeholders: Placeholders<'a>) -> Result<Self, String> {
+    fn new(mut text: &'a str, placeholders: Placeholders<'a>) -> Result<Self, ParseError> {
         let mut rest = Vec::new();
         while let Some(first) = text.trim_start().chars().next() {
             text = text.trim_start();
@@ -141,61 +148,93 @@ impl<'a> Parser<'a> {
         }
         let groups = rest.iter().filter(|token| **token == "(" || token.eq_ignore_ascii_case("not")).count();
         if rest.len() > TOKENS_MAX || groups > GROUPS_MAX {
-            return Err(format!("an expression has at most {TOKENS_MAX} words and {GROUPS_MAX} parentheses"));
+            return Err(ParseError::TooLong);
         }
         rest.reverse();
         Ok(Self { rest, placeholders })
     }
 
-    fn expected(&self, what: &str) -> String {
+    /// Reads all of the text as a condition.
+    fn condition(mut self) -> Result<Condition, ParseError> {
+        let condition = self.any()?;
+        if self.rest.is_empty() { Ok(condition) } else { Err(self.expected("AND, OR or the end")) }
+    }
+
+    /// Reads all of the text as the clauses of an update.
+    fn update(mut self) -> Result<Vec<(Path, Action)>, ParseError> {
+        let mut actions = Vec::new();
+        while !self.rest.is_empty() {
+            let clause = ["SET", "REMOVE", "ADD", "DELETE"].into_iter().find(|clause| self.take(clause));
+            let clause = clause.ok_or_else(|| self.expected("SET, REMOVE, ADD or DELETE"))?;
+            actions.extend(self.list(",", |parser| Ok((parser.path()?, parser.action(clause)?)))?);
+        }
+
+        let mut paths: Vec<&Path> = actions.iter().map(|(path, _)| path).collect();
+        paths.sort_unstable();
+        match paths.windows(2).find(|pair| pair[1].starts_with(pair[0])) {
+            Some(pair) => Err(ParseError::Overlap { outer: pair[0].clone(), inner: pair[1].clone() }),
+            None => Ok(actions),
+        }
+    }
+
+    fn expected(&self, what: &str) -> ParseError {
         let found = self.rest.last().map_or_else(|| "the end".to_owned(), |token| format!("`{token}`"));
-        format!("expected {what}, but found {found}")
+        ParseError::Unexpected { expected: what.to_owned(), found }
     }
 
     fn take(&mut self, token: &str) -> bool {
         self.rest.pop_if(|next| next.eq_ignore_ascii_case(token)).is_some()
     }
 
-    fn require(&mut self, token: &str) -> Result<(), String> {
+    fn require(&mut self, token: &str) -> Result<(), ParseError> {
         if self.take(token) { Ok(()) } else { Err(self.expected(&format!("`{token}`"))) }
     }
 
     /// Takes the name of one of these functions with its opening parenthesis.
     fn take_function(&mut self, names: &[&str]) -> Option<&'a str> {
         let [.., "(", name] = self.rest[..] else { return None };
-        names.contains(&name).then(|| self.rest.truncate(self.rest.len() - 2))?;
+        if !names.contains(&name) {
+            return None;
+        }
+        self.rest.truncate(self.rest.len() - 2);
         Some(name)
     }
 
-    fn list<T>(&mut self, separator: &str, one: impl Fn(&mut Self) -> Result<T, String>) -> Result<Vec<T>, String> {
-        let mut all = vec![one(self)?];
+    fn list<T>(
+        &mut self,
+        separator: &str,
+        item: impl Fn(&mut Self) -> Result<T, ParseError>,
+    ) -> Result<Vec<T>, ParseError> {
+        let mut all = vec![item(self)?];
         while self.take(separator) {
-            all.push(one(self)?);
+            all.push(item(self)?);
         }
         Ok(all)
     }
 
-    fn placeholder(&self, parameter: &str, token: &str) -> Result<Value, String> {
-        (self.placeholders)(parameter, token).ok_or_else(|| format!("{parameter} has no {token}"))
+    fn placeholder(&self, parameter: &'static str, token: &str) -> Result<Value, ParseError> {
+        (self.placeholders)(parameter, token)
+            .ok_or_else(|| ParseError::UnknownPlaceholder { parameter, token: token.to_owned() })
     }
 
-    fn field(&mut self) -> Result<Step, String> {
+    fn field(&mut self) -> Result<Step, ParseError> {
         if let [.., "(", name] = self.rest[..]
             && name.starts_with(char::is_alphabetic)
         {
-            return Err(format!("the function {name} is unknown, or can't be used here"));
+            return Err(ParseError::UnknownFunction { name: name.to_owned() });
         }
         match self.rest.pop_if(|next| next.starts_with(|first: char| first.is_alphabetic() || first == '#')) {
             Some(token) if token.starts_with('#') => {
                 let name = self.placeholder("ExpressionAttributeNames", token)?;
-                Ok(Step::Field(name.as_str().ok_or_else(|| format!("the name {token} isn't a text"))?.into()))
+                let name = name.as_str().ok_or_else(|| ParseError::NameIsNoText { token: token.to_owned() })?;
+                Ok(Step::Field(name.into()))
             }
             Some(name) => Ok(Step::Field(name.into())),
             None => Err(self.expected("the name of an attribute")),
         }
     }
 
-    fn path(&mut self) -> Result<Path, String> {
+    fn path(&mut self) -> Result<Path, ParseError> {
         let mut path = vec![self.field()?];
         while path.len() <= PATH_STEPS_MAX {
             if self.take(".") {
@@ -209,10 +248,10 @@ impl<'a> Parser<'a> {
                 return Ok(path);
             }
         }
-        Err(format!("a path has at most {PATH_STEPS_MAX} parts"))
+        Err(ParseError::PathTooLong)
     }
 
-    fn operand(&mut self) -> Result<Operand, String> {
+    fn operand(&mut self) -> Result<Operand, ParseError> {
         if let Some(token) = self.rest.pop_if(|next| next.starts_with(':')) {
             return self.placeholder("ExpressionAttributeValues", token).map(Operand::Value);
         }
@@ -225,12 +264,12 @@ impl<'a> Parser<'a> {
         self.require(")").map(|()| operand)
     }
 
-    fn operand_after(&mut self, token: &str) -> Result<Operand, String> {
+    fn operand_after(&mut self, token: &str) -> Result<Operand, ParseError> {
         self.require(token)?;
         self.operand()
     }
 
-    fn action(&mut self, clause: &str) -> Result<Action, String> {
+    fn action(&mut self, clause: &str) -> Result<Action, ParseError> {
         Ok(match clause {
             "REMOVE" => Action::Remove,
             "ADD" => Action::Add(self.operand()?),
@@ -239,7 +278,7 @@ impl<'a> Parser<'a> {
         })
     }
 
-    fn sum(&mut self) -> Result<Operand, String> {
+    fn sum(&mut self) -> Result<Operand, ParseError> {
         let left = self.term()?;
         match [("+", 1), ("-", -1)].into_iter().find(|(operator, _)| self.take(operator)) {
             Some((_, sign)) => Ok(Operand::Sum(Box::new([left, self.term()?]), sign)),
@@ -247,7 +286,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn term(&mut self) -> Result<Operand, String> {
+    fn term(&mut self) -> Result<Operand, ParseError> {
         if !self.take("(") {
             return self.operand();
         }
@@ -255,11 +294,11 @@ impl<'a> Parser<'a> {
         self.require(")").map(|()| sum)
     }
 
-    fn any(&mut self) -> Result<Condition, String> {
+    fn any(&mut self) -> Result<Condition, ParseError> {
         self.list("OR", |parser| parser.list("AND", Self::test).map(Condition::All)).map(Condition::Any)
     }
 
-    fn test(&mut self) -> Result<Condition, String> {
+    fn test(&mut self) -> Result<Condition, ParseError> {
         if self.take("NOT") {
             return Ok(Condition::Not(Box::new(self.test()?)));
         }
@@ -276,7 +315,7 @@ impl<'a> Parser<'a> {
         self.require(")").map(|()| test)
     }
 
-    fn comparison(&mut self) -> Result<Condition, String> {
+    fn comparison(&mut self) -> Result<Condition, ParseError> {
         use Ordering::{Equal, Greater, Less};
         let left = Arc::new(self.operand()?);
         let compare = |orders, right| Condition::Compare(Arc::clone(&left), orders, right);
@@ -299,7 +338,7 @@ impl<'a> Parser<'a> {
             ">" => &[Greater],
             ">=" => &[Equal, Greater],
             "" => return Err(self.expected("a comparison")),
-            _ => return Err(format!("there is no comparison `{operator}`")),
+            _ => return Err(ParseError::UnknownComparison { operator }),
         };
         Ok(compare(orders, self.operand()?))
     }

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 
 use super::Workflows;
 use crate::event::{Event, RecordedEvent, effective};
-use crate::history::{self, HistoryError};
+use crate::history::{self, HistoryError, ReplayError};
 use crate::query::{InstanceDetails, Status};
 use crate::signal::SIGNAL_PREFIX;
 use crate::task::signal_name;
@@ -88,10 +88,10 @@ fn of_execution(
     source: &str,
     details: &InstanceDetails,
     journal: &[RecordedEvent],
-) -> Result<BTreeSet<Awaited>, String> {
+) -> Result<BTreeSet<Awaited>, ReplayError> {
     let mut replay = history::execution(source, details)?;
     for recorded in effective(journal) {
-        replay.apply(recorded.at_ms, &recorded.event).map_err(|mismatch| mismatch.to_string())?;
+        replay.apply(recorded.at_ms, &recorded.event)?;
     }
     let awaited = replay.tasks().values().filter_map(|task| {
         let signal = signal_name(task.resource.name()).map(|name| Awaited::new("signal", name));

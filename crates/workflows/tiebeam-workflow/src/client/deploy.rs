@@ -10,6 +10,7 @@ use tiebeam_states::source::Document;
 use super::{Started, Workflows, WorkflowsError, partition_of, unexpected};
 use crate::command::{Command, Definition, Refusal, Reply, StartInstance};
 use crate::definition::{DefinitionProblem, name_problem};
+use crate::execution::{self, InvalidJson};
 use crate::limits::PARTITIONS;
 use crate::operation::Operation;
 use crate::query::{Answer, DefinitionSummary, Query};
@@ -276,8 +277,9 @@ impl Workflows {
     ) -> BoxFuture<'a, Result<(Started, u32), StartDeployedError>> {
         Box::pin(async move {
             tiebeam_world::consume_budget().await;
-            let bad_input = |reason| StartDeployedError::Input { id: id.to_owned(), reason };
-            let parsed = crate::execution::parse(&input).map_err(bad_input)?;
+            let bad_input =
+                |error: InvalidJson| StartDeployedError::Input { id: id.to_owned(), reason: error.to_string() };
+            let parsed = execution::parse(&input).map_err(bad_input)?;
 
             let not_deployed = || StartDeployedError::NotDeployed { name: name.to_owned(), version };
             let mut definition = self.definition(name, None).await?.ok_or_else(not_deployed)?;

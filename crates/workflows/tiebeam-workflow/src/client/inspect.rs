@@ -11,7 +11,7 @@ use super::{Workflows, WorkflowsError, partition_of, unexpected};
 use crate::compaction::{is_compacted, lacks_checkpoint};
 use crate::dry_run::{self, DryRun, DryRunError, TaskOutcome};
 use crate::event::RecordedEvent;
-use crate::history::{self, HistoryEntry, HistoryError};
+use crate::history::{self, HistoryEntry, HistoryError, ReplayError};
 use crate::limits::{PAGE_MAX, PARTITIONS};
 use crate::query::{Answer, InstanceDetails, InstanceFilter, Query, Status};
 use crate::wf::{RESULT_VERSION, query_result_step};
@@ -227,7 +227,7 @@ impl Workflows {
         &self,
         details: InstanceDetails,
         journal: Vec<RecordedEvent>,
-        read: impl FnOnce(&str, &InstanceDetails, &[RecordedEvent]) -> Result<T, String> + Send + 'static,
+        read: impl FnOnce(&str, &InstanceDetails, &[RecordedEvent]) -> Result<T, ReplayError> + Send + 'static,
     ) -> Result<T, HistoryError> {
         let id = details.view.id.clone();
         let name = details.view.definition.clone();
@@ -239,9 +239,14 @@ impl Workflows {
             _ => self.definition(&name, Some(version)).await?,
         };
         let definition = definition.ok_or(HistoryError::NoDefinition { name, version })?;
+
         // A long history of large values takes a while.
         let replayed = tiebeam_world::blocking(move || read(&definition.source, &details, &journal)).await;
-        let replayed = replayed.map_err(|error| error.to_string()).and_then(|history| history);
-        replayed.map_err(|reason| HistoryError::Replay { id, reason })
+        let reason = match replayed {
+            Ok(Ok(value)) => return Ok(value),
+            Ok(Err(error)) => error.to_string(),
+            Err(error) => error.to_string(),
+        };
+        Err(HistoryError::Replay { id, reason })
     }
 }

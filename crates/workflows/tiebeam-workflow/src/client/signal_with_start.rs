@@ -7,6 +7,7 @@ use tiebeam_states::definition::search_attributes;
 use super::deploy::{unexpected_reply, with_attributes};
 use super::{NewInstance, StartDeployedError, Started, Workflows, partition_of};
 use crate::command::{Command, Definition, Reply, StartInstance};
+use crate::execution::{self, InvalidJson};
 use crate::operation::{Operation, SignalWithStart};
 use crate::search::Attributes;
 
@@ -102,8 +103,8 @@ impl Workflows {
 
 /// Returns the attributes that a definition takes from the input.
 fn declared_attributes(definition: &Definition, new: &NewInstance) -> Result<Attributes, StartDeployedError> {
-    let bad_input = |reason| StartDeployedError::Input { id: new.id.clone(), reason };
-    let input = crate::execution::parse(&new.input).map_err(bad_input)?;
+    let bad_input = |error: InvalidJson| StartDeployedError::Input { id: new.id.clone(), reason: error.to_string() };
+    let input = execution::parse(&new.input).map_err(bad_input)?;
     let Some(document) = with_attributes(&definition.source) else { return Ok(Attributes::new()) };
     search_attributes(&document.value, &input)
         .map_err(|reason| StartDeployedError::Attribute { id: new.id.clone(), reason })

@@ -201,7 +201,8 @@ impl Runner {
             _ => {
                 let (machine, events_max) = parse_source(&load.start.definition, source).await?;
                 let deadline_ms = ends_first.then(|| latest_deadline_ms(&machine, &load)).flatten();
-                let execution = ExecutionState::new(Arc::new(machine), &id, &load.start).map_err(Halt::Stuck)?;
+                let execution = ExecutionState::new(Arc::new(machine), &id, &load.start)
+                    .map_err(|error| Halt::Stuck(error.to_string()))?;
                 (execution.with_events_max(events_max), compensating_step(load.journal.events()), deadline_ms)
             }
         };
@@ -304,8 +305,8 @@ impl Runner {
                 if let Some(exit) = self.write().await {
                     return exit;
                 }
-                if let Err(reason) = self.compact_if_due().await {
-                    return Exit::MustReload(reason);
+                if let Err(error) = self.compact_if_due().await {
+                    return Exit::MustReload(error.to_string());
                 }
                 self.pacer.renew();
             }
@@ -449,7 +450,7 @@ impl Runner {
             if self.pacer.is_slow() && must_stop(self) {
                 return Err(Halt::Interrupted);
             }
-            work = self.pacer.advance(work).await.map_err(Halt::Stuck)?;
+            work = self.pacer.advance(work).await.map_err(|error| Halt::Stuck(error.to_string()))?;
             for event in self.execution.collect(&mut work) {
                 self.execution.uncompacted.history.push(event);
             }

@@ -40,6 +40,15 @@ pub(crate) struct Uncompacted {
     retry_bytes: usize,
 }
 
+/// Why an execution has no checkpoint.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CheckpointError {
+    #[error("the execution hasn't started")]
+    NotStarted,
+    #[error(transparent)]
+    Task(#[from] tiebeam_world::TaskError),
+}
+
 impl ExecutionState {
     pub(crate) fn is_compaction_due(&self) -> bool {
         let Uncompacted { bytes, retry_bytes, .. } = self.uncompacted;
@@ -51,8 +60,8 @@ impl ExecutionState {
     ///
     /// # Errors
     /// If the node is stopping. The execution can't be used afterwards.
-    pub(crate) async fn checkpoint(&mut self) -> Result<(Bytes, Bytes), String> {
-        let mut execution = self.execution.take().ok_or("the execution hasn't started")?;
+    pub(crate) async fn checkpoint(&mut self) -> Result<(Bytes, Bytes), CheckpointError> {
+        let mut execution = self.execution.take().ok_or(CheckpointError::NotStarted)?;
         let open = execution.open_entries();
         self.attempts.retain(|(entry, _), _| open.contains(entry));
         self.offers.retain(|task, _| self.tasks.contains_key(&TaskId(*task)));
@@ -62,7 +71,7 @@ impl ExecutionState {
         let machine = Arc::clone(&self.machine);
         let encode = move || (archive.encode(&machine), execution.checkpoint(&tasks), archive, execution);
         let encoded = tiebeam_world::blocking(encode).await;
-        let (history, interpreter, archive, execution) = encoded.map_err(|error| error.to_string())?;
+        let (history, interpreter, archive, execution) = encoded?;
         self.execution = Some(execution);
         self.uncompacted.history = archive;
 

@@ -62,12 +62,13 @@ impl MockedTasks {
         let untyped = move |input: &Value| {
             let broken =
                 |what: &str, why: String| TaskError::new(names::RUNTIME, format!("mock of {name} {what}: {why}"));
-            let input =
-                json::decode(input.to_string().as_bytes()).map_err(|why| broken("can't read its input", why))?;
+            let input = json::decode(input.to_string().as_bytes())
+                .map_err(|why| broken("can't read its input", why.to_string()))?;
             // Otherwise a failed assertion in a mock would look like a task that timed out.
             let output = catch_unwind(AssertUnwindSafe(|| mock(input)));
             let output = output.map_err(|panic| broken("panicked", panic_message(&*panic)))??;
-            json::encode(&output).and_then(|text| json::decode(&text)).map_err(|why| broken("returned no JSON", why))
+            let text = json::encode(&output).map_err(|why| broken("returned no JSON", why))?;
+            json::decode(&text).map_err(|why| broken("returned no JSON", why.to_string()))
         };
         lock(&self.mocks).insert((state.to_owned(), purpose), Box::new(untyped));
     }

@@ -157,7 +157,7 @@ impl<O> WorkflowHandle<O> {
     }
 
     fn decode<T: DeserializeOwned>(&self, value: &Bytes) -> Result<T, ResultError> {
-        json::decode(value).map_err(|reason| self.unreadable(reason))
+        json::decode(value).map_err(|error| self.unreadable(error.to_string()))
     }
 
     fn unreadable(&self, reason: String) -> ResultError {

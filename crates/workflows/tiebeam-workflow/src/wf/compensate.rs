@@ -19,6 +19,15 @@ use crate::retry::StepError;
 /// compensation may fail for weeks.
 const FIRST_FAILURES: u32 = 8;
 
+/// A compensation has failed permanently or too often, which makes its instance stuck.
+#[derive(Debug, thiserror::Error)]
+#[error("compensation of {step} failed at attempt {attempt}: {error}")]
+struct CompensationFailed {
+    step: StepId,
+    attempt: u32,
+    error: StepError,
+}
+
 impl Run {
     /// Runs the remaining compensations. Returns whether there were any, now or in an earlier run.
     pub(super) async fn compensate(&self) -> bool {
@@ -36,8 +45,8 @@ impl Run {
             let skipped = pin!(self.take_request(step, Action::Skip));
             let undone = pin!(self.undo(step, undo));
             let Either::Right((outcome, _)) = select(skipped, undone).await else { continue };
-            if let Err(reason) = outcome {
-                return self.halt(reason).await;
+            if let Err(failed) = outcome {
+                return self.halt(failed.to_string()).await;
             }
             self.state().push(Event::CompensationCompleted { step: step.clone() });
         }
@@ -45,7 +54,7 @@ impl Run {
     }
 
     /// Repeats a compensation until it succeeds. Returns the reason if it never will.
-    async fn undo(&self, step: &StepId, Compensate { undo, retry }: &Compensate) -> Result<(), String> {
+    async fn undo(&self, step: &StepId, Compensate { undo, retry }: &Compensate) -> Result<(), CompensationFailed> {
         let is_endless = retry.is_none();
         let retry = retry.unwrap_or_default();
         let key = self.key(step);
@@ -72,7 +81,7 @@ impl Run {
             }
 
             if last {
-                return Err(format!("compensation of {step} failed at attempt {failed}: {error}"));
+                return Err(CompensationFailed { step: step.clone(), attempt: failed, error });
             }
             tracing::warn!(instance = self.id(), %step, failed, %error, "compensation failed, trying again");
             self.pause_undo(step, retry.pause(&key, failed)).await;

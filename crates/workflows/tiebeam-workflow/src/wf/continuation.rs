@@ -8,6 +8,19 @@ use super::Wf;
 use crate::limits::INPUT_BYTES_MAX;
 use crate::typed::json;
 
+/// Why an instance can't continue as new.
+#[derive(Debug, thiserror::Error)]
+enum ContinueError {
+    #[error("this needs cluster version 4; hint: run tiebeam upgrade finalize, then retry it")]
+    NeedsVersion4,
+    #[error("input has {bytes} bytes, more than the limit of {INPUT_BYTES_MAX}")]
+    InputTooLarge { bytes: usize },
+    #[error("input doesn't fit the workflow: {0}")]
+    UnreadableInput(json::DecodeError),
+    #[error("an instance has at most {} runs", u32::MAX)]
+    TooManyRuns,
+}
+
 impl Wf {
     /// Ends this run of the function, and calls it again with `input` and an empty history. Never returns.
     ///
@@ -30,7 +43,8 @@ impl Wf {
     /// }
     /// ```
     pub async fn continue_as_new<T>(&self, input: &impl Serialize) -> T {
-        let requested = json::encode(input).and_then(|input| self.request_next_run(input));
+        let requested =
+            json::encode(input).and_then(|input| self.request_next_run(input).map_err(|error| error.to_string()));
         self.or_halt(requested.map_err(|why| format!("code can't continue as new: {why}"))).await;
         std::future::pending().await
     }
@@ -41,20 +55,22 @@ impl Wf {
         self.run.number
     }
 
-    fn request_next_run(&self, input: Bytes) -> Result<(), String> {
+    fn request_next_run(&self, input: Bytes) -> Result<(), ContinueError> {
         if self.run.cluster_version() < ClusterVersion::V4 {
-            return Err("this needs cluster version 4; hint: run tiebeam upgrade finalize, then retry it".to_owned());
+            return Err(ContinueError::NeedsVersion4);
         }
         if input.len() > INPUT_BYTES_MAX {
-            return Err(format!("input has {} bytes, more than the limit of {INPUT_BYTES_MAX}", input.len()));
+            return Err(ContinueError::InputTooLarge { bytes: input.len() });
         }
+
         // After the commit, no corrected code could mend the input.
         let input_check = self.run.state().input_check;
         if let Some(check) = input_check {
-            check(&input).map_err(|why| format!("input doesn't fit the workflow: {why}"))?;
+            check(&input).map_err(ContinueError::UnreadableInput)?;
         }
+
         if self.run.number == u32::MAX {
-            return Err(format!("an instance has at most {} runs", u32::MAX));
+            return Err(ContinueError::TooManyRuns);
         }
         self.run.state().next_input.get_or_insert(input);
         Ok(())

@@ -17,13 +17,22 @@ use crate::event::StepId;
 /// Tells a fingerprint from the arguments that code binds itself.
 const PREFIX: &str = "\0input ";
 
-/// Returns the arguments of a step with this input, or why the input can't be written.
-pub(super) fn of<I: Serialize>(input: &I, place: &Location<'_>) -> Result<Bytes, String> {
-    of_encoded(&value::encode(&SortedSets(input)).map_err(|error| error.to_string())?, place)
+/// Why the input of a step has no fingerprint.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum FingerprintError {
+    #[error(transparent)]
+    Encode(#[from] value::EncodeError),
+    #[error(transparent)]
+    Decode(#[from] value::DecodeError),
 }
 
-fn of_encoded(input: &[u8], place: &Location<'_>) -> Result<Bytes, String> {
-    let Digest(hash) = value::decode::<Digest>(input).map_err(|error| error.to_string())?;
+/// Returns the arguments of a step with this input, or why the input can't be written.
+pub(super) fn of<I: Serialize>(input: &I, place: &Location<'_>) -> Result<Bytes, FingerprintError> {
+    of_encoded(&value::encode(&SortedSets(input))?, place)
+}
+
+fn of_encoded(input: &[u8], place: &Location<'_>) -> Result<Bytes, FingerprintError> {
+    let Digest(hash) = value::decode::<Digest>(input)?;
     let file = place.file().rsplit(['/', '\\']).next().unwrap_or_default();
     Ok(format!("{PREFIX}{hash:016x} at {file}:{}", place.line()).into())
 }

@@ -15,6 +15,15 @@ pub(crate) const RESULT_VERSION: u8 = 1;
 /// The name of the step that reads the clock. Its result is the number of milliseconds since 1970, as JSON.
 pub(super) const NOW_STEP: &str = "tiebeam.now";
 
+/// Why a recorded result doesn't fit the type that the code expects.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum UnreadableResult {
+    #[error(transparent)]
+    SelfDescribing(value::DecodeError),
+    #[error(transparent)]
+    Positional(codec::DecodeError),
+}
+
 /// Encodes a result in the format of the cluster's version, unless only the other format can restore it.
 ///
 /// The positional format can't restore `serde_json::Value`, tagged enums or skipped fields. A node of an earlier
@@ -23,7 +32,10 @@ pub(super) const NOW_STEP: &str = "tiebeam.now";
 ///
 /// # Errors
 /// Why the value can't be encoded, or can't be read back.
-pub(super) fn encode<T: Serialize + DeserializeOwned>(result: &T, version: ClusterVersion) -> Result<Vec<u8>, String> {
+pub(super) fn encode<T: Serialize + DeserializeOwned>(
+    result: &T,
+    version: ClusterVersion,
+) -> Result<Vec<u8>, value::EncodeError> {
     let positional = || {
         let bytes = codec::try_encode(RESULT_VERSION, result).ok()?;
         // After a skipped field, the bytes may decode as another value. This ignores the order of bytes, because the
@@ -39,7 +51,7 @@ pub(super) fn encode<T: Serialize + DeserializeOwned>(result: &T, version: Clust
     }
     match value::encode_readable(result) {
         Ok(described) if described.len() <= STEP_BYTES_MAX => Ok(described),
-        described => positional().map_or(described, Ok).map_err(|error| error.to_string()),
+        described => positional().map_or(described, Ok),
     }
 }
 
@@ -47,11 +59,11 @@ pub(super) fn encode<T: Serialize + DeserializeOwned>(result: &T, version: Clust
 ///
 /// # Errors
 /// Why the bytes are no `T`.
-pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, UnreadableResult> {
     if value::is_marked(bytes) {
-        value::decode(bytes).map_err(|error| error.to_string())
+        value::decode(bytes).map_err(UnreadableResult::SelfDescribing)
     } else {
-        codec::decode(RESULT_VERSION, bytes).map_err(|error| error.to_string())
+        codec::decode(RESULT_VERSION, bytes).map_err(UnreadableResult::Positional)
     }
 }
 
@@ -95,7 +107,7 @@ mod tests {
         for version in [ClusterVersion::V2, ClusterVersion::V3] {
             let bytes = encode(result, version).unwrap();
             assert!(bytes.len() <= STEP_BYTES_MAX);
-            assert_eq!(decode::<T>(&bytes).as_ref(), Ok(result));
+            assert_eq!(&decode::<T>(&bytes).unwrap(), result);
         }
     }
 
@@ -103,7 +115,7 @@ mod tests {
     fn bytes_are_golden_at_each_cluster_version() {
         assert_eq!(encode(&100_u32, ClusterVersion::V2).unwrap(), [1, 100]);
         assert_eq!(encode(&100_u32, ClusterVersion::V3).unwrap(), [0xd9, 0xd9, 0xf7, 0x18, 100]);
-        assert_eq!(decode::<u32>(&[1, 100]), Ok(100));
+        assert_eq!(decode::<u32>(&[1, 100]).unwrap(), 100);
     }
 
     #[test]
@@ -124,7 +136,7 @@ mod tests {
     #[test]
     fn result_that_cannot_be_read_back_is_refused() {
         for version in [ClusterVersion::V2, ClusterVersion::V3] {
-            let error = encode(&Holding::Item { item: 1_u128 }, version).unwrap_err();
+            let error = encode(&Holding::Item { item: 1_u128 }, version).unwrap_err().to_string();
             assert_eq!(error, "value can't be read back: value doesn't fit the type: u128 is not supported");
         }
     }

@@ -16,6 +16,7 @@ use crate::limits::truncate_error;
 use crate::limits::{NAME_BYTES_MAX, STEP_BYTES_MAX};
 use crate::partition::{Inbox, Received};
 use crate::retry::{Retry, StepError};
+use crate::typed::json;
 use crate::waiting_parents;
 
 /// How the name of the step begins that records a patch.
@@ -45,7 +46,7 @@ pub(super) struct Failures {
 }
 
 /// Returns why the code can't read an input.
-pub(super) type InputCheck = fn(&[u8]) -> Result<(), String>;
+pub(super) type InputCheck = fn(&[u8]) -> Result<(), json::DecodeError>;
 
 /// The state of a run.
 #[derive(Default)]

@@ -92,7 +92,7 @@ impl Wf {
         let nanos = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
         let until_ms = i64::try_from(nanos.div_ceil(1_000_000)).unwrap_or(i64::MAX);
         // With nanoseconds, even the immediate replay of a test notices a time from the system's clock.
-        let args = self.or_halt(fingerprint::of(&nanos, place)).await;
+        let args = self.or_halt(fingerprint::of(&nanos, place).map_err(|error| error.to_string())).await;
         if let Ok((step, ticket)) = self.wait("sleep until".to_owned(), args).await {
             self.wait_for_time(step, ticket, until_ms).await;
         }
@@ -111,7 +111,7 @@ impl Wf {
                 self.run.record_completion(step, 1, result.into());
                 now_ms
             }
-            Err(recorded) => self.or_halt(json::decode::<i64>(&recorded)).await,
+            Err(recorded) => self.or_halt(json::decode::<i64>(&recorded).map_err(|error| error.to_string())).await,
         };
         self.reach(now_ms);
         UNIX_EPOCH + time_between(0, now_ms)
@@ -162,7 +162,7 @@ impl Wf {
     }
 
     /// Waits for the first signal called `name` whose payload `read` accepts.
-    async fn read_signal<T>(&self, name: &str, read: fn(&Bytes) -> Result<T, String>) -> T {
+    async fn read_signal<T>(&self, name: &str, read: fn(&Bytes) -> Result<T, json::DecodeError>) -> T {
         let run = &*self.run;
         let (step, ticket) = match self.wait(format!("{SIGNAL_PREFIX}{name}"), Bytes::new()).await {
             Ok(open) => open,

@@ -3,12 +3,25 @@
 use super::Runner;
 use crate::command::Reply;
 use crate::compaction::Compaction;
+use crate::execution::CheckpointError;
 use crate::limits::CHECKPOINT_BYTES_MAX;
 use crate::operation::Operation;
+use crate::proposer::OutcomeUnknown;
+
+/// Why a run can't continue after an attempt to compact its journal.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CompactionError {
+    #[error(transparent)]
+    Checkpoint(#[from] CheckpointError),
+    #[error("compaction at {position} was answered with {reply:?}")]
+    UnexpectedReply { position: u32, reply: Reply },
+    #[error(transparent)]
+    OutcomeUnknown(OutcomeUnknown),
+}
 
 impl Runner {
     /// Replaces a long journal by a checkpoint. Returns why the instance must be loaded again, if it must.
-    pub(super) async fn compact_if_due(&mut self) -> Result<(), String> {
+    pub(super) async fn compact_if_due(&mut self) -> Result<(), CompactionError> {
         if !self.unwritten.is_empty() || !self.execution.is_compaction_due() || !self.registry.compacts_journals() {
             return Ok(());
         }
@@ -16,7 +29,7 @@ impl Runner {
         Box::pin(self.compact()).await
     }
 
-    async fn compact(&mut self) -> Result<(), String> {
+    async fn compact(&mut self) -> Result<(), CompactionError> {
         let (history, checkpoint) = self.execution.checkpoint().await?;
         let bytes = history.len() + checkpoint.len();
         if bytes > CHECKPOINT_BYTES_MAX {
@@ -35,8 +48,8 @@ impl Runner {
                 self.execution.confirm_compaction();
             }
             Ok(Reply::Refused(refusal)) => self.postpone_compaction(&refusal.to_string()),
-            Ok(other) => return Err(format!("compaction at {position} was answered with {other:?}")),
-            Err(lost) => return Err(lost.to_string()),
+            Ok(reply) => return Err(CompactionError::UnexpectedReply { position, reply }),
+            Err(lost) => return Err(CompactionError::OutcomeUnknown(lost)),
         }
         Ok(())
     }
