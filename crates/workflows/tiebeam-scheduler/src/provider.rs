@@ -1,8 +1,9 @@
 //! Schedules in the files of an application.
 
+use serde::Deserialize as _;
 use serde_json::Value;
 use tiebeam_admin::{Call, Problem};
-use tiebeam_api::declared::{AppliedResource, Relation};
+use tiebeam_api::declared::{AppliedResource, DefinitionSpec, Relation};
 use tiebeam_api::schedule::ScheduleSpec;
 use tiebeam_declared::provider::{
     Draft, KindInfo, Outcome, Provider, Reference, Resources, Specs, applied_with, named, unnamed,
@@ -34,7 +35,8 @@ impl Provider for ScheduleProvider {
         Box::pin(async move {
             let mut spec = validate(draft.name, draft.spec)?;
             // A file without this key doesn't end an operator's pause.
-            let is_paused = draft.current.is_some_and(|current| current["paused"] == true);
+            let current = draft.current.and_then(|current| decode_stored(draft.name, current));
+            let is_paused = current.is_some_and(|current| current.paused == Some(true));
             spec.paused = spec.paused.unwrap_or(is_paused).then_some(true);
             Ok(unnamed(&spec))
         })
@@ -56,9 +58,10 @@ impl Provider for ScheduleProvider {
 
             let Some((name, version)) = spec.workflow.as_deref().zip(spec.version) else { return Ok(()) };
             let workflows = &self.0.workflows;
-            let planned = draft.planned.of("definitions").get(name).and_then(|spec| spec["source"].as_str());
+            let planned = draft.planned.of("definitions").get(name);
+            let planned = planned.and_then(|spec| DefinitionSpec::deserialize(spec).ok()).map(|spec| spec.source);
             let planned_version = match workflows.definition(name, None).await.map_err(Problem::unavailable)? {
-                Some(latest) => latest.version + u32::from(planned != Some(latest.source.as_str())),
+                Some(latest) => latest.version + u32::from(planned != Some(latest.source)),
                 None => 1,
             };
 
@@ -80,6 +83,11 @@ impl Provider for ScheduleProvider {
     fn delete<'a>(&'a self, call: &'a Call, name: &'a str) -> Outcome<'a, ()> {
         Box::pin(async move { Ok(self.0.by(call.caller().name()).delete(name).await?) })
     }
+}
+
+/// Reads a spec that the cluster has. It isn't checked, since another release may have accepted it.
+fn decode_stored(name: &str, spec: &Value) -> Option<ScheduleSpec> {
+    ScheduleSpec::deserialize(&named(name, spec).ok()?).ok()
 }
 
 fn validate(name: &str, spec: &Value) -> Result<ScheduleSpec, Problem> {

@@ -1,6 +1,7 @@
 //! Workflow definitions in the files of an application.
 
 use futures::future::try_join_all;
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 use tiebeam_admin::{Call, Problem};
 use tiebeam_api::binding::Bindings;
@@ -35,7 +36,7 @@ impl Provider for DefinitionProvider {
                 let reads: Vec<_> = chunk.iter().map(|summary| self.0.definition(&summary.name, None)).collect();
                 let definitions = try_join_all(reads).await.map_err(Problem::unavailable)?;
                 for definition in definitions.into_iter().flatten() {
-                    specs.insert(definition.name, json!({ "source": definition.source }));
+                    specs.insert(definition.name, spec_with_source(definition.source));
                 }
             }
             Ok(specs)
@@ -48,25 +49,26 @@ impl Provider for DefinitionProvider {
             let values = draft.planned.decoded("substitutions");
             let source = substitute(&spec.source, &values);
             // A checkout on another system may change the byte-order mark and the ends of lines.
-            let stored = draft.current.and_then(|current| current["source"].as_str());
+            let stored = draft.current.and_then(source_of);
             let source = match stored {
-                Some(stored) if stored.trim_start_matches('\u{feff}').lines().eq(source.lines()) => stored.to_owned(),
+                Some(stored) if stored.trim_start_matches('\u{feff}').lines().eq(source.lines()) => stored,
                 _ => resolve_references(&source, &values).unwrap_or(source),
             };
-            Ok(json!({ "source": source }))
+            Ok(spec_with_source(source))
         })
     }
 
     fn references(&self, name: &str, spec: &Value, all: &Resources) -> Vec<Reference> {
-        let source = spec["source"].as_str().unwrap_or_default();
+        let source = source_of(spec).unwrap_or_default();
         let mut references = Vec::new();
         if source.contains("Arn")
-            && let Ok(document) = Document::parse(source)
+            && let Ok(document) = Document::parse(&source)
         {
             add_arns(name, &serde_json::from_str(&document.value.to_string()).unwrap_or_default(), &mut references);
         }
+
         if !all.of("bindings").is_empty()
-            && let Ok(machine) = parse_definition(source)
+            && let Ok(machine) = parse_definition(&source)
         {
             for pattern in used_bindings(&machine, &bindings_in(all)) {
                 references.push(Reference::new("source", Relation::Feeds, "bindings", pattern));
@@ -85,6 +87,7 @@ impl Provider for DefinitionProvider {
             if ["bindings", "connections"].iter().any(|kind| draft.planned.of(kind).values().any(Value::is_null)) {
                 return Ok(());
             }
+
             let bindings = bindings_in(draft.planned);
             let source = substitute(&spec.source, &bindings.substitutions);
             let Err(problems) = check_definition(&source, &bindings) else { return Ok(()) };
@@ -116,6 +119,17 @@ impl Provider for DefinitionProvider {
     }
 }
 
+/// Returns the text of a definition, or `None` for a spec that isn't valid, which a plan has as null.
+fn source_of(spec: &Value) -> Option<String> {
+    DefinitionSpec::deserialize(spec).ok().map(|spec| spec.source)
+}
+
+fn spec_with_source(source: String) -> Value {
+    let mut spec = DefinitionSpec::default();
+    spec.source = source;
+    json!(spec)
+}
+
 fn bindings_in(all: &Resources) -> Bindings {
     let mut bindings = Bindings::default();
     bindings.bindings = all.decoded("bindings");
@@ -137,13 +151,18 @@ fn add_arns(name: &str, part: &Value, references: &mut Vec<Reference>) {
     if let Some(arn) = arn("ConnectionArn") {
         references.push(Reference::new("source", Relation::Uses, "connections", connection_name(arn)).optional());
     }
+
     match part {
         Value::Array(items) => {
             for item in items {
                 add_arns(name, item, references);
             }
         }
-        Value::Object(fields) => fields.values().for_each(|field| add_arns(name, field, references)),
+        Value::Object(fields) => {
+            for field in fields.values() {
+                add_arns(name, field, references);
+            }
+        }
         _ => {}
     }
 }
