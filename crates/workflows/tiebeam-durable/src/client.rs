@@ -114,9 +114,11 @@ impl DurableActors {
 
             let pause = RETRY.delay(attempt, tiebeam_world::random());
             if tiebeam_world::now().since(began) + pause + RETRY.max >= timeout {
+                tracing::debug!(partition, attempt, was_repeated, reason, "no time is left for a request, giving up");
                 let unknown = || no_answer(format!("left an attempt unanswered, and now: {reason}"));
                 return (Err(if was_repeated { unknown() } else { DurableError::Unavailable(reason) }), was_repeated);
             }
+            tracing::debug!(partition, attempt, ?pause, reason, "request not served, retrying");
             tiebeam_world::sleep(pause).await;
             attempt += 1;
         }

@@ -28,6 +28,7 @@ use tiebeam_wire::codec;
 use tiebeam_workflow::{Partition, Workflows};
 use tiebeam_world::lock;
 use tokio::sync::{mpsc, oneshot, watch};
+use tracing::Instrument as _;
 
 use self::commit::{Answers, CommitError, CommitStep};
 use self::jobs::{Activation, BusyHost, Returned};
@@ -126,19 +127,20 @@ impl Engines {
     pub fn run(&self, partition: u32, group: Group<Partition>) -> BoxFuture<'static, ()> {
         let shared = Arc::clone(&self.0);
         let replica = Replica::Raft(group.clone());
-        Box::pin(async move {
+        let span = tracing::debug_span!("durable", partition);
+        let lead = async move {
             loop {
                 let term = group.wait_until_leader().await;
+                tracing::debug!(partition, term = term.0, "this node leads a partition of durable actors");
                 let _led = Led::new(&shared, partition, &group);
                 tokio::select! {
-                    () = group.deposed(term) => {}
-                    reason = Engine::run(&shared, partition, &replica, term) => {
-                        tracing::debug!(partition, %reason, "engine of durable actors begins again");
-                        tiebeam_world::sleep(PAUSE).await;
-                    }
-                }
+                () = group.deposed(term) => { tracing::debug!(partition, "leadership is lost, stopping durable actors"); }
+                reason = Engine::run(&shared, partition, &replica, term) => {
+                    tracing::debug!(partition, %reason, "engine of durable actors begins again");
+                    tiebeam_world::sleep(PAUSE).await; } }
             }
-        })
+        };
+        Box::pin(lead.instrument(span))
     }
 }
 

@@ -19,6 +19,7 @@ use tiebeam_resilience::Backoff;
 use tiebeam_wire::Instant;
 use tiebeam_world::{TaskGuard, lock};
 use tokio::sync::{mpsc, oneshot, watch};
+use tracing::Instrument as _;
 
 use self::error::{MissingRow, OutboxError};
 use self::topic::TopicWriter;
@@ -86,6 +87,7 @@ impl Sender {
     ) -> Self {
         let shared = Arc::clone(shared);
         let (end, ends) = watch::channel(new.end);
+        let span = tracing::debug_span!(parent: None, "outbox", partition, %to);
         let task = Task {
             shared,
             partition,
@@ -99,7 +101,7 @@ impl Sender {
             refusals: Mutex::default(),
             awaited_from,
         };
-        let task = tiebeam_world::spawn("durable.outbox", task.run(ends));
+        let task = tiebeam_world::spawn("durable.outbox", task.run(ends).instrument(span));
         Self { end, _task: task.into_guard() }
     }
 
@@ -122,6 +124,7 @@ impl Task {
             let sent = attempt.unwrap_or_else(|_| Err(OutboxError::Timeout(ATTEMPT_TIMEOUT)));
             let Err(error) = sent else {
                 if std::mem::take(&mut failures) > 0 {
+                    tracing::debug!(partition = self.partition, to = %self.to, "outbox is sent again");
                     lock(&self.shared.problems).remove(&(self.partition, self.to.clone()));
                 }
                 continue;
@@ -136,7 +139,9 @@ impl Task {
             }
 
             self.writer = None;
-            tiebeam_world::sleep(RETRY.delay(failures, tiebeam_world::random())).await;
+            let pause = RETRY.delay(failures, tiebeam_world::random());
+            tracing::debug!(partition = self.partition, to = %self.to, failures, ?pause, error, "outbox not sent, retrying");
+            tiebeam_world::sleep(pause).await;
             failures = failures.saturating_add(1);
         }
     }

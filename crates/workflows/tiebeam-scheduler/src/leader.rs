@@ -10,6 +10,7 @@ use tiebeam_log::Group;
 use tiebeam_subsystem::Replicas;
 use tiebeam_wire::GroupId;
 use tiebeam_world::error_chain;
+use tracing::Instrument as _;
 
 use crate::error::ScheduleError;
 use crate::round::{self, POLL_INTERVAL};
@@ -44,6 +45,10 @@ pub(crate) async fn run(schedules: Schedules, replicas: Replicas) {
         let mut agenda = Agenda::default();
         let mut rounds = FuturesUnordered::new();
         while meta.is_leader() && has_schedules() {
+            if agenda.seen.is_none() {
+                tracing::debug!("this core leads meta and runs the schedules");
+            }
+
             let clock = schedules.context.cluster.clock();
             let now_ms = clock.now_ms();
             agenda.read_changes(&schedules, &meta, now_ms);
@@ -61,6 +66,9 @@ pub(crate) async fn run(schedules: Schedules, replicas: Replicas) {
             }
         }
 
+        if agenda.seen.is_some() {
+            tracing::debug!(is_leader = meta.is_leader(), "scheduler stops, since it doesn't lead or has no schedule");
+        }
         schedules.reporter.clear();
     }
 }
@@ -74,9 +82,14 @@ async fn run_round(schedules: &Schedules, name: String) -> (String, Option<i64>)
         let now_ms = clock.verified_now_ms().ok_or(ScheduleError::NoTime)?;
         round::run(&schedules.workflows, &schedules.context.kv, &mut schedule, now_ms).await?;
         let is_current = schedule == former || schedules.commit(&mut schedule, &entry, None).await?;
+        if !is_current {
+            tracing::debug!(schedule = name, "schedule was changed during its round, repeating the round");
+        }
         Ok(if is_current { round::next_round_ms(&schedule, clock.now_ms()) } else { Some(now_ms) })
     };
-    let next_ms = Box::pin(round).await.unwrap_or_else(|error: ScheduleError| {
+
+    let span = tracing::debug_span!("schedule", schedule = name);
+    let next_ms = Box::pin(round).instrument(span).await.unwrap_or_else(|error: ScheduleError| {
         tracing::debug!(schedule = name, error = error_chain(&error), "round of a schedule has failed");
         let waits_for_change = matches!(error, ScheduleError::NotFound(_) | ScheduleError::Damaged(_));
         (!waits_for_change).then(|| clock.now_ms() + POLL_INTERVAL.as_millis() as i64)

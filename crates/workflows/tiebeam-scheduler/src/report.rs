@@ -52,7 +52,10 @@ impl Reporter {
         }
         if run.outcome == RunOutcome::Failed {
             tracing::warn!(schedule, instance = run.id, reason = run.reason, "run of a schedule can't be started");
+        } else {
+            tracing::debug!(schedule, instance = run.id, outcome = ?run.outcome, reason = run.reason, "run decided");
         }
+
         self.aggregator.add(Occurrence::new(kind, "schedules", schedule).in_series(schedule), details);
         let mut figures = lock(&self.figures);
         if figures.lag_ms.is_some() {

@@ -67,7 +67,15 @@ pub(crate) async fn run(
         match outcome {
             Ok(()) => schedule.runs.end_start(&schedule.spec, Ok(()), now_ms),
             Err(StartFailure::Refused(reason)) => schedule.runs.end_start(&schedule.spec, Err(&reason), now_ms),
-            Err(StartFailure::Retryable(reason)) => schedule.runs.start_error = Some(shortened(&reason)),
+            Err(StartFailure::Retryable(reason)) => {
+                tracing::debug!(
+                    schedule = spec.name,
+                    due_ms = run.due_ms,
+                    reason,
+                    "start of a run has no outcome, retrying"
+                );
+                schedule.runs.start_error = Some(shortened(&reason));
+            }
         }
     }
 
@@ -157,10 +165,19 @@ async fn cancel_replaced(workflows: &Workflows, spec: &ScheduleSpec, runs: &mut 
     };
     if !running.is_cancelled && !running.is_backfill && !next.is_delayed {
         match workflows.cancel(&running.id, &format!("schedule {} replaces it by {}", spec.name, next.id(spec))).await {
-            Ok(()) => running.is_cancelled = true,
+            Ok(()) => {
+                tracing::debug!(
+                    schedule = spec.name,
+                    instance = running.id,
+                    "run cancelled, since a later one replaces it"
+                );
+                running.is_cancelled = true;
+            }
             Err(OperateError::Workflows(error)) => return Err(error),
             // The next round sees that it has finished, or else tries again.
-            Err(error) => tracing::debug!(%error, "run of a schedule can't be cancelled"),
+            Err(error) => {
+                tracing::debug!(schedule = spec.name, instance = running.id, %error, "run of a schedule can't be cancelled")
+            }
         }
     }
     Ok(())

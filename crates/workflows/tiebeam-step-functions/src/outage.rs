@@ -20,7 +20,7 @@ pub(crate) async fn or_retry<T>(
     tokio::select! {
         biased;
         result = work => result,
-        outage = availability.until_unable_for(GRACE) => Err(Fault::unavailable(outage)),
+        outage = availability.until_unable_for(GRACE) => { tracing::debug!(%outage, "giving up a request during an outage"); Err(Fault::unavailable(outage)) }
     }
 }
 
@@ -32,13 +32,14 @@ pub(crate) async fn or_unknown<T>(
     wait: impl Future<Output = Result<T, Fault>>,
 ) -> Result<T, Fault> {
     tokio::select! {
-        biased;
-        result = wait => result,
-        outage = availability.until_unable_for(EXECUTION_GRACE) => {
-            let message = format!("{outage}; {arn} continues, so ask another node with DescribeExecution");
-            Err(Fault::new("ExecutionOutcomeUnknown", message))
+            biased;
+            result = wait => result,
+            outage = availability.until_unable_for(EXECUTION_GRACE) => {
+                tracing::debug!(arn, %outage, "giving up the wait for an execution during an outage");
+    let message = format!("{outage}; {arn} continues, so ask another node with DescribeExecution");
+                Err(Fault::new("ExecutionOutcomeUnknown", message))
+            }
         }
-    }
 }
 
 #[cfg(test)]

@@ -37,7 +37,10 @@ async fn handle(
     if action == "GetActivityTask" {
         return outage::or_retry(availability, Box::pin(activity::task(&api, server.drain(), read(&body)?))).await;
     }
-    let answer = Box::pin(dispatch(&api, availability, action, &body)).await?;
+
+    // The message of a fault may quote the request.
+    let answer = Box::pin(dispatch(&api, availability, action, &body)).await;
+    let answer = answer.inspect_err(|fault| tracing::debug!(action, fault = fault.name, "request refused"))?;
     Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], answer.to_string()).into_response())
 }
 

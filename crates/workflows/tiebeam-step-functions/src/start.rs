@@ -157,6 +157,7 @@ pub(crate) async fn start_and_wait(api: &Api, availability: &Availability, reque
         Status::Failed | Status::Compensated | Status::Cancelled => json!({ "status": "FAILED" }),
         Status::Stuck => unfinished("FAILED", names::RUNTIME, &details.view.error),
         Status::Running | Status::Compensating => {
+            tracing::debug!(instance = id, "synchronous execution has taken too long, stopping it");
             let cause = format!("a synchronous execution may take {} s", SYNCHRONOUS_MAX.as_secs());
             api.workflows.stop(&id, &Failure::new(Some(names::TIMEOUT), Some(&cause))).await?;
             unfinished("TIMED_OUT", names::TIMEOUT, &cause)

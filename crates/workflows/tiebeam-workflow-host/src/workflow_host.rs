@@ -288,7 +288,10 @@ impl Partitions {
             if (0..PARTITIONS).any(|number| may_found(&layout, number)) {
                 match self.replicas.latest_layout(manager).await {
                     Some(latest) => layout = latest,
-                    None => is_outdated = true,
+                    None => {
+                        tracing::debug!("latest layout can't be read, so no partition of workflows is founded yet");
+                        is_outdated = true;
+                    }
                 }
             }
 

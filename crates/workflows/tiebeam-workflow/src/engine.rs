@@ -152,6 +152,7 @@ impl<R: Replica> Actor for LeadershipWatcher<R> {
         if let Info::Exit { from, reason } = info
             && self.supervisor.as_ref().is_some_and(|supervisor| supervisor.pid() == from)
         {
+            tracing::debug!(%reason, "instance supervisor has ended, so the engine starts again");
             // A crashed instance supervisor isn't restarted here: the supervisor of the engine restarts the whole
             // engine, within its restart intensity.
             ctx.stop(reason);
@@ -165,7 +166,10 @@ impl<R: Replica> Handler<LeadershipGained> for LeadershipWatcher<R> {
     async fn handle(&mut self, LeadershipGained { term }: LeadershipGained, ctx: &mut Ctx<Self>) {
         match ctx.spawn_link(InstanceSupervisorArgs { shared: self.shared.clone(), term }).await {
             Ok(supervisor) => self.supervisor = Some(supervisor),
-            Err(reason) => ctx.stop(reason),
+            Err(reason) => {
+                tracing::debug!(term, %reason, "instance supervisor can't start");
+                ctx.stop(reason);
+            }
         }
     }
 }
@@ -175,6 +179,7 @@ impl<R: Replica> Handler<LeadershipLost> for LeadershipWatcher<R> {
 
     async fn handle(&mut self, _: LeadershipLost, _: &mut Ctx<Self>) {
         if let Some(supervisor) = self.supervisor.take() {
+            tracing::debug!("leadership of a partition of workflows is lost, stopping its instances");
             // An error means that it has ended already.
             let _ = supervisor.stop(ExitReason::Shutdown).await;
         }

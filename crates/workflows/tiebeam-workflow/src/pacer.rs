@@ -99,6 +99,12 @@ impl Pacer {
     pub(crate) async fn advance(&mut self, mut work: Work) -> Result<Work, WorkLost> {
         if !self.is_slow() {
             self.left = work.run(self.left);
+            if self.is_slow() {
+                tracing::debug!(
+                    workflow = &*self.definition,
+                    "execution has used up its budget, moving to a blocking thread"
+                );
+            }
             return Ok(work);
         }
 

@@ -106,6 +106,7 @@ impl Proposer {
     /// or if the log has stalled; the log then proposes it by itself.
     pub(crate) fn propose_encoded(&self, encoded: Bytes) -> Result<BatchedReply, Bytes> {
         if self.is_stalled() {
+            tracing::debug!(stalled_after = ?STALLED_AFTER, "entry in flight is slow, so a command bypasses the batch");
             return Err(encoded);
         }
 
@@ -188,6 +189,7 @@ fn answer(callers: Vec<ReplySender>, outcome: Result<Vec<Reply>, OutcomeUnknown>
             }
         }
         Err(error) => {
+            tracing::debug!(commands = callers.len(), %error, "outcome of an entry is unknown");
             for caller in callers {
                 drop(caller.send(Err(error.clone())));
             }

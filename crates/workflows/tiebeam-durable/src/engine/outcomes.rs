@@ -33,6 +33,7 @@ impl Engine {
                 Some(outcome) => self.integrate(started, outcome),
                 None => {
                     if let Some(activation) = self.active.get_mut(&started.actor).filter(|_| is_down) {
+                        tracing::debug!(actor = %started.actor, node = %host.node, "host has run no job, trying another");
                         activation.attempt.skip(started.host, None);
                     }
                     self.release(started.actor);
@@ -144,7 +145,11 @@ impl Engine {
     fn handle_obstacle(&mut self, actor: &ActorId, host: Option<Pid>, number: Option<u64>, obstacle: Obstacle) {
         let Some(attempt) = self.active.get_mut(actor).map(|activation| &mut activation.attempt) else { return };
         match obstacle {
-            Obstacle::Mismatch(mismatch) => attempt.skip(host, Some(mismatch)),
+            Obstacle::Mismatch(mismatch) => {
+                // The text of the mismatch may quote the state or the arguments.
+                tracing::debug!(%actor, ?host, "code of a host doesn't fit the actor, trying another");
+                attempt.skip(host, Some(mismatch));
+            }
             Obstacle::NeedsRows(mut range) => {
                 let sent: usize = attempt.pages.iter().map(Page::bytes).sum();
                 if sent > 2 * READ_BYTES_MAX {
@@ -161,6 +166,7 @@ impl Engine {
                 attempt.pages.push(page(&self.database.rows, number.unwrap_or(0), &range, bytes));
             }
             Obstacle::OutboxFull(to) => {
+                tracing::debug!(%actor, %to, "outbox is full, so the actor must wait");
                 let error = format!("{actor} must wait, since {OUTBOX_MAX} rows wait in the outbox for {to}");
                 self.fail_first(actor, DurableError::Unavailable(error), Cause::Wait);
             }
@@ -207,6 +213,7 @@ impl Engine {
             None => (DurableError::Unavailable(format!("no node that answers has the code of {actor}")), Cause::Wait),
         };
 
+        tracing::debug!(%actor, ?cause, "no host is left that can run the actor, giving up");
         self.fail_first(&actor, error, cause);
         self.release(actor);
     }

@@ -92,12 +92,16 @@ impl Engine {
             self.database.rows.get::<ReplyRow>(&ticket.key).filter(|_| !tiebeam_world::mutation("forget-reply"));
         match recorded.filter(|row| ticket.keeps(&row.reply)) {
             Some(row) if is_repetition(row.tag) => {
+                tracing::debug!(%actor, "request is a repetition, answering with its recorded reply");
                 let reply = self.hold_repetition(reply, row.expires_ms - millis(ticket.retention()));
                 return self.waiting.push(reply, response(row.reply));
             }
             Some(_) if sequence.is_none() => return self.waiting.push(reply, Err(reused())),
             // The client has got its answer and gone on. This is an attempt that was delayed.
-            Some(row) if row.tag > tag => return,
+            Some(row) if row.tag > tag => {
+                tracing::debug!(%actor, "request is older than the last of its session, dropping it");
+                return;
+            }
             _ => {}
         }
 
@@ -105,6 +109,7 @@ impl Engine {
         let overload = is_full.then(|| format!("{WAITING_CALLS_MAX} calls wait in the partition of {actor}"));
         // A deletion may be what ends an overload.
         if let Some(reason) = overload.or_else(|| (self.shared.overload)().filter(|_| action != Action::Delete)) {
+            tracing::debug!(%actor, reason, "call refused because of an overload");
             return drop(reply.send(Err(DurableError::Unavailable(reason))));
         }
 

@@ -100,7 +100,10 @@ impl Task {
         if surplus.iter().all(|count| *count == 0) {
             // No row has a partition yet, so keys may be spread anew.
             surplus = vec![0; appended.len()];
+        } else {
+            tracing::debug!(partition = self.partition, to = %self.to, ?surplus, "skipping rows that the topic has already");
         }
+
         // This differs if the topic was created again, has grown, or is from a later moment of a backup.
         let written: Vec<u64> = appended.iter().zip(&surplus).map(|(appended, surplus)| appended - surplus).collect();
         if written != self.outbox.written {

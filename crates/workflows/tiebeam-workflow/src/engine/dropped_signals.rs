@@ -57,6 +57,7 @@ async fn offer<R: Replica>(
         for id in ids {
             let instance = replica.read(|partition| partition.queued_instance(&id));
             if instance.is_some_and(|instance| workflows.contains(&instance.definition)) {
+                tracing::debug!(instance = id, "a node has brought code, offering dropped signals again");
                 offers.push(proposer.propose_operation(Operation::OfferSignals { id }));
             }
         }

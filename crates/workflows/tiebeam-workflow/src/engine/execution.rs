@@ -539,7 +539,10 @@ impl Runner {
                 self.cancel_unneeded_children();
                 (ends || sleep.is_some()).then_some(Exit::Ended)
             }
-            Ok(Reply::Ended { .. }) => Some(Exit::Ended),
+            Ok(Reply::Ended { status }) => {
+                tracing::debug!(instance = self.id, ?status, "instance was ended by another run");
+                Some(Exit::Ended)
+            }
             Ok(Reply::Refused(Refusal::JournalFull { .. })) => self.end_as_full(recorded_compensation).await,
             Ok(Reply::Refused(refusal)) if !is_stuck => {
                 // The events can't be recorded, so the execution must not continue.

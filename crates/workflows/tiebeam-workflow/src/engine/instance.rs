@@ -12,6 +12,7 @@ use std::sync::Arc;
 use tiebeam_actor::{Actor, Ctx, ExitReason, Handler};
 use tiebeam_world::ClusterClock;
 use tokio::sync::watch;
+use tracing::Instrument as _;
 
 use super::code::{begin_code, run_code};
 use super::execution;
@@ -67,8 +68,9 @@ impl Actor for InstanceActor {
 
     async fn init(args: Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         let addr = ctx.addr();
+        let span = tracing::debug_span!("workflow", workflow = args.load.start.definition, id = args.id);
         // Boxed, because each async wrapper of the task would double the size of this future.
-        let run = Box::pin(run(args));
+        let run = Box::pin(run(args)).instrument(span);
         ctx.spawn_task(async move {
             let exit = run.await;
             addr.cast(Ended(exit)).await;

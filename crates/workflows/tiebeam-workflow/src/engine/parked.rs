@@ -83,6 +83,7 @@ impl ParkedRuns {
         while self.bytes + bytes > self.bytes_max
             && let Some((_, oldest)) = self.order.pop_first()
         {
+            tracing::debug!(instance = oldest, "no room for parked runs, dropping the oldest");
             self.remove(&oldest);
         }
 
@@ -99,7 +100,11 @@ impl ParkedRuns {
         let (since, since_ms) = parked.since;
         let elapsed_ms = i64::try_from(tiebeam_world::now().since(since).as_millis()).ok()?;
         let has_drifted = clock.now_ms().abs_diff(since_ms.saturating_add(elapsed_ms)) > DRIFT_MS_MAX;
-        (!has_drifted || !matches!(parked.run, Parked::Code(_))).then_some(parked)
+        if has_drifted && matches!(parked.run, Parked::Code(_)) {
+            tracing::debug!(instance = id, "cluster time has drifted, so the parked run is dropped and replayed");
+            return None;
+        }
+        Some(parked)
     }
 
     fn remove(&mut self, id: &str) -> Option<oneshot::Receiver<ParkedRun>> {

@@ -61,6 +61,7 @@ impl Recorder {
         let append = Append { id, position, term, node, at_ms, events, received, sleep };
         let operation = Operation::append(self.run_number, append);
         if operation.needs_version_4() && (self.version)() < ClusterVersion::V4 {
+            tracing::debug!(instance = self.id, node, "record needs cluster version 4, which this leader lacks");
             let reason = "the host has learnt of cluster version 4 before this leader".to_owned();
             return Box::pin(std::future::ready(Err(OutcomeUnknown(reason))));
         }

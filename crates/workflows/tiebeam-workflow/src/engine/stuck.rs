@@ -42,7 +42,12 @@ pub(super) async fn resume_overdue<R: Replica>(replica: R, proposer: Proposer) {
             let is_overdue = deadline_ms.zip(now_ms).is_some_and(|(deadline_ms, now_ms)| deadline_ms <= now_ms);
             if !is_overdue {
                 deadlines_ms.insert(stuck, deadline_ms);
-            } else if proposer.propose(Command::Resume { id: stuck.0 }).await.is_err() {
+                continue;
+            }
+
+            let (id, _) = stuck;
+            tracing::debug!(instance = id, "stuck instance is past its timeout, resuming it so that it ends");
+            if proposer.propose(Command::Resume { id }).await.is_err() {
                 return;
             }
         }

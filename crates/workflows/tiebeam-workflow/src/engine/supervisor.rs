@@ -248,6 +248,7 @@ impl<R: Replica> InstanceSupervisor<R> {
         let Some(now_ms) = self.shared.replica.clock().verified_now_ms() else {
             // No instance is woken by this node's clock alone. The timer only leads here again.
             if self.alarm.is_none() {
+                tracing::debug!(term = self.term, "cluster time isn't verified, so sleeping instances aren't woken");
                 self.alarm = Some(ctx.send_after(UNVERIFIED_PAUSE, ALARM));
             }
             return;
@@ -304,8 +305,13 @@ impl<R: Replica> InstanceSupervisor<R> {
             let Some(rules) = retention.rules().await.filter(|rules| !rules.keeps_everything()) else { return };
             while let Some(now_ms) = clock.verified_now_ms() {
                 let ids = replica.read(|partition| partition.expired(&rules, now_ms, BATCH_COMMANDS_MAX));
+                if ids.is_empty() {
+                    return;
+                }
+
+                tracing::debug!(count = ids.len(), "removing finished instances that retention doesn't keep");
                 // An error means that the term is over.
-                if ids.is_empty() || proposer.propose(Command::Forget { ids }).await.is_err() {
+                if proposer.propose(Command::Forget { ids }).await.is_err() {
                     return;
                 }
             }

@@ -55,6 +55,7 @@ async fn report(agent: Pid, singletons: Singletons, permits: Permits) {
             is_hosted =
                 hosted.inspect_err(|error| tracing::warn!(%error, "limiter of workflows can't run here")).is_ok();
         } else if !permits.has_limits() && is_hosted {
+            tracing::debug!("no limit is left, withdrawing the limiter of workflows");
             singletons.withdraw(&LIMITER).await;
             is_hosted = false;
             is_known = false;

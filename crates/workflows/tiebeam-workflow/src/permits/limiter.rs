@@ -57,6 +57,7 @@ impl Handler<Report> for Limiter {
     async fn handle(&mut self, Report { agent, number, demands }: Report, ctx: &mut Ctx<Self>) -> Self::Reply {
         // A report whose call has timed out can arrive after the next one, and would hide the permits of that one.
         if self.agents.get(&agent.node).is_some_and(|(known, last)| *known == agent && *last >= number) {
+            tracing::debug!(node = %agent.node, number, "report of permits is outdated, ignoring it");
             return Vec::new();
         }
         self.agents.insert(agent.node, (agent, number));

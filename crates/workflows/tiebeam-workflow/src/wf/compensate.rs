@@ -39,12 +39,16 @@ impl Run {
 
         for (step, undo) in &due {
             let Some(undo) = undo else { continue };
+            tracing::debug!(instance = self.id(), %step, "compensating a step");
             let ticket = self.state().push(Event::CompensationStarted { step: step.clone(), term: self.term });
             self.wait_until_durable(ticket).await;
 
             let skipped = pin!(self.take_request(step, Action::Skip));
             let undone = pin!(self.undo(step, undo));
-            let Either::Right((outcome, _)) = select(skipped, undone).await else { continue };
+            let Either::Right((outcome, _)) = select(skipped, undone).await else {
+                tracing::debug!(instance = self.id(), %step, "an operator has skipped the compensation");
+                continue;
+            };
             if let Err(failed) = outcome {
                 return self.halt(failed.to_string()).await;
             }

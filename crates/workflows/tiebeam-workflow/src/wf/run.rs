@@ -244,6 +244,9 @@ impl Run {
     /// This waits for the end of the replay, in which the code drops the steps that have lost a race.
     pub(super) async fn restart(&self, start: Event) -> u32 {
         self.wait_until_caught_up(0).await;
+        if let Event::StepStarted { step, .. } = &start {
+            tracing::debug!(instance = self.id, %step, "an earlier run has left the step unfinished, running it again");
+        }
         self.state().push(start)
     }
 
@@ -292,6 +295,9 @@ impl Run {
             StepError::Transient(text) => (text, true),
             StepError::Permanent(text) => (text, false),
         };
+        // The text of the error may contain values of the user. The history has it.
+        tracing::debug!(instance = self.id, %step, attempt, transient, last, "attempt of a step failed");
+
         let mut state = self.state();
         if let Some(step_state) = state.steps.get_mut(step) {
             step_state.failures.count = attempt;
@@ -390,6 +396,7 @@ impl Run {
         if state.halted.is_none()
             && let Some(input) = state.next_input.clone()
         {
+            tracing::debug!(instance = self.id, run = self.number + 1, "instance continues as new");
             state.push(continuation::event(self.number + 1, input));
         }
     }

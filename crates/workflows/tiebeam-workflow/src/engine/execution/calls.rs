@@ -10,6 +10,7 @@ use tiebeam_states::failure::names;
 use tiebeam_states::split_items;
 use tiebeam_states::value::Value;
 use tiebeam_world::TaskGuard;
+use tracing::Instrument as _;
 
 use super::children::Child;
 use super::{Halt, Runner, TaskOutcome, task_outcome_event};
@@ -118,7 +119,11 @@ impl Runner {
             // An error means that the instance has stopped.
             let _ = outcomes.send((id, work.await)).await;
         };
-        RunningTask { _guard: tiebeam_world::spawn("workflow.task", task).into_guard(), context, child: waits_for }
+        RunningTask {
+            _guard: tiebeam_world::spawn("workflow.task", task.in_current_span()).into_guard(),
+            context,
+            child: waits_for,
+        }
     }
 
     fn start_child(&self, child: Result<Child, TaskError>, attempts: Attempts) -> Work {
@@ -162,7 +167,11 @@ impl Runner {
                 }
                 Ok(output)
             }
-            Err(error) => Err(error),
+            Err(error) => {
+                // The name and the cause of the error may contain values of the user.
+                tracing::debug!(instance = self.id, state = &*request.state, attempt = request.attempt, "task failed");
+                Err(error)
+            }
         };
 
         let event = match task_outcome_event(id, outcome) {

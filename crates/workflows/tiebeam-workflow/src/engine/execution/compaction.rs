@@ -44,6 +44,7 @@ impl Runner {
         let compaction = Compaction { id: self.id.clone(), position, term, node, at_ms, history, checkpoint };
         match self.proposer.propose_operation(Operation::Compact(compaction)).await {
             Ok(Reply::Recorded { position }) => {
+                tracing::debug!(instance = self.id, from = self.position, to = position, bytes, "journal compacted");
                 self.position = position;
                 self.execution.confirm_compaction();
             }

@@ -36,6 +36,7 @@ impl Runner {
             return None;
         }
 
+        tracing::debug!(instance = self.id, position = self.position, "journal is full, failing the execution");
         // This comes first, so that the next leader repeats it if this node dies.
         self.save_maps().await;
         let message = Message::Cancel { reason: JOURNAL_FULL.to_owned() };

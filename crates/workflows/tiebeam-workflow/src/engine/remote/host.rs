@@ -49,6 +49,7 @@ impl Actor for CodeHost {
         ctx.spawn_task(async move {
             // The sender lives as long as the registry.
             let _ = stopping.wait_for(|is_stopping| *is_stopping).await;
+            tracing::debug!("node stops, withdrawing its workflow code");
             // A leader that still hands over an instance is refused.
             for group in &groups {
                 _ = group.leave(&addr);

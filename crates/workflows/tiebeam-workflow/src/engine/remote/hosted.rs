@@ -8,6 +8,7 @@ use tiebeam_cluster::Cluster;
 use tiebeam_wire::ClusterVersion;
 use tiebeam_world::lock;
 use tokio::sync::{Notify, watch};
+use tracing::Instrument as _;
 
 use super::message::{InboxChanged, Progress, RunInstance, WriteRecord};
 use super::relay::Relay;
@@ -48,6 +49,7 @@ impl Actor for HostedInstance {
         let HostedInstanceArgs { instance, code, parking, cluster, registry } = args;
         let mut stopping = registry.dispatcher().watch_stopping();
         if *stopping.borrow() {
+            tracing::debug!(instance = instance.id, "instance refused, since this node stops");
             return Err(ExitReason::Ignore);
         }
 
@@ -69,7 +71,8 @@ impl Actor for HostedInstance {
             source: None,
         };
 
-        ctx.spawn_task(async move {
+        let span = tracing::debug_span!("workflow", workflow = load.start.definition, id);
+        let work = async move {
             let parents_changed = Arc::new(Notify::new());
             let parents = WaitingParents::new(Arc::clone(&parents_changed));
             let workflows = registry.workflows().cloned();
@@ -88,6 +91,7 @@ impl Actor for HostedInstance {
             let run = Arc::clone(code.run());
             let handed_back = async {
                 let _ = stopping.wait_for(|is_stopping| *is_stopping).await;
+                tracing::debug!(instance = run.id(), "node stops, handing the instance back after its attempts");
                 run.finish_attempts().await;
                 Exit::MustReload("its node stops".to_owned())
             };
@@ -110,7 +114,8 @@ impl Actor for HostedInstance {
                 Exit::MustReload(why) => Progress::MustReload(why),
             };
             relay.cast(end).await;
-        });
+        };
+        ctx.spawn_task(work.instrument(span));
         Ok(Self { inbox: sender })
     }
 

@@ -46,6 +46,7 @@ impl<R: Replica> Handler<HostsChanged> for InstanceSupervisor<R> {
     type Reply = ();
 
     async fn handle(&mut self, _: HostsChanged, ctx: &mut Ctx<Self>) {
+        tracing::debug!(term = self.term, "nodes with workflow code have changed, placing queued instances again");
         self.backlog.hosts_changed();
         self.start_queued(ctx).await;
     }
@@ -106,6 +107,7 @@ impl<R: Replica> InstanceSupervisor<R> {
 
     async fn request_permit(&mut self, key: QueueKey, turn: Turn, ctx: &Ctx<Self>) {
         if self.shared.registry.find(&key.definition).is_none() && self.placements(&key).is_empty() {
+            tracing::debug!(workflow = &*key.definition, "no node has the code, so its instances stay queued");
             self.backlog.queue(&key).lacks_code = true;
             return;
         }
@@ -114,6 +116,7 @@ impl<R: Replica> InstanceSupervisor<R> {
         if permit.is_granted() {
             return self.start_next(key, turn, permit, ctx).await;
         }
+        tracing::debug!(workflow = &*key.definition, ?turn, "instances wait for a permit of their limit");
         let addr = ctx.addr();
         let request = &mut self.backlog.queue(&key).requests[turn as usize];
         let wait = async move { addr.cast(Granted { key, turn, permit: permit.granted().await }).await };
@@ -162,6 +165,9 @@ impl<R: Replica> InstanceSupervisor<R> {
         let Some(placement) = choose(placements, parked.as_ref()) else { return self.wait_for_code(&slot, &id) };
 
         let host = placement.id(ctx.pid());
+        if load.journal.position() > 0 {
+            tracing::debug!(instance = id, term = self.term, node = %host.node, events = size.events, "instance continues from its journal");
+        }
         let has_other_hosts = self.watch_other_hosts(&slot.key, host);
         let mismatch = Arc::new(Mismatch::new(has_alternative, host, slot.unreadable.clone(), has_other_hosts));
         let (sender, inbox) = watch::channel(load.inbox.clone());
@@ -213,6 +219,7 @@ impl<R: Replica> InstanceSupervisor<R> {
         self.backlog.release(&slot.key, slot.queue_number);
         self.sweep.repeat();
         if slot.unfit.is_empty() {
+            tracing::debug!(instance = id, workflow = &*slot.key.definition, "no node has the code any more");
             self.backlog.queue(&slot.key).lacks_code = true;
             self.backlog.push(&slot.key, slot.turn, slot.queue_number);
         } else {

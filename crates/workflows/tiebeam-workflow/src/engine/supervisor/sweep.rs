@@ -135,6 +135,7 @@ impl<R: Replica> InstanceSupervisor<R> {
             proposals.push(async move {
                 // An error means that the term is over.
                 if let Ok(Reply::Conflict { .. }) = reply.await {
+                    tracing::debug!(queue_number, "cancelled instance has changed meanwhile, queueing it again");
                     addr.cast(NotCancelled { queue_number }).await;
                 }
             });
