@@ -67,10 +67,12 @@ pub(crate) async fn founders(config: &Config, cluster: &Cluster) -> Result<Vec<N
 
     // With an empty directory, a sole founder would found a second cluster.
     if founders.contains(&cluster.node()) {
+        tracing::debug!(?founders, "this node is a founder, but its configuration names no cores");
         return Err(StartError::FounderWithoutCores);
     }
 
     if stored.is_empty() {
+        tracing::debug!(?founders, "a seed has named the founders, storing them");
         store_founders(&dir, &founders)?;
     }
     cluster.set_voters(Voters { version: 0, nodes: founders.clone() });
@@ -109,7 +111,10 @@ async fn wait_for_answer(cluster: &Cluster) -> Result<Answer, StartError> {
             Err(reason) if tiebeam_world::now().since(began) >= START_TIMEOUT => {
                 return Err(StartError::NoSeed(reason));
             }
-            Err(_) => tiebeam_world::sleep(START_INTERVAL).await,
+            Err(reason) => {
+                tracing::debug!(%reason, pause = ?START_INTERVAL, "no seed has named the founders, asking again");
+                tiebeam_world::sleep(START_INTERVAL).await;
+            }
         }
     }
 }

@@ -29,12 +29,16 @@ impl Node {
     /// ```
     pub async fn reload_on_hangup(&self, read: impl Fn() -> Result<Config, ConfigError>) -> Infallible {
         // If no handler can be installed, SIGHUP ends the process, as is its default.
-        let Ok(mut hangup) = signal(SignalKind::hangup()) else { return std::future::pending().await };
+        let Ok(mut hangup) = signal(SignalKind::hangup()) else {
+            tracing::debug!("no handler for SIGHUP can be installed, so the configuration is never reloaded");
+            return std::future::pending().await;
+        };
 
         loop {
             // `recv` returns none only when the runtime shuts down.
             let Some(()) = hangup.recv().await else { return std::future::pending().await };
 
+            tracing::debug!("received SIGHUP, reading the configuration again");
             let error: Box<dyn Error> = match read() {
                 Ok(config) => match self.reload(config).await {
                     Ok(()) => continue,

@@ -35,11 +35,16 @@ async fn watch_processor(status: &AdminBackend) {
 
 async fn report(cluster: &Cluster, status: &AdminBackend, tick: &Notify) {
     let mut load = LoadAverage::new(tiebeam_world::now(), busy_nanos());
+    let mut was_ready = None;
     loop {
         if let Some(replicas) = &status.subsystems().replicas {
             replicas.groups().tick();
         }
         let health = status.health();
+        if was_ready != Some(health.ready) {
+            tracing::debug!(ready = health.ready, reasons = ?health.reasons, "readiness of this node has changed");
+            was_ready = Some(health.ready);
+        }
         cluster.set_ready(if health.ready { Readiness::Ready } else { Readiness::NotReady(health.reasons.join("; ")) });
         tiebeam_world::tick(REPORT_INTERVAL).await;
         tick.notify_waiters();

@@ -56,6 +56,7 @@ pub(crate) fn open(dir: &Path, disk: &Arc<dyn Disk>) -> Result<Opened, StartErro
 
     let request = dir.join(VERIFY_FILE);
     let depth = if request.exists() { VerifyDepth::Everything } else { VerifyDepth::Opening };
+    tracing::debug!(is_complete = depth == VerifyDepth::Everything, "log is open, verifying the replicas' files");
     if let Some(damage) = tiebeam_log::find_damage(&wal, &snapshots, depth) {
         return Ok(Opened::Damaged(damage.into()));
     }

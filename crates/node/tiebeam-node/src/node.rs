@@ -255,6 +255,7 @@ impl Node {
         Box::pin(self.stop_all())
     }
 
+    /// Each step logs a debug line before it begins. So the last line names the step in which a stop hangs.
     async fn stop_all(self) {
         let drain = Duration::from_millis(self.config.borrow().node.drain_ms);
         tracing::info!(?drain, "node is draining");
@@ -272,6 +273,7 @@ impl Node {
             Some(hang) = disk_hangs => Some(hang),
         };
 
+        tracing::debug!(node = %self.handle.cluster().node(), "stop: leaving the cluster and closing the connections");
         self.handle.cluster().shutdown().await;
         if let Some(hang) = hang {
             tracing::error!("node has left the cluster without closing its files: {hang}");
@@ -280,6 +282,7 @@ impl Node {
             return;
         }
 
+        tracing::debug!(node = %self.handle.cluster().node(), "stop: marking the stop as clean");
         self.life_cycle.finish();
         self.handle.system().close_when_empty();
         tracing::info!("node stopped");
@@ -287,21 +290,27 @@ impl Node {
 
     /// Directs new work to the other nodes. This one still serves whatever reaches it.
     async fn hand_over_work(&self) {
+        tracing::debug!(node = %self.handle.cluster().node(), "stop: handing over deployments and workflows");
         self.backend.subsystems().hand_over().await;
 
+        tracing::debug!(node = %self.handle.cluster().node(), "stop: ending the health reports and chaos mode");
         Foundation::prepare_to_drain(&self.tree.0).await;
 
+        tracing::debug!(node = %self.handle.cluster().node(), "stop: withdrawing virtual actors, names and services");
         self.handle.cluster().virtual_actors().prepare_to_leave().await;
         self.handle.cluster().drain();
     }
 
     /// Gives calls the time `drain` to complete, and then waits for background tasks and for the listeners' answers.
     async fn finish_pending_work(&self, drain: Duration) {
+        tracing::debug!(node = %self.handle.cluster().node(), ?drain, "stop: serving the calls that are under way");
         tiebeam_world::sleep(drain).await;
 
+        tracing::debug!(node = %self.handle.cluster().node(), "stop: waiting for background tasks");
         // Before the tree stops, since tasks may need any part of it.
         self.handle.tasks().drain().await;
 
+        tracing::debug!(node = %self.handle.cluster().node(), "stop: waiting for the listeners' last answers");
         self.backend.finish_answers().await;
     }
 
@@ -310,14 +319,20 @@ impl Node {
         let subsystems = self.backend.subsystems();
         let last_export = subsystems.export.last();
 
+        tracing::debug!(node = %self.handle.cluster().node(), "stop: stopping the supervision tree");
         self.tree.0.stop().await;
 
+        tracing::debug!(node = %self.handle.cluster().node(), "stop: saving the settings");
         self.settings.flush().await;
+
+        tracing::debug!(node = %self.handle.cluster().node(), "stop: exporting the last metrics and spans");
         last_export.await;
 
+        tracing::debug!(node = %self.handle.cluster().node(), "stop: handing over the virtual actors");
         // Before the events close, so that a lost state is recorded.
         self.handle.cluster().virtual_actors().hand_over_all().await;
 
+        tracing::debug!(node = %self.handle.cluster().node(), "stop: storing the last events");
         self.life_cycle.record_stopped();
         #[cfg(feature = "durable")]
         subsystems.durable.events.close().await;
@@ -326,6 +341,7 @@ impl Node {
         }
 
         if let Some(replicas) = &subsystems.replicas {
+            tracing::debug!(node = %self.handle.cluster().node(), "stop: stopping the replicas and closing the log");
             replicas.stop().await;
         }
     }

@@ -88,6 +88,7 @@ impl Probes {
         if self.versions.is_held() || !is_only_member(replicas).await {
             return;
         }
+        tracing::debug!("this core is the only member of `meta`, so it trusts its own clock");
         self.is_alone.store(true, Ordering::Relaxed);
         self.clock.trust_own();
         if self.versions.is_founding() {
@@ -118,6 +119,7 @@ impl Probes {
     /// Probes the voters again and again. Never returns.
     pub(crate) async fn run(self: Arc<Self>) {
         if self.cluster.voters().nodes.iter().all(|voter| *voter == self.cluster.node()) {
+            tracing::debug!("no other voter is known, so the probes wait for the layout");
             // The configuration names only the founder, and the cluster may have grown since.
             drop(self.layout.changed_from(None).await);
         }
@@ -230,6 +232,7 @@ async fn is_only_member(replicas: &Replicas) -> bool {
             }
         }
     };
+    tracing::debug!("start: checking whether this core is the only member of `meta`");
     !replicas.found_at_start().contains(&GroupId::META)
         || tiebeam_world::timeout(Duration::from_secs(5), stored_members).await.unwrap_or_default()
             == replicas.founders()

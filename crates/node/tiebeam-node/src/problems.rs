@@ -248,6 +248,7 @@ impl Monitor {
                 let report = match report {
                     Ok(report) => report,
                     Err(reason) => {
+                        tracing::debug!(node = %member.node, %reason, "member hasn't reported its problems");
                         findings.add_silent(member.node, &member.name, reason);
                         continue;
                     }

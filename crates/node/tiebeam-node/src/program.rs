@@ -211,6 +211,7 @@ impl Program {
         let config = parse_config(source, &always)?;
         let read_again = || parse_config(ConfigSource::read(path.as_deref()).with_host(), &always);
 
+        tracing::debug!(?path, "start: configuration is valid, starting the runtime");
         let runtime = build_runtime()?;
         let result = runtime.block_on(serve(config, apps, read_again, parent_ended));
         // Blocked threads must not keep the process of a stopped node alive.
@@ -287,7 +288,11 @@ async fn serve(
 
     tracing::info!("stopping: {cause}");
     tokio::select! {
-        _ = tiebeam_world::timeout(stop_timeout, node.stop()) => {}
+        stopped = tiebeam_world::timeout(stop_timeout, node.stop()) => {
+            if stopped.is_err() {
+                tracing::debug!(?stop_timeout, "stop takes too long for a node with a parent, ending without it");
+            }
+        }
         cause = stop_signal() => tracing::warn!("ending without a graceful stop: {cause} again"),
     }
     result

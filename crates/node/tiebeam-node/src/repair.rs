@@ -53,7 +53,10 @@ pub(crate) async fn unless_intact(
     let damage = match opened {
         Opened::Intact(files) => return unless_early_copy(files, config, cluster, disk).await,
         Opened::Damaged(damage) if config.role() == Role::Core && knows_other_nodes(config) => damage,
-        Opened::Damaged(damage) => return Err(damage),
+        Opened::Damaged(damage) => {
+            tracing::debug!(role = %config.role(), "data is damaged, and only a core that knows others can repair it");
+            return Err(damage);
+        }
     };
 
     let description = describe(&damage);
@@ -78,6 +81,7 @@ async fn unless_early_copy(
     }
 
     let unwritable = |source| DataDirError::Unwritable { dir: config.node.dir.clone(), source };
+    tracing::debug!("this core has data but knows no other node, checking whether its disk is an early copy");
     match early_copy::check(config, cluster).await.map_err(unwritable)? {
         Verdict::Current => return Ok((files, None)),
         Verdict::Copy => {}
@@ -101,6 +105,7 @@ async fn unless_early_copy(
 /// Sets the data in `dir` aside, and opens empty files.
 fn start_empty(damage: String, dir: &Path, disk: &Arc<dyn Disk>) -> Result<(LogFiles, Option<Repair>), StartError> {
     let unwritable = |source| DataDirError::Unwritable { dir: dir.to_owned(), source };
+    tracing::debug!(dir = %dir.display(), "other cores have all of the data, setting it aside");
     data_dir::replace_file(dir, REPAIRING_FILE, b"").map_err(unwritable)?;
     let set_aside = finish(dir).map_err(unwritable)?;
 
@@ -113,6 +118,7 @@ fn start_empty(damage: String, dir: &Path, disk: &Arc<dyn Disk>) -> Result<(LogF
 /// Moves the rest of the data aside if the last start has ended during a repair.
 pub(crate) fn finish_interrupted(dir: &Path) -> Result<(), DataDirError> {
     if dir.join(REPAIRING_FILE).exists() {
+        tracing::debug!(dir = %dir.display(), "last start has ended during a repair, finishing it");
         finish(dir).map_err(|source| DataDirError::Unwritable { dir: dir.to_owned(), source })?;
     }
     Ok(())

@@ -112,6 +112,7 @@ impl Subsystems {
         let context = &handle.context;
         let replicas = setup.replicas.clone();
 
+        tracing::debug!(node = %config.id(), "start: making the subsystems");
         let lost = Arc::new(LostCores::open(Arc::clone(&setup.disk), &config.node.dir, context.cluster.clone())?);
         let dir = (!setup.is_simulated).then(|| config.node.dir.clone());
         let recovery = Recovery::new(handle, replicas.clone(), Arc::clone(&lost), dir);
@@ -157,9 +158,11 @@ impl Subsystems {
         #[cfg(feature = "node")]
         let whole = whole::add_after_apps(&mut all, setup, &durable, &audit);
 
+        tracing::debug!(node = %config.id(), subsystems = all.len(), "start: opening the replicas of the subsystems");
         open_all(&mut all, &tree).await?;
         #[cfg(feature = "durable")]
         if replicas.is_some() {
+            tracing::debug!(node = %config.id(), "start: adding the consumers of the applications");
             apps.run_consumers().await?;
         }
 
@@ -193,8 +196,11 @@ impl Subsystems {
         }
         #[cfg(feature = "node")]
         if let Some(agent) = &self.whole.agent {
+            tracing::debug!("stop: waiting until other nodes run the instances of deployments");
             agent.hand_over().await;
         }
+        #[cfg(feature = "durable")]
+        tracing::debug!("stop: handing back the running workflows");
         #[cfg(feature = "durable")]
         self.durable.dispatcher.hand_back().await;
     }

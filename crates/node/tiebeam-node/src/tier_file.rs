@@ -58,6 +58,7 @@ pub(crate) async fn raise(kv: Kv, dir: PathBuf, own: Tier) {
         tiebeam_world::sleep(MAJORITY_PAUSE).await;
     }
 
+    tracing::debug!(feature = own.feature(), "a majority of the voters has this core's feature, recording it");
     let mut retry = Retry::default();
     loop {
         let dir = dir.clone();

@@ -40,7 +40,10 @@ impl fmt::Debug for TokenAdmissions {
 impl Admissions for TokenAdmissions {
     fn admit<'a>(&'a self, request: &'a JoinRequest<'a>) -> BoxFuture<'a, Result<Admission, Denial>> {
         Box::pin(async move {
-            let (node, role) = self.assign_id(request).await?;
+            let assigned = self.assign_id(request).await;
+            let (node, role) = assigned.inspect_err(|error| tracing::debug!(%error, "node isn't admitted"))?;
+            tracing::debug!(%node, %role, "node is admitted by its token");
+
             let cluster = self.authority.cluster().to_owned();
             let identity = Identity { node, name: format!("{role}-{}", node.0), role, cluster };
             Ok(Admission::new(identity, self.settings()))

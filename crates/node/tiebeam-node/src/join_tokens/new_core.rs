@@ -33,6 +33,7 @@ async fn try_to_add(context: &Context) -> Result<(), ChangeError> {
         return Ok(());
     }
 
+    tracing::debug!(%node, "this core was admitted by token, adding it to the layout");
     match add(context, node).await {
         Ok(()) => tracing::info!("this core has joined by token, and now takes its share of the replicas"),
         Err(ChangeError::Refused(InvalidChange::Gone(_))) => {

@@ -3,6 +3,8 @@
 //! 1. [`on_machine`] checks the certificates, binds the sockets, opens the data directory, and starts the connections.
 //! 2. [`repair_and_compose`] replaces damaged data, for which it must be able to ask the other cores.
 //! 3. [`compose`] makes the subsystems, and starts the supervision tree. A simulation begins here.
+//!
+//! Each step logs a debug line before it begins. So the last line names the step in which a start hangs.
 
 use std::io;
 use std::sync::Arc;
@@ -74,24 +76,29 @@ pub(super) async fn on_machine(
     telemetry::configure(config.id(), &config.node.name, &config.log);
     check_sections_of_apps(&config, &apps)?;
 
+    tracing::debug!(node = %config.id(), "start: loading the certificates");
     let credentials = certificates::credentials(&config)?;
     let credentials = issuer::renew_if_expired(&config, credentials)?;
     let https = Https::load(&config)?;
     program_metrics::collect_from_now_on();
 
     // Binding has no lasting effect, so it comes before the first write.
+    tracing::debug!(node = %config.id(), http = %config.listen.http, "start: binding the listeners");
     let connections_max = process::http_connections_max(process::raise_open_files_max());
     let http = Bound::bind(config.listen.http).await?;
     let http = http.connections_max(connections_max).tls(https.as_ref().map(Https::tls));
     #[cfg(feature = "node")]
     let listeners = Listeners::bind(&config).await?;
 
+    tracing::debug!(node = %config.id(), dir = %config.node.dir.display(), "start: claiming the data directory");
     let claim = claim_data_dir(&config)?;
     let incarnation = claim.incarnation;
 
+    tracing::debug!(node = %config.id(), %incarnation, is_new = claim.is_new, "start: opening and verifying the data");
     let storage = open_storage(&config, incarnation)?;
     let machine = Machine { claim, http, https, validity: credentials.validity(), other_cores };
 
+    tracing::debug!(node = %config.id(), quic = %config.listen.quic, "start: listening for other nodes");
     let system = System::new(config.id(), incarnation);
     let mut cluster_config = cluster_config(&config, incarnation, credentials)?;
     add_remembered_cores(&mut cluster_config, &config)?;
@@ -112,6 +119,7 @@ pub(super) async fn on_machine(
     ))
     .await;
     if started.is_err() {
+        tracing::debug!(node = %config.id(), "start has failed: closing the connections");
         cluster.shutdown().await;
     }
     started
@@ -127,6 +135,7 @@ async fn repair_and_compose(
     machine: Machine,
     #[cfg(feature = "node")] listeners: Listeners,
 ) -> Result<Node, StartError> {
+    tracing::debug!(node = %config.id(), "start: checking whether the data needs a repair");
     let (LogFiles { wal, snapshots }, repair) = repair::unless_intact(opened, config, &cluster, &disk).await?;
     if config.role() == Role::Core {
         guarded.guard_log(&config.node.dir).map_err(|source| unwritable(config, source))?;
@@ -157,6 +166,7 @@ pub(super) async fn compose(
     machine: Option<Machine>,
     #[cfg(feature = "node")] listeners: Listeners,
 ) -> Result<Node, StartError> {
+    tracing::debug!(node = %config.id(), "start: finding the founders of the cluster");
     let founders = discovery::founders(config, &cluster).await?;
 
     // The tree only collects children. None of them runs before the last step.
@@ -164,6 +174,7 @@ pub(super) async fn compose(
     let context = Context::new(&config.node.name, &founders, cluster.clone(), system);
     let handle = Handle::new(context, &tree.0, &config.background);
 
+    tracing::debug!(node = %config.id(), ?founders, "start: reading the saved settings, alerts and directories");
     let settings = SettingsCopy::open(&handle.context, Arc::clone(&disk), &config.node.dir, &tree.0);
     handle.alerts().restore(Arc::clone(&disk), &config.node.dir);
 
@@ -198,6 +209,7 @@ pub(super) async fn compose(
         probes.check_if_alone(replicas).await;
     }
 
+    tracing::debug!(node = %config.id(), "start: preparing the admin API and the children that every node has");
     let backend = AdminBackend::new(config, handle.clone(), Arc::clone(&probes), subsystems);
     #[cfg(feature = "durable")]
     backend.inform_topics();
@@ -205,6 +217,7 @@ pub(super) async fn compose(
     foundation.supervise_cluster(probes);
     let serving = Serving::supervise(machine, &foundation, &running).await?;
 
+    tracing::debug!(node = %config.id(), "start: starting the supervision tree");
     let life_cycle = LifeCycle::start(&handle.context, serving.claim.as_ref());
     tree.0.start().await.map_err(StartError::Root)?;
     log_start(config, &cluster, &serving);

@@ -79,6 +79,7 @@ impl Probes {
             ));
         }
 
+        tracing::debug!(version = %newest, nodes = before.nodes.len(), "all nodes support the version, raising it");
         self.versions.adopt(newest).await;
         // These probes carry the new version, which each node adopts before it answers.
         let after = self.status().await.nodes;

@@ -29,6 +29,7 @@ impl Versions {
             cluster.expect_version();
         }
         if let Some(file) = &file {
+            tracing::debug!(version = %file.stored(), is_founding, "starting with the stored cluster version");
             cluster.raise_version(file.stored());
         }
 
@@ -81,6 +82,9 @@ impl Versions {
             Some(common) if founds => common.max(highest),
             _ => highest,
         };
+        if version > self.cluster.version() {
+            tracing::debug!(%version, %highest, founds, "voters have a higher cluster version, or found the cluster");
+        }
         self.adopt(version).await;
 
         if self.cluster.role() == Role::Edge && outcomes.values().any(|outcome| !matches!(outcome, Outcome::Silent)) {

@@ -49,6 +49,7 @@ impl ExclusionWatch {
 
         let removed = data_dir::read_ids_on(&*setup.disk, &dir, REMOVED_FILE)?;
         if removed.contains(&context.cluster.node()) {
+            tracing::debug!(?removed, "data directory records that this node was removed, so it stays excluded");
             context.cluster.set_removed_with(&removed);
         }
 
@@ -75,9 +76,11 @@ impl ExclusionWatch {
             self.check_files().await;
 
             if !is_removal_stored && let Some(nodes) = self.context.cluster.confirmed_removal() {
+                tracing::debug!(?nodes, "removal of this node is confirmed, recording it");
                 is_removal_stored = self.store_removal(nodes).await;
             }
             if !is_verification_requested && self.has_stopped_replica() {
+                tracing::debug!("a replica has stopped, so the next start must verify all files");
                 is_verification_requested = self.write(log_files::request_verification).await;
             }
             tiebeam_world::tick(CHECK_INTERVAL).await;
@@ -99,7 +102,12 @@ impl ExclusionWatch {
                 exclusions.begin(Exclusion::FilesLost);
             }
             Some(_) => {}
-            None => exclusions.end(Exclusion::FilesLost),
+            None => {
+                if let Some(file) = known {
+                    tracing::debug!(file = %file.display(), "lost file is back");
+                }
+                exclusions.end(Exclusion::FilesLost);
+            }
         }
     }
 

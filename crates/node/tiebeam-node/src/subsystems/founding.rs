@@ -67,6 +67,7 @@ impl Founding {
     /// Records that the cores now serve another cluster than the one that this node knew.
     pub(super) fn note_new_cluster(&self) {
         if !self.expects_new_cluster.swap(false, Ordering::Relaxed) {
+            tracing::debug!("cores serve a new cluster that no operator has announced");
             self.was_surprised.store(true, Ordering::Relaxed);
         }
     }
@@ -124,6 +125,7 @@ impl Founding {
         }
 
         let members = survey::others_up(cluster);
+        tracing::debug!(members = members.len(), "no core has data and all founders are up, announcing the founding");
         let requests = members.iter().map(|member| FoundingRequest::Found.send::<()>(cluster, member.node));
         let answers = join_all(requests).await;
         for (member, answer) in members.iter().zip(answers) {
@@ -149,6 +151,7 @@ impl Founding {
         cores.retain(|core| *core >= FIRST_ASSIGNED_ID && !founders.contains(core));
 
         for core in cores {
+            tracing::debug!(%core, "adding a core that had joined by token to the new cluster");
             if tiebeam_world::timeout(ADD_TIMEOUT, join_tokens::add_again(&self.context, core)).await.is_err() {
                 return Err(Problem::unavailable(format!(
                     "cluster is founded, but core {} isn't added; hint: run tiebeam cluster add for each spare core",

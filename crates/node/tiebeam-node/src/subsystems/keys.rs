@@ -44,6 +44,7 @@ impl Subsystem for KeyStore {
             } else if replicas.found_at_start().contains(&GroupId::META) {
                 Founding::Never
             } else {
+                tracing::debug!("this core is a spare without data, so it opens `meta` only when it is added");
                 return Ok(());
             };
             open_meta(replicas, replicas.founders().to_vec(), founding).await
@@ -140,5 +141,8 @@ async fn finish_opening(replicas: Replicas) {
 
 async fn open_meta(replicas: &Replicas, members: Vec<NodeId>, founding: Founding) -> Result<(), ReplicaError> {
     let config = GroupConfig { founding, ..GroupConfig::fast() };
-    replicas.open_with("meta".to_owned(), GroupId::META, members, config, KvState::of_cluster).await.map(drop)
+    tracing::debug!(?members, ?founding, "opening the replica of `meta`");
+    replicas.open_with("meta".to_owned(), GroupId::META, members, config, KvState::of_cluster).await?;
+    tracing::debug!("replica of `meta` is open");
+    Ok(())
 }

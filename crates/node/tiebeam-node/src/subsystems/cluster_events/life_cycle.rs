@@ -48,6 +48,8 @@ impl LifeCycle {
             None => LastStop::Unknown,
         };
 
+        tracing::debug!(?last_stop, "read how the previous run has ended");
+
         let role = context.cluster.role().to_string();
         let incarnation = context.cluster.incarnation().0;
         let version = env!("CARGO_PKG_VERSION");

@@ -84,9 +84,11 @@ impl Founder {
             tracing::warn!(%error, "permit to found the cluster can't be moved to the data directory, and is ignored");
         }
         if self.is_certain {
+            tracing::debug!("this founder has its data or is embedded, so it asks no member before it opens");
             return;
         }
 
+        tracing::debug!(founders = ?self.replicas.founders(), "this founder has no data, and holds the founding");
         self.hold().hold();
         self.probes.hold_founding();
 
@@ -104,14 +106,17 @@ impl Founder {
             let is_refused = !self.is_certain && matches!(self.survey().await, Verdict::Refuse(_));
             tiebeam_world::sleep(if is_refused { REFUSED_SURVEY_INTERVAL } else { SURVEY_INTERVAL }).await;
         }
+        tracing::debug!(is_held = self.hold().is_held(), "this founder takes part in `meta`");
         *lock(&self.refusal) = None;
         self.use_up_permit().await;
 
         if self.hold().is_held() {
+            tracing::debug!("this founder has rejoined, and waits for the layout before it opens other groups");
             // Other groups may have left their founders, which would all be empty.
             self.context.layout.changed_from(None).await;
             tiebeam_world::sleep(LAYOUT_TIME).await;
             self.hold().release();
+            tracing::debug!("hold on the founding of groups is released");
         }
 
         self.mark_once_grown().await;
@@ -175,6 +180,9 @@ impl Founder {
         }
 
         let verdict = lock(&self.decision).decide(&authority, &answers, tiebeam_world::now());
+        if verdict == Verdict::Wait {
+            tracing::debug!(?authority, ?answers, "too early to found: members may still connect or answer");
+        }
         self.record(&verdict);
 
         if verdict != Verdict::Found {
@@ -202,14 +210,19 @@ impl Founder {
             Ok((true, _)) => Authority::Permit,
             Ok((false, None)) => by_configuration,
             Ok((false, Some(file))) => Authority::Forbidden(file),
-            Err(_) => Authority::Forbidden(mark),
+            Err(error) => {
+                tracing::debug!(%error, "permit and mark can't be read, so the founding counts as forbidden");
+                Authority::Forbidden(mark)
+            }
         }
     }
 
     fn record(&self, verdict: &Verdict) {
         let mut recorded = lock(&self.refusal);
         let Verdict::Refuse(refusal) = verdict else {
-            *recorded = None;
+            if recorded.take().is_some() {
+                tracing::debug!(?verdict, "this core no longer refuses to found the cluster");
+            }
             return;
         };
 
@@ -228,6 +241,7 @@ impl Founder {
             if !files.has_permit() {
                 return Ok(());
             }
+            tracing::debug!("permit to found the cluster is used up, replacing it by the mark");
             let marked = files.set_mark();
             files.remove_permit()?;
             marked
@@ -246,6 +260,7 @@ impl Founder {
             layout = self.context.layout.changed_from(Some(&layout)).await;
         }
 
+        tracing::debug!(cores = ?layout.cores, "cluster has a core that isn't a founder, forbidding a new founding");
         if let Err(error) = self.forbid_founding().await {
             tracing::warn!(%error, "cluster has grown, and this core could found a second one if it lost its data");
         }

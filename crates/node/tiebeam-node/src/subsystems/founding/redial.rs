@@ -15,6 +15,7 @@ const DIAL_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) async fn run(context: &Context) {
     let cluster = &context.cluster;
     let mut events = cluster.subscribe();
+    let mut is_dialling = false;
 
     loop {
         let layout = context.layout.layout();
@@ -22,10 +23,18 @@ pub(super) async fn run(context: &Context) {
         let is_reached = |founder: &NodeId| *founder == cluster.node() || cluster.is_up(*founder);
 
         if founders.is_empty() || founders.iter().any(is_reached) {
+            if is_dialling {
+                tracing::debug!(?founders, "a founder is reached again, ending the dials without backoff");
+                is_dialling = false;
+            }
             if events.next().await.is_none() {
                 return std::future::pending().await;
             }
         } else {
+            if !is_dialling {
+                tracing::debug!(?founders, "no founder is reached, dialling all of them without backoff");
+                is_dialling = true;
+            }
             for founder in &founders {
                 cluster.redial_core(*founder);
             }

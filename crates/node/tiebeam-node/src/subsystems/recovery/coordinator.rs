@@ -90,7 +90,10 @@ impl Coordinator<'_> {
                     let hint = "try again when all surviving cores run this program and reach each other";
                     return Err(Problem::unavailable(format!("recovery can't be planned: {reason}; hint: {hint}")));
                 }
-                Err(StepError::NotYet(_)) => tiebeam_world::sleep(PAUSE).await,
+                Err(StepError::NotYet(reason)) => {
+                    tracing::debug!(reason, pause = ?PAUSE, "recovery: no plan can be made yet, retrying");
+                    tiebeam_world::sleep(PAUSE).await;
+                }
             }
         }
     }
@@ -108,6 +111,7 @@ impl Coordinator<'_> {
                 // The groups have got their majorities back, and no core had to be given up.
                 Err(StepError::Refused(Refusal::NotNeeded | Refusal::OnlyEmpty)) if lost.is_empty() => return,
                 Err(error) => {
+                    tracing::debug!(%error, pause = ?PAUSE, "recovery: step has failed, retrying");
                     *waits_for = error.to_string();
                     tiebeam_world::sleep(PAUSE).await;
                 }
@@ -120,6 +124,8 @@ impl Coordinator<'_> {
         let has_epochs = self.context.cluster.version() >= ClusterVersion::V4;
         if has_epochs && *epoch == NewEpoch::Begun {
             #[cfg(feature = "durable")]
+            tracing::debug!("recovery: fencing the transactional producers");
+            #[cfg(feature = "durable")]
             self.fence_producers().await?;
             *epoch = NewEpoch::ProducersFenced;
         }
@@ -130,25 +136,31 @@ impl Coordinator<'_> {
 
         // The branches are the steps in this module's documentation. Each call takes the first one that is due.
         if plan.survivors.values().any(|report| !lost.is_subset(&report.refused)) {
+            tracing::debug!(?lost, "recovery: making the survivors refuse the lost cores");
             let request = Request::Refuse(lost.clone());
             let answers = join_all(plan.survivors.keys().map(|core| self.send::<()>(*core, &request))).await;
             answers.into_iter().collect::<Result<(), _>>()?;
         } else if let Some(meta) = groups.first().filter(|group| group.id == GroupId::META) {
+            tracing::debug!("recovery: continuing `meta`");
             self.continue_group(meta, &plan.survivors).await?;
             *epoch = NewEpoch::Begun;
         } else if has_epochs && *epoch == NewEpoch::NotBegun && !(plan.is_recorded && groups.is_empty()) {
+            tracing::debug!("recovery: beginning a new epoch");
             let begun = self.context.kv.begin_epoch(EpochCause::Recovery, 0).await;
             begun.map_err(|error| StepError::NotYet(format!("no epoch can begin: {}", error_chain(&error))))?;
             *epoch = NewEpoch::Begun;
         } else if !plan.is_recorded {
+            tracing::debug!(?lost, "recovery: removing the lost cores from the layout");
             let removed = self.context.layout.remove_lost(lost).await;
             removed
                 .map_err(|error| StepError::NotYet(format!("lost cores can't be removed: {}", error_chain(&error))))?;
         } else if !lost.is_subset(&self.context.layout.layout().removed) {
             return Err(StepError::NotYet("this core hasn't read the new layout".to_owned()));
         } else if groups.is_empty() {
+            tracing::debug!(?lost, "recovery: no step is left");
             return Ok(0);
         } else {
+            tracing::debug!(groups = groups.len(), "recovery: continuing the other groups");
             let all: Vec<_> = groups.iter().map(|group| self.continue_group(group, &plan.survivors).boxed()).collect();
             let results: Vec<_> = stream::iter(all).buffer_unordered(CONCURRENT_GROUPS_MAX).collect().await;
             results.into_iter().collect::<Result<(), _>>()?;
@@ -164,7 +176,9 @@ impl Coordinator<'_> {
         for (core, answer) in join_all(connected_cores(self.context).into_iter().map(ask)).await {
             match answer {
                 Ok(report) => drop(reports.insert(core, report)),
-                Err(RequestError::Unreachable(_)) => {}
+                Err(RequestError::Unreachable(_)) => {
+                    tracing::debug!(%core, "recovery: core is unreachable, and left out")
+                }
                 Err(error) => return Err(failed(core, &error)),
             }
         }
@@ -218,6 +232,7 @@ impl Coordinator<'_> {
             committed: group.committed().map(|(position, _)| position),
             command: self.first_command(group.id),
         };
+        tracing::debug!(group = %group.id, %core, "recovery: making a replica the only voter");
         self.send(core, &Request::Force(order)).await
     }
 

@@ -75,6 +75,9 @@ fn exclude_if_outnumbered(cluster: &Cluster, replicas: &Replicas) {
     foreign.retain(|member| member.live && voters.contains(&member.node) && cluster.is_foreign(member.node));
 
     if 2 * foreign.len() > voters.len() {
+        if !cluster.exclusions().contains(Exclusion::ForeignData) {
+            tracing::debug!(foreign = foreign.len(), ?voters, "most voters have the data of another cluster");
+        }
         cluster.exclusions().begin(Exclusion::ForeignData);
     } else {
         cluster.exclusions().end(Exclusion::ForeignData);

@@ -62,7 +62,11 @@ async fn check(cluster: &Cluster) -> Result<(), Obstacle> {
         return Err(Obstacle::NoMajority);
     }
     let leader = client.leader_hint(GroupId::META).ok_or(Obstacle::NoMajority)?;
-    let inventory = message::send(cluster, leader, &Request::Inventory).await.map_err(|_| Obstacle::NoMajority)?;
+    let inventory = message::send(cluster, leader, &Request::Inventory).await;
+    let inventory = inventory.map_err(|error| {
+        tracing::debug!(%leader, %error, "leader of `meta` hasn't listed the groups");
+        Obstacle::NoMajority
+    })?;
 
     let answers = join_all(cores.iter().map(|core| message::send::<Report>(cluster, *core, &Request::Report))).await;
     let reports = cores.into_iter().zip(answers).filter_map(|(core, answer)| Some((core, answer.ok()?))).collect();
