@@ -101,6 +101,7 @@ impl Sender {
             refusals: Mutex::default(),
             awaited_from,
         };
+
         let task = tiebeam_world::spawn("durable.outbox", task.run(ends).instrument(span));
         Self { end, _task: task.into_guard() }
     }
@@ -140,7 +141,14 @@ impl Task {
 
             self.writer = None;
             let pause = RETRY.delay(failures, tiebeam_world::random());
-            tracing::debug!(partition = self.partition, to = %self.to, failures, ?pause, error, "outbox not sent, retrying");
+            tracing::debug!(
+                partition = self.partition,
+                to = %self.to,
+                failures,
+                ?pause,
+                error,
+                "outbox not sent, retrying"
+            );
             tiebeam_world::sleep(pause).await;
             failures = failures.saturating_add(1);
         }

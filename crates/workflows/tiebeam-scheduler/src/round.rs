@@ -163,6 +163,7 @@ async fn cancel_replaced(workflows: &Workflows, spec: &ScheduleSpec, runs: &mut 
     let (Overlap::Cancel, Some(running), Some(next)) = (spec.overlap, &mut runs.running, runs.waiting.front()) else {
         return Ok(());
     };
+
     if !running.is_cancelled && !running.is_backfill && !next.is_delayed {
         match workflows.cancel(&running.id, &format!("schedule {} replaces it by {}", spec.name, next.id(spec))).await {
             Ok(()) => {
@@ -176,7 +177,12 @@ async fn cancel_replaced(workflows: &Workflows, spec: &ScheduleSpec, runs: &mut 
             Err(OperateError::Workflows(error)) => return Err(error),
             // The next round sees that it has finished, or else tries again.
             Err(error) => {
-                tracing::debug!(schedule = spec.name, instance = running.id, %error, "run of a schedule can't be cancelled")
+                tracing::debug!(
+                    schedule = spec.name,
+                    instance = running.id,
+                    %error,
+                    "run of a schedule can't be cancelled"
+                )
             }
         }
     }

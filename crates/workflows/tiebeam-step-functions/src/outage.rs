@@ -20,7 +20,10 @@ pub(crate) async fn or_retry<T>(
     tokio::select! {
         biased;
         result = work => result,
-        outage = availability.until_unable_for(GRACE) => { tracing::debug!(%outage, "giving up a request during an outage"); Err(Fault::unavailable(outage)) }
+        outage = availability.until_unable_for(GRACE) => {
+            tracing::debug!(%outage, "giving up a request during an outage");
+            Err(Fault::unavailable(outage))
+        }
     }
 }
 

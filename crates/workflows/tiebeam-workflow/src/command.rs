@@ -149,7 +149,7 @@ pub enum TaskReport {
         /// Its result, as JSON text.
         output: Bytes,
     },
-    /// The task failed.
+    /// The task failed. The `Retry` and `Catch` of its state decide what follows.
     Failed {
         /// Name of the error, which definitions can retry and catch.
         error: String,

@@ -102,8 +102,8 @@ impl Proposer {
         })
     }
 
-    /// Commits the command of a client as [`Proposer::propose`] does. Returns it if it can't share an entry with others,
-    /// or if the log has stalled; the log then proposes it by itself.
+    /// Commits the command of a client as [`Proposer::propose`] does. Returns it if it can't share an entry with
+    /// others, or if the log has stalled; the log then proposes it by itself.
     pub(crate) fn propose_encoded(&self, encoded: Bytes) -> Result<BatchedReply, Bytes> {
         if self.is_stalled() {
             tracing::debug!(stalled_after = ?STALLED_AFTER, "entry in flight is slow, so a command bypasses the batch");

@@ -33,7 +33,11 @@ impl Engine {
                 Some(outcome) => self.integrate(started, outcome),
                 None => {
                     if let Some(activation) = self.active.get_mut(&started.actor).filter(|_| is_down) {
-                        tracing::debug!(actor = %started.actor, node = %host.node, "host has run no job, trying another");
+                        tracing::debug!(
+                            actor = %started.actor,
+                            node = %host.node,
+                            "host has run no job, trying another"
+                        );
                         activation.attempt.skip(started.host, None);
                     }
                     self.release(started.actor);

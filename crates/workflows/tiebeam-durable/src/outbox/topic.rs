@@ -101,7 +101,12 @@ impl Task {
             // No row has a partition yet, so keys may be spread anew.
             surplus = vec![0; appended.len()];
         } else {
-            tracing::debug!(partition = self.partition, to = %self.to, ?surplus, "skipping rows that the topic has already");
+            tracing::debug!(
+                partition = self.partition,
+                to = %self.to,
+                ?surplus,
+                "skipping rows that the topic has already"
+            );
         }
 
         // This differs if the topic was created again, has grown, or is from a later moment of a backup.

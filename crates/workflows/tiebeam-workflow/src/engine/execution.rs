@@ -534,7 +534,9 @@ impl Runner {
                 self.position = position;
                 self.is_asleep = sleep.is_some();
                 if !may_be_retried {
-                    succeeded_once.iter().for_each(|task| task.mark_final());
+                    for task in &succeeded_once {
+                        task.mark_final();
+                    }
                 }
                 self.cancel_unneeded_children();
                 (ends || sleep.is_some()).then_some(Exit::Ended)

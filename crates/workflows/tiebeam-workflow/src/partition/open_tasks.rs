@@ -125,7 +125,9 @@ impl OpenTasks {
 
     /// Adds all tasks of an instance that begins to run.
     pub(super) fn add_all(&mut self, id: &str, instance: &Instance) {
-        instance.open_tasks().for_each(|(task, awaited)| self.add(id, task, awaited));
+        for (task, awaited) in instance.open_tasks() {
+            self.add(id, task, awaited);
+        }
     }
 
     /// Removes all tasks of an instance that doesn't run any more.

@@ -95,7 +95,8 @@ impl Partition {
     }
 
     pub(super) fn apply_restore(&mut self, RestoreCommand { id, step }: RestoreCommand) -> RestoreReply {
-        if matches!(self.restoration, Restoration::Paused { id: known } | Restoration::Started { id: known } if known == id)
+        if let Restoration::Paused { id: known } | Restoration::Started { id: known } = self.restoration
+            && known == id
         {
             if step == RestoreStep::Start {
                 self.restoration = Restoration::Started { id };

@@ -113,7 +113,12 @@ impl Driver<'_> {
             }
             // The record broke a limit, so the instance becomes stuck with that reason.
             Ok(Reply::Refused(refusal)) if count > 1 || self.code.is_running() => {
-                tracing::debug!(instance = self.run.id(), position, %refusal, "record refused, so the instance is stuck");
+                tracing::debug!(
+                    instance = self.run.id(),
+                    position,
+                    %refusal,
+                    "record refused, so the instance is stuck"
+                );
                 self.code.abandon();
                 self.run.set_stuck_at(position, refusal.to_string());
                 None

@@ -143,6 +143,7 @@ impl Run {
             state.replay(recorded);
         }
         state.unclaimed = state.steps.len();
+
         Self {
             id,
             definition: String::new(),

@@ -4,8 +4,8 @@
 //! outcome is returned as it is. Otherwise the step waits until the events before it are committed, and makes attempts
 //! until one succeeds or none is left.
 //!
-//! This file writes nothing itself. It adds events to the buffer of the run, and `drive.rs` proposes them. A *ticket* is
-//! the number of events that the journal must have before something may begin.
+//! This file writes nothing itself. It adds events to the buffer of the run, and `drive.rs` proposes them. A *ticket*
+//! is the number of events that the journal must have before something may begin.
 
 use std::fmt;
 use std::sync::Arc;

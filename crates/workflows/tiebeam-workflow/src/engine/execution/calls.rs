@@ -109,12 +109,14 @@ impl Runner {
         let child = Child::of(request);
         let waits_for = child.as_ref().and_then(|child| child.as_ref().ok()).filter(|child| child.is_awaited());
         let waits_for = waits_for.map(|child| child.id.clone());
+
         let work = match child {
             Some(child) => self.start_child(child, self.execution.attempts(request)),
             None => self.call(request),
         };
         let context = RequestContext::new(self.execution.definition(), self.id.as_str().into(), self.started_ms);
         let work = context.scope(work);
+
         let task = async move {
             // An error means that the instance has stopped.
             let _ = outcomes.send((id, work.await)).await;

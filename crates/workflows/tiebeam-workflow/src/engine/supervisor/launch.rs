@@ -166,7 +166,13 @@ impl<R: Replica> InstanceSupervisor<R> {
 
         let host = placement.id(ctx.pid());
         if load.journal.position() > 0 {
-            tracing::debug!(instance = id, term = self.term, node = %host.node, events = size.events, "instance continues from its journal");
+            tracing::debug!(
+                instance = id,
+                term = self.term,
+                node = %host.node,
+                events = size.events,
+                "instance continues from its journal"
+            );
         }
         let has_other_hosts = self.watch_other_hosts(&slot.key, host);
         let mismatch = Arc::new(Mismatch::new(has_alternative, host, slot.unreadable.clone(), has_other_hosts));
