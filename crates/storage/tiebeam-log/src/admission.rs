@@ -74,6 +74,7 @@ impl Admission {
         let path = dir.join(ADMITTED_FILE);
         let granted = match record_file::read(&path, &*disk) {
             Ok(bytes) => record_file::decode(&bytes).unwrap_or_else(|reason| {
+                let reason = reason.to_string();
                 tracing::error!(file = %path.display(), reason, "record of admitted copies is damaged and ignored");
                 AdmittedCopies::new()
             }),

@@ -10,6 +10,8 @@
 //!
 //! `Client::request_leader` is that loop, and `group/serve.rs` is the replica's side.
 
+mod attempt;
+
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,6 +26,7 @@ use tiebeam_resilience::Backoff;
 use tiebeam_wire::{ClusterVersion, GroupId, NodeId, codec};
 use tiebeam_world::{ClusterClock, lock};
 
+use self::attempt::{Attempt, AttemptError};
 use crate::message::{COMMAND_BYTES_MAX, GroupReply, Kind, WIRE_VERSION, envelope, open_envelope};
 use crate::transport::{Channel, Transport, TransportError};
 
@@ -149,16 +152,17 @@ const REDIRECTS_MAX: u32 = 4;
 /// The pauses before the next replica is asked.
 const RETRY_BACKOFF: Backoff = Backoff { first: Duration::from_millis(20), max: Duration::from_millis(250) };
 
-/// The outcome of one attempt at one replica.
-enum Attempt {
-    /// The state machine's reply.
-    Done(Bytes),
-    /// The named node leads.
-    Redirected(NodeId),
-    /// The attempt has no outcome: the replica may or may not have acted on it.
-    Failed(String),
-    /// The replica has no new answer to a [`Client::query_stale`].
-    Nothing,
+/// Why the request of a program that isn't a node wasn't forwarded, or got no answer.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ForwardError {
+    #[error("request has no valid envelope")]
+    NoEnvelope,
+    #[error(transparent)]
+    Excluded(ClientError),
+    #[error("group has no known leader")]
+    NoLeader,
+    #[error(transparent)]
+    Attempt(#[from] AttemptError),
 }
 
 impl Client {
@@ -270,7 +274,7 @@ impl Client {
             let waited = || tiebeam_world::now().since(start);
             let request = envelope(route.group, kind, &body);
 
-            let last = loop {
+            let failure = loop {
                 self.check_exclusions(route.group, kind, timeout).await?;
 
                 // The probe may be repeated safely, and leaves the working leader as the hint.
@@ -280,21 +284,21 @@ impl Client {
                 let left = timeout.saturating_sub(waited());
                 let answer = match self.transport.request(leader, Channel::Group, request.clone(), left).await {
                     Ok(answer) => answer,
-                    Err(error) => break error.to_string(),
+                    Err(error) => break AttemptError::Transport(error),
                 };
 
                 match codec::decode::<GroupReply>(WIRE_VERSION, &answer) {
                     Ok(GroupReply::Done(reply)) => return Ok(reply),
                     // The leader has changed since the probe, and has appended nothing.
                     Ok(GroupReply::NotLeader(_) | GroupReply::Nothing) => {}
-                    Ok(GroupReply::Unavailable(reason)) => break format!("{leader}: {reason}"),
-                    Err(error) => break format!("{leader} gave an unreadable answer: {error}"),
+                    Ok(GroupReply::Unavailable(reason)) => break AttemptError::Unavailable { node: leader, reason },
+                    Err(cause) => break AttemptError::Unreadable { node: leader, cause },
                 }
 
                 tiebeam_world::sleep(RETRY_BACKOFF.first).await;
             };
 
-            Err(ClientError { group: route.group, waited: waited(), last })
+            Err(ClientError { group: route.group, waited: waited(), last: failure.to_string() })
         })
     }
 
@@ -337,14 +341,14 @@ impl Client {
 
                 let attempt = match to {
                     Some(node) => self.attempt(node, &body, ATTEMPT_TIMEOUT).await,
-                    None => Attempt::Failed("group has no replicas".to_owned()),
+                    None => Attempt::Failed(AttemptError::NoReplicas),
                 };
                 let waited = tiebeam_world::now().since(start);
 
                 match attempt {
                     Attempt::Done(bytes) => return Ok(Some(bytes)),
-                    Attempt::Failed(last) if last.ends_with(LACKS_DURABLE) => {
-                        return Err(ClientError { group: route.group, waited, last });
+                    Attempt::Failed(failure) if lacks_feature(&failure) => {
+                        return Err(ClientError { group: route.group, waited, last: failure.to_string() });
                     }
                     Attempt::Nothing if waited >= timeout => return Ok(None),
                     // This replica may be disconnected from the leader, so the next one is asked.
@@ -428,8 +432,8 @@ impl Client {
                 let left = timeout.saturating_sub(tiebeam_world::now().since(start));
                 let attempt = match to {
                     Some(node) if !left.is_zero() => self.attempt(node, &request, left.min(attempt_timeout)).await,
-                    Some(_) => Attempt::Failed("no time left".to_owned()),
-                    None => Attempt::Failed("group has no replicas".to_owned()),
+                    Some(_) => Attempt::Failed(AttemptError::NoTimeLeft),
+                    None => Attempt::Failed(AttemptError::NoReplicas),
                 };
 
                 match attempt {
@@ -442,19 +446,20 @@ impl Client {
                     Attempt::Redirected(_) | Attempt::Nothing => {
                         to = self.back_off_to_next(route, to, &mut round).await
                     }
-                    Attempt::Failed(last) => {
-                        let waited = tiebeam_world::now().since(start);
-                        if last.ends_with(LACKS_DURABLE) {
-                            return Err(ClientError { group: route.group, waited, last });
-                        }
-                        if waited >= timeout {
-                            // The last attempt was cut short, so the previous error is more informative.
-                            let last = previous_failure.filter(|_| left < attempt_timeout).unwrap_or(last);
-                            return Err(ClientError { group: route.group, waited, last });
-                        }
+                    Attempt::Failed(failure) => {
+                    let waited = tiebeam_world::now().since(start);
+                    if lacks_feature(&failure) {
+                    return Err(ClientError { group: route.group, waited, last: failure.to_string() });
+                    }
+                    if waited >= timeout {
+                    // If the last attempt was cut short, the previous failure says more.
+                    let was_cut_short = left < attempt_timeout;
+                    let failure = previous_failure.filter(|_| was_cut_short).unwrap_or(failure);
+                    return Err(ClientError { group: route.group, waited, last: failure.to_string() });
+                    }
 
-                        tracing::debug!(group = %route.group, node = ?to, last, "group gave no answer, retrying");
-                        previous_failure = Some(last);
+                    tracing::debug!(group = %route.group, node = ?to, ?kind, %failure, "group gave no answer, retrying");
+                    previous_failure = Some(failure);
                         self.retries.fetch_add(1, Ordering::Relaxed);
                         was_tried_before = true;
                         self.remember_leader(route.group, None);
@@ -468,13 +473,13 @@ impl Client {
 
     /// Forwards the request of a program that isn't a node, once; `addressed` is the replica that it addressed. Returns
     /// the group's answer or an error. Only the program knows whether it may send the request again.
-    pub(crate) async fn forward(&self, addressed: NodeId, request: &Bytes) -> Result<Bytes, String> {
-        let (group, kind, _) = open_envelope(request.clone()).ok_or("request has no valid envelope")?;
-        self.check_exclusions(group, kind, Duration::ZERO).await.map_err(|error| error.last)?;
+    pub(crate) async fn forward(&self, addressed: NodeId, request: &Bytes) -> Result<Bytes, ForwardError> {
+        let (group, kind, _) = open_envelope(request.clone()).ok_or(ForwardError::NoEnvelope)?;
+        self.check_exclusions(group, kind, Duration::ZERO).await.map_err(ForwardError::Excluded)?;
 
         let replicas = self.replicas(&Route { group, replicas: vec![addressed] });
         let leader = if kind == Kind::Peek { None } else { self.leader_hint(group) };
-        let mut to = leader.or_else(|| random_replica(&replicas)).ok_or("group has no replicas")?;
+        let mut to = leader.or_else(|| random_replica(&replicas)).ok_or(AttemptError::NoReplicas)?;
         for _ in 0..REDIRECTS_MAX {
             let reply = match self.attempt(to, request, FORWARD_TIMEOUT + transfer_time(request)).await {
                 Attempt::Done(bytes) => GroupReply::Done(bytes),
@@ -485,9 +490,9 @@ impl Client {
                     continue;
                 }
                 Attempt::Redirected(_) => break,
-                Attempt::Failed(reason) => {
+                Attempt::Failed(failure) => {
                     self.remember_leader(group, None);
-                    return Err(reason);
+                    return Err(failure.into());
                 }
             };
 
@@ -496,7 +501,7 @@ impl Client {
             }
             return Ok(codec::encode(WIRE_VERSION, &reply).into());
         }
-        Err("group has no known leader".to_owned())
+        Err(ForwardError::NoLeader)
     }
 
     /// Fails within `timeout` if this node is out of its cluster, and may not send a request of `kind`.
@@ -516,16 +521,16 @@ impl Client {
     async fn attempt(&self, node: NodeId, request: &Bytes, timeout: Duration) -> Attempt {
         let answer = match self.transport.request(node, Channel::Group, request.clone(), timeout).await {
             Ok(answer) => answer,
-            Err(error) => return Attempt::Failed(error.to_string()),
+            Err(error) => return Attempt::Failed(AttemptError::Transport(error)),
         };
 
         match codec::decode(WIRE_VERSION, &answer) {
             Ok(GroupReply::Done(bytes)) => Attempt::Done(bytes),
             Ok(GroupReply::Nothing) => Attempt::Nothing,
             Ok(GroupReply::NotLeader(Some(leader))) => Attempt::Redirected(leader),
-            Ok(GroupReply::NotLeader(None)) => Attempt::Failed(format!("{node} knows no leader")),
-            Ok(GroupReply::Unavailable(reason)) => Attempt::Failed(format!("{node}: {reason}")),
-            Err(error) => Attempt::Failed(format!("{node} gave an unreadable answer: {error}")),
+            Ok(GroupReply::NotLeader(None)) => Attempt::Failed(AttemptError::NoLeader(node)),
+            Ok(GroupReply::Unavailable(reason)) => Attempt::Failed(AttemptError::Unavailable { node, reason }),
+            Err(cause) => Attempt::Failed(AttemptError::Unreadable { node, cause }),
         }
     }
 
@@ -544,6 +549,12 @@ impl Client {
         *round = round.saturating_add(1);
         next_replica(&self.replicas(route), last)
     }
+}
+
+/// Returns whether the cores lack the feature that the request needs, so that no further attempt can succeed.
+fn lacks_feature(failure: &AttemptError) -> bool {
+    // The reason may have passed through another node, as text.
+    failure.to_string().ends_with(LACKS_DURABLE)
 }
 
 /// Refuses a request that no attempt could deliver.

@@ -35,27 +35,28 @@ struct Differences(String);
 
 impl Differences {
     fn on_disk<T: Serialize + DeserializeOwned + Debug>(&mut self, name: &str, value: &T, golden: &str) {
-        self.check(name, value, &to_disk(value), golden, |bytes| from_disk::<T>(bytes).map_err(|e| e.to_string()));
+        self.check(name, value, &to_disk(value), golden, |bytes| from_disk::<T>(bytes));
     }
 
     fn on_wire<T: Serialize + DeserializeOwned + Debug>(&mut self, name: &str, value: &T, golden: &str) {
-        let decode = |bytes: &[u8]| codec::decode::<T>(WIRE_VERSION, bytes).map_err(|e| e.to_string());
+        let decode = |bytes: &[u8]| codec::decode::<T>(WIRE_VERSION, bytes);
         self.check(name, value, &codec::encode(WIRE_VERSION, value), golden, decode);
     }
 
-    fn check<T: Debug>(
+    fn check<T: Debug, E: ToString>(
         &mut self,
         name: &str,
         value: &T,
         encoded: &[u8],
         golden: &str,
-        decode: impl Fn(&[u8]) -> Result<T, String>,
+        decode: impl Fn(&[u8]) -> Result<T, E>,
     ) {
         let hex = hex::encode(encoded);
         if hex != golden {
             writeln!(self.0, "{name}: encoded as {hex}").expect("writing to a string can't fail");
         }
-        let decoded = decode(&hex::decode(golden).expect("hex digits")).map(|decoded| format!("{decoded:?}"));
+        let decoded = decode(&hex::decode(golden).expect("hex digits"));
+        let decoded = decoded.map(|decoded| format!("{decoded:?}")).map_err(|error| error.to_string());
         if decoded != Ok(format!("{value:?}")) {
             writeln!(self.0, "{name}: decoded as {decoded:?}").expect("writing to a string can't fail");
         }

@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, RwLock};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt, stream};
+use futures::{FutureExt, StreamExt, TryFutureExt, stream};
 use tiebeam_metrics::{Histogram, Scrape};
 use tiebeam_storage::{SnapshotStore, Wal};
 use tiebeam_wire::{GroupId, NodeId, Role, codec};
@@ -34,7 +34,7 @@ use crate::active_replicas::ActiveReplicas;
 use crate::admission::AwaitedAdmission;
 use crate::config::{GROUPS_MAX, GroupConfig};
 use crate::elections::Elections;
-use crate::group::{ChangeError, Group, GroupStatus, Holders, OpenError, Parts, Recovery, Replica};
+use crate::group::{ChangeError, Group, GroupStatus, Holders, OpenError, Parts, Recovery, Refusal, Replica};
 use crate::heartbeats::{HeartbeatAnswers, HeartbeatBatcher, PendingReads};
 use crate::message::{Kind, WIRE_VERSION, open_envelope};
 use crate::placement_rules::PlacementRules;
@@ -456,7 +456,7 @@ impl Inner {
             let Some(starts) = self.starts.clone() else {
                 return futures::future::ready(Err("this node records no starts".to_owned())).boxed();
             };
-            return async move { starts.answer(asker.node, &body).await }.boxed();
+            return async move { starts.answer(asker.node, &body).await.map_err(|error| error.to_string()) }.boxed();
         }
         if kind == Kind::Admit
             && channel == Channel::Raft
@@ -466,25 +466,27 @@ impl Inner {
             return async move { Ok(starts.admission.answer(&*transport, asker.node, &body).await) }.boxed();
         }
         if kind == Kind::PeerLog && channel == Channel::Raft {
-            return futures::future::ready(self.describe_log(group, asker.node)).boxed();
+            return futures::future::ready(self.describe_log(group, asker.node).map_err(|error| error.to_string()))
+                .boxed();
         }
         if kind == Kind::CommittedUpTo && channel == Channel::Raft {
-            return self.find_committed(group, body);
+            return self.find_committed(group, body).map_err(|error| error.to_string()).boxed();
         }
 
         let replica = read_lock(&self.open).get(&group).cloned();
         let Some(replica) = replica else {
             return futures::future::ready(Err(format!("group {group} is not open on node {}", self.node))).boxed();
         };
+        let refuse = move |refusal: Refusal| report_refusal(group, kind, asker.node, &refusal);
         match channel {
-            Channel::Raft => async move { replica.serve_raft(kind, asker.node, &body).await }.boxed(),
+            Channel::Raft => async move { replica.serve_raft(kind, asker.node, &body).await.map_err(refuse) }.boxed(),
             Channel::Group => {
                 let lone_meta = self.lone_meta_asked_by(asker);
                 async move {
                     if let Some(meta) = lone_meta {
-                        Box::pin(meta.refuse_earlier_member(asker.node)).await?;
+                        Box::pin(meta.refuse_earlier_member(asker.node)).await.map_err(refuse)?;
                     }
-                    replica.serve_group(kind, asker, body).await
+                    replica.serve_group(kind, asker, body).await.map_err(refuse)
                 }
                 .boxed()
             }
@@ -526,7 +528,8 @@ impl Inner {
                 let Some(replica) = replica else {
                     return futures::future::ready(Err(format!("group {group} is not open"))).boxed();
                 };
-                async move { replica.serve_raft(Kind::Append, from, &body).await }.boxed()
+                let refuse = move |refusal: Refusal| report_refusal(group, Kind::Append, from, &refusal);
+                async move { replica.serve_raft(Kind::Append, from, &body).await.map_err(refuse) }.boxed()
             }
             _ => futures::future::ready(Err("not a heartbeat".to_owned())).boxed(),
         };
@@ -534,4 +537,10 @@ impl Inner {
         let answers = futures::future::join_all(heartbeats.into_iter().take(GROUPS_MAX).map(answer));
         async move { Ok(codec::encode::<HeartbeatAnswers>(WIRE_VERSION, &answers.await).into()) }.boxed()
     }
+}
+
+/// Logs why a replica has refused the request of the node `from`, and returns the text for that node.
+fn report_refusal(group: GroupId, kind: Kind, from: NodeId, refusal: &Refusal) -> String {
+    tracing::debug!(%group, ?kind, %from, %refusal, "replica refused a request");
+    refusal.to_string()
 }

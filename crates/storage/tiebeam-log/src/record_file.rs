@@ -12,6 +12,17 @@ use tiebeam_wire::codec;
 /// The version of the records on the disk.
 const VERSION: u8 = 1;
 
+/// Why a file doesn't hold a record.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Damage {
+    #[error("it is too short")]
+    TooShort,
+    #[error("its checksum is wrong")]
+    Checksum,
+    #[error(transparent)]
+    Undecodable(codec::DecodeError),
+}
+
 /// Writes a record as `[version][record][crc32c: u32 le]`.
 pub(crate) fn encode(record: &impl Serialize) -> Vec<u8> {
     let mut bytes = codec::encode(VERSION, record);
@@ -19,12 +30,12 @@ pub(crate) fn encode(record: &impl Serialize) -> Vec<u8> {
     bytes
 }
 
-pub(crate) fn decode<R: DeserializeOwned>(bytes: &[u8]) -> Result<R, String> {
-    let (record, checksum) = bytes.split_last_chunk::<4>().ok_or("it is too short")?;
+pub(crate) fn decode<R: DeserializeOwned>(bytes: &[u8]) -> Result<R, Damage> {
+    let (record, checksum) = bytes.split_last_chunk::<4>().ok_or(Damage::TooShort)?;
     if crc32c(record) != u32::from_le_bytes(*checksum) {
-        return Err("its checksum is wrong".to_owned());
+        return Err(Damage::Checksum);
     }
-    codec::decode_any_size(VERSION, record).map_err(|error| error.to_string())
+    codec::decode_any_size(VERSION, record).map_err(Damage::Undecodable)
 }
 
 pub(crate) fn read(path: &Path, disk: &dyn Disk) -> io::Result<Vec<u8>> {

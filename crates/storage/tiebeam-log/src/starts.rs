@@ -68,6 +68,15 @@ struct Announcement {
     start: Option<u64>,
 }
 
+/// Why the announcement of another node is refused.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AnnouncementError {
+    #[error("announcement can't be decoded: {0}")]
+    Undecodable(codec::DecodeError),
+    #[error("start of node {node} can't be recorded: {cause}")]
+    NotRecorded { node: NodeId, cause: io::Error },
+}
+
 /// The starts of a node and of its peers, recorded in its data directory. See
 /// [`Groups::start_verified`](crate::Groups::start_verified).
 #[derive(Debug)]
@@ -98,8 +107,7 @@ impl Starts {
         let record = match read(&dir.join(STARTS_FILE), &*disk) {
             Ok(bytes) => decode(&bytes).unwrap_or_else(|reason| {
                 tracing::error!(
-                    file = %dir.join(STARTS_FILE).display(),
-                    reason,
+                    file = %dir.join(STARTS_FILE).display(), reason = reason.to_string(),
                     "record of starts is damaged and ignored"
                 );
                 Record::default()
@@ -186,15 +194,14 @@ impl Starts {
 
     /// Answers another node: returns the latest start of that node that was announced before, and records the one that
     /// it announces now.
-    pub(crate) async fn answer(&self, from: NodeId, body: &[u8]) -> Result<Bytes, String> {
-        let Announcement { start } =
-            codec::decode(WIRE_VERSION, body).map_err(|error| format!("announcement can't be decoded: {error}"))?;
+    pub(crate) async fn answer(&self, from: NodeId, body: &[u8]) -> Result<Bytes, AnnouncementError> {
+        let Announcement { start } = codec::decode(WIRE_VERSION, body).map_err(AnnouncementError::Undecodable)?;
         let known = self.record.lock().await.others.get(&from).copied();
         if let Some(start) = start.filter(|start| known.is_none_or(|known| known < *start)) {
             let remember = self.change(|record| {
                 record.others.insert(from, start);
             });
-            remember.await.map_err(|error| format!("start of node {from} can't be recorded: {error}"))?;
+            remember.await.map_err(|cause| AnnouncementError::NotRecorded { node: from, cause })?;
         }
         Ok(codec::encode(WIRE_VERSION, &known).into())
     }
@@ -328,7 +335,7 @@ mod tests {
         };
         let bytes = encode(&record);
         assert_eq!(bytes[..bytes.len() - 4], [1, 7, 2, 1, 251, 44, 1, 1, 2, 9]);
-        assert_eq!(decode(&bytes), Ok(record));
+        assert_eq!(decode(&bytes).map_err(|error| error.to_string()), Ok(record));
         assert_eq!(codec::encode(WIRE_VERSION, &Announcement { start: Some(9) }), [1, 1, 9]);
     }
 

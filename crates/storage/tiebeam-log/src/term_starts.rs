@@ -71,6 +71,7 @@ impl TermStarts {
 
         match record_file::read(&path, &**disk) {
             Ok(bytes) => Ok(record_file::decode(&bytes).unwrap_or_else(|reason| {
+                let reason = reason.to_string();
                 tracing::warn!(file = %path.display(), reason, "record of purged terms is damaged and ignored");
                 Vec::new()
             })),

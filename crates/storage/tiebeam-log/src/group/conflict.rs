@@ -8,6 +8,7 @@ use futures::future::join_all;
 use tiebeam_wire::codec;
 
 use super::membership::ASK_TIMEOUT;
+use super::refusal::Refusal;
 use super::replica::Replica;
 use crate::message::{Kind, WIRE_VERSION, encode_request};
 use crate::raft_logging::filtered;
@@ -17,14 +18,14 @@ use crate::type_config::{LogId, Vote};
 const CONFLICT: &str = "its leader lacks committed entries that this replica has, so the replica keeps them";
 
 impl Replica {
-    /// Stops this replica if one of the `entries` of `leader` contradicts a committed one. The error is the reason.
+    /// Stops this replica if one of the `entries` of `leader` contradicts a committed one.
     pub(super) async fn keep_committed(
         &self,
         leader: &Vote,
         entries: impl IntoIterator<Item = LogId> + Send,
-    ) -> Result<(), String> {
+    ) -> Result<(), Refusal> {
         if let Some(reason) = self.shared.halted.get() {
-            return Err(reason.clone());
+            return Err(Refusal::Halted { reason: reason.clone() });
         }
 
         let store = self.store();
@@ -40,14 +41,14 @@ impl Replica {
         tracing::debug!(group = %self.id, %leader, %entry, %committed, "leader contradicts a committed entry");
         let reason = self.shared.halted.get_or_init(|| CONFLICT.to_owned());
         Box::pin(self.halt()).await;
-        Err(reason.clone())
+        Err(Refusal::Halted { reason: reason.clone() })
     }
 
     /// As [`Replica::keep_committed`], for a snapshot of `leader` that ends with `last`.
     ///
     /// A snapshot doesn't show the entries before its last one. If it lacks a committed one, a later term has begun
     /// before that entry, and the peers [remember where](crate::term_starts).
-    pub(super) async fn check_snapshot(&self, leader: &Vote, last: Option<LogId>) -> Result<(), String> {
+    pub(super) async fn check_snapshot(&self, leader: &Vote, last: Option<LogId>) -> Result<(), Refusal> {
         let mut entries = self.contradicting_entries_of_peers().await;
         entries.retain(|entry| Some(*entry) <= last);
         entries.extend(last);

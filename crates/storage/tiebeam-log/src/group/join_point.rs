@@ -16,6 +16,7 @@ use bytes::Bytes;
 use tiebeam_wire::{ClusterVersion, codec};
 
 use super::error::ChangeError;
+use super::refusal::Refusal;
 use super::replica::Replica;
 use crate::message::WIRE_VERSION;
 use crate::raft_wire::Candidacy;
@@ -45,9 +46,9 @@ impl Replica {
     }
 
     /// Refuses a candidate that lacks the join point.
-    pub(super) fn check_join_point(&self, candidacy: &Candidacy) -> Result<(), String> {
+    pub(super) fn check_join_point(&self, candidacy: &Candidacy) -> Result<(), Refusal> {
         if candidacy.last_log_id < self.store().join_point() {
-            return Err("candidate lacks entries that were committed before this replica joined".to_owned());
+            return Err(Refusal::CandidateLacksJoinPoint);
         }
         Ok(())
     }

@@ -38,6 +38,15 @@ impl fmt::Debug for Appended<'_> {
 /// The core has stalled or stopped, and may have appended the command.
 struct Stalled;
 
+/// Why it is unknown which of several commands are committed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum UnknownOutcome {
+    #[error("replica has stalled or stopped")]
+    Stalled,
+    #[error(transparent)]
+    NoReply(ProposeError),
+}
+
 impl Replica {
     /// See [`Group::append`](crate::Group::append).
     pub(crate) fn append_command(&self, command: Bytes, in_term: Option<Term>) -> BoxFuture<'_, Option<Appended<'_>>> {
@@ -46,19 +55,16 @@ impl Replica {
 
     /// Appends `commands` in their order and in one term, up to the first that is refused. Returns the replies to those
     /// before it.
-    ///
-    /// # Errors
-    /// The reason why it is unknown which of them are committed.
-    pub(super) async fn commit_all(&self, commands: Vec<Bytes>) -> Result<Vec<Bytes>, String> {
+    pub(super) async fn commit_all(&self, commands: Vec<Bytes>) -> Result<Vec<Bytes>, UnknownOutcome> {
         let mut term = None;
         let mut replies = Vec::new();
         for command in commands {
-            let appended = self.try_append(command, term).await.map_err(|Stalled| "replica has stalled or stopped")?;
+            let appended = self.try_append(command, term).await.map_err(|Stalled| UnknownOutcome::Stalled)?;
             let Some(appended) = appended else { break };
             term = Some(appended.term);
             replies.push(appended.reply);
         }
-        try_join_all(replies).await.map_err(|error| error.to_string())
+        try_join_all(replies).await.map_err(UnknownOutcome::NoReply)
     }
 
     /// Returns `None` if the command certainly wasn't appended.

@@ -81,14 +81,14 @@ impl Recovery {
     }
 
     /// Fails if the node's data isn't the cluster's, or the node is no member any more.
-    pub(super) fn check_serving(&self) -> Result<(), String> {
-        self.exclusions.check_reads().map_err(|exclusion| exclusion.to_string())
+    pub(super) fn check_serving(&self) -> Result<(), Exclusion> {
+        self.exclusions.check_reads()
     }
 
     /// Returns why the node's start isn't complete, if it isn't.
     pub(crate) fn unfinished_start(&self) -> Option<String> {
-        if let Err(reason) = self.check_serving() {
-            return Some(reason);
+        if let Err(exclusion) = self.check_serving() {
+            return Some(exclusion.to_string());
         }
         let has_opened_all = self.has_opened_all.load(Ordering::Acquire);
         match self.pending_of_start.load(Ordering::Relaxed) {

@@ -8,6 +8,7 @@ use openraft::LogIdOptionExt;
 use tiebeam_wire::{GroupId, NodeId, codec};
 
 use super::membership::ASK_TIMEOUT;
+use super::refusal::Refusal;
 use super::replica::Replica;
 use crate::message::{Kind, WIRE_VERSION, envelope};
 use crate::transport::{Channel, TransportError};
@@ -25,7 +26,7 @@ impl Replica {
 
     /// Refuses a leader or candidate if this replica has always been alone. The group has existed before then, and Raft
     /// would take the different entries of the two logs for the same ones.
-    pub(super) async fn refuse_earlier_group(&self) -> Result<(), String> {
+    pub(super) async fn refuse_earlier_group(&self) -> Result<(), Refusal> {
         if self.has_always_been_alone() { Err(self.record_second_founding().await) } else { Ok(()) }
     }
 
@@ -33,19 +34,19 @@ impl Replica {
     /// alone. The earlier group may have no leader, or this node may no longer be among its members.
     ///
     /// A log alone would prove nothing: a crash may have taken from this replica the entry that added a learner.
-    pub(crate) async fn refuse_earlier_member(&self, node: NodeId) -> Result<(), String> {
+    pub(crate) async fn refuse_earlier_member(&self, node: NodeId) -> Result<(), Refusal> {
         let request = envelope(self.id, Kind::Voters, &[]);
         let voters: Vec<NodeId> = match self.parts.transport.request(node, Channel::Raft, request, ASK_TIMEOUT).await {
-            Ok(answer) => codec::decode(WIRE_VERSION, &answer).map_err(|error| error.to_string())?,
+            Ok(answer) => codec::decode(WIRE_VERSION, &answer).map_err(Refusal::VotersUnreadable)?,
             // It has no replica, or an older program.
             Err(TransportError::Refused { .. }) => Vec::new(),
-            Err(error) => return Err(error.to_string()),
+            Err(error) => return Err(Refusal::VotersUnknown(error)),
         };
         if voters.iter().all(|voter| *voter == self.parts.node) { Ok(()) } else { self.refuse_earlier_group().await }
     }
 
     /// Returns the reason for the refusal.
-    async fn record_second_founding(&self) -> String {
+    async fn record_second_founding(&self) -> Refusal {
         if self.id == GroupId::META {
             self.parts.recovery.record_second_founding();
             if let Some(starts) = &self.parts.starts
@@ -54,6 +55,6 @@ impl Replica {
                 tracing::error!(%error, "second founding can't be recorded: don't start this node again with its data");
             }
         }
-        format!("node {} has founded group {} a second time", self.parts.node, self.id)
+        Refusal::SecondFounding { node: self.parts.node, group: self.id }
     }
 }

@@ -21,6 +21,7 @@ use tiebeam_world::{blocking_io, error_chain, lock};
 
 use super::error::ProposeError;
 use super::outdated::brings_up_to_date;
+use super::refusal::{Refusal, SNAPSHOT_BYTES_MAX};
 use super::replica::{LINEARIZE_TIMEOUT, Replica};
 use crate::message::{GroupReply, Kind, SnapshotChunk, TO_LEAD, WIRE_VERSION};
 use crate::raft_logging::filtered;
@@ -29,9 +30,6 @@ use crate::snapshot::{IncomingSnapshot, Snapshot, SnapshotData, openraft_snapsho
 use crate::store::to_disk;
 use crate::transport::Asker;
 use crate::type_config::{RaftTypes, Vote};
-
-/// The largest snapshot that a replica accepts, in bytes. It is written to disk as it arrives.
-const SNAPSHOT_BYTES_MAX: u64 = 1 << 40;
 
 /// How long a leader waits for another node's proposal to commit. It may still commit later.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -43,11 +41,8 @@ const PEEK_TIMEOUT: Duration = Duration::from_secs(2);
 /// sends its newest snapshot again, and the copy continues.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
 
-const HUNG: &str = "disk of the replica hangs";
-
 impl Replica {
-    pub(crate) async fn serve_raft(&self, kind: Kind, from: NodeId, body: &[u8]) -> Result<Bytes, String> {
-        let raft = async || self.raft().await.map_err(|error| error.to_string());
+    pub(crate) async fn serve_raft(&self, kind: Kind, from: NodeId, body: &[u8]) -> Result<Bytes, Refusal> {
         self.parts.recovery.check_serving()?;
         if matches!(kind, Kind::Append | Kind::Vote | Kind::PreVote | Kind::SnapshotChunk) {
             self.refuse_earlier_group().await?;
@@ -63,14 +58,11 @@ impl Replica {
             Kind::NeverHadLog => Ok(codec::encode(WIRE_VERSION, &self.never_had_log()).into()),
             Kind::HoldsFounding => Ok(codec::encode(WIRE_VERSION, &self.holds_founding()).into()),
             Kind::Voters => Ok(codec::encode(WIRE_VERSION, &self.voters()).into()),
-            Kind::AcceptFounding => match self.on_founding().await {
-                Ok(takes_part) => Ok(codec::encode(WIRE_VERSION, &takes_part).into()),
-                Err(error) => Err(error.to_string()),
-            },
-            _ if !self.takes_part() => Err("replica is empty and not a member yet".to_owned()),
+            Kind::AcceptFounding => Ok(codec::encode(WIRE_VERSION, &self.on_founding().await?).into()),
+            _ if !self.takes_part() => Err(Refusal::NotMember),
             Kind::Quiesce => match self.agree_to_quiesce(decode_request(body)?) {
                 // A refusal would keep the group active. The leader quiesces without a replica that fails.
-                false if self.parts.wal.is_hung() => Err(HUNG.to_owned()),
+                false if self.parts.wal.is_hung() => Err(Refusal::DiskHangs),
                 agrees => Ok(codec::encode(WIRE_VERSION, &agrees).into()),
             },
             Kind::Wake => {
@@ -78,48 +70,46 @@ impl Replica {
                 if is_from_leader {
                     self.wake_alone();
                     // The leader's turn includes the start of this core, which its heartbeats have no time for.
-                    raft().await?;
+                    self.raft().await?;
                 } else {
                     self.wake();
                 }
                 Ok(codec::encode(WIRE_VERSION, &is_from_leader).into())
             }
             Kind::Append => self.serve_append(decode_request(body)?, from).await,
-            _ if self.parts.wal.is_hung() => Err(HUNG.to_owned()),
+            _ if self.parts.wal.is_hung() => Err(Refusal::DiskHangs),
             Kind::Vote => {
                 let request = self.admit_candidate(decode_request(body)?).await?;
-                encode_answer(filtered(raft().await?.vote(request)).await)
+                encode_answer(filtered(self.raft().await?.vote(request)).await)
             }
             // A quiesced replica got no heartbeats, so it can't tell whether there is a leader. If there is one, it
             // sends a heartbeat before the candidate asks again.
             Kind::PreVote if self.is_quiesced() => {
                 self.wake();
-                Err("replica was quiesced".to_owned())
+                Err(Refusal::WasQuiesced)
             }
             Kind::PreVote => {
                 let request = self.admit_candidate(decode_request(body)?).await?;
-                encode_answer(filtered(raft().await?.pre_vote(request)).await)
+                encode_answer(filtered(self.raft().await?.pre_vote(request)).await)
             }
             Kind::SnapshotChunk => encode_answer(Box::pin(self.receive_chunk(decode_request(body)?)).await?),
             Kind::StoreFile => self.serve_store_file(decode_request(body)?).await,
             Kind::TransferLeader => {
-                let raft = raft().await?;
+                let raft = self.raft().await?;
                 let transfer = filtered(raft.handle_transfer_leader(decode_request(body)?));
                 encode_answer(transfer.await.map_err(RaftError::Fatal))
             }
-            _ => Err("not a raft request".to_owned()),
+            _ => Err(Refusal::NotForRaft),
         }
     }
 
     /// Returns the request for the core, unless this replica knows a reason against the candidate that the core doesn't.
-    async fn admit_candidate(&self, candidacy: Candidacy) -> Result<VoteRequest<RaftTypes>, String> {
+    async fn admit_candidate(&self, candidacy: Candidacy) -> Result<VoteRequest<RaftTypes>, Refusal> {
         self.check_join_point(&candidacy)?;
         let candidate = NodeId(candidacy.vote.leader_id().node_id);
-        Box::pin(self.check_candidate(candidate, candidacy.last_log_id))
-            .await
-            .map_err(|objection| objection.to_string())?;
+        Box::pin(self.check_candidate(candidate, candidacy.last_log_id)).await?;
 
-        let own_vote = self.store().vote().map_err(|error| error.to_string())?;
+        let own_vote = self.store().vote()?;
         Ok(candidacy.into_request(own_vote))
     }
 
@@ -128,7 +118,7 @@ impl Replica {
         self.takes_part() && self.leadership().stopped.is_none() && has_working_disk && !self.leaves_leading_to_others()
     }
 
-    async fn serve_append(&self, append: AppendEntriesRequest<RaftTypes>, from: NodeId) -> Result<Bytes, String> {
+    async fn serve_append(&self, append: AppendEntriesRequest<RaftTypes>, from: NodeId) -> Result<Bytes, Refusal> {
         if let Some(later) = self.later_vote_than(&append.vote) {
             return encode_answer(Ok(AppendAnswer::HigherVote(later)));
         }
@@ -144,17 +134,17 @@ impl Replica {
 
         // An answer would let the leader count on a replica that stores nothing, and appends would pile up.
         if self.parts.wal.is_hung() {
-            return Err(HUNG.to_owned());
+            return Err(Refusal::DiskHangs);
         }
         if !append.entries.is_empty() {
             // The entries would wait in memory.
             if let Some(blocked) = self.parts.wal.blocked() {
-                return Err(blocked.to_string());
+                return Err(Refusal::DiskBlocked(blocked));
             }
             self.wake_alone();
         }
 
-        let raft = self.raft().await.map_err(|error| error.to_string())?;
+        let raft = self.raft().await?;
         let is_complete = brings_up_to_date(&append);
         let result = raft.append_entries(append).await;
         if is_complete && matches!(result, Ok(Ok(_))) {
@@ -163,7 +153,7 @@ impl Replica {
         encode_answer(result.map(AppendAnswer::from))
     }
 
-    pub(crate) async fn serve_group(&self, kind: Kind, asker: Asker, body: Bytes) -> Result<Bytes, String> {
+    pub(crate) async fn serve_group(&self, kind: Kind, asker: Asker, body: Bytes) -> Result<Bytes, Refusal> {
         self.parts.recovery.check_serving()?;
 
         let reply = match kind {
@@ -180,7 +170,7 @@ impl Replica {
                     Err(_) => GroupReply::Unavailable("no quorum in time".to_owned()),
                 }
             }
-            Kind::Peek if self.is_hung_follower() => GroupReply::Unavailable(HUNG.to_owned()),
+            Kind::Peek if self.is_hung_follower() => GroupReply::Unavailable(Refusal::DiskHangs.to_string()),
             // Its empty state would keep the asker from looking for the replicas that have the data.
             Kind::Peek if self.awaits_keys() => GroupReply::Unavailable("replica has no data".to_owned()),
             Kind::Peek => {
@@ -188,12 +178,12 @@ impl Replica {
                 peeked.unwrap_or(GroupReply::Nothing)
             }
             Kind::Remove if asker.role != Role::Core => {
-                return Err(format!("node {} has role {}; only core nodes hold replicas", asker.node, asker.role));
+                return Err(Refusal::NotFromCore { node: asker.node, role: asker.role });
             }
             // Boxed, so that these rare requests don't enlarge the future of every request.
             Kind::Remove => Box::pin(self.remove_member(asker.node)).await.into(),
             Kind::IsMember => reply_of(Box::pin(self.is_member(asker.node)).await),
-            _ => return Err("neither a proposal nor a read".to_owned()),
+            _ => return Err(Refusal::NotForGroup),
         };
 
         Ok(codec::encode(WIRE_VERSION, &reply).into())
@@ -209,7 +199,7 @@ impl Replica {
         let timeout = PROPOSE_TIMEOUT.saturating_mul(u32::try_from(commands.len()).unwrap_or(u32::MAX));
         match tiebeam_world::timeout(timeout, self.commit_all(commands)).await {
             Ok(Ok(replies)) => GroupReply::Done(codec::encode(WIRE_VERSION, &replies).into()),
-            Ok(Err(reason)) => GroupReply::Unavailable(reason),
+            Ok(Err(unknown)) => GroupReply::Unavailable(unknown.to_string()),
             Err(_) => self.not_committed_in_time(),
         }
     }
@@ -267,7 +257,7 @@ impl Replica {
     async fn receive_chunk(
         &self,
         chunk: SnapshotChunk,
-    ) -> Result<Result<SnapshotResponse<RaftTypes>, RaftError<RaftTypes>>, String> {
+    ) -> Result<Result<SnapshotResponse<RaftTypes>, RaftError<RaftTypes>>, Refusal> {
         if let Some(later) = self.later_vote_than(&chunk.vote) {
             return Ok(Ok(SnapshotResponse::new(later)));
         }
@@ -278,8 +268,7 @@ impl Replica {
         let mut incoming = self.incoming.lock().await;
         if chunk.offset == 0 {
             if chunk.bytes_total > SNAPSHOT_BYTES_MAX {
-                let total = chunk.bytes_total;
-                return Err(format!("snapshot has {total} bytes, more than the limit of {SNAPSHOT_BYTES_MAX}"));
+                return Err(Refusal::SnapshotTooLarge { bytes: chunk.bytes_total });
             }
             // Dropped first, because it takes space on the disk.
             if let Some(earlier) = incoming.take() {
@@ -290,7 +279,7 @@ impl Replica {
         let partial = incoming.take();
         let (vote, received) = partial.as_ref().map_or((chunk.vote, 0), |partial| (partial.vote, partial.draft.len()));
         if vote != chunk.vote || received != chunk.offset {
-            return Err(format!("snapshot chunk at {}, expected {received}", chunk.offset));
+            return Err(Refusal::ChunkOutOfOrder { offset: chunk.offset, expected: received });
         }
 
         let snapshots = self.parts.snapshots.clone();
@@ -303,8 +292,7 @@ impl Replica {
             written.map_err(io::Error::other)
         };
         // After an error the leader starts again from the beginning, until there is space.
-        let draft =
-            blocking_io(write).await.map_err(|error| format!("snapshot not stored: {}", error_chain(&error)))?;
+        let draft = blocking_io(write).await.map_err(Refusal::SnapshotNotStored)?;
 
         if draft.len() < chunk.bytes_total {
             *incoming = Some(IncomingSnapshot { vote, draft });
@@ -324,16 +312,16 @@ impl Replica {
         vote: Vote,
         snapshot: Snapshot,
         files: Vec<Download>,
-    ) -> Result<Result<SnapshotResponse<RaftTypes>, RaftError<RaftTypes>>, String> {
+    ) -> Result<Result<SnapshotResponse<RaftTypes>, RaftError<RaftTypes>>, Refusal> {
         let turn = Arc::clone(&self.installation).lock_owned().await;
-        let raft = self.raft().await.map_err(|error| error.to_string())?;
+        let raft = self.raft().await?;
         let installation = tiebeam_world::spawn("log.install", async move {
             let answer = filtered(raft.install_full_snapshot(vote, snapshot)).await;
             drop(files);
             drop(turn);
             answer.map_err(RaftError::Fatal)
         });
-        installation.await.map_err(|error| error.to_string())
+        installation.await.map_err(Refusal::SnapshotNotInstalled)
     }
 
     /// Copies the files that a received snapshot refers to, and returns the snapshot once they are complete. Those of a
@@ -342,7 +330,7 @@ impl Replica {
         &self,
         draft: SnapshotDraft,
         leader: NodeId,
-    ) -> Result<(SnapshotDraft, Vec<Download>), String> {
+    ) -> Result<(SnapshotDraft, Vec<Download>), Refusal> {
         let external = self.shared.read().external();
         if external.is_none() && self.shared.files.get().is_none() {
             return Ok((draft, Vec::new()));
@@ -350,7 +338,7 @@ impl Replica {
 
         let (state, draft) = blocking_io(move || Ok((draft.data().map_err(io::Error::other)?, draft)))
             .await
-            .map_err(|error| self.report_failed_copy(leader, &error))?;
+            .map_err(|error| self.report_failed_copy(leader, error))?;
 
         let fetch = async {
             let files = self.download_store(&state, leader).await?;
@@ -360,19 +348,19 @@ impl Replica {
             io::Result::Ok(files)
         };
 
-        let reason = match tiebeam_world::timeout(FETCH_TIMEOUT, fetch).await {
+        let refusal = match tiebeam_world::timeout(FETCH_TIMEOUT, fetch).await {
             Ok(Ok(files)) => return Ok((draft, files)),
-            Ok(Err(error)) => self.report_failed_copy(leader, &error),
-            Err(_) => "data of the snapshot is still being copied".to_owned(),
+            Ok(Err(error)) => self.report_failed_copy(leader, error),
+            Err(_) => Refusal::SnapshotDataPending,
         };
         discard(draft).await;
-        Err(reason)
+        Err(refusal)
     }
 
-    fn report_failed_copy(&self, leader: NodeId, error: &io::Error) -> String {
-        let error = error_chain(error);
+    fn report_failed_copy(&self, leader: NodeId, cause: io::Error) -> Refusal {
+        let error = error_chain(&cause);
         tracing::warn!(group = %self.id, %leader, error, "data of a snapshot can't be copied, trying again");
-        format!("data of the snapshot can't be copied: {error}")
+        Refusal::SnapshotDataNotCopied(cause)
     }
 }
 
@@ -395,15 +383,15 @@ fn reply_of(result: Result<Bytes, ProposeError>) -> GroupReply {
     result.map_or_else(GroupReply::from, GroupReply::Done)
 }
 
-fn decode_request<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
-    codec::decode(WIRE_VERSION, body).map_err(|e| format!("request can't be decoded: {e}"))
+fn decode_request<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
+    codec::decode(WIRE_VERSION, body).map_err(Refusal::Undecodable)
 }
 
-fn encode_answer<T: Serialize>(result: Result<T, RaftError<RaftTypes>>) -> Result<Bytes, String> {
+fn encode_answer<T: Serialize>(result: Result<T, RaftError<RaftTypes>>) -> Result<Bytes, Refusal> {
     // A stopped core doesn't send its fatal error, which concerns this node alone. The peer treats an error message as
     // unreachable.
     if let Err(RaftError::Fatal(fatal @ (Fatal::Panicked | Fatal::Stopped))) = &result {
-        return Err(fatal.to_string());
+        return Err(Refusal::CoreEnded(Box::new(fatal.clone())));
     }
     Ok(codec::encode(WIRE_VERSION, &result).into())
 }

@@ -11,6 +11,7 @@ use tiebeam_storage::disk::is_shortage;
 use tiebeam_wire::{NodeId, codec};
 use tiebeam_world::{blocking_io, error_chain, lock};
 
+use super::refusal::Refusal;
 use super::replica::Replica;
 use crate::message::{Kind, WIRE_VERSION, envelope};
 use crate::snapshot::GroupSnapshots;
@@ -97,9 +98,9 @@ impl Replica {
     }
 
     /// Answers [`Kind::StoreFile`].
-    pub(super) async fn serve_store_file(&self, (id, offset): (u64, u64)) -> Result<Bytes, String> {
-        let files = self.shared.files.get().ok_or("replica has no state store")?.files.clone();
-        blocking_io(move || files.read_part(id, offset)).await.map_err(|error| error.to_string())
+    pub(super) async fn serve_store_file(&self, (id, offset): (u64, u64)) -> Result<Bytes, Refusal> {
+        let files = self.shared.files.get().ok_or(Refusal::NoStateStore)?.files.clone();
+        blocking_io(move || files.read_part(id, offset)).await.map_err(Refusal::Disk)
     }
 
     /// Copies the files that `snapshot` names from `leader`. They stay for as long as the result does. If the future is

@@ -1,9 +1,11 @@
 //! Helps replicas whose disks may have gone back in time, and reports those of this node.
 
 use std::collections::BTreeSet;
+use std::io;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use tiebeam_wire::codec::DecodeError;
 use tiebeam_wire::{GroupId, NodeId, codec};
 use tiebeam_world::{blocking_io, read_lock};
 
@@ -13,6 +15,15 @@ use crate::message::WIRE_VERSION;
 use crate::peer_log::PeerLog;
 use crate::store::Store;
 use crate::term_starts::TermStarts;
+
+/// Why a peer's question about this node's log has no answer.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LogQueryError {
+    #[error("index can't be decoded: {0}")]
+    Undecodable(DecodeError),
+    #[error("log of group {group} can't be read: {cause}")]
+    Unreadable { group: GroupId, cause: io::Error },
+}
 
 impl Groups {
     /// Returns the groups whose replicas here lack entries that they have acknowledged, because the disk has gone back
@@ -61,7 +72,7 @@ impl Groups {
 
 impl Inner {
     /// Tells `asker` what this node knows about `group`. The replica needn't be open yet.
-    pub(super) fn describe_log(&self, group: GroupId, asker: NodeId) -> Result<Bytes, String> {
+    pub(super) fn describe_log(&self, group: GroupId, asker: NodeId) -> Result<Bytes, LogQueryError> {
         let (wal, _) = self.storage(group);
         let store = Store::new(wal.group(group), 1);
 
@@ -71,23 +82,26 @@ impl Inner {
         } else {
             store.last_and_committed()
         };
-        let (last, committed) = ends.map_err(|error| format!("log of group {group} can't be read: {error}"))?;
+        let (last, committed) = ends.map_err(|cause| LogQueryError::Unreadable { group, cause })?;
 
         let acknowledged = read_lock(&self.open).get(&group).and_then(|replica| replica.acknowledged_by(asker));
         Ok(codec::encode(WIRE_VERSION, &PeerLog { last, committed, acknowledged }).into())
     }
 
     /// Answers [`Kind::CommittedUpTo`](crate::message::Kind::CommittedUpTo). The replica needn't be open yet.
-    pub(super) fn find_committed(&self, group: GroupId, body: Bytes) -> BoxFuture<'static, Result<Bytes, String>> {
+    pub(super) fn find_committed(
+        &self,
+        group: GroupId,
+        body: Bytes,
+    ) -> BoxFuture<'static, Result<Bytes, LogQueryError>> {
         let (wal, snapshots) = self.storage(group);
         let store = Store::new(wal.group(group), 1);
         let starts = TermStarts { group, snapshots };
 
         Box::pin(async move {
-            let index =
-                codec::decode(WIRE_VERSION, &body).map_err(|error| format!("index can't be decoded: {error}"))?;
+            let index = codec::decode(WIRE_VERSION, &body).map_err(LogQueryError::Undecodable)?;
             let entry = blocking_io(move || starts.committed_up_to(&store, index)).await;
-            let entry = entry.map_err(|error| format!("log of group {group} can't be read: {error}"))?;
+            let entry = entry.map_err(|cause| LogQueryError::Unreadable { group, cause })?;
             Ok(codec::encode(WIRE_VERSION, &entry).into())
         })
     }

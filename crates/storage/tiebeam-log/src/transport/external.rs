@@ -165,7 +165,7 @@ pub fn forward_requests(cluster: &Cluster, client: Client) {
         let client = client.clone();
         async move {
             let addressed = request.try_get_u64_le().map_err(|_| "request is too short".to_owned())?;
-            client.forward(NodeId(addressed), &request).await
+            client.forward(NodeId(addressed), &request).await.map_err(|error| error.to_string())
         }
         .boxed()
     };
