@@ -59,7 +59,7 @@ impl ReplicaAdmin for KafkaReplicas {
             for topic in topics {
                 let pins = stored.of(&layout, topic).pins;
                 let partitions = topic.partitions.iter().enumerate();
-                all.extend(partitions.map(|(number, at)| (at.group, assignment(&layout, at, pins.get(number)))));
+                all.extend(partitions.map(|(number, meta)| (meta.group, assignment(&layout, meta, pins.get(number)))));
             }
             Ok(all)
         })
@@ -72,7 +72,10 @@ impl ReplicaAdmin for KafkaReplicas {
     ) -> BoxFuture<'a, Result<Vec<Result<(), String>>, TopicError>> {
         let pin = |Assignment { nodes, moves_from }| Pin { nodes, previous: moves_from.unwrap_or_default() };
         let pins: Vec<_> = changes.into_iter().map(|(group, assignment)| (group, pin(assignment))).collect();
-        async move { Ok(self.node.catalog().pin(topic, &pins).await?) }.boxed()
+        Box::pin(async move {
+            let results = self.node.catalog().pin(topic, &pins).await?;
+            Ok(results.into_iter().map(|result| result.map_err(|error| error.to_string())).collect())
+        })
     }
 
     fn elect<'a>(
@@ -113,7 +116,8 @@ fn log_dirs(directories: &Directories, held: &[HostedPartition]) -> Vec<LogDir> 
     };
     let mut dirs: BTreeMap<Volume, LogDir> = directories.paths().map(empty).collect();
     // The newest records are still in the node's log, and deleted ones may still be in a segment.
-    let locate = |at: &Partition| (Volume::of(&at.settings().get()), at.segment_bytes().max(at.extent().bytes));
+    let locate =
+        |state: &Partition| (Volume::of(&state.settings().get()), state.segment_bytes().max(state.extent().bytes));
     for HostedPartition { name, group } in held {
         let (volume, bytes) = group.read(locate);
         let Some(dir) = dirs.get_mut(&volume) else { continue };

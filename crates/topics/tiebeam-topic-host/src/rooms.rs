@@ -123,7 +123,7 @@ impl Rooms {
 
     /// Takes room for an append of `bytes` on all `replicas`. The last append may exceed the room, since a large one
     /// would otherwise be refused by a node that doesn't report itself as full.
-    fn take(&self, replicas: &[NodeId], volume: &Volume, bytes: u64) -> Result<(), String> {
+    fn take(&self, replicas: &[NodeId], volume: &Volume, bytes: u64) -> Result<(), NoRoom> {
         let mut reports = lock(&self.0);
         let known = || replicas.iter().filter_map(|node| Some((*node, reports.get(node)?)));
         // A node whose log is blocked takes no entries. Like a node that is down, it matters only to the majority.
@@ -148,14 +148,23 @@ impl Rooms {
     }
 }
 
-/// Returns the message for producers if `volume` of `node` is full.
-fn refusal(volume: &Volume, NodeId(node): NodeId) -> String {
-    format!("the {volume} of node {node} has only its reserve left; hint: delete a topic, or lower its limits")
+/// Why a node takes no records now. The text is sent to producers.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum NoRoom {
+    #[error("the {volume} of node {node} has only its reserve left; hint: delete a topic, or lower its limits")]
+    Full { volume: Volume, node: u64 },
+    #[error("node {node} is overloaded: {why}; hint: try again later")]
+    Overloaded { node: u64, why: String },
 }
 
-/// Returns the message for producers if `node` refuses new work.
-fn overload(NodeId(node): NodeId, why: impl Display) -> String {
-    format!("node {node} is overloaded: {why}; hint: try again later")
+/// Returns the error for producers if `volume` of `node` is full.
+fn refusal(volume: &Volume, NodeId(node): NodeId) -> NoRoom {
+    NoRoom::Full { volume: volume.clone(), node }
+}
+
+/// Returns the error for producers if `node` refuses new work.
+fn overload(NodeId(node): NodeId, why: impl Display) -> NoRoom {
+    NoRoom::Overloaded { node, why: why.to_string() }
 }
 
 /// The parts of its node that the room of a partition needs.
@@ -177,9 +186,9 @@ struct PartitionRoom {
 impl Room for PartitionRoom {
     fn take(&self, bytes: u64) -> Result<(), String> {
         let RoomContext { node, layout, resources } = &self.context;
-        resources.admit().map_err(|error| overload(*node, error.alarm))?;
+        resources.admit().map_err(|error| overload(*node, error.alarm).to_string())?;
         let replicas = layout.layout().replica_nodes(self.partition.group, &self.partition.replicas);
-        self.rooms.take(&replicas, &self.volume, bytes)
+        self.rooms.take(&replicas, &self.volume, bytes).map_err(|error| error.to_string())
     }
 }
 

@@ -48,6 +48,7 @@ mod command;
 mod compaction_point;
 mod consumers;
 mod epochs;
+mod error;
 mod full;
 mod index;
 mod local;
@@ -89,6 +90,7 @@ pub(crate) use self::consumers::SetOffset;
 pub use self::consumers::{CONSUMERS_MAX, ConsumerState, STATE_BYTES_MAX, STATEFUL_CONSUMERS_MAX};
 use self::epochs::CommittedEpochs;
 pub use self::epochs::LeaderEpochs;
+use self::error::InvalidAppend;
 pub use self::full::{Full, Room};
 use self::index::Index;
 pub use self::index::{BatchLocation, Retention};
@@ -299,10 +301,10 @@ impl Partition {
 
     /// Applies the append at the Raft index `index`, and returns the encoded reply. A command whose batches can't be
     /// decoded is refused, and counts as such.
-    fn apply_append(&mut self, index: u64, batches: Result<Vec<EncodedBatch>, String>) -> Bytes {
+    fn apply_append(&mut self, index: u64, batches: Result<Vec<EncodedBatch>, InvalidAppend>) -> Bytes {
         let reply = match batches {
             Ok(batches) => self.append(index, &batches),
-            Err(reason) => AppendReply::Invalid { reason },
+            Err(error) => AppendReply::Invalid { reason: error.to_string() },
         };
         self.count_reply(&reply);
         command::encode(&reply)
@@ -314,7 +316,7 @@ impl Partition {
         let offsets = batches.iter().map(EncodedBatch::offsets_count).try_fold(0, u32::checked_add);
         let is_appendable = !batches.is_empty() && count_appendable(batches) == batches.len();
         let Some(offsets) = offsets.filter(|_| is_appendable) else {
-            let reason = format!("batches must have consecutive sequences, and 1 to {APPEND_BYTES_MAX} bytes");
+            let reason = InvalidAppend::NotConsecutive { bytes_max: APPEND_BYTES_MAX }.to_string();
             return AppendReply::Invalid { reason };
         };
 

@@ -89,10 +89,10 @@ impl EventBackup {
                     if decoded_bytes >= APPEND_BYTES {
                         decoded_bytes = 0;
                         let events = std::mem::take(&mut events);
-                        self.append(&partition, &mut producer, events).await.map_err(BackupError::Failed)?;
+                        self.append(&partition, &mut producer, events).await?;
                     }
                 }
-                self.append(&partition, &mut producer, events).await.map_err(BackupError::Failed)?;
+                self.append(&partition, &mut producer, events).await?;
             }
         }
         Ok(())
@@ -119,7 +119,7 @@ impl EventBackup {
         partition: &PartitionMeta,
         producer: &mut Opened,
         events: Vec<Record>,
-    ) -> Result<(), String> {
+    ) -> Result<(), BackupError> {
         let mut events = events.into_iter().peekable();
         let mut batches = Vec::new();
         let mut bytes = 0;
@@ -127,7 +127,7 @@ impl EventBackup {
             let mut builder = BatchBuilder::default();
             while let Some(event) = events.next_if(|_| builder.size() < BATCH_BYTES) {
                 let marked = Record::new(event.value.unwrap_or_default()).with_header(RESTORED_EVENT_HEADER, "");
-                builder.push(&marked).map_err(|error| error.to_string())?;
+                builder.push(&marked).map_err(|error| BackupError::Failed(error.to_string()))?;
             }
 
             let base_sequence = (producer.appended % SEQUENCE_MODULUS) as i32;
@@ -138,13 +138,13 @@ impl EventBackup {
             batches.extend(builder.build(Some(stamp)).map(RecordBatch::compress_if_large));
 
             if bytes >= APPEND_BYTES || events.peek().is_none() {
-                match self.0.topics().append_all(partition, &batches, TIMEOUT).await? {
+                match self.0.topics().append_all(partition, &batches, TIMEOUT).await.map_err(BackupError::Failed)? {
                     AppendReply::Appended { .. } | AppendReply::Duplicate { .. } => {
                         batches = Vec::new();
                         bytes = 0;
                     }
-                    AppendReply::Invalid { reason } => return Err(reason),
-                    refusal => return Err(format!("partition answered {refusal:?}")),
+                    AppendReply::Invalid { reason } => return Err(BackupError::Failed(reason)),
+                    refusal => return Err(BackupError::Failed(format!("partition answered {refusal:?}"))),
                 }
             }
         }

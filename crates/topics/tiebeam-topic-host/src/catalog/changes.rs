@@ -260,12 +260,13 @@ fn check_same(
     settings: &SettingChanges,
 ) -> Result<(), CreateTopicError> {
     let topic = found.meta.name.clone();
-    let shape = (found.meta.partitions.len(), has);
-    if shape != (partitions as usize, replication) {
-        return Err(CreateTopicError::Exists { topic, partitions: shape.0, replication: shape.1 });
+    let has_partitions = found.meta.partitions.len();
+    if has_partitions != partitions as usize || has != replication {
+        return Err(CreateTopicError::Exists { topic, partitions: has_partitions, replication: has });
     }
     // A fixed setting comes first: it may cause other differences, and no alteration can remove it.
-    let other = settings.apply(found.config.clone())?.differences(&found.config).min_by_key(|of| !of.is_fixed());
+    let other =
+        settings.apply(found.config.clone())?.differences(&found.config).min_by_key(|setting| !setting.is_fixed());
     other.map_or(Ok(()), |setting| Err(CreateTopicError::OtherSettings { topic, setting: setting.name }))
 }
 

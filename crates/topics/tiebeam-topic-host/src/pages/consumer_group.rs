@@ -151,7 +151,8 @@ pub(super) async fn reset(
     let start = match target {
         Target::Position(start) => start,
         Target::Time(at_ms) => {
-            Start::Cursor(cursor_at(&topics, &entry.meta, numbers, at_ms).await.map_err(PageError::Unavailable)?)
+            let cursor = cursor_at(&topics, &entry.meta, numbers, at_ms).await;
+            Start::Cursor(cursor.map_err(|error| PageError::Unavailable(error.to_string()))?)
         }
     };
 

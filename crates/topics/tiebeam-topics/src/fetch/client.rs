@@ -6,13 +6,14 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use tiebeam_log::{Client, Route};
 use tiebeam_resilience::Backoff;
+use tiebeam_wire::codec::DecodeError;
 use tiebeam_wire::{GroupId, NodeId};
 use tiebeam_world::error_chain;
 
 use super::ahead::{ReadAhead, Source, is_full};
 use super::{FETCH_WAIT_MAX, FetchReply, FetchRequest, FetchTransport, LogStatus, View, decoded_bytes_max, skip_empty};
 use crate::Offset;
-use crate::batch::{Compression, EncodedBatch, RecordBatch};
+use crate::batch::{BatchError, Compression, EncodedBatch, RecordBatch};
 use crate::catalog::PartitionMeta;
 use crate::partition::{Contents, Isolation};
 
@@ -39,6 +40,24 @@ impl FetchFailed {
     pub const fn is_retryable(&self) -> bool {
         true
     }
+}
+
+/// Why one replica gave no usable answer. Another one may.
+#[derive(Debug, thiserror::Error)]
+enum AttemptError {
+    #[error("{reason}")]
+    Transport { reason: String },
+    #[error("{from} gave an unreadable answer: {error}")]
+    Unreadable { from: NodeId, error: DecodeError },
+    #[error("{from} holds no replica of group {group}")]
+    NotHere { from: NodeId, group: GroupId },
+    /// The replica can't read its records.
+    #[error("{from}: {reason}")]
+    Failed { from: NodeId, reason: String },
+    #[error("{from}: {error}")]
+    Damaged { from: NodeId, error: BatchError },
+    #[error("{from}: batch at {found} where {offset} or its successor was expected")]
+    Gap { from: NodeId, found: Offset, offset: Offset },
 }
 
 /// Reads one partition from any node. Asks the leader if it is known, and other replicas if one doesn't answer.
@@ -268,10 +287,10 @@ impl FetchClient {
                 Ok(batches) => return Ok(batches),
                 Err(error) => {
                     tracing::debug!(
-                        group = %self.route.group, node = %from, error,
+                        group = %self.route.group, node = %from, %error,
                         "fetch failed, trying the next replica"
                     );
-                    last = error;
+                    last = error.to_string();
                 }
             }
 
@@ -281,7 +300,12 @@ impl FetchClient {
         Err(FetchFailed { group: self.route.group, offset, last })
     }
 
-    async fn attempt(&mut self, from: NodeId, offset: Offset, wait: Duration) -> Result<Vec<EncodedBatch>, String> {
+    async fn attempt(
+        &mut self,
+        from: NodeId,
+        offset: Offset,
+        wait: Duration,
+    ) -> Result<Vec<EncodedBatch>, AttemptError> {
         let group = self.route.group;
         let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
         let request = FetchRequest { group, offset, bytes_max: self.bytes_max, wait_ms };
@@ -294,15 +318,16 @@ impl FetchClient {
             Some(reply) => (reply, None),
             None => {
                 self.ahead = None;
-                let answer = self.transport.fetch(from, request.encode_for(self.view), wait + ANSWER_TIMEOUT).await?;
-                FetchReply::decode_with_status(answer).map_err(|e| format!("{from} gave an unreadable answer: {e}"))?
+                let answer = self.transport.fetch(from, request.encode_for(self.view), wait + ANSWER_TIMEOUT).await;
+                let answer = answer.map_err(|reason| AttemptError::Transport { reason })?;
+                FetchReply::decode_with_status(answer).map_err(|error| AttemptError::Unreadable { from, error })?
             }
         };
 
         self.status = status.unwrap_or_default();
         match reply {
-            FetchReply::NotHere => Err(format!("{from} holds no replica of group {group}")),
-            FetchReply::Failed(reason) => Err(format!("{from}: {reason}")),
+            FetchReply::NotHere => Err(AttemptError::NotHere { from, group }),
+            FetchReply::Failed(reason) => Err(AttemptError::Failed { from, reason }),
             FetchReply::Batches { leader, bytes, end } => {
                 self.end = Some(end);
                 self.trimmed = None;
@@ -320,7 +345,8 @@ impl FetchClient {
                 self.trimmed = Some(start);
                 // Records may have been deleted since the batches were read. The first batches can begin before the
                 // start then.
-                let first = EncodedBatch::take_first(&mut bytes.clone()).map_err(|e| format!("{from}: {e}"))?;
+                let first = EncodedBatch::take_first(&mut bytes.clone());
+                let first = first.map_err(|error| AttemptError::Damaged { from, error })?;
                 let first = first.map_or(start, |batch| batch.base_offset().min(start));
                 self.accept_batches(from, leader, bytes, offset.max(first))
             }
@@ -341,8 +367,8 @@ impl FetchClient {
         leader: Option<NodeId>,
         bytes: Bytes,
         offset: Offset,
-    ) -> Result<Vec<EncodedBatch>, String> {
-        let batches = split(bytes, offset).map_err(|e| format!("{from}: {e}"))?;
+    ) -> Result<Vec<EncodedBatch>, AttemptError> {
+        let batches = split(from, bytes, offset)?;
         // The leader has records that its followers don't have yet.
         self.from = leader.or(self.from);
         Ok(batches)
@@ -368,16 +394,18 @@ fn next_replica(replicas: &[NodeId], node: NodeId) -> Option<NodeId> {
     replicas.get(at % replicas.len().max(1)).copied()
 }
 
-/// Splits the bytes into batches, and checks that these begin at `offset` and have no gaps.
-fn split(mut bytes: Bytes, offset: Offset) -> Result<Vec<EncodedBatch>, String> {
+/// Splits the answer of `from` into batches, and checks that these begin at `offset` and have no gaps.
+fn split(from: NodeId, mut bytes: Bytes, offset: Offset) -> Result<Vec<EncodedBatch>, AttemptError> {
     let mut batches: Vec<EncodedBatch> = Vec::new();
-    while let Some(batch) = EncodedBatch::take_first(&mut bytes).map_err(|e| e.to_string())? {
+    while let Some(batch) =
+        EncodedBatch::take_first(&mut bytes).map_err(|error| AttemptError::Damaged { from, error })?
+    {
         let follows = match batches.last() {
             None => batch.base_offset() <= offset && offset < batch.end_offset(),
             Some(before) => batch.base_offset() == before.end_offset(),
         };
         if !follows {
-            return Err(format!("batch at {} where {offset} or its successor was expected", batch.base_offset()));
+            return Err(AttemptError::Gap { from, found: batch.base_offset(), offset });
         }
         batches.push(batch);
     }

@@ -1,5 +1,7 @@
 //! Decides on the leader whether a client's command may enter the log.
 
+use std::fmt::Display;
+
 use bytes::Bytes;
 use tiebeam_wire::ClusterVersion;
 use tiebeam_world::ClusterClock;
@@ -7,6 +9,7 @@ use tiebeam_world::ClusterClock;
 use super::Partition;
 use super::command::{self, AppendReply, Arrival, Command, IdleCommit, appended_batch};
 use super::consumers::SetOffset;
+use super::error::LimitExceeded;
 use super::full;
 use super::losses::LossCommand;
 use super::produce::{OffsetCommand, Produce};
@@ -82,10 +85,14 @@ pub(super) fn prepare(
         return Ok(command);
     }
 
-    let refusal = |reason| command::encode(&AppendReply::Invalid { reason });
-    let Some(batches) = command::decode_append(&command).transpose().map_err(refusal)? else { return Ok(command) };
+    let batches = match command::decode_append(&command) {
+        Some(decoded) => decoded.map_err(|error| refusal(&error))?,
+        None => return Ok(command),
+    };
     if may_exceed_limits {
-        batches.iter().try_for_each(|batch| check_limits(batch, &settings, timestamps)).map_err(refusal)?;
+        for batch in &batches {
+            check_limits(batch, &settings, timestamps).map_err(|error| refusal(&error))?;
+        }
     }
 
     // A Kafka broker sets the time itself, because its answer names it.
@@ -96,24 +103,31 @@ pub(super) fn prepare(
     Ok(command::append_all(&batches.into_iter().map(|batch| batch.with_append_time(now_ms)).collect::<Vec<_>>()))
 }
 
+/// Returns the encoded reply that refuses an append.
+fn refusal(error: &dyn Display) -> Bytes {
+    command::encode(&AppendReply::Invalid { reason: error.to_string() })
+}
+
 fn check_limits(
     batch: &EncodedBatch,
     settings: &TopicSettings,
     timestamps: Option<TimestampLimits>,
-) -> Result<(), String> {
+) -> Result<(), LimitExceeded> {
     let size = batch.bytes().len();
     let limit = settings.batch_bytes_max;
     if size > limit {
-        return Err(format!("batch has {size} bytes, more than the topic's limit of {limit}"));
+        return Err(LimitExceeded::Size { size, limit });
     }
+
     let Some(timestamps) = timestamps else { return Ok(()) };
-    let check = |timestamp_ms| timestamps.check(timestamp_ms).map_err(|error| error.to_string());
+    let check = |timestamp_ms| timestamps.check(timestamp_ms).map_err(LimitExceeded::Timestamp);
     if batch.compression() != Compression::None {
         // The leader doesn't decompress. The writer has checked all records by its own clock, and these two show
         // whether that clock is wrong.
         return check(batch.base_timestamp_ms()).and_then(|()| check(batch.max_timestamp_ms()));
     }
-    let batch = RecordBatch::try_from(batch.clone()).map_err(|error| error.to_string())?;
+
+    let batch = RecordBatch::try_from(batch.clone()).map_err(LimitExceeded::Unreadable)?;
     batch.records().try_for_each(|record| check(record.timestamp_ms))
 }
 

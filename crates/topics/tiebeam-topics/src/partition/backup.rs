@@ -4,9 +4,10 @@ use bytes::Bytes;
 
 use super::Partition;
 use super::command::{self, AppendReply, CommitReply, RESTORE_BATCHES};
+use super::error::{InvalidProgress, InvalidRestore};
 use super::transfer::{Contents, ExportQuery, RestoreProgress};
 use crate::Offset;
-use crate::batch::{BatchError, EncodedBatch};
+use crate::batch::EncodedBatch;
 
 /// The size of the states at which a page of consumers is complete.
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
@@ -40,29 +41,33 @@ impl Partition {
     /// Applies a command of a restore; `None` if `command` is another one.
     pub(super) fn apply_restore(&mut self, index: u64, command: &Bytes) -> Option<Bytes> {
         if command.first() == Some(&RESTORE_BATCHES) {
-            let reply = self.restore_batches(index, command.slice(1..));
-            return Some(command::encode(&reply.unwrap_or_else(|reason| AppendReply::Invalid { reason })));
+            let reply = match self.restore_batches(index, command.slice(1..)) {
+                Ok(reply) => reply,
+                Err(error) => AppendReply::Invalid { reason: error.to_string() },
+            };
+            return Some(command::encode(&reply));
         }
-        let restored = self.restore_progress(RestoreProgress::decode(command)?);
-        Some(command::encode(
-            &restored.map_or_else(|reason| CommitReply::Invalid { reason }, |()| CommitReply::Committed),
-        ))
+
+        let reply = match self.restore_progress(RestoreProgress::decode(command)?) {
+            Ok(()) => CommitReply::Committed,
+            Err(error) => CommitReply::Invalid { reason: error.to_string() },
+        };
+        Some(command::encode(&reply))
     }
 
     /// Appends batches at the offsets in their headers. A partition that never had a record begins at the first one.
-    fn restore_batches(&mut self, index: u64, mut bytes: Bytes) -> Result<AppendReply, String> {
+    fn restore_batches(&mut self, index: u64, mut bytes: Bytes) -> Result<AppendReply, InvalidRestore> {
         let mut batches = Vec::new();
-        let invalid = |error: BatchError| tiebeam_world::error_chain(&error);
-        while let Some(batch) = EncodedBatch::take_first(&mut bytes).map_err(invalid)? {
+        while let Some(batch) = EncodedBatch::take_first(&mut bytes).map_err(InvalidRestore::Batch)? {
             batches.push(batch);
         }
 
-        let (first, last) = batches.first().zip(batches.last()).ok_or("command has no batch")?;
+        let (first, last) = batches.first().zip(batches.last()).ok_or(InvalidRestore::NoBatch)?;
         let base_offset = first.base_offset();
         let end = last.end_offset();
         let is_consecutive = batches.windows(2).all(|pair| pair[0].end_offset() == pair[1].base_offset());
         let offsets = u32::try_from(end.since(base_offset)).ok().filter(|_| is_consecutive);
-        let offsets = offsets.ok_or("batches must have consecutive offsets, and fewer than 2^32")?;
+        let offsets = offsets.ok_or(InvalidRestore::NotConsecutive)?;
 
         if end <= self.end() {
             return Ok(AppendReply::Duplicate { base_offset: Some(base_offset) });
@@ -74,12 +79,15 @@ impl Partition {
         }
 
         if base_offset != self.end() {
-            return Err(format!("batches begin at offset {base_offset}, but the partition ends at {}", self.end()));
+            return Err(InvalidRestore::NotAtEnd { base_offset, end: self.end() });
         }
         Ok(self.keep(index, &batches, offsets))
     }
 
-    fn restore_progress(&mut self, RestoreProgress { consumers, producers }: RestoreProgress) -> Result<(), String> {
+    fn restore_progress(
+        &mut self,
+        RestoreProgress { consumers, producers }: RestoreProgress,
+    ) -> Result<(), InvalidProgress> {
         let end = self.end();
         consumers.into_iter().try_for_each(|(name, consumer)| self.consumers.restore(name, consumer, end))?;
         producers.into_iter().try_for_each(|(name, appended)| self.producers.restore(name, appended, end))

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use tiebeam_wire::codec::{self, DecodeError};
 
 use super::ConsumerState;
+use super::error::InvalidAppend;
 use crate::Offset;
 use crate::batch::{
     BATCH_HEADER_BYTES, BatchError, EncodedBatch, ProducerStamp, RecordBatch, SEQUENCE_MODULUS, STORED_BATCH_BYTES_MAX,
@@ -199,35 +200,36 @@ pub(super) fn checked_append(command: &Bytes) -> Option<Bytes> {
 
 /// Returns the batches that `command` appends; `None` if it is another command. Replicas read the records of a plain
 /// append. Of the others they check headers and checksums only, since their writer has read the records.
-pub(super) fn decode_append(command: &Bytes) -> Option<Result<Vec<EncodedBatch>, String>> {
-    let invalid = |error: BatchError| tiebeam_world::error_chain(&error);
-    let Some(batch) = appended_batch(command) else {
-        let batches = (command.first() == Some(&APPEND_ALL)).then(|| decode_batches(command))?;
-        return Some(batches.and_then(|batches| {
-            if batches.iter().any(EncodedBatch::is_transactional) {
-                Err("batch belongs to a transaction, which this command doesn't allow".to_owned())
-            } else {
-                Ok(batches)
-            }
-        }));
-    };
+pub(super) fn decode_append(command: &Bytes) -> Option<Result<Vec<EncodedBatch>, InvalidAppend>> {
+    if let Some(batch) = appended_batch(command) {
+        return Some(decode_plain_batch(batch).map(|batch| vec![batch]));
+    }
+    if command.first() != Some(&APPEND_ALL) {
+        return None;
+    }
 
-    // This command takes only batches that replicas of earlier releases take too.
-    Some(EncodedBatch::new(batch).map_err(invalid).and_then(|batch| {
-        if batch.is_plain() {
-            let batch = EncodedBatch::from(RecordBatch::try_from(batch).map_err(invalid)?);
-            batch.check_plain_headers().map(|()| vec![batch])
-        } else {
-            Err("batch has attributes or more than 1 MiB, which this command doesn't allow".to_owned())
-        }
-    }))
+    Some(match decode_batches(command) {
+        Ok(batches) if batches.iter().any(EncodedBatch::is_transactional) => Err(InvalidAppend::Transactional),
+        decoded => decoded,
+    })
+}
+
+/// Checks the batch of a plain append with all its records. Takes only what replicas of earlier releases take too.
+fn decode_plain_batch(bytes: Bytes) -> Result<EncodedBatch, InvalidAppend> {
+    let batch = EncodedBatch::new(bytes).map_err(InvalidAppend::Batch)?;
+    if !batch.is_plain() {
+        return Err(InvalidAppend::NotPlain);
+    }
+
+    let batch = EncodedBatch::from(RecordBatch::try_from(batch).map_err(InvalidAppend::Batch)?);
+    batch.check_plain_headers().map_err(|reason| InvalidAppend::Headers { reason })?;
+    Ok(batch)
 }
 
 /// Checks the headers and checksums of the batches that `command` adds at once.
-pub(super) fn decode_batches(command: &Bytes) -> Result<Vec<EncodedBatch>, String> {
-    let check = |batches: Vec<(u32, Bytes)>| batches.into_iter().map(|(_, bytes)| EncodedBatch::new(bytes)).collect();
-    let batches = appended_batches(command).ok_or("command has no batches")?;
-    batches.and_then(check).map_err(|error| tiebeam_world::error_chain(&error))
+pub(super) fn decode_batches(command: &Bytes) -> Result<Vec<EncodedBatch>, InvalidAppend> {
+    let batches = appended_batches(command).ok_or(InvalidAppend::NoBatches)?.map_err(InvalidAppend::Batch)?;
+    batches.into_iter().map(|(_, bytes)| EncodedBatch::new(bytes).map_err(InvalidAppend::Batch)).collect()
 }
 
 /// Returns how many of the first `batches` one command can append: they fit into it, and continue the sequence of one

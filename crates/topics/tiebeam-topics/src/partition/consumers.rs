@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use tiebeam_wire::codec;
 
 use super::command::{CommitReply, IdleCommit};
+use super::error::InvalidProgress;
 use super::name::is_name;
 use crate::Offset;
 
@@ -172,14 +173,22 @@ impl Consumers {
     }
 
     /// Adds a consumer from a backup to a partition that ends at `end`, unless it has one of that name.
-    pub(super) fn restore(&mut self, name: String, consumer: ConsumerState, end: Offset) -> Result<(), String> {
+    pub(super) fn restore(
+        &mut self,
+        name: String,
+        consumer: ConsumerState,
+        end: Offset,
+    ) -> Result<(), InvalidProgress> {
         if self.0.contains_key(&name) {
             return Ok(());
         }
         if !is_name(&name) || self.0.len() >= CONSUMERS_MAX || !consumer.fits(end) {
-            return Err(format!("consumer {name:?} at offset {} doesn't fit a partition up to {end}", consumer.offset));
+            return Err(InvalidProgress::Consumer { name, offset: consumer.offset, end });
         }
-        self.invalid_state_reason(&name, &consumer.state).map_or(Ok(()), Err)?;
+        if let Some(reason) = self.invalid_state_reason(&name, &consumer.state) {
+            return Err(InvalidProgress::Refused { reason });
+        }
+
         self.0.insert(name, consumer);
         Ok(())
     }

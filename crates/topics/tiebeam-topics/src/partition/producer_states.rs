@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use serde::{Deserialize, Serialize};
 
 use super::command::AppendReply;
+use super::error::TooManyTransactions;
 use super::produce::{FirstSequence, OffsetRefusal, Produce, ProducerStatus, TransactionId};
 use super::producers::{PRODUCERS_MAX, RECENT_BATCHES, Recent};
 use crate::Offset;
@@ -98,7 +99,7 @@ impl ProducerStates {
         stamp: ProducerStamp,
         batch: Recent,
         timestamp_ms: i64,
-    ) -> Result<(), String> {
+    ) -> Result<(), TooManyTransactions> {
         let state = self.touch(stamp.id, stamp.epoch)?;
         if state.recent.len() == RECENT_BATCHES {
             state.recent.pop_front();
@@ -129,7 +130,7 @@ impl ProducerStates {
         match self.by_id.get(&id.producer) {
             Some(state) if id.epoch < state.epoch => return Err(OffsetRefusal::Fenced),
             Some(state) if id.number <= state.ended => return Err(OffsetRefusal::Ended),
-            _ => self.touch(id.producer, id.epoch).map_err(OffsetRefusal::Invalid)?,
+            _ => self.touch(id.producer, id.epoch).map_err(|error| OffsetRefusal::Invalid(error.to_string()))?,
         };
         self.open_transaction(id.producer, id.number).offsets.insert(group, offset);
         Ok(())
@@ -173,12 +174,12 @@ impl ProducerStates {
 
     /// Returns the state of a producer, with at least this epoch. Makes room for a new one by forgetting the producer
     /// that was idle for longest.
-    fn touch(&mut self, id: i64, epoch: i16) -> Result<&mut ProducerState, String> {
+    fn touch(&mut self, id: i64, epoch: i16) -> Result<&mut ProducerState, TooManyTransactions> {
         if self.by_id.len() >= PRODUCERS_MAX && !self.by_id.contains_key(&id) {
             let idle = self.by_id.iter().filter(|(id, _)| !self.open.contains_key(id));
             let oldest = idle.min_by_key(|(_, state)| state.last_use).map(|(id, _)| *id);
-            let full = || format!("partition has {PRODUCERS_MAX} open transactions, the most it may");
-            self.by_id.remove(&oldest.ok_or_else(full)?);
+            let oldest = oldest.ok_or(TooManyTransactions { limit: PRODUCERS_MAX })?;
+            self.by_id.remove(&oldest);
         }
         self.uses += 1;
         let state = self.by_id.entry(id).or_default();

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use tiebeam_wire::codec;
 
 use super::command::{AppendReply, OpenReply, Opened};
+use super::error::InvalidProgress;
 use super::name::is_name;
 use crate::Offset;
 use crate::batch::{ProducerStamp, SEQUENCE_MODULUS};
@@ -195,20 +196,22 @@ impl Producers {
     }
 
     /// Adds a producer from a backup to a partition that ends at `end`, unless it has one of that name.
-    pub(super) fn restore(&mut self, name: String, appended: u64, end: Offset) -> Result<(), String> {
+    pub(super) fn restore(&mut self, name: String, appended: u64, end: Offset) -> Result<(), InvalidProgress> {
         if self.ids.contains_key(&name) {
             return Ok(());
         }
         if appended > end.get() {
-            return Err(format!("producer {name:?} with {appended} records doesn't fit a partition up to {end}"));
+            return Err(InvalidProgress::Producer { name, appended, end });
         }
+
         let id = match self.open(name, 0) {
             OpenReply::Opened(opened) => opened.producer_id,
-            OpenReply::Refused { reason } => return Err(reason),
+            OpenReply::Refused { reason } => return Err(InvalidProgress::Refused { reason }),
         };
-        self.by_id
-            .entry(id)
-            .and_modify(|producer| (producer.appended, producer.openings) = (appended, VecDeque::new()));
+        if let Some(producer) = self.by_id.get_mut(&id) {
+            producer.appended = appended;
+            producer.openings = VecDeque::new();
+        }
         Ok(())
     }
 

@@ -1,5 +1,6 @@
 //! Applies the commands of idempotent and transactional producers, and answers the queries about them.
 
+use std::fmt::Display;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use tiebeam_world::mutation;
 use super::aborted::AbortedRange;
 use super::command::{self, APPEND_BYTES_MAX, AppendReply, count_appendable};
 use super::consumers::{CONSUMERS_MAX, SetOffset};
+use super::error::{InvalidAppend, InvalidGroup};
 use super::name::is_name;
 use super::produce::{OffsetCommand, OffsetRefusal, Produce, ProduceReply, ProducerQuery, TransactionId, Watermarks};
 use super::producer_states::Refusal;
@@ -40,8 +42,8 @@ impl Partition {
         let Some(produce) = Produce::decode(command) else {
             return Some(command::encode(&self.change_offsets(OffsetCommand::decode(command)?)));
         };
-        let invalid = |reason| Refusal::Reply(AppendReply::Invalid { reason });
-        let batches = command::decode_batches(command).map_err(invalid);
+
+        let batches = command::decode_batches(command).map_err(|error| invalid(&error));
         let reply = match batches.and_then(|batches| self.produce(index, produce, &batches)) {
             Ok(reply) | Err(Refusal::Reply(reply)) => reply,
             Err(Refusal::WrongTransaction) => {
@@ -49,6 +51,7 @@ impl Partition {
                 return Some(command::encode(&ProduceReply::WrongTransaction));
             }
         };
+
         self.count_reply(&reply);
         Some(command::encode(&ProduceReply::Append { reply, start: self.start() }))
     }
@@ -62,6 +65,7 @@ impl Partition {
         if first.is_some_and(EncodedBatch::is_control) {
             return Ok(());
         }
+
         let records = batches.iter().map(EncodedBatch::offsets_count).fold(0, u32::saturating_add);
         let stamp = first.and_then(EncodedBatch::producer);
         let reply = match stamp.map(|stamp| self.producer_states.check(produce, stamp, records)) {
@@ -85,11 +89,10 @@ impl Partition {
     }
 
     fn produce(&mut self, index: u64, produce: Produce, batches: &[EncodedBatch]) -> Result<AppendReply, Refusal> {
-        let invalid = |reason| Refusal::Reply(AppendReply::Invalid { reason });
-        let records = count_offsets(produce, batches).map_err(invalid)?;
+        let records = count_offsets(produce, batches).map_err(|error| invalid(&error))?;
         let base_offset = self.end();
         if Offset::new(base_offset.get() + u64::from(records)).is_none() {
-            return Err(invalid(format!("partition is full at offset {base_offset}")));
+            return Err(invalid(&format!("partition is full at offset {base_offset}")));
         }
 
         let timestamp_ms = batches.iter().map(EncodedBatch::max_timestamp_ms).fold(-1, i64::max);
@@ -106,7 +109,8 @@ impl Partition {
                 }
                 self.producer_states.check(produce, stamp, records)?;
                 let batch = Recent { base_sequence: stamp.base_sequence, records, base_offset };
-                self.producer_states.append(produce.transaction, stamp, batch, timestamp_ms).map_err(invalid)?;
+                let appended = self.producer_states.append(produce.transaction, stamp, batch, timestamp_ms);
+                appended.map_err(|error| invalid(&error))?;
             }
             (None, _) => {}
         }
@@ -131,7 +135,7 @@ impl Partition {
     fn change_offsets(&mut self, command: OffsetCommand) -> Result<(), OffsetRefusal> {
         match command {
             OffsetCommand::Add { transaction, group, offset, leader_epoch } => {
-                self.check_group(&group).map_err(OffsetRefusal::Invalid)?;
+                self.check_group(&group).map_err(|error| OffsetRefusal::Invalid(error.to_string()))?;
                 self.producer_states.add_offset(transaction, group, (offset, leader_epoch))
             }
             OffsetCommand::End { transaction, outcome } => {
@@ -142,14 +146,14 @@ impl Partition {
     }
 
     /// Refuses a group whose offset a commit could not set.
-    fn check_group(&self, group: &str) -> Result<(), String> {
+    fn check_group(&self, group: &str) -> Result<(), InvalidGroup> {
+        if !is_name(group) {
+            return Err(InvalidGroup::Name { bytes: group.len() });
+        }
         match self.consumers.find(group) {
-            _ if !is_name(group) => Err(format!("group name of {} bytes", group.len())),
-            Some(found) if !found.state.is_empty() => {
-                Err(format!("consumer {group} keeps state that follows from the records before its offset"))
-            }
+            Some(found) if !found.state.is_empty() => Err(InvalidGroup::Stateful { group: group.to_owned() }),
             None if self.consumers.parts().len() >= CONSUMERS_MAX => {
-                Err(format!("partition has {CONSUMERS_MAX} consumers, the most it may"))
+                Err(InvalidGroup::TooMany { limit: CONSUMERS_MAX })
             }
             _ => Ok(()),
         }
@@ -173,22 +177,24 @@ impl Partition {
     }
 }
 
+/// Returns the refusal of batches that can never be appended.
+fn invalid(reason: &dyn Display) -> Refusal {
+    Refusal::Reply(AppendReply::Invalid { reason: reason.to_string() })
+}
+
 /// Returns how many offsets `batches` take, or why they can't be appended together.
-fn count_offsets(produce: Produce, batches: &[EncodedBatch]) -> Result<u32, String> {
+fn count_offsets(produce: Produce, batches: &[EncodedBatch]) -> Result<u32, InvalidAppend> {
     let offsets = batches.iter().try_fold(0_u32, |sum, batch| sum.checked_add(batch.offsets_count()));
     let Some(offsets) = offsets.filter(|sum| *sum > 0 && count_appendable(batches) == batches.len()) else {
-        return Err(format!("batches must have consecutive sequences, and 1 to {APPEND_BYTES_MAX} bytes"));
+        return Err(InvalidAppend::NotConsecutive { bytes_max: APPEND_BYTES_MAX });
     };
+
     let fits = |batch: &EncodedBatch| match produce.transaction {
         0 => !batch.is_transactional(),
         _ if batch.is_control() => batches.len() == 1 && batch.producer().is_some() && batch.outcome().is_some(),
         _ => batch.is_transactional() && batch.producer().is_some(),
     };
-    if batches.iter().all(fits) {
-        Ok(offsets)
-    } else {
-        Err("batches of a transaction need its producer, and can't be mixed with others".to_owned())
-    }
+    if batches.iter().all(fits) { Ok(offsets) } else { Err(InvalidAppend::MixedTransaction) }
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use tiebeam_world::lock;
 
 use crate::Offset;
 use crate::batch::{Record, RecordBatch};
-use crate::fetch::FetchClient;
+use crate::fetch::{FetchClient, FetchFailed};
 
 /// The size of all cached records; the oldest go first.
 const BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -34,6 +34,15 @@ pub(super) struct Fetched {
     at: Instant,
 }
 
+/// Why the record of a job can't be read now. Trying again can help.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum NotFetched {
+    #[error(transparent)]
+    Failed(FetchFailed),
+    #[error("the replica that answered doesn't have offset {offset} yet")]
+    Behind { offset: Offset },
+}
+
 impl Fetched {
     /// Returns the records from `offset` on.
     pub(super) fn starting_at(&self, offset: Offset) -> &[Record] {
@@ -42,8 +51,8 @@ impl Fetched {
 }
 
 impl RecordCache {
-    /// Returns records that cover `offset`, which the partition has reached. An error is a human-readable message.
-    pub(super) async fn covering(&self, reader: &mut FetchClient, offset: Offset) -> Result<Arc<Fetched>, String> {
+    /// Returns records that cover `offset`, which the partition has reached.
+    pub(super) async fn covering(&self, reader: &mut FetchClient, offset: Offset) -> Result<Arc<Fetched>, NotFetched> {
         let group = reader.group();
         let at = tiebeam_world::now();
         {
@@ -56,12 +65,12 @@ impl RecordCache {
             }
         }
 
-        let batches = reader.fetch_next(offset, CATCH_UP_TIMEOUT).await.map_err(|error| error.to_string())?;
+        let batches = reader.fetch_next(offset, CATCH_UP_TIMEOUT).await.map_err(NotFetched::Failed)?;
         // The first batch may begin with records that were deleted.
         let first = reader.trimmed().map_or(offset, |start| start.max(offset));
         let to = batches.last().map_or(first, |last| last.end_offset().max(first));
         if to <= offset {
-            return Err(format!("the replica that answered doesn't have offset {offset} yet"));
+            return Err(NotFetched::Behind { offset });
         }
 
         let records: Vec<_> =

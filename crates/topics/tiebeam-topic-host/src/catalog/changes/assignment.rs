@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use tiebeam_kv::{Compare, Txn, TxnReply};
 use tiebeam_layout::Layout;
 use tiebeam_topics::catalog::{PartitionMeta, TopicEntry};
+use tiebeam_topics::settings::SettingError;
 use tiebeam_wire::{ClusterVersion, GroupId, NodeId};
 
 use super::check_not_reserved;
@@ -12,6 +13,20 @@ use crate::catalog::cache::Cached;
 use crate::catalog::pins::{Pin, Pins};
 use crate::catalog::replication::{self, cores_with};
 use crate::catalog::{Catalog, CreateTopicError, DIRECTORIES, key};
+
+/// Why a partition can't be put on the chosen nodes.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PinError {
+    #[error("the topic was created again meanwhile")]
+    Recreated,
+    #[error("node {node} can't hold a replica of topic {topic}; the cores {usable:?} can")]
+    UnusableNode { node: u64, topic: String, usable: Vec<u64> },
+    #[error("a partition needs at least one node, and can't have a node twice")]
+    InvalidNodes,
+    /// The topic's settings don't fit that number of replicas.
+    #[error(transparent)]
+    Settings(SettingError),
+}
 
 impl Catalog {
     pub(in crate::catalog) async fn read_pins(&self, topic: &str) -> Result<Pins, CreateTopicError> {
@@ -23,7 +38,7 @@ impl Catalog {
         &self,
         topic: &str,
         changes: &[(GroupId, Pin)],
-    ) -> Result<Vec<Result<(), String>>, CreateTopicError> {
+    ) -> Result<Vec<Result<(), PinError>>, CreateTopicError> {
         check_not_reserved(topic)?;
         let layout = self.latest_layout().await?;
         loop {
@@ -33,12 +48,12 @@ impl Catalog {
 
             let mut insert = |(group, pin): &(GroupId, Pin)| {
                 let number = entry.meta.partitions.iter().position(|partition| partition.group == *group);
-                let number = number.ok_or("the topic was created again meanwhile")?;
+                let number = number.ok_or(PinError::Recreated)?;
                 check_nodes(&entry, &pin.nodes, &usable)?;
                 pins.insert(number, pin.clone());
                 Ok(())
             };
-            let results: Vec<Result<(), String>> = changes.iter().map(&mut insert).collect();
+            let results: Vec<Result<(), PinError>> = changes.iter().map(&mut insert).collect();
             if results.iter().all(Result::is_err) {
                 return Ok(results);
             }
@@ -48,7 +63,9 @@ impl Catalog {
             pins.guard(topic, &mut txn);
             // This is how Kafka's tools change the number of a topic's replicas, so later partitions get as many.
             let count = pins.common_replica_count(entry.meta.partitions.len());
-            txn.then.extend(count.map(|count| replication::put(topic, count)));
+            if let Some(count) = count {
+                txn.then.push(replication::put(topic, count));
+            }
 
             if let TxnReply::Done(_) = self.kv.txn(&txn).await? {
                 let partitions = results.iter().filter(|result| result.is_ok()).count();
@@ -70,7 +87,9 @@ impl Catalog {
     ) -> Result<Vec<PartitionMeta>, CreateTopicError> {
         let topic = &entry.meta.name;
         let usable = self.usable_cores(layout, entry).await?;
-        chosen.iter().try_for_each(|nodes| check_nodes(entry, nodes, &usable)).map_err(CreateTopicError::Assignment)?;
+        for nodes in chosen {
+            check_nodes(entry, nodes, &usable).map_err(|error| CreateTopicError::Assignment(error.to_string()))?;
+        }
 
         let up = self.wait_for_cores(layout, layout.cores.len()).await;
         let mut pins = self.read_pins(topic).await?;
@@ -107,15 +126,15 @@ impl Catalog {
 }
 
 /// Checks that `nodes` can hold a partition of `entry`.
-fn check_nodes(entry: &TopicEntry, nodes: &[NodeId], usable: &BTreeSet<NodeId>) -> Result<(), String> {
+fn check_nodes(entry: &TopicEntry, nodes: &[NodeId], usable: &BTreeSet<NodeId>) -> Result<(), PinError> {
     if let Some(NodeId(node)) = nodes.iter().find(|node| !usable.contains(node)) {
         let usable: Vec<u64> = usable.iter().map(|node| node.0).collect();
-        return Err(format!("node {node} can't hold a replica of topic {}; the cores {usable:?} can", entry.meta.name));
+        return Err(PinError::UnusableNode { node: *node, topic: entry.meta.name.clone(), usable });
     }
     if nodes.is_empty() || nodes.iter().collect::<BTreeSet<_>>().len() < nodes.len() {
-        return Err("a partition needs at least one node, and can't have a node twice".to_owned());
+        return Err(PinError::InvalidNodes);
     }
-    entry.config.check(nodes.len()).map_err(|error| error.to_string())
+    entry.config.check(nodes.len()).map_err(PinError::Settings)
 }
 
 /// Checks that the nodes of `partitions` new partitions are `chosen`, `replicas` for each, unless none are.
