@@ -38,9 +38,10 @@ impl Claims {
             if let Some(claim) = self.try_claim(kind, name) {
                 return Ok(claim);
             }
+
             let ending = changes.wait_for(|claims| claims.get(&key) != Some(&ClaimState::Supervised));
             if tiebeam_world::timeout(SUCCESSOR_WAIT_MAX, ending).await.is_err() {
-                return Err(DockerError::AlreadySupervised { kind, name: key.1 });
+                return Err(DockerError::AlreadySupervised { kind, name: name.to_owned() });
             }
             let _ = changes.wait_for(|claims| claims.get(&key) != Some(&ClaimState::Ending)).await;
         }

@@ -51,18 +51,22 @@ impl Container {
         spec.check().map_err(ExitReason::other)?;
         let mut removal = Removal::claim(&spec.handle).await.map_err(ExitReason::other)?;
         let running = launch::adopt_or_create(&spec, &mut removal).await.map_err(ExitReason::other)?;
+
         let (output_sender, output_end) = oneshot::channel();
         let output = follow::follow_output(spec.handle(), running.clone());
         ctx.spawn_task(output.map(|()| _ = output_sender.send(())));
+
         let mut watch = Watch::new(spec.handle(), running.id.clone());
         let mut container = Self { spec, removal, output_end };
         if let Err(problem) = container.wait_until_healthy(&mut watch).await {
             container.remove(Duration::ZERO).await;
             return Err(ExitReason::Other(format!("container {}: {problem}", container.spec.name())));
         }
+
         let Running { id, is_adopted, .. } = &running;
         tracing::info!(container = container.spec.name(), id, is_adopted, "container runs");
         container.spec.handle.0.running.send_replace(Some(running));
+
         let addr = ctx.addr();
         ctx.spawn_task(async move { _ = addr.cast(Ended(watch.until_exit().await)).await });
         // Not earlier, so that a shutdown interrupts the start.

@@ -108,10 +108,14 @@ impl Docker {
             let filters = Some(HashMap::from([("label".to_owned(), vec![format!("{OWNER_LABEL}={}", engine.owner)])]));
             let claim_orphan = |kind, name: &str, labels: Option<&Labels>| {
                 let is_orphan = engine.owns(name, labels) && !keep.iter().any(|kept| kept == name);
-                let claim = is_orphan.then(|| engine.claims.try_claim(kind, name))??;
+                if !is_orphan {
+                    return None;
+                }
+                let claim = engine.claims.try_claim(kind, name)?;
                 claim.set_ending();
                 Some(claim)
             };
+
             let options = ListContainersOptions { all: true, filters: filters.clone(), ..Default::default() };
             let containers = engine.request("list containers", client.list_containers(Some(options))).await?;
             let mut removals = Vec::new();
@@ -128,6 +132,7 @@ impl Docker {
                 }
             }
             let mut removed = futures::future::try_join_all(removals).await?;
+
             let list = client.list_networks(Some(ListNetworksOptions { filters }));
             for network in engine.request("list networks", list).await? {
                 let name = network.name.unwrap_or_default();
@@ -137,6 +142,7 @@ impl Docker {
                     removed.push(name);
                 }
             }
+
             removed.sort();
             if !removed.is_empty() {
                 tracing::info!(owner = engine.owner, ?removed, "removed orphans from the Docker Engine");

@@ -59,6 +59,7 @@ impl Engine {
         if let Some(client) = lock(&self.client).clone() {
             return Ok(client);
         }
+
         let socket = self.socket.to_string_lossy();
         let negotiate = async {
             Client::connect_with_unix(&socket, REQUEST_TIMEOUT.as_secs(), API_DEFAULT_VERSION)?
@@ -66,11 +67,13 @@ impl Engine {
                 .await
         };
         let client = self.request("tell its version", negotiate).await?;
+
         let version = client.client_version();
         if version < API_VERSION_MIN {
             let reason = format!("its API has version {version}, and {API_VERSION_MIN} (Docker 20.10) is needed");
             return Err(DockerError::Refused { action: "be used".to_owned(), reason });
         }
+
         // bollard 0.21 leaves the version out of the path, which makes an engine answer in its newest format.
         let client = client.with_request_modifier(move |mut request| {
             let uri = request.uri();
@@ -80,6 +83,7 @@ impl Engine {
             {
                 *request.uri_mut() = versioned;
             }
+
             // It also encodes logins with the standard alphabet of base64, and the engine drops all but URL-safe ones.
             if let Some(login) = request.headers_mut().get_mut("x-registry-auth")
                 && let Ok(url_safe) = login.to_str().unwrap_or_default().replace('+', "-").replace('/', "_").parse()
@@ -88,6 +92,7 @@ impl Engine {
             }
             request
         });
+
         *lock(&self.client) = Some(client.clone());
         Ok(client)
     }
@@ -181,6 +186,7 @@ impl Engine {
             Ok(_) | Err(DockerError::NameTaken { .. }) => return Ok(()),
             Err(error) => return Err(error),
         };
+
         let timeout = grace + REQUEST_TIMEOUT;
         let client = self.client().await?.with_timeout(timeout);
         let options = StopContainerOptions { t: Some(whole_seconds(grace)), signal: None };
@@ -190,6 +196,7 @@ impl Engine {
             Ok(_) | Err(DockerError::Refused { .. }) => before_removal.await,
             Err(error) => return Err(error),
         }
+
         // `v` removes only the anonymous volumes that the image declares.
         let options = RemoveContainerOptions { force: true, v: true, link: false };
         let remove = async {

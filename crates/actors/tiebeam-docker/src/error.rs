@@ -14,7 +14,7 @@ pub enum DockerError {
     Unreachable {
         /// The engine's socket.
         socket: PathBuf,
-        /// The cause.
+        /// Why the connection failed, or that no answer came in time.
         reason: String,
     },
     /// The engine answered with an error.
@@ -30,7 +30,7 @@ pub enum DockerError {
     Invalid {
         /// The kind of object.
         kind: ObjectKind,
-        /// Its name.
+        /// The name that the spec gives the object, which may itself be the invalid value.
         name: String,
         /// Which value is wrong, and why.
         reason: String,
@@ -40,7 +40,7 @@ pub enum DockerError {
     Missing {
         /// The kind of object.
         kind: ObjectKind,
-        /// Its name.
+        /// The name under which the engine was asked for it.
         name: String,
     },
     /// An object of this name exists without the owner's labels. It was left alone.
@@ -48,7 +48,7 @@ pub enum DockerError {
     NameTaken {
         /// The kind of object.
         kind: ObjectKind,
-        /// Its name.
+        /// The name that the other object has in the engine.
         name: String,
         /// The owner that wanted the name.
         owner: String,
@@ -58,13 +58,13 @@ pub enum DockerError {
     AlreadySupervised {
         /// The kind of object.
         kind: ObjectKind,
-        /// Its name.
+        /// The name that both children use.
         name: String,
     },
     /// The container doesn't run at the moment.
     #[error("the container {name} doesn't run")]
     NotRunning {
-        /// Its name.
+        /// The container's name in the engine, as its spec gives it.
         name: String,
     },
     /// A pull took too long, and was cancelled.

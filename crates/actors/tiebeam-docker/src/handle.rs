@@ -53,8 +53,14 @@ pub struct Usage {
 
 impl ContainerHandle {
     pub(crate) fn new(engine: Arc<Engine>, name: String) -> Self {
-        let (running, last_exit, is_left_running) = Default::default();
-        Self(Arc::new(Shared { engine, name, running, last_exit, is_left_running, logs: Logs::new() }))
+        Self(Arc::new(Shared {
+            engine,
+            name,
+            running: watch::Sender::default(),
+            last_exit: Mutex::default(),
+            is_left_running: AtomicBool::new(false),
+            logs: Logs::new(),
+        }))
     }
 
     /// Returns the container, if it runs now.
@@ -122,13 +128,17 @@ impl Usage {
         let times = |cpu: &ContainerCpuStats| Some((cpu.cpu_usage.as_ref()?.total_usage?, cpu.system_cpu_usage?));
         let cpu = stats.cpu_stats?;
         let memory = stats.memory_stats?;
-        let before = times(&stats.precpu_stats?)?;
-        let after = times(&cpu)?;
-        let share = after.0.saturating_sub(before.0) as f64 / after.1.saturating_sub(before.1).max(1) as f64;
+        let (own_before, system_before) = times(&stats.precpu_stats?)?;
+        let (own_after, system_after) = times(&cpu)?;
+        let own_time = own_after.saturating_sub(own_before);
+        let system_time = system_after.saturating_sub(system_before).max(1);
+        let share = own_time as f64 / system_time as f64;
+
         let details = memory.stats.unwrap_or_default();
         // The names in cgroup v1 and v2.
         let cache = details.get("total_inactive_file").or_else(|| details.get("inactive_file"));
         let memory_bytes = memory.usage?.saturating_sub(cache.copied().unwrap_or_default());
+
         Some(Self { cpus: share * f64::from(cpu.online_cpus?), memory_bytes })
     }
 }

@@ -100,12 +100,14 @@ impl Image {
         Box::pin(async move {
             ObjectKind::Image.check_name(&self.name)?;
             tracing::info!(image = self.name, "pulling an image");
+
             // Without a tag or a digest the engine would pull all tags.
             let tag = (Reference::parse(&self.name).repository == self.name).then(|| "latest".to_owned());
             let options = CreateImageOptions { from_image: Some(self.name.clone()), tag, ..Default::default() };
             // Longer than the pull's own, so that a slow registry isn't reported as a silent engine.
             let request_timeout = self.pull_timeout.saturating_add(REQUEST_TIMEOUT);
             let client = self.engine.client().await?.with_timeout(request_timeout);
+
             let credentials = self.login.as_ref().map(RegistryLogin::credentials);
             let mut progress = PullProgress::default();
             let messages = client.create_image(Some(options), None, credentials).try_for_each(|message| {
@@ -113,6 +115,7 @@ impl Image {
                 on_progress(&progress);
                 std::future::ready(Ok(()))
             });
+
             let action = format!("pull the image {}", self.name);
             let pull = self.engine.request_within(request_timeout, &action, Box::pin(messages));
             let Ok(result) = timeout(self.pull_timeout, pull).await else {

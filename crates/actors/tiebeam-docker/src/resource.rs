@@ -145,9 +145,11 @@ impl Resource {
         if let Some(found) = self.find().await? {
             return Ok(found);
         }
+
         let client = engine.client().await?;
         let action = format!("create the {kind} {name}");
-        let (name, labels) = (name.clone(), Some(engine.labels(name)));
+        let labels = Some(engine.labels(name));
+        let name = name.clone();
         if *kind == ObjectKind::Volume {
             let volume = VolumeCreateRequest { name: Some(name), labels, ..Default::default() };
             engine.request(&action, client.create_volume(volume)).await?;

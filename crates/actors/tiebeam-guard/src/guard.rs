@@ -141,17 +141,24 @@ impl Guard {
         if let Some(retries) = &self.retries {
             retries.budget().request(tiebeam_world::now());
         }
+
         let mut attempt = 0;
         let result = loop {
             let result = self.attempt(left, &classify, &mut work).await;
-            let failed = matches!(&result, Err(GuardError::Call(error)) if classify(error) == Outcome::Failure);
-            let pause = self.retries.as_ref().filter(|_| failed).and_then(|retries| retries.pause(attempt));
-            match pause.filter(|pause| *pause < left()) {
-                Some(pause) => tiebeam_world::sleep(pause).await,
-                None => break result,
+            let has_failed = matches!(&result, Err(GuardError::Call(error)) if classify(error) == Outcome::Failure);
+            let retries = match &self.retries {
+                Some(retries) if has_failed => retries,
+                _ => break result,
+            };
+
+            let Some(pause) = retries.pause(attempt) else { break result };
+            if pause >= left() {
+                break result;
             }
+            tiebeam_world::sleep(pause).await;
             attempt += 1;
         };
+
         self.record_metrics(&result);
         result
     }
@@ -174,11 +181,13 @@ impl Guard {
             // A single token always becomes available, because the limiter's capacity is at least 1.
             let _ = tiebeam_world::timeout(left(), rate.take(1)).await.map_err(timed_out)?;
         }
+
         let call = self.breaker.as_ref().map(Breaker::begin).transpose()?;
         let result = match tiebeam_world::timeout(left(), work().into_future()).await {
             Ok(result) => result.map_err(GuardError::Call),
             Err(Elapsed) => Err(GuardError::Timeout(self.timeout)),
         };
+
         if let Some(call) = call {
             call.finish(match &result {
                 Ok(_) => Outcome::Success,

@@ -28,7 +28,9 @@ impl<T> Queue<T> {
     pub(crate) fn push(&mut self, Batch { events, ack }: Batch<T>) {
         if events.is_empty() {
             // Without an event there is nothing left to handle.
-            ack.into_iter().for_each(Ack::done);
+            if let Some(ack) = ack {
+                ack.done();
+            }
             return;
         }
         self.len += events.len();

@@ -80,6 +80,7 @@ impl<T> DirectSource<T> {
         let requests = self.requests.load(Ordering::Relaxed);
         self.requests.store(requests.wrapping_add(1), Ordering::Relaxed);
         let begun = requests.is_multiple_of(REQUESTS_PER_MEASUREMENT).then(tiebeam_world::now);
+
         let result = catch_unwind(AssertUnwindSafe(|| (self.take_items)(demand, &mut batch.events)));
         Counters::add(&self.counters.emitted_directly, batch.events.len());
         if let Some(begun) = begun {
@@ -88,6 +89,7 @@ impl<T> DirectSource<T> {
             self.set_turn_duration(TurnDuration::of(took, batch.events.len()));
             self.counters.latency.sample(batch);
         }
+
         match result {
             Ok(()) if !batch.events.is_empty() => Taken::MoreItems,
             Ok(()) => Taken::WorkerNeeded,

@@ -51,7 +51,7 @@ pub enum PipelineError {
     Start {
         /// The name of the pipeline.
         pipeline: String,
-        /// The reason.
+        /// Why a worker's start failed, or why the pipeline's supervisor refused it.
         reason: String,
     },
 }

@@ -122,6 +122,7 @@ impl<T: Send + Sync + 'static> Input<T> {
         if self.shared.is_dropping() {
             tiebeam_world::consume_budget().await;
         }
+
         let mut event = event;
         loop {
             let room = std::pin::pin!(self.shared.has_room.notified());
@@ -133,6 +134,7 @@ impl<T: Send + Sync + 'static> Input<T> {
                 }
                 Err(Refused::Full(refused)) => event = refused,
             }
+
             match &self.shared.spilling {
                 Some(spilling) if self.shared.spill(spilling, &event).await => return Ok(()),
                 _ => room.await,
@@ -212,10 +214,13 @@ impl<T> Shared<T> {
         if buffer.is_spilled {
             return Err(Refused::Full(event));
         }
+
         if buffer.events.len() >= self.limit {
             match self.overflow {
                 Overflow::Block => return Err(Refused::Full(event)),
-                Overflow::DropOldest => drop(buffer.events.pop_front()),
+                Overflow::DropOldest => {
+                    buffer.events.pop_front();
+                }
                 Overflow::DropNewest => {
                     self.dropped.fetch_add(1, Ordering::Relaxed);
                     return Ok(());
@@ -223,6 +228,7 @@ impl<T> Shared<T> {
             }
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }
+
         buffer.events.push_back(event);
         drop(buffer);
         self.has_events.notify_one();
@@ -246,6 +252,7 @@ impl<T: Send + Sync + 'static> Producer for Receive<T> {
                 }
                 buffer.is_spilled
             };
+
             match &self.0.spilling {
                 Some(spilling) if is_spilled => {
                     output.extend(self.0.unspill(spilling, demand).await?);

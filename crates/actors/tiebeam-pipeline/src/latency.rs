@@ -45,6 +45,7 @@ impl Latency {
             return;
         }
         self.next_nanos.store((emitted + INTERVAL).nanos, Ordering::Relaxed);
+
         let latency = Arc::clone(self);
         let of_producer = batch.ack.take();
         batch.ack = Some(Ack::with_outcome(move |outcome| {
@@ -52,6 +53,7 @@ impl Latency {
                 return;
             }
             latency.record(tiebeam_world::now().since(emitted));
+
             let Some(ack) = of_producer else { return };
             if let AckOutcome::Failed(error) = outcome {
                 ack.fail(&error);

@@ -101,6 +101,7 @@ impl<T: Send + Sync + 'static> Outlet<T> {
         let mut state = lock(&self.state);
         state.dispatcher.ask(id, events);
         self.deliver(&mut state);
+
         let wanted = self.wanted();
         if wanted > 0
             && let Some(source) = self.direct_source.as_ref().filter(|source| source.is_open())
@@ -108,6 +109,7 @@ impl<T: Send + Sync + 'static> Outlet<T> {
             drop(state);
             return self.take_directly(source, spent);
         }
+
         let unused = if (1..=SPARE_EVENTS_MAX).contains(&spent.capacity()) {
             std::mem::replace(&mut state.spare, spent)
         } else {
@@ -115,6 +117,7 @@ impl<T: Send + Sync + 'static> Outlet<T> {
         };
         drop(state);
         drop(unused);
+
         if wanted > 0 {
             self.worker.wake();
         }
@@ -154,7 +157,9 @@ impl<T: Send + Sync + 'static> Outlet<T> {
         }
         if state.is_finished && state.dispatcher.waiting() == 0 {
             for Target { id, inlet, .. } in state.subscribers.drain(..) {
-                inlet.upgrade().iter().for_each(|inlet| inlet.close(id));
+                if let Some(inlet) = inlet.upgrade() {
+                    inlet.close(id);
+                }
             }
         }
         self.wanted.store(state.dispatcher.wanted(), Ordering::Release);

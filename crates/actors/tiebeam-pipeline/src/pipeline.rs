@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tiebeam_actor::{AutoShutdown, ChildSpec, SupervisorSpec, System};
+use tiebeam_actor::{AutoShutdown, ChildSpec, Intensity, SupervisorSpec, System};
 
 use crate::description::{Stage, StageRef};
 use crate::direct_source::DirectSource;
@@ -64,7 +64,7 @@ const WORKERS_MAX: usize = 256;
 pub struct Pipeline {
     name: String,
     parts: Parts,
-    restarts: (u32, Duration),
+    intensity: Intensity,
     /// The first mistake in the stages, which `start` reports.
     error: Option<PipelineError>,
 }
@@ -83,7 +83,8 @@ impl Pipeline {
     pub fn new(name: impl Into<String>) -> Self {
         let parts =
             Parts { draining: Arc::default(), stages: Vec::new(), children: Vec::new(), partitioned: BTreeSet::new() };
-        Self { name: name.into(), parts, restarts: (100, Duration::from_secs(10)), error: None }
+        let intensity = Intensity { restarts: 100, period: Duration::from_secs(10) };
+        Self { name: name.into(), parts, intensity, error: None }
     }
 
     /// Adds a stage. Mistakes in its description are reported by [`Pipeline::start`].
@@ -96,7 +97,7 @@ impl Pipeline {
     /// Allows this many restarts of workers within `period`. One more ends the pipeline. The default is 100 in 10 s.
     #[must_use]
     pub fn intensity(mut self, restarts: u32, period: Duration) -> Self {
-        self.restarts = (restarts, period);
+        self.intensity = Intensity { restarts, period };
         self
     }
 
@@ -106,6 +107,7 @@ impl Pipeline {
         let duplicate = duplicate
             .map(|stage| PipelineError::DuplicateStage { pipeline: self.name.clone(), stage: stage.name.clone() });
         self.error = self.error.take().or(other.error).or(duplicate);
+
         self.parts.stages.extend(other.parts.stages);
         self.parts.children.extend(other.parts.children);
         self.parts.partitioned.extend(other.parts.partitioned);
@@ -122,15 +124,17 @@ impl Pipeline {
             if let Some(error) = self.error {
                 return Err(error);
             }
+
             let mut parts = self.parts;
             parts.report_failures_to(system, &self.name);
             let mut spec = SupervisorSpec::one_for_one()
-                .intensity(self.restarts.0, self.restarts.1)
+                .intensity(self.intensity.restarts, self.intensity.period)
                 .auto_shutdown(AutoShutdown::AllSignificant);
             // Consumers first: they are ready when the first events come.
             for child in parts.children.drain(..).rev() {
                 spec = spec.child(child);
             }
+
             let name = process_name(&self.name, None);
             let started = spec.start(system.starter().named(name)).await;
             let supervisor = started
@@ -152,18 +156,21 @@ impl Parts {
         // Only the worker keeps to the rate.
         let items = items.filter(|_| rate.is_none());
         let failure_policy = Arc::new(failure_policy);
+
         let mut outlets: Vec<_> = Vec::new();
         let mut queues: Vec<Arc<dyn Queues>> = Vec::new();
         let mut counters: Vec<Arc<Counters>> = Vec::new();
         let latency = Arc::<Latency>::default();
         for worker in 0..workers.min(WORKERS_MAX) {
             let wake = Arc::<Wake>::default();
-            let of_worker = Arc::new(Counters { latency: Arc::clone(&latency), ..Counters::default() });
-            counters.push(Arc::clone(&of_worker));
+            let worker_counters = Arc::new(Counters { latency: Arc::clone(&latency), ..Counters::default() });
+            counters.push(Arc::clone(&worker_counters));
             let inlet = Arc::new(Inlet::new(Arc::clone(&wake)));
-            let source =
-                items.clone().map(|items| DirectSource::new(items, Arc::clone(&of_worker), Arc::clone(&self.draining)));
+            let source = items
+                .clone()
+                .map(|items| DirectSource::new(items, Arc::clone(&worker_counters), Arc::clone(&self.draining)));
             let outlet = Arc::new(Outlet::new((dispatcher.create)(), Arc::clone(&wake), source));
+
             if error.is_none() {
                 for (upstream, subscription) in &subscriptions {
                     for upstream in &upstream.outlets {
@@ -172,12 +179,13 @@ impl Parts {
                 }
             }
             outlets.push(Arc::clone(&outlet));
+
             let ports = Arc::new(Ports {
                 wake,
                 inlet,
                 outlet,
                 has_output: kind != StageKind::Consumer,
-                counters: of_worker,
+                counters: worker_counters,
                 draining: Arc::clone(&self.draining),
                 failure_policy: Arc::clone(&failure_policy),
                 rate: rate.clone(),
@@ -186,6 +194,7 @@ impl Parts {
             let id = format!("{name}/{worker}");
             self.children.push(child(id.clone(), process_name(pipeline, Some(&id)), ports));
         }
+
         let upstream = subscriptions.iter().map(|(upstream, _)| upstream.name.clone()).collect();
         self.stages.push(StageEntry { name: name.clone(), kind, upstream, counters, workers: queues, latency });
         (StageRef { name, dispatcher: dispatcher.kind, outlets }, error)
@@ -211,6 +220,7 @@ impl Parts {
         if stage.kind != StageKind::Producer && stage.subscriptions.is_empty() {
             return Err(PipelineError::NoSubscription { stage: name() });
         }
+
         for (upstream, subscription) in &stage.subscriptions {
             let upstream_name = upstream.name.clone();
             let is_partitioned = upstream.dispatcher == DispatcherKind::Partition;

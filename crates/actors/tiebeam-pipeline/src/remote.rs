@@ -120,6 +120,7 @@ fn track<T>(events: Vec<T>, reply: impl FnOnce(Failures) + Send + Sync + 'static
             reply(failures);
         }
     });
+
     let mut received = VecDeque::with_capacity(events.len());
     for (index, event) in (0_u32..).zip(events) {
         let part = whole.clone();
@@ -135,6 +136,7 @@ fn track<T>(events: Vec<T>, reply: impl FnOnce(Failures) + Send + Sync + 'static
         });
         received.push_back((event, ack));
     }
+
     whole.done();
     received
 }
@@ -256,6 +258,7 @@ impl<T: Event + Clone> BatchConsumer for Forward<T> {
         let mut rest = events;
         let mut count_max = events.len();
         let mut rejected = RejectedEvents::default();
+
         while !rest.is_empty() {
             let (sent, later) = rest.split_at(count_max.min(rest.len()));
             match self.deliver(sent).await {

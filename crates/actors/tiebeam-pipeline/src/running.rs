@@ -112,7 +112,9 @@ impl RunningPipeline {
         let selected = parts.stages.iter().filter(|entry| stage.is_none_or(|stage| entry.name == stage));
         let workers: Vec<Arc<dyn Queues>> = selected.flat_map(|stage| stage.workers.clone()).collect();
         drop(parts);
-        workers.iter().for_each(|worker| act(&**worker));
+        for worker in &workers {
+            act(&**worker);
+        }
         !workers.is_empty()
     }
 
@@ -135,11 +137,10 @@ impl RunningPipeline {
             parts.report_failures_to(&self.0.system, &self.0.name);
             (stage, children)
         };
+
         for child in children {
-            self.0
-                .supervisor
-                .start_child(child)
-                .await
+            let started = self.0.supervisor.start_child(child).await;
+            started
                 .map_err(|error| PipelineError::Start { pipeline: self.0.name.clone(), reason: error.to_string() })?;
         }
         Ok(stage)
@@ -179,6 +180,7 @@ pub fn measure(system: &System, scrape: &mut Scrape) {
         let rows = stages.iter().map(|(pipeline, stage)| ([pipeline.as_str(), stage.name.as_str()], read(stage)));
         rows.collect::<Vec<_>>()
     };
+
     let counters: [StageMetric; 6] = [
         ("tiebeam_pipeline_handled_total", "Events that a stage has handled.", |stage| stage.handled),
         ("tiebeam_pipeline_emitted_total", "Events that a stage has emitted.", |stage| stage.emitted),
@@ -190,6 +192,7 @@ pub fn measure(system: &System, scrape: &mut Scrape) {
     for (name, help, read) in counters {
         scrape.counters(name, help, labels, each(read));
     }
+
     let gauges: [StageMetric; 3] = [
         ("tiebeam_pipeline_waiting_events", "Events that wait for a stage's workers.", |stage| stage.waiting as u64),
         ("tiebeam_pipeline_buffered_events", "Emitted events that wait for demand.", |stage| stage.buffered as u64),
@@ -198,6 +201,7 @@ pub fn measure(system: &System, scrape: &mut Scrape) {
     for (name, help, read) in gauges {
         scrape.gauges(name, help, labels, each(read));
     }
+
     measure_latency(system, scrape);
 }
 

@@ -134,21 +134,22 @@ impl StageEntry {
     pub(crate) fn info(&self) -> StageInfo {
         let queues: Vec<(usize, usize)> = self.workers.iter().map(|worker| worker.buffered_and_wanted()).collect();
         let [latency_p50, latency_p99] = self.latency.percentiles([50, 99]);
+
         StageInfo {
             name: self.name.clone(),
             kind: self.kind,
             upstream: self.upstream.clone(),
             workers: self.workers.len(),
-            finished: self.sum(|of| &of.finished),
-            handled: self.sum(|of| &of.handled),
-            emitted: self.sum(|of| &of.emitted) + self.sum(|of| &of.emitted_directly),
-            failed: self.sum(|of| &of.failed),
-            restarts: self.sum(|of| &of.starts).saturating_sub(self.workers.len() as u64),
-            busy_ms: self.sum(|of| &of.busy_ns) / 1_000_000,
+            finished: self.sum(|worker| &worker.finished),
+            handled: self.sum(|worker| &worker.handled),
+            emitted: self.sum(|worker| &worker.emitted) + self.sum(|worker| &worker.emitted_directly),
+            failed: self.sum(|worker| &worker.failed),
+            restarts: self.sum(|worker| &worker.starts).saturating_sub(self.workers.len() as u64),
+            busy_ms: self.sum(|worker| &worker.busy_ns) / 1_000_000,
             waiting: self.workers.iter().map(|worker| worker.waiting()).sum(),
             buffered: queues.iter().map(|(buffered, _)| buffered).sum(),
             demand: queues.iter().map(|(_, wanted)| wanted).sum(),
-            late: self.sum(|of| &of.late),
+            late: self.sum(|worker| &worker.late),
             latency_p50,
             latency_p99,
         }

@@ -189,6 +189,7 @@ impl<W: Work> AnyWork for W {
                     self.set_turn_duration(duration);
                     ctx.set_brief(duration == TurnDuration::Brief);
                 }
+
                 match turn {
                     Ok(Turn::Busy) => break,
                     Ok(Turn::Idle) => {
@@ -208,6 +209,7 @@ impl<W: Work> AnyWork for W {
                     Err(error) => return ctx.stop(ExitReason::Other(error.to_string())),
                 }
             }
+
             // Other messages get their turn before the worker continues.
             state.wake.notify();
         })
@@ -218,7 +220,9 @@ impl WorkerState {
     fn set_timer(&mut self, wake_at: Option<Instant>, ctx: &mut Ctx<Worker>) {
         if let Some(at) = wake_at {
             let timer = ctx.send_after(at.since(tiebeam_world::now()), 0);
-            self.timer.replace(timer).map(|former| ctx.cancel_timer(former));
+            if let Some(former) = self.timer.replace(timer) {
+                ctx.cancel_timer(former);
+            }
         }
     }
 }

@@ -80,6 +80,7 @@ async fn measure(protocol: Protocol) -> Result<[Duration; 3]> {
         _ => format!("{{\"id\":10000,\"request\":{text}}}\n"),
     });
     let body = Bytes::from(text);
+
     let program = std::env::current_exe()?;
     let worker = || {
         let mut command = Command::new(&program);
@@ -104,22 +105,26 @@ async fn measure(protocol: Protocol) -> Result<[Duration; 3]> {
             assert!(blocking_output.read(&mut reply)? > body.len());
             blocking_times.push(now().since(started));
         }
+
         for _ in 0..CALLS_PER_TURN {
             let started = now();
             input.write_all(&request).await?;
             assert!(output.read(&mut reply).await? > body.len());
             tokio_times.push(now().since(started));
         }
+
         for _ in 0..CALLS_PER_TURN {
             let started = now();
             assert_eq!(port.request(body.clone(), Duration::from_secs(5)).await?, body);
             port_times.push(now().since(started));
         }
     }
+
     drop(input);
     tokio_worker.wait().await?;
     blocking_worker.wait()?;
     port.stop(ExitReason::Normal).await?;
+
     Ok([blocking_times, tokio_times, port_times].map(|mut times| {
         times.sort();
         times[times.len() / 2]

@@ -30,8 +30,15 @@ struct State {
 
 struct Call {
     reply_to: ReplyTo<Answer>,
-    /// When the port noticed that the caller has given up, and the count of answers then.
-    abandoned: Option<(Instant, u64)>,
+    /// Set once the port has noticed that the caller has given up.
+    abandoned: Option<Abandoned>,
+}
+
+#[derive(Clone, Copy)]
+struct Abandoned {
+    since: Instant,
+    /// The count of the program's answers at that time. While it stays the same, the program has answered nothing.
+    answers: u64,
 }
 
 /// How a program deals with the calls whose callers have given up.
@@ -80,27 +87,32 @@ impl Calls {
         let State { calls, answers } = &mut *lock(&self.state);
         let before = calls.len();
         let mut progress = Progress::Normal;
+
         // A program that handles one call at a time can't answer those behind a long one, such as health checks.
         let first_awaited = calls.iter().find(|(_, call)| call.reply_to.is_awaited()).map(|(id, _)| *id);
-        calls.retain(|id, call| match call.abandoned {
-            Some((_, answers_then)) if answers_then == *answers && first_awaited.is_some_and(|first| first < *id) => {
-                true
-            }
-            Some((since, answers_then)) if now.since(since) >= hang_timeout => {
-                if answers_then == *answers {
-                    progress = Progress::Hung;
+        calls.retain(|id, call| {
+            let Some(abandoned) = call.abandoned else {
+                if !call.reply_to.is_awaited() {
+                    call.abandoned = Some(Abandoned { since: now, answers: *answers });
+                    if *answers == 0 && progress == Progress::Normal {
+                        progress = Progress::NeverAnswered;
+                    }
                 }
-                false
+                return true;
+            };
+
+            let is_silent = abandoned.answers == *answers;
+            let is_behind_awaited = first_awaited.is_some_and(|first| first < *id);
+            if (is_silent && is_behind_awaited) || now.since(abandoned.since) < hang_timeout {
+                return true;
             }
-            None if !call.reply_to.is_awaited() => {
-                call.abandoned = Some((now, *answers));
-                if *answers == 0 && progress == Progress::Normal {
-                    progress = Progress::NeverAnswered;
-                }
-                true
+
+            if is_silent {
+                progress = Progress::Hung;
             }
-            _ => true,
+            false
         });
+
         self.note_ended(before - calls.len());
         progress
     }

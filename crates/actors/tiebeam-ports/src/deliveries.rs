@@ -19,7 +19,7 @@ const OVERHEAD_BYTES: usize = 64;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PortMessage {
-    /// The port.
+    /// The port whose program sent the message. It tells the programs of a pool apart.
     pub port: Pid,
     /// The line without its ending, the JSON value, or the body of the frame.
     pub body: Bytes,

@@ -51,6 +51,7 @@ impl Driver {
         let observer = config.observer.clone().unwrap_or_default();
         observer.record_start(os_pid);
         tracing::info!(program = &*config.name, os_pid, %port, "program started");
+
         let (queue, deliveries) = config.receiver.clone().map(|receiver| Deliveries::start(port, receiver)).unzip();
         let output = Arc::new(Output {
             name: Arc::clone(&config.name),
@@ -61,12 +62,15 @@ impl Driver {
             redact: Arc::clone(&config.redact),
             last_error: Mutex::default(),
         });
+
         let reader = Arc::clone(&output);
         let decoder = Decoder::new(config.protocol, config.message_bytes_max);
         let stdout = spawn("port.stdout", async move { reader.read(OutputStream::Stdout, stdout, decoder).await });
+
         let reader = Arc::clone(&output);
         let decoder = Decoder::new(Protocol::None, config.message_bytes_max);
         let stderr = spawn("port.stderr", async move { reader.read(OutputStream::Stderr, stderr, decoder).await });
+
         Self { config, output, is_writing: Arc::default(), stdout: Some(stdout), stderr, deliveries }
     }
 
@@ -90,8 +94,10 @@ impl Driver {
         if group.has_missed_deadline() {
             self.output.observer.record_missed_deadline();
         }
+
         let status = group.kill().await;
         let failure = failure.or(self.drain().await.err());
+
         let Self { config, output, deliveries, .. } = self;
         output.observer.record_exit(output.os_pid, status.as_ref().ok().copied());
         let reason = match failure.or_else(|| describe_failure(&status, lock(&output.last_error).take())) {
@@ -99,6 +105,7 @@ impl Driver {
             None => ExitReason::Normal,
         };
         tracing::info!(program = &*config.name, os_pid = output.os_pid, %reason, "program ended");
+
         ended.send_replace(Some(reason.clone()));
         drop(output);
         if let Some(deliveries) = deliveries {
@@ -129,7 +136,8 @@ impl Driver {
                     let before_signal = if protocol == Protocol::None { Duration::ZERO } else { stop_timeout / 2 };
                     // Without a request to stop, the port has ended abruptly and has killed the group.
                     if stop.is_ok() && timeout(stop_timeout, group.terminate(before_signal)).await.is_err() {
-                        let (program, os_pid) = (&*self.config.name, self.output.os_pid);
+                        let program = &*self.config.name;
+                        let os_pid = self.output.os_pid;
                         tracing::warn!(program, os_pid, ?stop_timeout, "program did not stop in time: killing it");
                         group.terminate_rest(stop_timeout).await;
                     }
@@ -150,6 +158,7 @@ impl Driver {
                 "was blocked for {hang_timeout:?} by the receiver of its messages, which may be waiting for the port"
             ));
         }
+
         match progress {
             Progress::Normal => {}
             Progress::NeverAnswered => tracing::warn!(
@@ -169,9 +178,16 @@ impl Driver {
 
     /// Reads what the program wrote before it ended, such as its last replies.
     async fn drain(&mut self) -> Result<(), String> {
-        self.output.deliveries.iter().for_each(Deliveries::make_room_for_rest);
+        if let Some(deliveries) = &self.output.deliveries {
+            deliveries.make_room_for_rest();
+        }
+
         let read = timeout(DRAIN_TIMEOUT, join(OptionFuture::from(self.stdout.as_mut()), &mut self.stderr)).await;
-        self.stdout.iter().chain([&self.stderr]).for_each(Task::abort);
+        if let Some(stdout) = &self.stdout {
+            stdout.abort();
+        }
+        self.stderr.abort();
+
         match read {
             Ok((Some(Ok(result)), _)) => result,
             _ => Ok(()),

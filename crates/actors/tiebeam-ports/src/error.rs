@@ -15,9 +15,9 @@ pub enum PortError {
     /// The request or message exceeds the port's limit. The program did not get it.
     #[error("could not send {bytes} bytes to the program: the limit is {bytes_max}")]
     TooLarge {
-        /// Its size.
+        /// The size of the request or message, without the protocol's envelope.
         bytes: usize,
-        /// The limit.
+        /// The port's limit for one body, which is [`MESSAGE_BYTES_MAX`](crate::MESSAGE_BYTES_MAX) by default.
         bytes_max: usize,
     },
     /// The program answered, but its answer is too large or malformed, or has another type than the caller expects.

@@ -83,12 +83,14 @@ impl Port {
     async fn write(&mut self) -> Result<(), ExitReason> {
         let Self { stdin, buffer, calls, is_writing, ended, config, .. } = self;
         let stdin = stdin.as_mut().expect("`encode` has checked the input");
+
         let write = async {
             is_writing.store(true, Ordering::Relaxed);
             let written = stdin.write_all(buffer).await;
             is_writing.store(false, Ordering::Relaxed);
             buffer.clear();
             buffer.shrink_to(BUFFER_BYTES_KEPT);
+
             if written.is_err() {
                 // Usually the program has ended, and its status is the better reason.
                 tiebeam_world::sleep(EXIT_WAIT).await;
@@ -97,6 +99,7 @@ impl Port {
             calls.wait_for_room().await;
             Ok(())
         };
+
         tokio::select! {
             biased;
             written = write => written,
@@ -115,11 +118,13 @@ impl Actor for Port {
 
     async fn init(config: PortConfig, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         config.check()?;
+
         let program = config.clone();
         let (group, Pipes { stdin, stdout, stderr }) =
             tiebeam_world::blocking_io(move || ProcessGroup::spawn(&program))
                 .await
                 .map_err(|error| ExitReason::Other(format!("could not start {}: {error}", config.name)))?;
+
         ctx.trap_exit();
         let os_pid = group.os_pid();
         let signaller = group.signaller();
@@ -127,6 +132,7 @@ impl Actor for Port {
         let driver = Driver::new(config.clone(), ctx.pid(), os_pid, stdout, stderr);
         let calls = driver.calls();
         let is_writing = driver.is_writing();
+
         let (stop, stop_request) = oneshot::channel();
         let (end, ended) = watch::channel(None);
         tiebeam_world::spawn("port.driver", async move {
@@ -134,6 +140,7 @@ impl Actor for Port {
             // Fails if the port has ended first.
             drop(addr.stop(reason).await);
         });
+
         let buffer = Vec::new();
         let stop = Some(stop);
         Ok(Self { config, os_pid, stdin, buffer, last_call: 0, calls, is_writing, signaller, stop, ended })

@@ -52,10 +52,12 @@ impl ProcessGroup {
         config.setup.attach(&mut command)?;
         let tether = Tether::attach(&mut command)?;
         let watchdog = config.deadline.clone().map(|deadline| Watchdog::start(deadline, &tether)).transpose()?;
+
         let mut leader = Command::from(command).spawn().map_err(|error| explain(config, error))?;
         let id = leader.id().and_then(|id| Pid::from_raw(id.cast_signed())).expect("a new child has an id");
         let (stdout, stderr) = leader.stdout.take().zip(leader.stderr.take()).expect("the output is piped");
         let pipes = Pipes { stdin: leader.stdin.take(), stdout, stderr };
+
         let signaller = Signaller(Arc::new(Mutex::new(Some(id))));
         let main_signal = config.main_signal;
         let mark = config.setup.mark;
@@ -85,6 +87,7 @@ impl ProcessGroup {
         if !before_signal.is_zero() {
             drop(timeout(before_signal, self.wait()).await);
         }
+
         // Once the program is reaped, its id may belong to another process.
         if let Some(signal) = self.main_signal
             && self.leader.id().is_some()
@@ -92,6 +95,7 @@ impl ProcessGroup {
             let _ = kill_process(self.id, signal);
             drop(self.wait().await);
         }
+
         self.main_signal = None;
         self.signaller.terminate();
         drop(self.wait().await);
@@ -120,6 +124,7 @@ impl ProcessGroup {
         // The program may have moved to another group. Fails if it has ended.
         drop(self.leader.start_kill());
         let status = self.wait().await;
+
         let reap = async {
             while self.has_inherited_members() {
                 sleep(POLL_INTERVAL).await;
@@ -183,6 +188,7 @@ fn explain(config: &PortConfig, error: io::Error) -> io::Error {
     let program = Path::new(&config.program);
     let has_path = config.program.as_encoded_bytes().contains(&b'/');
     let directory = config.directory.clone().unwrap_or_else(|| PathBuf::from("."));
+
     let why = match error.kind() {
         _ if !directory.is_dir() => format!("the working directory {directory:?} does not exist"),
         ErrorKind::NotFound if !has_path && directory.join(program).is_file() => {

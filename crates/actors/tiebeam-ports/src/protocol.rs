@@ -76,6 +76,7 @@ impl Protocol {
                 if let Err(error) = serde_json::from_slice::<&RawValue>(body) {
                     return refuse(&format!("the body is not JSON: {error}"));
                 }
+
                 match call {
                     Some(id) => out.put_slice(format!(r#"{{"id":{id},"request":"#).as_bytes()),
                     None => out.put_slice(br#"{"message":"#),

@@ -8,6 +8,7 @@ use crate::protocol::{Decoder, Item, Protocol};
 /// If a body exceeds its limit, or if the answers depend on how the bytes arrive.
 pub fn decode_output(bytes: &[u8]) {
     const BODY_BYTES_MAX: usize = 64;
+
     let answers = |protocol, piece: usize| {
         let mut decoder = Decoder::new(protocol, BODY_BYTES_MAX);
         let mut answers = Vec::new();
@@ -22,9 +23,11 @@ pub fn decode_output(bytes: &[u8]) {
                 }
             }
         }
+
         drop(decoder.finish());
         Some(answers)
     };
+
     let piece = bytes.first().map_or(1, |byte| usize::from(*byte) + 1);
     for protocol in [Protocol::None, Protocol::Lines, Protocol::JsonLines, Protocol::Frames] {
         assert_eq!(answers(protocol, piece), answers(protocol, usize::MAX), "{protocol:?}");

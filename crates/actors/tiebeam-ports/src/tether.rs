@@ -13,7 +13,8 @@ use std::process::Command;
 /// Kills the process group of a command when it is dropped, and when this process dies. Works only on Linux.
 #[derive(Debug)]
 pub struct Tether {
-    pipe: (PipeReader, PipeWriter),
+    _reader: PipeReader,
+    writer: PipeWriter,
 }
 
 impl Tether {
@@ -23,24 +24,24 @@ impl Tether {
     /// # Errors
     /// If this process has too many open files.
     pub fn attach(command: &mut Command) -> io::Result<Self> {
-        let pipe = io::pipe()?;
+        let (reader, writer) = io::pipe()?;
         command.process_group(0);
         #[cfg(target_os = "linux")]
         {
             use std::os::fd::AsFd;
 
             // The command owns copies, so that its descriptors are valid whenever it is spawned.
-            let ends = [pipe.0.as_fd().try_clone_to_owned()?, pipe.1.as_fd().try_clone_to_owned()?];
+            let ends = [reader.as_fd().try_clone_to_owned()?, writer.as_fd().try_clone_to_owned()?];
             // The child arms the pipe, which it shares until exec. So the program never runs without the tether.
             // SAFETY: the closure allocates nothing, and calls only getpid and fcntl, which are async-signal-safe.
             unsafe { command.pre_exec(move || ends.iter().try_for_each(arm)) };
         }
-        Ok(Self { pipe })
+        Ok(Self { _reader: reader, writer })
     }
 
     /// Returns a pipe that kills the group when anything is written to it.
     pub(crate) fn trigger(&self) -> io::Result<PipeWriter> {
-        self.pipe.1.try_clone()
+        self.writer.try_clone()
     }
 }
 

@@ -43,17 +43,20 @@ impl Watchdog {
         if cfg!(not(target_os = "linux")) {
             return Err(io::Error::other("only Linux can kill a program at a deadline"));
         }
+
         let (reader, writer) = UnixStream::pair()?;
         writer.set_nonblocking(true)?;
         let armed_until = Arc::new(Mutex::new(deadline.expires_at()));
         let timer = Timer { reader, writer, armed_until: Arc::clone(&armed_until) };
         timer.set(&deadline)?;
+
         let mut command = Command::new("dd");
         command.stdin(OwnedFd::from(timer.reader.try_clone()?)).stdout(Stdio::null()).stderr(tether.trigger()?);
         // In a group of its own, because a terminal stops the whole group of this process.
         let helper = command.process_group(0).kill_on_drop(true).spawn().map_err(|error| {
             io::Error::new(error.kind(), format!("dd, which kills it at its deadline, can't be started: {error}"))
         })?;
+
         Ok(Self {
             armed_until,
             _task: spawn("port.watchdog", extend(timer, deadline, helper, tether.trigger()?)).into_guard(),
@@ -74,8 +77,10 @@ impl Timer {
         if left.is_zero() {
             return Err(io::Error::other("its deadline has passed"));
         }
+
         self.reader.set_read_timeout(Some(left))?;
         (&self.writer).write_all(&[0])?;
+
         let mut armed_until = lock(&self.armed_until);
         if *armed_until <= now() {
             return Err(io::Error::other("its deadline was extended too late"));

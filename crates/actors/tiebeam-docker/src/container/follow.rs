@@ -23,17 +23,20 @@ pub(super) async fn follow_output(ContainerHandle(shared): ContainerHandle, runn
     let mut tail = if running.is_adopted { LINES_MAX.to_string() } else { "all".to_owned() };
     let mut copied = [Position::default(), Position::default()];
     let mut has_ended = false;
+
     loop {
         if let Ok(client) = shared.engine.client().await {
             let options =
                 LogsOptions { follow: true, stdout: true, stderr: true, timestamps: true, tail, since: 0, until: 0 };
             let mut output = client.logs(&running.id, Some(options)).boxed();
             let mut read = [Position::default(), Position::default()];
+
             while let Some(Ok(entry)) = output.next().await {
                 let stream =
                     if matches!(entry, LogOutput::StdErr { .. }) { LogStream::Stderr } else { LogStream::Stdout };
                 let entry = entry.to_string();
                 let Some((time, text)) = entry.split_once(' ') else { continue };
+
                 let read = &mut read[stream as usize];
                 let copied = &mut copied[stream as usize];
                 if time > read.time.as_str() {
@@ -47,6 +50,7 @@ pub(super) async fn follow_output(ContainerHandle(shared): ContainerHandle, runn
             }
             tail = LINES_MAX.to_string();
         }
+
         if has_ended {
             return;
         }

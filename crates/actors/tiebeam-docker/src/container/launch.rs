@@ -18,6 +18,7 @@ use crate::spec::ContainerSpec;
 pub(super) async fn adopt_or_create(spec: &ContainerSpec, removal: &mut Removal) -> Result<Running, DockerError> {
     let engine = &spec.handle.0.engine;
     let name = spec.name();
+
     // Whatever is missing must fail the start before the old container is removed.
     let image_id = image_id(spec).await?;
     for network in &spec.networks {
@@ -26,6 +27,7 @@ pub(super) async fn adopt_or_create(spec: &ContainerSpec, removal: &mut Removal)
     for (volume, _) in &spec.volumes {
         Resource::volume(engine, volume).require().await?;
     }
+
     if let Some(existing) = engine.own_container(name).await? {
         let is_running = existing.state.as_ref().is_some_and(|state| ContainerExit::from_state(state).is_none());
         if is_running && spec.describes(&existing, &image_id) {
@@ -35,6 +37,7 @@ pub(super) async fn adopt_or_create(spec: &ContainerSpec, removal: &mut Removal)
         tracing::info!(container = name, is_running, "replacing a container that has ended or whose spec has changed");
         engine.remove_container(name, spec.stop_timeout).await?;
     }
+
     removal.set_due();
     let created = create(spec, &image_id).await;
     if created.as_ref().is_err_and(|error| !error.is_retryable()) {
@@ -47,19 +50,23 @@ async fn create(spec: &ContainerSpec, image_id: &str) -> Result<Running, DockerE
     let engine = &spec.handle.0.engine;
     let name = spec.name();
     let client = engine.client().await?;
+
     let options = CreateContainerOptions { name: Some(name.to_owned()), ..Default::default() };
     let create = client.create_container(Some(options), spec.create_request(image_id));
     let id = engine.request(&format!("create the container {name}"), create).await?.id;
+
     let inspect = async || engine.inspect(&id).await?.ok_or_else(|| DockerError::NotRunning { name: name.to_owned() });
     if let Some(limit) = spec.dropped_limit(&inspect().await?) {
         let action = format!("limit the {limit} of the container {name}");
         return Err(DockerError::Refused { action, reason: "its kernel or cgroups don't support that".to_owned() });
     }
+
     for network in spec.networks.iter().skip(1) {
         let request = NetworkConnectRequest { container: id.clone(), endpoint_config: Some(spec.endpoint(network)) };
         let action = format!("connect the container {name} to the network {network}");
         engine.request(&action, client.connect_network(network, request)).await?;
     }
+
     engine.request(&format!("start the container {name}"), client.start_container(&id, None)).await?;
     Ok(running(spec, inspect().await?))
 }

@@ -45,7 +45,9 @@ impl Removal {
 
     fn begin(&mut self) {
         self.handle.0.running.send_replace(None);
-        self.claim.iter().for_each(Claim::set_ending);
+        if let Some(claim) = &self.claim {
+            claim.set_ending();
+        }
         if self.is_due && self.handle.0.is_left_running.swap(false, Ordering::Relaxed) {
             self.is_due = false;
         }
@@ -59,6 +61,7 @@ impl Drop for Removal {
         if !self.is_due || tokio::runtime::Handle::try_current().is_err() {
             return;
         }
+
         let ContainerHandle(shared) = self.handle.clone();
         let claim = self.claim.take();
         tiebeam_world::spawn("docker.remove", async move {

@@ -102,11 +102,13 @@ fn find(config: &[u8], registry: &str) -> io::Result<Stored> {
     if let Some(helper) = helper.filter(|helper| !helper.is_empty()) {
         return Ok(Stored::Helper(format!("docker-credential-{helper}")));
     }
+
     let stored = entry(&config["auths"], registry);
     let field = |name: &str| stored[name].as_str().filter(|text| !text.is_empty());
     if let Some(token) = field("identitytoken") {
         return Ok(Stored::Login(RegistryLogin::new(TOKEN_USER, token)));
     }
+
     if let Some(encoded) = field("auth") {
         let pair = String::from_utf8(STANDARD.decode(encoded).unwrap_or_default()).unwrap_or_default();
         let Some((user, password)) = pair.split_once(':') else {
@@ -114,6 +116,7 @@ fn find(config: &[u8], registry: &str) -> io::Result<Stored> {
         };
         return Ok(Stored::Login(RegistryLogin::new(user, password)));
     }
+
     match field("username").zip(field("password")) {
         Some((user, password)) => Ok(Stored::Login(RegistryLogin::new(user, password))),
         None => Ok(Stored::Nothing),

@@ -35,6 +35,7 @@ impl PullProgress {
         if let Some(digest) = status.strip_prefix("Digest: ") {
             self.digest = Some(digest.to_owned());
         }
+
         // The id of the first message is the tag.
         let Some(id) = message.id.filter(|_| !status.starts_with("Pulling from")) else { return };
         let layer = self.layers.entry(id).or_default();

@@ -17,8 +17,13 @@ impl ContainerSpec {
     pub(crate) fn check(&self) -> Result<(), DockerError> {
         ObjectKind::Container.check_name(self.name())?;
         ObjectKind::Image.check_name(&self.image)?;
-        self.networks.iter().try_for_each(|name| ObjectKind::Network.check_name(name))?;
-        self.volumes.iter().try_for_each(|(name, _)| ObjectKind::Volume.check_name(name))?;
+        for name in &self.networks {
+            ObjectKind::Network.check_name(name)?;
+        }
+        for (name, _) in &self.volumes {
+            ObjectKind::Volume.check_name(name)?;
+        }
+
         let Some(reason) = self.wrong_text().or_else(|| self.wrong_setting().map(str::to_owned)) else { return Ok(()) };
         Err(DockerError::Invalid { kind: ObjectKind::Container, name: self.name().to_owned(), reason })
     }
@@ -46,6 +51,7 @@ impl ContainerSpec {
         let health = self.health.as_ref();
         let is_isolated = self.networks.contains("none");
         let has_aliases = self.networks.iter().any(|network| Self::has_aliases(network));
+
         let rules = [
             (self.port == Some(0), "the port must be from 1 to 65535"),
             (self.networks.contains("host"), "the network of the host can't be joined; publish a port instead"),
@@ -66,6 +72,7 @@ impl ContainerSpec {
                 "the interval and the timeout of the health check must be from 1 ms to a day",
             ),
         ];
+
         rules.into_iter().find_map(|(is_broken, reason)| is_broken.then_some(reason))
     }
 }

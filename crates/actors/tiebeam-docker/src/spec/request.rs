@@ -106,6 +106,7 @@ impl ContainerSpec {
         let memory = self.memory_bytes.map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
         // The engine's own default lets a log fill the disk.
         let rotation = [("max-size", "10m"), ("max-file", "2")].map(|(key, value)| (key.to_owned(), value.to_owned()));
+
         HostConfig {
             restart_policy: Some(RestartPolicy { name: Some(RestartPolicyNameEnum::NO), maximum_retry_count: None }),
             log_config: Some(HostConfigLogConfig { typ: Some("json-file".to_owned()), config: Some(rotation.into()) }),

@@ -34,7 +34,9 @@ impl<T: Clone> Broadcast<T> {
                 self.deliveries.push_back((subscriber.id, Batch { events: selected, ack: ack.clone() }));
             }
         }
-        ack.into_iter().for_each(crate::Ack::done);
+        if let Some(ack) = ack {
+            ack.done();
+        }
     }
 }
 
@@ -59,7 +61,9 @@ impl<T: Clone + Send> Dispatch<T> for Broadcast<T> {
 
     /// The other subscribers have had these events, and nobody else gets those of a subscriber that has left.
     fn give_back(&mut self, _: usize, batch: Batch<T>) {
-        batch.ack.into_iter().for_each(crate::Ack::done);
+        if let Some(ack) = batch.ack {
+            ack.done();
+        }
     }
 
     fn next(&mut self) -> Option<(SubscriptionId, Batch<T>)> {

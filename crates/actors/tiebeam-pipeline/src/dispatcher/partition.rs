@@ -81,7 +81,9 @@ impl<T: Send> Dispatch<T> for Partition<T> {
         for (lane, events) in self.lanes.iter_mut().zip(parts) {
             lane.waiting.push(Batch { events, ack: ack.clone() });
         }
-        ack.into_iter().for_each(crate::Ack::done);
+        if let Some(ack) = ack {
+            ack.done();
+        }
     }
 
     fn give_back(&mut self, worker: usize, batch: Batch<T>) {

@@ -46,9 +46,12 @@ impl<T: Send + Sync + 'static> FlowBuilder<T> {
         create: impl FnOnce(String) -> Stage<T, O>,
     ) -> FlowBuilder<O> {
         self.stages += 1;
-        let stage = create(format!("{}.{}-{what}", self.label, self.stages)).workers(self.workers);
+        let mut stage = create(format!("{}.{}-{what}", self.label, self.stages)).workers(self.workers);
         let subscription = Subscription::demand(self.demand_max);
-        let stage = self.from.iter().fold(stage, |stage, from| stage.subscribe(from, subscription.clone()));
+        for from in &self.from {
+            stage = stage.subscribe(from, subscription.clone());
+        }
+
         let from = self.pipeline.add(stage);
         FlowBuilder { stages: self.stages, ..FlowBuilder::new(self.pipeline, self.label, from) }
     }

@@ -132,6 +132,8 @@ where
     }
 
     fn finish(&mut self, emit: &mut impl FnMut(S)) {
-        self.state.take().into_iter().for_each(emit);
+        if let Some(state) = self.state.take() {
+            emit(state);
+        }
     }
 }

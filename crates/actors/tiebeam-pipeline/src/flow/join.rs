@@ -19,9 +19,9 @@ pub enum Join {
 /// An event, tagged with the flow that it came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side<L, R> {
-    /// The first flow.
+    /// An event of the first flow, which is the first half of a [`Pair`].
     Left(L),
-    /// The second flow.
+    /// An event of the second flow, which is the second half of a [`Pair`].
     Right(R),
 }
 
@@ -52,11 +52,15 @@ where
         let (left, right) = self.events.entry(key).or_default();
         match event {
             Side::Left(event) => {
-                right.iter().for_each(|partner| emit((Some(event.clone()), Some(partner.clone()))));
+                for partner in &*right {
+                    emit((Some(event.clone()), Some(partner.clone())));
+                }
                 left.push(event);
             }
             Side::Right(event) => {
-                left.iter().for_each(|partner| emit((Some(partner.clone()), Some(event.clone()))));
+                for partner in &*left {
+                    emit((Some(partner.clone()), Some(event.clone())));
+                }
                 right.push(event);
             }
         }
@@ -65,9 +69,13 @@ where
     fn finish(&mut self, emit: &mut impl FnMut(Self::Event)) {
         for (_, (left, right)) in self.events.drain() {
             if right.is_empty() && matches!(self.join, Join::Left | Join::Full) {
-                left.into_iter().for_each(|event| emit((Some(event), None)));
+                for event in left {
+                    emit((Some(event), None));
+                }
             } else if left.is_empty() && matches!(self.join, Join::Right | Join::Full) {
-                right.into_iter().for_each(|event| emit((None, Some(event))));
+                for event in right {
+                    emit((None, Some(event)));
+                }
             }
         }
     }

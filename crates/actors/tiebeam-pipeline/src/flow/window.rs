@@ -39,7 +39,7 @@ enum Kind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WindowResult<K, S> {
-    /// The key.
+    /// The key that all events of this result share.
     pub key: K,
     /// The first moment of the window, in milliseconds. For windows of a number of events, the time of the first one.
     pub start_ms: u64,
@@ -172,10 +172,7 @@ enum Contents<T, S> {
 
 impl<T, K, S> Default for OpenWindows<T, K, S> {
     fn default() -> Self {
-        let open = BTreeMap::new();
-        let sessions = HashMap::new();
-        let counted = HashMap::new();
-        Self { latest_ms: 0, late: 0, open, sessions, counted }
+        Self { latest_ms: 0, late: 0, open: BTreeMap::new(), sessions: HashMap::new(), counted: HashMap::new() }
     }
 }
 
@@ -225,7 +222,9 @@ where
             Kind::Sliding { size, step } => self.add_to_sliding((size, step), time, &key, event),
             Kind::Session { gap } => self.add_to_session(gap, time, key, event),
             Kind::Count { events } => {
-                self.add_to_count(events, time, key, event).into_iter().for_each(emit);
+                if let Some(result) = self.add_to_count(events, time, key, event) {
+                    emit(result);
+                }
                 return Ok(());
             }
         };
@@ -278,12 +277,14 @@ where
     fn add_to_session(&mut self, gap: u64, time: u64, key: K, event: T) -> Result<(), T> {
         let mut start = time;
         let mut end = time.saturating_add(gap);
-        let overlaps = |other: &(u64, u64)| other.0 < time.saturating_add(gap) && time < other.1;
+        let overlaps =
+            |&(other_start, other_end): &(u64, u64)| other_start < time.saturating_add(gap) && time < other_end;
         if end <= self.watermark() && !self.state.sessions.get(&key).is_some_and(|open| open.iter().any(overlaps)) {
             return Err(event);
         }
-        let of_key = self.state.sessions.entry(key.clone()).or_default();
-        let merged: Vec<(u64, u64)> = of_key.extract_if(.., |other| overlaps(other)).collect();
+
+        let sessions = self.state.sessions.entry(key.clone()).or_default();
+        let merged: Vec<(u64, u64)> = sessions.extract_if(.., |other| overlaps(other)).collect();
         let mut events = vec![(time, event)];
         for (other_start, other_end) in merged {
             start = start.min(other_start);
@@ -292,7 +293,8 @@ where
                 events = [others, events].concat();
             }
         }
-        of_key.push((start, end));
+
+        sessions.push((start, end));
         self.state.open.insert((end, key), (start, Contents::Events(events)));
         Ok(())
     }
@@ -319,15 +321,18 @@ where
             let value = match contents {
                 Contents::Value(value) => value,
                 Contents::Events(mut events) => {
-                    if let Some(of_key) = self.state.sessions.get_mut(&key) {
-                        of_key.retain(|session| *session != (start_ms, end_ms));
-                        if of_key.is_empty() {
+                    if let Some(sessions) = self.state.sessions.get_mut(&key) {
+                        sessions.retain(|session| *session != (start_ms, end_ms));
+                        if sessions.is_empty() {
                             self.state.sessions.remove(&key);
                         }
                     }
+
                     events.sort_by_key(|(time, _)| *time);
                     let mut value = (self.init)();
-                    events.into_iter().for_each(|(_, event)| (self.f)(&mut value, event));
+                    for (_, event) in events {
+                        (self.f)(&mut value, event);
+                    }
                     value
                 }
             };

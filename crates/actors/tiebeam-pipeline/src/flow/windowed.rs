@@ -59,11 +59,13 @@ where
         let key = Arc::new(key);
         let init = Arc::new(init);
         let f = Arc::new(f);
+
         flow.partition_by(workers, shared_key_fn(&key)).fold("window", move |counters| {
             let time = Arc::clone(&time);
             let key = Arc::clone(&key);
             let init = Arc::clone(&init);
             let f = Arc::clone(&f);
+
             let windows = Windows::new(
                 window,
                 move |event: &C::Event| (time(event), key(event)),

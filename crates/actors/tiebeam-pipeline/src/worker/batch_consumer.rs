@@ -60,10 +60,12 @@ impl<T> Collected<T> {
         let size = self.batching.size;
         let mut state = lock(&self.state);
         let State { open, full } = &mut *state;
+
         for event in delivery.events.into_iter().skip(delivery.done) {
             let key = self.batching.key.as_ref().map_or(0, |key| key(&event));
             let batch = open.entry(key).or_insert_with(|| Batch::new(now));
             batch.push(event, delivery.ack.as_ref());
+
             match batch.sources.last_mut() {
                 Some((last, count)) if *last == id => *count += 1,
                 _ => batch.sources.push((id, 1)),
@@ -72,6 +74,7 @@ impl<T> Collected<T> {
                 full.extend(open.remove(&key));
             }
         }
+
         if let Some(ack) = delivery.ack {
             ack.done();
         }
@@ -132,6 +135,7 @@ impl<C: BatchConsumer> Work for BatchConsumerWork<C> {
                     Next::Finished => break true,
                 }
             };
+
             let collected = Arc::clone(&self.collected);
             if let Some(batch) = collected.take(now, is_last) {
                 self.handle(batch).await;
@@ -154,6 +158,7 @@ impl<C: BatchConsumer> BatchConsumerWork<C> {
     async fn handle(&mut self, mut current: BatchInProgress<'_, C::Event>) {
         let Some(batch) = &mut current.batch else { return };
         let policy = &self.ports.failure_policy;
+
         batch.attempts += 1;
         if batch.attempts > policy.attempts_max {
             batch.give_up(&self.ports, |_| Some("worker crashed while it handled the batch"));
@@ -172,6 +177,7 @@ impl<C: BatchConsumer> BatchConsumerWork<C> {
                 batch.attempts += 1;
             }
         }
+
         let Some(batch) = current.batch.take() else { return };
         Counters::add(&self.ports.counters.handled, batch.events.len());
         for (_, ack) in batch.acks {

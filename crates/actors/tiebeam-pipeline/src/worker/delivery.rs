@@ -87,7 +87,7 @@ impl<'a, I: Send + Sync + 'static, O: Send + Sync + 'static> DeliveryInProgress<
             && let Some(event) = delivery.events.get(delivery.done)
         {
             give_up(self.ports, event, delivery.ack.as_ref(), error);
-            delivery.done = delivery.done + 1;
+            delivery.done += 1;
             delivery.attempts = 0;
         }
     }
@@ -105,24 +105,30 @@ impl<'a, I: Send + Sync + 'static, O: Send + Sync + 'static> DeliveryInProgress<
     pub(super) fn report(&mut self) -> bool {
         self.output.truncate(self.emitted);
         let Some(delivery) = &mut self.delivery else { return false };
+
         if self.emitted > 0 {
             Counters::add(&self.ports.counters.emitted, self.emitted);
             let spare = self.ports.outlet.push(self.output.take_for(delivery.ack.clone()));
             self.output.reuse(spare);
             self.emitted = 0;
         }
+
         let id = delivery.id;
         let handled = delivery.done - self.reported;
         let step = delivery.events_per_request;
         self.reported = delivery.done;
+
         let mut spent = Vec::new();
         if delivery.done == delivery.events.len()
             && let Some(Delivery { events, ack, .. }) = self.delivery.take()
         {
             spent = events;
             spent.clear();
-            ack.into_iter().for_each(crate::Ack::done);
+            if let Some(ack) = ack {
+                ack.done();
+            }
         }
+
         if handled > 0 {
             Counters::add(&self.ports.counters.handled, handled);
             // A part that is too small to ask for more is counted.

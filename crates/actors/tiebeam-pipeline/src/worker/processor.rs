@@ -41,6 +41,7 @@ impl<P: Processor> Work for ProcessorWork<P> {
                     return Ok(Turn::Idle);
                 }
             }
+
             match self.ports.inlet.next(can_emit) {
                 Next::Delivery(delivery) => {
                     self.pause = Pause::None;
@@ -112,12 +113,14 @@ impl<P: Processor> ProcessorWork<P> {
             let Some(Delivery { events, done, attempts, events_per_request: step, .. }) = &current.delivery else {
                 return;
             };
+
             // Events that take long are reported in between, so that others work meanwhile.
             let step = if self.turn_duration == TurnDuration::Slow { *step } else { usize::MAX };
             let end = events.len().min(done.saturating_add(step));
             if self.ports.has_output {
                 current.output.reserve(end - *done);
             }
+
             if *attempts >= attempts_max {
                 current.give_up("worker crashed while it handled the event");
             }
@@ -129,6 +132,7 @@ impl<P: Processor> ProcessorWork<P> {
                     _ => current.give_up(&error.to_string()),
                 }
             }
+
             if !current.report() || !can_emit(&self.ports) {
                 return;
             }

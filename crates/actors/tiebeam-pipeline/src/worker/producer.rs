@@ -42,14 +42,17 @@ impl<P: Producer> Work for ProducerWork<P> {
             if let Some(source) = source {
                 source.resume_panic();
             }
+
             let demand = ports.outlet.wanted();
             if demand == 0 && (self.keeps_producing || !ports.draining.has_begun()) {
                 return Ok(Turn::Idle);
             }
+
             let output = Output::reusing(std::mem::take(&mut self.spare));
             let is_sampled = std::mem::take(&mut self.samples_next);
             let mut emitted = Emitted { output, ports, spare: &mut self.spare, is_sampled };
             emitted.output.reserve(demand.min(CAPACITY_MAX));
+
             let produce = self.producer.produce(demand, &mut emitted.output);
             let produced =
                 if self.keeps_producing { Some(produce.await) } else { ports.draining.interrupt(produce).await };
@@ -60,12 +63,14 @@ impl<P: Producer> Work for ProducerWork<P> {
                 self.keeps_producing = emitted.output.keeps_producing();
                 !self.keeps_producing
             };
+
             let events = emitted.output.len();
             drop(emitted);
             if !is_last && let Some(rate) = &ports.rate {
                 // The rate is applied afterwards, since only then is the number of events known.
                 ports.draining.interrupt(rate.take(events)).await;
             }
+
             if is_last {
                 ports.outlet.finish();
                 return Ok(Turn::Finished);

@@ -54,6 +54,7 @@ impl Decoder {
     fn next_line(&mut self) -> Option<Item> {
         let is_log = self.protocol == Protocol::None;
         let line_bytes_max = if is_log { OUTPUT_LINE_BYTES_MAX } else { self.body_bytes_max + ENVELOPE_BYTES_MAX };
+
         loop {
             let rest = &self.buffer[self.start..];
             // Progress bars end their lines with a carriage return alone.
@@ -63,10 +64,12 @@ impl Decoder {
                 self.searched = length;
                 return None;
             }
+
             let is_skipped = std::mem::replace(&mut self.is_skipping, ending.is_none());
             let item = if is_skipped { None } else { self.parse(&rest[..length], line_bytes_max) };
             self.start += length + usize::from(ending.is_some());
             self.searched = 0;
+
             if item.is_some() || ending.is_none() {
                 return item;
             }
@@ -77,6 +80,7 @@ impl Decoder {
         let text = raw.strip_prefix("\u{feff}".as_bytes()).unwrap_or(raw);
         let text = text.strip_suffix(b"\r").unwrap_or(text);
         let is_too_long = raw.len() > line_bytes_max;
+
         let item = match self.protocol {
             Protocol::Lines => line::parse_plain(text),
             _ if text.is_empty() => return None,
@@ -87,6 +91,7 @@ impl Decoder {
             Protocol::JsonLines => line::parse_json(text),
             Protocol::None | Protocol::Frames => Item::Text(log_text(text)),
         };
+
         Some(match item {
             Item::Answer { id, result: Ok(body) } if body.len() > self.body_bytes_max => self.too_large(id),
             Item::Answer { id, .. } if is_too_long => self.too_large(id),
@@ -113,14 +118,17 @@ impl Decoder {
                 rest[..rest.len().min(32)].escape_ascii()
             ));
         }
+
         let Ok(kind) = fields.try_get_u8() else { return Ok(None) };
         if ![MESSAGE, REPLY, ERROR].contains(&kind) {
             return Err(format!(
                 "wrote a frame of kind {kind}, but may only write 0 (message), 2 (reply) and 3 (error)"
             ));
         }
+
         let Ok(id) = fields.try_get_u64() else { return Ok(None) };
         let Some(body) = fields.get(..length) else { return Ok(None) };
+
         let item = match kind {
             MESSAGE => Item::Message(Bytes::copy_from_slice(body)),
             REPLY => Item::Answer { id, result: Ok(Bytes::copy_from_slice(body)) },

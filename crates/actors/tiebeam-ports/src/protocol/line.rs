@@ -34,6 +34,7 @@ pub(super) fn parse_json(line: &[u8]) -> Item {
     if !line.trim_ascii_start().starts_with(b"{") {
         return Item::Text(log_text(line));
     }
+
     let bytes = |value: &RawValue| Bytes::copy_from_slice(value.get().as_bytes());
     match serde_json::from_slice(line) {
         Ok(JsonLine { id: Some(id), error: Some(error), .. }) => {
