@@ -65,7 +65,13 @@ impl Transport for Failover {
             let Choice { index, answered_at } = *self.choice.lock().unwrap_or_else(PoisonError::into_inner);
             if answered_at.is_some_and(|at| tiebeam_world::std_now() < at + PROBE_INTERVAL) {
                 match self.send_to(index, request.clone()).await {
-                    Err(error) if error.kind() == ErrorKind::Unreachable => {}
+                    Err(error) if error.kind() == ErrorKind::Unreachable => {
+                        tracing::debug!(
+                            node = self.nodes[index].node(),
+                            %error,
+                            "node is unreachable, probing all nodes"
+                        );
+                    }
                     result => return result,
                 }
             }
@@ -100,8 +106,16 @@ impl Failover {
         while let Some((index, outcome)) = probes.next().await {
             let node = self.nodes[index].node();
             match outcome {
-                Ok(Ok(true)) => return Ok(index),
-                Ok(Ok(false)) => unready = unready.or(Some(index)),
+                Ok(Ok(true)) => {
+                    if index != first {
+                        tracing::debug!(node, skipped = ?reasons, "requests move to another node");
+                    }
+                    return Ok(index);
+                }
+                Ok(Ok(false)) => {
+                    tracing::debug!(node, "node isn't ready, and is used only if no other one is");
+                    unready = unready.or(Some(index));
+                }
                 Ok(Err(error)) if error.kind() == ErrorKind::Tls => {
                     kind = ErrorKind::Tls;
                     reasons.push(tiebeam_world::error_chain(&error));

@@ -107,6 +107,7 @@ impl AdminClient {
                     return Ok(answer);
                 }
 
+                tracing::debug!(peer = %peer.node(), method = %head.method, "node can't serve, leaving it");
                 self.connector.leave(&peer).await;
                 left.push(peer.node());
                 if !head.method.is_safe() {

@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody as _};
-use axum::extract::{Request, State};
+use axum::extract::{MatchedPath, Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
@@ -115,6 +115,19 @@ struct Refusal {
 impl Refusal {
     fn forbidden(reason: impl Into<String>) -> Self {
         Self { status: StatusCode::FORBIDDEN, reason: reason.into() }
+    }
+
+    /// Logs the route in place of the path, whose parameters are the user's data.
+    fn log(&self, caller: &Caller, request: &Request) {
+        tracing::debug!(
+            caller = caller.name(),
+            address = ?rate_limit::address(request),
+            method = %request.method(),
+            route = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str),
+            status = self.status.as_u16(),
+            reason = %self.reason,
+            "request is refused"
+        );
     }
 
     fn to_response(&self) -> Response {
@@ -284,6 +297,7 @@ pub(crate) async fn check(gate: &Gate, route: RouteAccess, mut request: Request,
     let token = bearer_token(request.headers());
     let is_certified = request.extensions().get::<CertifiedUser>().is_some();
     if let Err(refusal) = gate.wait_for_users(token, is_certified, rate_limit::address(&request)).await {
+        refusal.log(&Caller::Unknown, &request);
         return refusal.to_response();
     }
 
@@ -293,6 +307,7 @@ pub(crate) async fn check(gate: &Gate, route: RouteAccess, mut request: Request,
     let caller = match gate.check(route, &request) {
         Ok(caller) => caller,
         Err((caller, refusal)) => {
+            refusal.log(&caller, &request);
             gate.audit.add_if_refused(&caller, AuditLog::entry(&caller, &request), refusal.status).await;
             return refusal.to_response();
         }

@@ -39,9 +39,17 @@ impl Availability {
 
     /// Begins, changes or ends the outage. [`Outage::Stopping`] is final.
     pub fn set(&self, outage: Option<Outage>) {
-        self.0.send_if_modified(|current| {
+        let has_changed = self.0.send_if_modified(|current| {
             *current != Some(Outage::Stopping) && std::mem::replace(current, outage) != outage
         });
+        if !has_changed {
+            return;
+        }
+
+        match outage {
+            Some(outage) => tracing::debug!(%outage, "node can't serve, so waiting clients are sent away"),
+            None => tracing::debug!("node serves again"),
+        }
     }
 
     /// Waits until the node can't serve. Cancel safe.

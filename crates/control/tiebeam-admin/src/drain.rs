@@ -34,6 +34,7 @@ pub struct Drain(watch::Sender<bool>);
 impl Drain {
     /// Refuses new requests, ends long polls and watches, and waits up to 5 s until all other answers are sent.
     pub async fn finish_answers(&self) {
+        tracing::debug!("server refuses new requests, and finishes its answers");
         self.0.send_replace(true);
         if tiebeam_world::timeout(DRAIN_TIME_MAX, self.0.closed()).await.is_err() {
             tracing::warn!(waited = ?DRAIN_TIME_MAX, "HTTP requests are still unanswered; stopping without them");
@@ -158,12 +159,16 @@ fn end_at_outage(node: &Availability, events: Body) -> Body {
         };
         Some(match next {
             Ok(event) => (event?, Some((node, events))),
-            Err(outage) => (Ok(Bytes::from(format!("event: unavailable\ndata: {outage}\n\n"))), None),
+            Err(outage) => {
+                tracing::debug!(%outage, "watch is ended");
+                (Ok(Bytes::from(format!("event: unavailable\ndata: {outage}\n\n"))), None)
+            }
         })
     }))
 }
 
 fn send_away(reason: impl Display) -> Response {
+    tracing::debug!(%reason, "client is sent to another node");
     with_close(refused(StatusCode::SERVICE_UNAVAILABLE, &format!("{reason}; hint: repeat the request at another node")))
 }
 

@@ -350,6 +350,7 @@ async fn handle(server: &ServerState, handled: &Handled, request: Request) -> Re
     if let Some(permissions) = call.acls() {
         let needs = handled.needs.as_deref().unwrap_or_default();
         if let Some(right) = acl_check::missing_right(permissions, needs, &request).await? {
+            tracing::debug!(operation = declaration.name, caller = call.caller().name(), "no ACL allows the request");
             return Err(call.refusal(declaration.role, &right));
         }
     }
@@ -357,6 +358,10 @@ async fn handle(server: &ServerState, handled: &Handled, request: Request) -> Re
     throttle.pace(Direction::Produce, body_bytes).await;
     let warning = Arc::clone(&call.warning);
     let mut answer = (handled.handler)(call, &request).map_err(Problem::invalid)?.await;
+    if answer.status().is_server_error() {
+        // The reason may quote the request, so only the caller gets it.
+        tracing::debug!(operation = declaration.name, status = answer.status().as_u16(), "operation has failed");
+    }
     if let Some(warning) = warning.get().filter(|_| answer.status().is_success()) {
         answer.headers_mut().insert("tiebeam-warning", warning.clone());
     }

@@ -101,6 +101,12 @@ pub(crate) async fn limited(limits: &RateLimits, max: u32, request: Request, nex
     let mut answer = if verdict.is_allowed {
         next.run(request).await
     } else {
+        tracing::debug!(
+            address = ?address(&request),
+            max,
+            resets_in = ?verdict.resets_in,
+            "request exceeds the rate limit"
+        );
         let reason = format!("each address may send {max} requests a minute; hint: try again in {seconds} s");
         refused(StatusCode::TOO_MANY_REQUESTS, &reason)
     };

@@ -17,7 +17,16 @@ impl Throttle {
     /// Waits as long as the quota demands for `bytes`, if the request's records go in `direction`.
     pub(crate) async fn pace(&self, direction: Direction, bytes: usize) {
         if let Some((_, meter)) = self.0.as_ref().filter(|(limited, _)| *limited == direction) {
-            tiebeam_world::sleep(meter.charge(tiebeam_world::now(), bytes)).await;
+            let pause = meter.charge(tiebeam_world::now(), bytes);
+            if !pause.is_zero() {
+                tracing::debug!(
+                    ?direction,
+                    ?pause,
+                    bytes_per_second = meter.bytes_per_second(),
+                    "quota delays the request"
+                );
+            }
+            tiebeam_world::sleep(pause).await;
         }
     }
 }

@@ -86,9 +86,13 @@ impl Job {
         loop {
             tiebeam_world::sleep(PUBLISH_INTERVAL).await;
             let view = self.progress.view();
+            if view == published {
+                continue;
+            }
             // If failures last, the claim ends.
-            if view != published && self.claim.publish(&view).await.is_ok() {
-                published = view;
+            match self.claim.publish(&view).await {
+                Ok(()) => published = view,
+                Err(error) => tracing::debug!(backup = %view.backup, %error, "progress of the job can't be published"),
             }
         }
     }
@@ -205,6 +209,7 @@ impl Job {
             (keep_ms, Some(now_ms)) => now_ms.saturating_sub_unsigned(keep_ms),
             (_, None) => i64::MIN,
         };
+        tracing::debug!(backup, keep = section.keep, after_ms, "keeping the newest backups, and those after this time");
         let retention = Retention { cluster_id, count: section.keep as usize, after_ms };
         if let Err(error) = retention.enforce(repository).boxed().await {
             progress.warn(format!("old data stays in the repository until a later backup: {error}"));

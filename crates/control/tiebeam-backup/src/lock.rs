@@ -61,12 +61,18 @@ impl<'a> Lock<'a> {
         let lock = Self::write(store, EXCLUSIVE).await?;
         let others = lock.others().await;
         let Some(others) = others.as_ref().ok().filter(|others| others.live.is_empty()) else {
+            if let Ok(others) = &others {
+                tracing::debug!(locks = ?others.live, "nothing is removed: other jobs hold locks of the repository");
+            }
             lock.release().await;
             return others.map(|_| None);
         };
         for name in &others.stale {
             // It does no harm if it stays.
-            let _ = store.delete(LOCKS, name).await;
+            match store.delete(LOCKS, name).await {
+                Ok(()) => tracing::debug!(lock = %name, "stale lock was removed"),
+                Err(error) => tracing::debug!(lock = %name, %error, "stale lock can't be removed"),
+            }
         }
         Ok(Some((lock, others.now_ms)))
     }
@@ -77,7 +83,11 @@ impl<'a> Lock<'a> {
             loop {
                 tiebeam_world::sleep(RENEW_INTERVAL).await;
                 // A failure matters only when it has lasted.
-                let _ = tiebeam_world::timeout(RENEW_INTERVAL, self.renew()).await;
+                match tiebeam_world::timeout(RENEW_INTERVAL, self.renew()).await {
+                    Ok(Ok(())) => {}
+                    Ok(Err(error)) => tracing::debug!(lock = %self.name, %error, "lock can't be renewed"),
+                    Err(_) => tracing::debug!(lock = %self.name, "renewal of the lock has timed out"),
+                }
                 self.check()?;
             }
         };

@@ -26,7 +26,12 @@ impl Progress {
     }
 
     pub(crate) fn report(&self, activity: impl Into<String>) {
-        lock(&self.view).activity = truncated(activity.into());
+        let activity = truncated(activity.into());
+        let mut view = lock(&self.view);
+        if view.activity != activity {
+            tracing::debug!(backup = %view.backup, %activity, "job begins its next step");
+        }
+        view.activity = activity;
     }
 
     pub(crate) fn warn(&self, warning: String) {

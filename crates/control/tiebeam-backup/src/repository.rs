@@ -137,6 +137,9 @@ impl Repository {
 
         let mut lost = self.incomplete_packs(&manifest.contents).await?;
         lost.extend(self.packs(DAMAGED).await?.into_keys());
+        if !lost.is_empty() {
+            tracing::debug!(folder, packs = lost.len(), "pieces in damaged or incomplete packs aren't reused");
+        }
         for pieces in manifest.contents.sources.values_mut() {
             pieces.retain(|_, blob| !lost.contains(&blob.pack));
         }

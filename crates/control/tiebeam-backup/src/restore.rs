@@ -53,6 +53,7 @@ impl Restorer<'_> {
         let id = earlier.as_ref().map_or_else(tiebeam_world::random, |earlier| earlier.id);
         let mut restore = Restore::new(id, scope.unwrap_or(RestoreScope::Everything));
         restore.resumed = earlier.is_some();
+        tracing::debug!(backup, restore = id, resumed = restore.resumed, drill = self.is_drill, "restore begins");
 
         self.check_drill(&restore).await?;
         if !restore.resumed {
@@ -68,11 +69,18 @@ impl Restorer<'_> {
         }
 
         // This fails where the repository can only be read; the missing lock has caused a warning then.
-        let _ = repository.store.put(PINS, &pin_name(backup, id), Bytes::new()).await;
+        if let Err(error) = repository.store.put(PINS, &pin_name(backup, id), Bytes::new()).await {
+            tracing::debug!(backup, %error, "backup can't be pinned, restoring it without a pin");
+        }
 
         let restored = earlier.map(|earlier| earlier.restored).unwrap_or_default();
         for (source, reader) in &readers {
             if restored.contains(source.name()) && source.check_complete(reader, &restore).await.is_ok() {
+                tracing::debug!(
+                    backup,
+                    source = source.name(),
+                    "source is skipped: an earlier attempt has restored it"
+                );
                 progress.add_done(reader.pieces.values().map(|blob| u64::from(blob.bytes)).sum());
                 continue;
             }
@@ -105,8 +113,9 @@ impl Restorer<'_> {
             }
         };
         claim.update(finish).await?;
-        // Otherwise it expires.
-        let _ = repository.store.delete(PINS, &pin_name(backup, id)).await;
+        if let Err(error) = repository.store.delete(PINS, &pin_name(backup, id)).await {
+            tracing::debug!(backup, %error, "pin of the backup stays until it expires");
+        }
         Ok(())
     }
 

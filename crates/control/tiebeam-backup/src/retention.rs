@@ -61,6 +61,7 @@ async fn pinned(repository: &Repository, now_ms: i64) -> Result<BTreeSet<String>
     for pin in repository.store.list(PINS).await? {
         let Some((id, _)) = pin.name.split_once('.').filter(|(id, _)| is_id(id)) else { continue };
         if now_ms.saturating_sub(pin.modified_ms) > PIN_MS {
+            tracing::debug!(backup = id, "removing an expired pin of a restore");
             repository.store.delete(PINS, &pin.name).await?;
         } else {
             pinned.insert(id.to_owned());
@@ -77,6 +78,7 @@ async fn resumable_packs(repository: &Repository, now_ms: i64) -> Result<BTreeSe
             continue;
         }
         if now_ms.saturating_sub(checkpoint.modified_ms) > PIN_MS {
+            tracing::debug!(checkpoint = %checkpoint.name, "removing an expired checkpoint");
             repository.store.delete(UPLOADS, &checkpoint.name).await?;
             continue;
         }
@@ -84,7 +86,9 @@ async fn resumable_packs(repository: &Repository, now_ms: i64) -> Result<BTreeSe
         match repository.listed_packs(UPLOADS, &checkpoint.name).await {
             Ok(listed) => packs.extend(listed.into_keys()),
             // No backup can use it either.
-            Err(BackupError::Damaged(_)) => {}
+            Err(BackupError::Damaged(reason)) => {
+                tracing::debug!(checkpoint = %checkpoint.name, reason, "damaged checkpoint keeps no packs");
+            }
             Err(error) => return Err(error),
         }
     }
@@ -112,6 +116,7 @@ async fn remove_unused_packs(
     lock.check()?;
     repository.store.delete_partial(PACKS).await?;
     for (folder, packs) in unused {
+        tracing::debug!(folder, packs = packs.len(), "removing the packs that no backup uses");
         let remove = |pack: PackId| async move { repository.store.delete(folder, &pack.to_string()).await };
         stream::iter(packs.into_keys()).map(Ok).try_for_each_concurrent(REQUESTS_MAX, remove).boxed().await?;
     }

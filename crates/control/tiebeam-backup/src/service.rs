@@ -10,6 +10,7 @@ use tiebeam_subsystem::backup::BackupError;
 use tiebeam_wire::{ClusterVersion, Role};
 use tiebeam_world::lock;
 use tokio::sync::mpsc;
+use tracing::Instrument as _;
 
 use crate::empty_cluster::{AWAITS_RESTORE, WOULD_DISPLACE, has_backups, is_empty};
 use crate::job::{Environment, Job, Request};
@@ -86,7 +87,10 @@ impl Service {
     pub(crate) async fn cluster_id(&self) -> u64 {
         match tiebeam_world::timeout(CLUSTER_ID_TIMEOUT, self.read()).await {
             Ok(Ok(snapshot)) => snapshot.state.cluster_id,
-            _ => lock(&self.seen).state.cluster_id,
+            _ => {
+                tracing::debug!("state of backups can't be read, using the cluster id that was seen last");
+                lock(&self.seen).state.cluster_id
+            }
         }
     }
 
@@ -132,7 +136,10 @@ impl Service {
         view.node = context.name.to_string();
         view.started_ms = self.now_ms();
 
-        let Some(claim) = Claim::take(&context.kv, seen, &view).await? else { return Ok(None) };
+        let Some(claim) = Claim::take(&context.kv, seen, &view).await? else {
+            tracing::debug!(kind = %view.kind, backup = %view.backup, "job isn't started: another one has just begun");
+            return Ok(None);
+        };
         let progress = Progress::new(view.clone(), Arc::clone(&self.sent_bytes));
         if self.queue.try_send(Job { request, claim, progress }).is_err() {
             return Err(BackupError::Failed(format!("node {} runs no jobs now; hint: ask another core", context.name)));
@@ -166,7 +173,8 @@ impl Service {
     pub(crate) async fn run_jobs(self: Arc<Self>) {
         let mut queued = self.queued.lock().await;
         while let Some(job) = queued.recv().await {
-            job.run(&self.environment).await;
+            let span = tracing::debug_span!("backup", backup = %job.progress.view().backup);
+            job.run(&self.environment).instrument(span).await;
         }
     }
 
@@ -200,6 +208,7 @@ impl Service {
                 }
                 return Ok(());
             }
+            tracing::debug!(last_attempt_ms = seen.state.attempt_ms, "scheduled backup is due");
             self.try_start(Request::Backup(Mode::Incremental), self.new_backup_id(), seen).await?;
         }
         Ok(())

@@ -30,7 +30,8 @@ pub(crate) async fn verify(repository: &Repository, id: &str, progress: &Progres
 
     let mut hint = "the next backup sends them again";
     for pack in &damaged {
-        if repository.store.put(DAMAGED, &pack.to_string(), Bytes::new()).await.is_err() {
+        if let Err(error) = repository.store.put(DAMAGED, &pack.to_string(), Bytes::new()).await {
+            tracing::debug!(backup = id, %pack, %error, "pack can't be marked as damaged");
             hint = "make a new backup with `tiebeam backup create --full`";
             break;
         }

@@ -101,6 +101,13 @@ async fn attempt(repository: &Repository, new: &NewBackup<'_>, progress: &Progre
             None
         };
 
+        tracing::debug!(
+            backup = new.id,
+            sequence,
+            mode = ?new.mode,
+            reusable_packs = previous.packs.len(),
+            "upload begins"
+        );
         let upload = Upload::new(repository, progress, previous, checkpoint.as_ref());
         let (contents, counts) = upload.run(new.sources).boxed().await?;
         progress.report("writing the manifest");
@@ -125,8 +132,11 @@ async fn attempt(repository: &Repository, new: &NewBackup<'_>, progress: &Progre
         held.check()?;
         repository.store.put(BACKUPS, new.id, manifest.into()).await?;
         if let Some(checkpoint) = &checkpoint {
-            // Otherwise it expires.
-            let _ = tiebeam_world::timeout(CLEANUP_TIMEOUT, checkpoint.remove()).await;
+            match tiebeam_world::timeout(CLEANUP_TIMEOUT, checkpoint.remove()).await {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => tracing::debug!(backup = new.id, %error, "checkpoint stays until it expires"),
+                Err(_) => tracing::debug!(backup = new.id, "checkpoint stays until it expires: its removal timed out"),
+            }
         }
         held.check()
     };
@@ -134,7 +144,10 @@ async fn attempt(repository: &Repository, new: &NewBackup<'_>, progress: &Progre
     let result = held.hold(work).await;
     if result.is_err() && held.check().is_err() {
         // If the manifest was written after the lock was lost, retention may have removed its packs before.
-        let _ = repository.store.delete(BACKUPS, new.id).await;
+        match repository.store.delete(BACKUPS, new.id).await {
+            Ok(()) => tracing::debug!(backup = new.id, "lock was lost, so any manifest of this backup was removed"),
+            Err(error) => tracing::debug!(backup = new.id, %error, "lock was lost, and the manifest can't be removed"),
+        }
     }
     result
 }
@@ -205,7 +218,9 @@ impl<'a> Upload<'a> {
         let uploads = queued.map(Ok).try_for_each_concurrent(REQUESTS_MAX, |queued| self.store(queued)).boxed();
         let outcome = futures::future::try_join(self.export(sources, queue).boxed(), uploads).boxed().await;
         // The last pack is left out: it has the pieces that change with each attempt.
-        let _ = tiebeam_world::timeout(CLEANUP_TIMEOUT, self.record_after(0)).await;
+        if tiebeam_world::timeout(CLEANUP_TIMEOUT, self.record_after(0)).await.is_err() {
+            tracing::debug!(timeout = ?CLEANUP_TIMEOUT, "last checkpoint wasn't written in time");
+        }
         let (exported, ()) = outcome?;
 
         let last = lock(&self.state).open.take();

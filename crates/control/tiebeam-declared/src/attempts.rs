@@ -32,10 +32,15 @@ impl<'a> Attempts<'a> {
     /// # Errors
     /// [`StoreError::Contended`] from 20 seconds after the beginning on.
     pub async fn back_off(&mut self) -> Result<(), StoreError> {
+        let Self { kind, name, failed, .. } = *self;
         if tiebeam_world::now() >= self.deadline {
-            return Err(StoreError::contended(self.kind, self.name));
+            tracing::debug!(kind = kind.singular, name, failed, "other changes keep interfering, giving up");
+            return Err(StoreError::contended(kind, name));
         }
-        tiebeam_world::sleep(PAUSES.delay(self.failed, tiebeam_world::random())).await;
+
+        let pause = PAUSES.delay(failed, tiebeam_world::random());
+        tracing::debug!(kind = kind.singular, name, failed, ?pause, "another change has interfered, retrying");
+        tiebeam_world::sleep(pause).await;
         self.failed += 1;
         Ok(())
     }

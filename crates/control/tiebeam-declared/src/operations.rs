@@ -156,9 +156,13 @@ async fn apply(inventory: Inventory, call: Call, request: ApplyResource) -> Resu
             let incarnation = provider.incarnation(&id.name).await?;
             owners.finish(&id, incarnation).await?;
         }
-        Err(problem) if problem.status().is_client_error() => owners.commit(undo).await?,
+        Err(problem) if problem.status().is_client_error() => {
+            tracing::debug!(resource = %id, status = %problem.status(), "change was refused, restoring the owner");
+            owners.commit(undo).await?;
+        }
         // A part of the change may be made, so the next plan repeats it.
-        _ => {}
+        Err(problem) => tracing::debug!(resource = %id, status = %problem.status(), "change stays unfinished"),
+        Ok(_) => tracing::debug!(resource = %id, "change is still in progress"),
     }
     result
 }
@@ -177,6 +181,7 @@ async fn prune(inventory: Inventory, call: Call, request: PruneResource) -> Resu
         if !provider.read(std::slice::from_ref(&id.name)).await?.contains_key(&id.name) {
             return Ok(());
         }
+        tracing::debug!(resource = %id, is_recreated, "resource isn't pruned: the application doesn't own it");
         return Err(Problem::conflict(format!("{id} doesn't belong to the application {}", request.application)));
     }
 

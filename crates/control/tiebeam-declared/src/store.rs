@@ -269,8 +269,9 @@ impl Store {
 impl ChangeLock {
     /// Lets the next change begin.
     pub async fn release(self) {
-        // If this fails, the lock is released when the lease expires.
-        let _ = self.0.revoke().await;
+        if let Err(error) = self.0.revoke().await {
+            tracing::debug!(%error, "lock of a change stays until its lease expires");
+        }
     }
 }
 

@@ -86,6 +86,8 @@ impl Rights {
         let page = self.kv.snapshot(&all_keys()).await?;
         let mut seen = page.revision;
         self.policy.send_replace(Arc::new(Policy::from_page(&page)));
+        tracing::debug!(revision = seen.0, entries = page.pairs.len(), "rights are loaded");
+
         loop {
             let batches = self.kv.wait_for_changes(&all_keys(), &mut seen).await?;
             let mut policy = Policy::clone(&self.policy());
@@ -94,6 +96,9 @@ impl Rights {
             }
             policy.revision = Some(seen);
             self.policy.send_replace(Arc::new(policy));
+            if !batches.is_empty() {
+                tracing::debug!(revision = seen.0, "rights have changed");
+            }
         }
     }
 
@@ -325,6 +330,7 @@ impl Rights {
             if self.commit(&Txn { compare: vec![unchanged], ..Txn::of(ops) }).await? {
                 return Ok(result);
             }
+            tracing::debug!(key, "another change of these rights has interfered, retrying");
         }
     }
 

@@ -118,9 +118,17 @@ pub async fn ask_within<A: DeserializeOwned>(
         return Err("it is down or can't be reached".to_owned());
     }
     let request = serde_json::to_vec(request).map_err(|error| error.to_string())?;
-    match cluster.request(member.node, service, request.into(), timeout).await {
-        Ok(answer) => serde_json::from_slice(&answer).map_err(|error| format!("its answer can't be read: {error}")),
-        Err(RequestError::Forbidden { .. } | RequestError::NoService { .. }) => Err(NOT_SERVED.to_owned()),
-        Err(error) => Err(error.to_string()),
-    }
+    let answer = cluster.request(member.node, service, request.into(), timeout).await.map_err(|error| {
+        tracing::debug!(peer = %member.node, ?service, %error, "node doesn't answer the question");
+        match error {
+            RequestError::Forbidden { .. } | RequestError::NoService { .. } => NOT_SERVED.to_owned(),
+            error => error.to_string(),
+        }
+    })?;
+
+    serde_json::from_slice(&answer).map_err(|error| {
+        // The error may quote the answer.
+        tracing::debug!(peer = %member.node, ?service, bytes = answer.len(), "answer of the node can't be read");
+        format!("its answer can't be read: {error}")
+    })
 }

@@ -48,6 +48,13 @@ impl OrchestratorClient {
             loop {
                 match next {
                     Some(Ok((node, answer))) => {
+                        if last != Some(node) {
+                            tracing::debug!(
+                                peer = %node,
+                                previous = ?last,
+                                "found the core that runs the orchestrator"
+                            );
+                        }
                         *lock(&self.last) = Some(node);
                         return Ok(answer);
                     }
@@ -56,6 +63,7 @@ impl OrchestratorClient {
                 }
                 next = asked.next().await;
                 if next.is_none() {
+                    tracing::debug!(previous = ?last, "no voter has answered as the orchestrator");
                     return Err(reason);
                 }
             }

@@ -189,6 +189,7 @@ impl Replicas {
                 Err(source) => return Err(ReplicaError::Open { name, source }),
             };
 
+            tracing::debug!(group = %id, %name, ?members, "replica is open");
             let open = Open { name, group: Box::new(group.clone()), closing: watch::Sender::default() };
             replicas.inner.open.send_modify(|all| drop(all.insert(id, open)));
             if replicas.inner.open.borrow().len() == HUGE_PAGES_REPLICAS_MAX {
@@ -259,6 +260,7 @@ impl Replicas {
             replicas.inner.open.send_modify(|all| drop(all.remove(&group)));
             replicas.groups().remove(group).await.map_err(|source| ReplicaError::Remove { group, source })?;
             lock(&replicas.inner.with_log).remove(&group);
+            tracing::debug!(%group, "replica is closed, and its data is removed");
             Ok(())
         }))
     }
@@ -266,15 +268,18 @@ impl Replicas {
     /// Transfers the leadership of all groups to other nodes, stops the replicas, and closes their log.
     pub async fn stop(&self) {
         *self.inner.is_stopped.write().await = true;
+        tracing::debug!("transferring the leadership of all groups before the replicas stop");
         self.groups().transfer_leadership().await;
         self.groups().stop().await;
         drop(self.inner.open.send_replace(BTreeMap::new()));
+        tracing::debug!("all replicas have stopped");
     }
 
     /// Waits for other changes of `group`, and returns what keeps further ones and the stop waiting.
     async fn begin_change(&self, group: GroupId) -> Result<impl Send, ReplicaError> {
         let is_stopped = self.inner.is_stopped.read().await;
         if *is_stopped {
+            tracing::debug!(%group, "replica isn't changed: the node has stopped");
             return Err(ReplicaError::Stopped);
         }
         Ok((is_stopped, self.inner.changes[(group.0 % CHANGES_MAX as u64) as usize].lock().await))

@@ -220,7 +220,13 @@ impl Subtree {
                 let system = starter.system();
                 let orphans = system.processes().into_iter().filter(|process| process.parent == Some(predecessor));
                 let ends = orphans.map(|orphan| orphan.pid).chain([predecessor]).map(|pid| system.wait(pid));
-                let _ = tiebeam_world::timeout(PREDECESSOR_WAIT, futures::future::join_all(ends)).await;
+                if tiebeam_world::timeout(PREDECESSOR_WAIT, futures::future::join_all(ends)).await.is_err() {
+                    tracing::debug!(
+                        subtree = %subtree.name,
+                        %predecessor,
+                        "processes of the former supervisor still run, starting the new one anyway"
+                    );
+                }
             }
 
             let mut children = Vec::new();
@@ -230,6 +236,7 @@ impl Subtree {
                 children.clone_from(&state.children);
             });
 
+            tracing::debug!(subtree = %subtree.name, children = children.len(), "starting the supervisor");
             let spec = SupervisorSpec::new(subtree.strategy).backoff(PAUSES.0, PAUSES.1);
             let supervisor = children.into_iter().fold(spec, SupervisorSpec::child).start(starter).await?;
             subtree.state.send_modify(|state| state.supervisor = Some(supervisor.clone()));
@@ -257,7 +264,15 @@ impl Subtree {
                 return Ok(());
             }
             match supervisor.start_child_within(child.clone(), START_WAIT).await {
-                Err(ChildError::Call(error)) if error != CallError::Timeout => ended = start,
+                Err(ChildError::Call(error)) if error != CallError::Timeout => {
+                    tracing::debug!(
+                        subtree = %self.name,
+                        child = child.id(),
+                        %error,
+                        "child waits for the next supervisor"
+                    );
+                    ended = start;
+                }
                 started => return started.map(drop),
             }
         }

@@ -186,8 +186,9 @@ async fn restart_root(root: Subtree, system: System, mut pid: Pid) {
         let reason = system.wait(pid).await;
         tracing::warn!(%reason, "root supervisor has ended, starting it again");
         tiebeam_world::sleep(ROOT_PAUSE).await;
-        if let Ok(supervisor) = root.start(system.starter().named(ROOT_NAME)).await {
-            pid = supervisor.pid();
+        match root.start(system.starter().named(ROOT_NAME)).await {
+            Ok(supervisor) => pid = supervisor.pid(),
+            Err(reason) => tracing::debug!(%reason, pause = ?ROOT_PAUSE, "root supervisor didn't start, retrying"),
         }
     }
 }

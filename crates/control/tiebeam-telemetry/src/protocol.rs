@@ -46,6 +46,7 @@ pub(crate) fn serve(cluster: &Cluster, node: Arc<str>, samples: Samples) {
 fn answer(samples: &Samples, node: &str, request: Request) -> Result<Response, String> {
     // Otherwise a sum would lack this node, and nothing would say so.
     if !samples.is_current(tiebeam_world::now()) {
+        tracing::debug!("query of metrics is refused: this node has taken no recent sample");
         return Err("it has taken no recent sample".to_owned());
     }
     Ok(match request {

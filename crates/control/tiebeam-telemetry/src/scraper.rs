@@ -79,6 +79,12 @@ impl Target {
             // The wait comes first, since a node that starts has reached no other, and would report all groups as offline.
             tiebeam_world::sleep(HEALTH_INTERVAL_MIN + HEALTH_INTERVAL_PER_GROUP * groups).await;
             let health = tiebeam_world::timeout(HEALTH_TIMEOUT, self.server.source().health_for_metrics()).await;
+            if health.is_err() {
+                tracing::debug!(
+                    timeout = ?HEALTH_TIMEOUT,
+                    "health of the cluster wasn't read in time, so its metrics are absent"
+                );
+            }
             let health = health.ok().flatten();
             groups = health.as_ref().map_or(groups, |health| health.groups.len() as u32);
             *lock(&self.health) = health;

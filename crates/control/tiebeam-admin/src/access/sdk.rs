@@ -46,6 +46,7 @@ pub(crate) async fn adapt(gate: &Gate, mut request: Request, next: impl Chain) -
     let answer = match identify(gate, request).await {
         Ok(request) => next.run(request).await,
         Err((status, reason)) => {
+            tracing::debug!(status = status.as_u16(), reason, "signed request is refused");
             gate.audit.add_if_refused(&Caller::Unknown, entry, status).await;
             problem::refused(status, &reason)
         }

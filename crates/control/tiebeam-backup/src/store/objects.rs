@@ -77,7 +77,9 @@ impl Objects {
         };
         if !self.needs_checksums.load(Ordering::Relaxed) {
             match self.store.put(path, data.clone().into()).await {
-                Err(error) if may_need_checksum(&error) => {}
+                Err(error) if may_need_checksum(&error) => {
+                    tracing::debug!(%path, "write was refused, repeating it with a checksum");
+                }
                 written => return written.map(drop),
             }
         }

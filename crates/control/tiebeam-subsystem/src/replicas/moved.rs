@@ -69,12 +69,17 @@ impl Replicas {
             return Ok(MovedReplicas::default());
         }
         let Some(layout) = self.latest_layout(manager).await else {
+            tracing::debug!(groups = ?held, "moved replicas stay open: the latest layout can't be read");
             return Ok(MovedReplicas { closed: Vec::new(), is_pending: true });
         };
 
         let mut closed = Vec::new();
         for group in held {
-            if layout.has_moved_off(group, me) && !self.groups().has_last_copy(group).await {
+            if !layout.has_moved_off(group, me) {
+                tracing::debug!(%group, "replica stays: the latest layout has it on this node");
+            } else if self.groups().has_last_copy(group).await {
+                tracing::debug!(%group, "moved replica stays: it has the last copy of data");
+            } else {
                 closed.push(group);
             }
         }
@@ -84,12 +89,15 @@ impl Replicas {
             self.close(group).await?;
         }
         let Some(layout) = self.latest_layout(manager).await else {
+            tracing::debug!(groups = ?closed, "closed replicas keep their data: the latest layout can't be read");
             return Ok(MovedReplicas { closed, is_pending: true });
         };
         for group in closed.clone() {
             if layout.has_moved_off(group, me) {
                 self.remove(group).await?;
                 tracing::info!(%group, "replica removed: its group has moved to other nodes");
+            } else {
+                tracing::debug!(%group, "closed replica keeps its data: it was assigned to this node again");
             }
         }
         Ok(MovedReplicas { closed, is_pending: false })
@@ -103,6 +111,7 @@ impl Replicas {
             replicas.inner.open.send_modify(|all| drop(all.remove(&group)));
             lock(&replicas.inner.with_log).insert(group);
             replicas.groups().close(group).await;
+            tracing::debug!(%group, "replica is closed: its group has moved to other nodes");
             Ok(())
         }))
     }
