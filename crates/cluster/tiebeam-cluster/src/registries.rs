@@ -12,6 +12,7 @@
 //! entries and its messages ([`forwarding`]).
 
 pub(crate) mod forwarding;
+mod invalid_multicast;
 
 use std::sync::Arc;
 
@@ -32,6 +33,7 @@ use tiebeam_services::{LocalInstances, ServiceCallMetrics, ServicesSchema};
 use tiebeam_wire::{Incarnation, NodeId, Role, codec};
 
 use self::forwarding::Forwarding;
+use self::invalid_multicast::InvalidMulticast;
 use crate::lanes::{FIRST_MESSAGE_LANE, MESSAGE_LANES};
 use crate::mesh::session::Session;
 use crate::node::{Node, Visibility};
@@ -170,7 +172,13 @@ impl Registries {
     }
 
     /// Handles a frame. After an error, the connection must be closed.
-    pub(crate) fn receive(&self, node: &Node, from: &PeerIdentity, lane: u8, bytes: Bytes) -> Result<(), String> {
+    pub(crate) fn receive(
+        &self,
+        node: &Node,
+        from: &PeerIdentity,
+        lane: u8,
+        bytes: Bytes,
+    ) -> Result<(), InvalidMulticast> {
         let peer = ReplicaId::new(from.node, from.incarnation);
         match lane {
             GroupsSchema::LANE => (groups::OPERATIONS.handle)(node, Event::Received { from: peer, bytes }),
@@ -184,12 +192,18 @@ impl Registries {
         Ok(())
     }
 
-    fn receive_multicast(&self, node: &Node, peer: &PeerIdentity, lane: u8, bytes: &[u8]) -> Result<(), String> {
+    fn receive_multicast(
+        &self,
+        node: &Node,
+        peer: &PeerIdentity,
+        lane: u8,
+        bytes: &[u8],
+    ) -> Result<(), InvalidMulticast> {
         if !(FIRST_MESSAGE_LANE..FIRST_MESSAGE_LANE + MESSAGE_LANES).contains(&lane) {
-            return Err(format!("message on unused lane {lane}"));
+            return Err(InvalidMulticast::UnusedLane { lane });
         }
 
-        match codec::decode::<Multicast>(MULTICAST_VERSION, bytes).map_err(|error| error.to_string())? {
+        match codec::decode::<Multicast>(MULTICAST_VERSION, bytes)? {
             Multicast::Forward { to, number, message } => {
                 self.forwarding.forward(node, peer, lane, (&to, number, message))
             }
@@ -204,14 +218,14 @@ impl Registries {
             | Multicast::VotersReached { from, .. }
                 if (from.node, from.incarnation) != (peer.node, peer.incarnation) =>
             {
-                Err(format!("message names sender {from}, which belongs to another node"))
+                Err(InvalidMulticast::ForeignSender { from })
             }
             Multicast::VotersReached { is_majority, reached, .. } if peer.role == Role::Core => {
                 node.quorum.core_reported(peer.node, is_majority, reached);
                 Ok(())
             }
             // Edges don't vote, so that their report would be meaningless.
-            Multicast::VotersReached { .. } => Err("an edge reported which voters it reaches".to_owned()),
+            Multicast::VotersReached { .. } => Err(InvalidMulticast::VotersFromEdge),
             frame => {
                 self.deliver(node, frame);
                 Ok(())

@@ -24,7 +24,7 @@ use crate::local_node::{HandshakeConfig, LocalNode};
 use crate::quic::{Connection, RecvStream, SendStream};
 use crate::refusal::{Reason, Refusal};
 use crate::version::{AgreedProtocol, Features};
-use crate::{Credentials, tls};
+use crate::{Credentials, Identity, IdentityError, tls};
 
 /// Message type: a new certificate.
 const RENEW: u8 = 1;
@@ -39,6 +39,27 @@ const LABEL: &[u8] = b"tiebeam-renewal-v1";
 /// Connections without renewal end at random moments within this time before their certificate expires, but at most in
 /// its last twentieth. Otherwise a node would lose all its peers at once, and dial all of them at once.
 const EARLY_END_MAX: Duration = Duration::from_secs(300);
+
+/// Describes why a peer's new certificate is refused. The connection is closed with this text.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InvalidRenewal {
+    #[error("message has {size} bytes, more than {}", MESSAGE_BYTES_MAX)]
+    TooLarge { size: usize },
+    #[error("renewal is truncated")]
+    Truncated,
+    #[error("message has unknown kind {kind}")]
+    UnknownKind { kind: u8 },
+    #[error("{error}")]
+    Authorities { error: rustls::Error },
+    #[error("renewal: {error}")]
+    Untrusted { error: rustls::Error },
+    #[error("renewal isn't signed by its certificate's key for this connection")]
+    WrongSignature,
+    #[error(transparent)]
+    NoIdentity(IdentityError),
+    #[error("{peer} renews with a certificate of {named}")]
+    OtherIdentity { peer: Box<Identity>, named: Box<Identity> },
+}
 
 pub(crate) struct CertificateWatcher {
     pub(crate) local: Arc<LocalNode>,
@@ -96,9 +117,9 @@ impl CertificateWatcher {
                             theirs = end;
                             denied.mark_changed();
                         }
-                        Err(detail) => return self.close(Reason::Protocol, &detail),
+                        Err(error) => return self.close(Reason::Protocol, &error.to_string()),
                     },
-                    Err(detail) => return self.close(Reason::Protocol, &detail),
+                    Err(error) => return self.close(Reason::Protocol, &error.to_string()),
                 },
             }
         }
@@ -142,7 +163,7 @@ impl CertificateWatcher {
     }
 
     /// Handles a message of the peer. Returns when its new certificate expires.
-    fn handle_renewal(&self, message: &[u8]) -> Result<Instant, String> {
+    fn handle_renewal(&self, message: &[u8]) -> Result<Instant, InvalidRenewal> {
         let leaf = self.leaf();
         let authorities = &self.local.current.borrow().credentials.authorities;
         let other = match self.end {
@@ -152,7 +173,7 @@ impl CertificateWatcher {
 
         let new = decode_renewal(message, authorities, &self.binding, other)?;
         if new.identity != leaf.identity {
-            return Err(format!("{} renews with a certificate of {}", leaf.identity, new.identity));
+            return Err(InvalidRenewal::OtherIdentity { peer: Box::new(leaf.identity), named: Box::new(new.identity) });
         }
 
         tracing::info!(peer = %new.identity, serial = %new.serial, "peer has a new certificate");
@@ -177,7 +198,7 @@ impl CertificateWatcher {
 
 /// Waits for the next message. Cancel safe: the received part is in `inbox`, which is `None` after the peer has
 /// finished the stream, as older nodes do.
-async fn next_message(recv: &mut RecvStream, inbox: &mut Option<BytesMut>) -> Result<Vec<u8>, String> {
+async fn next_message(recv: &mut RecvStream, inbox: &mut Option<BytesMut>) -> Result<Vec<u8>, InvalidRenewal> {
     loop {
         let Some(bytes) = inbox else { return std::future::pending().await };
         if let Some(message) = take_message(bytes)? {
@@ -191,11 +212,11 @@ async fn next_message(recv: &mut RecvStream, inbox: &mut Option<BytesMut>) -> Re
 }
 
 /// Removes the next message, `[length u16][body]`, from `bytes` if it is complete.
-pub(crate) fn take_message(bytes: &mut BytesMut) -> Result<Option<Vec<u8>>, String> {
+pub(crate) fn take_message(bytes: &mut BytesMut) -> Result<Option<Vec<u8>>, InvalidRenewal> {
     let Some(length) = bytes.first_chunk::<2>() else { return Ok(None) };
     let size = usize::from(u16::from_be_bytes(*length));
     if size > MESSAGE_BYTES_MAX {
-        return Err(format!("message has {size} bytes, more than {MESSAGE_BYTES_MAX}"));
+        return Err(InvalidRenewal::TooLarge { size });
     }
     if bytes.len() < 2 + size {
         return Ok(None);
@@ -250,29 +271,30 @@ pub(crate) fn decode_renewal(
     authorities: &[CertificateDer<'static>],
     binding: &Binding,
     end: ConnectionEnd,
-) -> Result<LeafCertificate, String> {
-    let truncated = || "renewal is truncated".to_owned();
-    let (head, rest) = message.split_first_chunk::<5>().ok_or_else(truncated)?;
+) -> Result<LeafCertificate, InvalidRenewal> {
+    let (head, rest) = message.split_first_chunk::<5>().ok_or(InvalidRenewal::Truncated)?;
     let [kind, scheme @ .., l0, l1] = *head;
     let size = usize::from(u16::from_be_bytes([l0, l1]));
     let mut chain = match kind {
-        RENEW => vec![CertificateDer::from(rest.get(size..).ok_or_else(truncated)?)],
-        RENEW_CHAIN => read_chain(rest.get(size..).ok_or_else(truncated)?).ok_or_else(truncated)?,
-        _ => return Err(format!("message has unknown kind {kind}")),
+        RENEW => vec![CertificateDer::from(rest.get(size..).ok_or(InvalidRenewal::Truncated)?)],
+        RENEW_CHAIN => {
+            read_chain(rest.get(size..).ok_or(InvalidRenewal::Truncated)?).ok_or(InvalidRenewal::Truncated)?
+        }
+        _ => return Err(InvalidRenewal::UnknownKind { kind }),
     };
 
     let signature = &rest[..size];
     let certificate = chain.remove(0);
-    let roots = tls::roots(authorities).map_err(|error| error.to_string())?;
+    let roots = tls::roots(authorities).map_err(|error| InvalidRenewal::Authorities { error })?;
     let algorithms = tls::crypto_provider().signature_verification_algorithms;
     let verified = tls::verify(&certificate, &chain, &roots, tls::now(), algorithms);
-    verified.map_err(|error| format!("renewal: {error}"))?;
+    verified.map_err(|error| InvalidRenewal::Untrusted { error })?;
 
     let scheme = SignatureScheme::from(u16::from_be_bytes(scheme));
     if !is_signed(&certificate, &signed_data(&certificate, binding, end), scheme, signature, algorithms) {
-        return Err("renewal isn't signed by its certificate's key for this connection".to_owned());
+        return Err(InvalidRenewal::WrongSignature);
     }
-    LeafCertificate::parse(&certificate).map_err(|error| error.to_string())
+    LeafCertificate::parse(&certificate).map_err(InvalidRenewal::NoIdentity)
 }
 
 /// Decodes certificates with their lengths: at least one, and no more than a node may have.
@@ -307,7 +329,6 @@ mod tests {
     use tiebeam_wire::{NodeId, Role};
 
     use super::*;
-    use crate::Identity;
     use crate::ca::Authority;
 
     fn binding() -> Binding {
@@ -328,7 +349,7 @@ mod tests {
         binding: &Binding,
         end: ConnectionEnd,
     ) -> Result<LeafCertificate, String> {
-        decode_renewal(&message[2..], &credentials.authorities, binding, end)
+        decode_renewal(&message[2..], &credentials.authorities, binding, end).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -361,10 +382,10 @@ mod tests {
     #[test]
     fn messages_are_split_by_length_and_limited_in_size() {
         let mut bytes = BytesMut::from(&[0, 2, 7, 8, 0, 1][..]);
-        assert_eq!(take_message(&mut bytes), Ok(Some(vec![7, 8])));
-        assert_eq!(take_message(&mut bytes), Ok(None));
+        assert_eq!(take_message(&mut bytes).unwrap(), Some(vec![7, 8]));
+        assert_eq!(take_message(&mut bytes).unwrap(), None);
         bytes.extend_from_slice(&[9]);
-        assert_eq!(take_message(&mut bytes), Ok(Some(vec![9])));
+        assert_eq!(take_message(&mut bytes).unwrap(), Some(vec![9]));
         let mut bytes = BytesMut::from(&[0xff, 0xff][..]);
         assert!(take_message(&mut bytes).is_err());
     }

@@ -1,5 +1,6 @@
 //! The part of HTTP/1.1 (RFC 9112) that a health check needs: a GET request, and the status line of the response.
 
+use std::io;
 use std::net::SocketAddr;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -8,23 +9,36 @@ use tokio::net::TcpStream;
 /// The maximum size of a status line in bytes; the rest of the response isn't read.
 const LINE_BYTES_MAX: usize = 256;
 
+/// Describes why a server gave no status.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StatusError {
+    #[error(transparent)]
+    Connection(#[from] io::Error),
+    #[error("answer has no status line")]
+    NoStatusLine,
+    #[error("answer is not HTTP/1")]
+    NotHttp,
+}
+
 /// Requests `path` and returns the status. The caller limits the time.
-pub(crate) async fn status(address: SocketAddr, host: &str, path: &str) -> Result<u16, String> {
-    let mut stream = TcpStream::connect(address).await.map_err(|error| error.to_string())?;
+pub(crate) async fn status(address: SocketAddr, host: &str, path: &str) -> Result<u16, StatusError> {
+    let mut stream = TcpStream::connect(address).await?;
     let request = request(host, path);
-    stream.write_all(request.as_bytes()).await.map_err(|error| error.to_string())?;
+    stream.write_all(request.as_bytes()).await?;
+
     let mut line = Vec::with_capacity(LINE_BYTES_MAX);
     let mut chunk = [0; LINE_BYTES_MAX];
     while !line.contains(&b'\n') {
         let room = LINE_BYTES_MAX - line.len();
-        let size = stream.read(&mut chunk[..room]).await.map_err(|error| error.to_string())?;
+        let size = stream.read(&mut chunk[..room]).await?;
         // This also ends the loop when the buffer is full, because a read into an empty slice returns 0.
         if size == 0 {
-            return Err("answer has no status line".to_owned());
+            return Err(StatusError::NoStatusLine);
         }
         line.extend_from_slice(&chunk[..size]);
     }
-    parse(&line).ok_or_else(|| "answer is not HTTP/1".to_owned())
+
+    parse(&line).ok_or(StatusError::NotHttp)
 }
 
 fn request(host: &str, path: &str) -> String {

@@ -15,6 +15,7 @@ use tiebeam_registry::request::PeerIdentity;
 use tiebeam_wire::{NodeId, Role, codec};
 use tiebeam_world::lock;
 
+use super::invalid_multicast::InvalidMulticast;
 use crate::lanes::{FIRST_MESSAGE_LANE, MESSAGE_LANES};
 use crate::node::{Node, Visibility};
 
@@ -74,18 +75,16 @@ impl Forwarding {
         peer: &PeerIdentity,
         lane: u8,
         (to, number, message): (&[ReplicaId], u64, Bytes),
-    ) -> Result<(), String> {
+    ) -> Result<(), InvalidMulticast> {
         let from = ReplicaId::new(peer.node, peer.incarnation);
         if to.len() > node.config.members_max {
-            return Err(format!(
-                "message is for {} nodes, more than the limit of {}",
-                to.len(),
-                node.config.members_max
-            ));
+            return Err(InvalidMulticast::TooManyReceivers { receivers: to.len(), limit: node.config.members_max });
         }
 
-        let frame = codec::decode::<Multicast>(MULTICAST_VERSION, &message).map_err(|error| error.to_string())?;
-        sender_of(&frame).filter(|sender| *sender == from).ok_or("peer is not the sender of the message")?;
+        let frame = codec::decode::<Multicast>(MULTICAST_VERSION, &message)?;
+        if sender_of(&frame) != Some(from) {
+            return Err(InvalidMulticast::PeerIsNotSender);
+        }
 
         let forwarded = Multicast::Forwarded { from, number, message };
         let bytes = Bytes::from(codec::encode(MULTICAST_VERSION, &forwarded));
@@ -103,12 +102,14 @@ impl Forwarding {
         peer: &PeerIdentity,
         lane: u8,
         (from, number, message): (ReplicaId, u64, &[u8]),
-    ) -> Result<Option<Multicast>, String> {
+    ) -> Result<Option<Multicast>, InvalidMulticast> {
         if peer.role != Role::Core {
-            return Err(format!("message was forwarded by {}, which is not a core", peer.node));
+            return Err(InvalidMulticast::ForwardedByEdge { peer: peer.node });
         }
-        let frame = codec::decode::<Multicast>(MULTICAST_VERSION, message).map_err(|error| error.to_string())?;
-        sender_of(&frame).filter(|sender| *sender == from).ok_or("forwarded message names another sender")?;
+        let frame = codec::decode::<Multicast>(MULTICAST_VERSION, message)?;
+        if sender_of(&frame) != Some(from) {
+            return Err(InvalidMulticast::ForwardedSenderDiffers);
+        }
 
         let visibility = lock(&node.visibility);
         let is_sender = |visibility: &Visibility| {

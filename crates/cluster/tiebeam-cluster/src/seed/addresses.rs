@@ -19,15 +19,15 @@ struct Entry {
     failed: bool,
 }
 
-/// The consequences of a resolution.
+/// The consequences of a resolution that may have failed with `E`.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Change {
+pub(super) struct Change<E> {
     /// Addresses that this seed didn't yield before.
     pub(super) added: Vec<SocketAddr>,
     /// Addresses that no seed yields any more.
     pub(super) removed: Vec<SocketAddr>,
     /// What to log: that resolution fails, or that it works again; once each.
-    pub(super) log: Option<Result<(), String>>,
+    pub(super) log: Option<Result<(), E>>,
 }
 
 impl SeedAddresses {
@@ -36,13 +36,13 @@ impl SeedAddresses {
     }
 
     /// Applies the result of one resolution. After a failure, the seed keeps its addresses.
-    pub(super) fn resolved(&mut self, index: usize, found: Result<BTreeSet<SocketAddr>, String>) -> Change {
+    pub(super) fn resolved<E>(&mut self, index: usize, found: Result<BTreeSet<SocketAddr>, E>) -> Change<E> {
         let entry = self.seeds.entry(index).or_default();
         let addresses = match found {
             Ok(addresses) => addresses.into_iter().take(SEED_ADDRESSES_MAX).collect(),
             Err(error) => {
                 let log = (!std::mem::replace(&mut entry.failed, true)).then_some(Err(error));
-                return Change { log, ..Change::default() };
+                return Change { added: Vec::new(), removed: Vec::new(), log };
             }
         };
         let log = std::mem::replace(&mut entry.failed, false).then_some(Ok(()));
@@ -69,7 +69,7 @@ mod tests {
         Ok(ports.into_iter().map(at).collect())
     }
 
-    fn change(added: &[u16], removed: &[u16], log: Option<Result<(), &str>>) -> Change {
+    fn change(added: &[u16], removed: &[u16], log: Option<Result<(), &str>>) -> Change<String> {
         let addresses = |ports: &[u16]| ports.iter().copied().map(at).collect();
         let log = log.map(|log| log.map_err(str::to_owned));
         Change { added: addresses(added), removed: addresses(removed), log }

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::future::Future;
+use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::pin::pin;
@@ -14,10 +15,10 @@ use std::time::Duration;
 
 use tiebeam_net::input;
 use tiebeam_wire::NodeId;
-use tiebeam_world::lock;
+use tiebeam_world::{TaskError, lock};
 
 pub(crate) use super::addresses::SeedAddresses;
-use super::{SEED_ADDRESSES_MAX, SEED_FILE_BYTES_MAX, Seed};
+use super::{ParseSeedError, SEED_ADDRESSES_MAX, SEED_FILE_BYTES_MAX, Seed};
 use crate::config::Config;
 use crate::node::Node;
 
@@ -79,7 +80,34 @@ pub(crate) async fn run(
 }
 
 /// The addresses of a seed, or why there are none.
-type Resolution = Result<BTreeSet<SocketAddr>, String>;
+type Resolution = Result<BTreeSet<SocketAddr>, ResolveError>;
+
+/// Describes why a seed yields no addresses that can be dialled.
+#[derive(Debug, thiserror::Error)]
+enum ResolveError {
+    #[error("no answer within {} s", RESOLVE_MAX.as_secs())]
+    Late,
+    #[error("{host}: {error}")]
+    Lookup { host: String, error: io::Error },
+    #[error("{host}: has no address")]
+    NoAddress { host: String },
+    #[error("has only IPv6 addresses, and this node listens at {listen}; hint: set listen.quic to \"[::]\"")]
+    OnlyIpv6 { listen: SocketAddr },
+    #[error(transparent)]
+    Open(io::Error),
+    #[error(transparent)]
+    Content(input::ReadError),
+    #[error(transparent)]
+    Reader(TaskError),
+    #[error("file has more than {} bytes", SEED_FILE_BYTES_MAX)]
+    FileTooLarge,
+    #[error("line {line}: a seed file can't refer to another file")]
+    NestedFile { line: usize },
+    #[error("line {line}: {error}")]
+    InvalidSeed { line: usize, error: ParseSeedError },
+    #[error("file has {count} seeds, more than the limit of {}", SEED_ADDRESSES_MAX)]
+    TooManySeeds { count: usize },
+}
 
 fn apply_resolution(
     node: &Node,
@@ -90,7 +118,7 @@ fn apply_resolution(
 ) {
     let change = lock(addresses_by_seed).resolved(index, found);
     match &change.log {
-        Some(Err(error)) => tracing::warn!(%seed, error, "seed can't be resolved"),
+        Some(Err(error)) => tracing::warn!(%seed, error = error.to_string(), "seed can't be resolved"),
         Some(Ok(())) => tracing::info!(%seed, "seed can be resolved again"),
         None => {}
     }
@@ -120,7 +148,7 @@ fn reachable_from(listen: SocketAddr, found: BTreeSet<SocketAddr>) -> Resolution
     if found.is_empty() || !listen.is_ipv4() || found.iter().any(SocketAddr::is_ipv4) {
         return Ok(found);
     }
-    Err(format!("has only IPv6 addresses, and this node listens at {listen}; hint: set listen.quic to \"[::]\""))
+    Err(ResolveError::OnlyIpv6 { listen })
 }
 
 /// Waits for a resolution. Calls `late` if it takes too long, and continues to wait.
@@ -132,7 +160,7 @@ async fn resolve_and_report_delay(
     match tiebeam_world::timeout(RESOLVE_MAX, &mut resolving).await {
         Ok(found) => found,
         Err(_) => {
-            late(Err(format!("no answer within {} s", RESOLVE_MAX.as_secs())));
+            late(Err(ResolveError::Late));
             resolving.await
         }
     }
@@ -150,7 +178,7 @@ async fn resolve(seed: &Seed) -> Resolution {
         Seed::Name { host, port } => resolve_name(host, *port).await,
         Seed::File(path) => {
             let path = path.clone();
-            let text = tiebeam_world::blocking(move || read(&path)).await.map_err(|error| error.to_string())??;
+            let text = tiebeam_world::blocking(move || read(&path)).await.map_err(ResolveError::Reader)??;
             let mut found = BTreeSet::new();
             for seed in parse_file(&text)? {
                 match seed {
@@ -165,35 +193,37 @@ async fn resolve(seed: &Seed) -> Resolution {
 }
 
 async fn resolve_name(host: &str, port: u16) -> Resolution {
-    let found: BTreeSet<SocketAddr> =
-        tokio::net::lookup_host((host, port)).await.map_err(|error| format!("{host}: {error}"))?.collect();
-    if found.is_empty() { Err(format!("{host}: has no address")) } else { Ok(found) }
+    let found = tokio::net::lookup_host((host, port)).await;
+    let found = found.map_err(|error| ResolveError::Lookup { host: host.to_owned(), error })?;
+
+    let found: BTreeSet<SocketAddr> = found.collect();
+    if found.is_empty() { Err(ResolveError::NoAddress { host: host.to_owned() }) } else { Ok(found) }
 }
 
-fn read(path: &Path) -> Result<String, String> {
+fn read(path: &Path) -> Result<String, ResolveError> {
     let text = input::read_file(path).map_err(|error| match error {
-        input::ReadError::File { source, .. } => source.to_string(),
-        error => error.to_string(),
+        input::ReadError::File { source, .. } => ResolveError::Open(source),
+        error => ResolveError::Content(error),
     })?;
     if text.len() as u64 > SEED_FILE_BYTES_MAX {
-        return Err(format!("file has more than {SEED_FILE_BYTES_MAX} bytes"));
+        return Err(ResolveError::FileTooLarge);
     }
     Ok(text)
 }
 
 /// Parses all lines of a file with seeds, or reports the line that is wrong. An incomplete list would be worse than
 /// the former one.
-fn parse_file(text: &str) -> Result<Vec<Seed>, String> {
+fn parse_file(text: &str) -> Result<Vec<Seed>, ResolveError> {
     let items = input::lines(text).flat_map(|(number, line)| input::items(line).map(move |item| (number, item)));
     let seeds: Vec<Seed> = items
-        .map(|(number, line)| match line.parse() {
-            Ok(Seed::File(_)) => Err(format!("line {number}: a seed file can't refer to another file")),
+        .map(|(line, item)| match item.parse() {
+            Ok(Seed::File(_)) => Err(ResolveError::NestedFile { line }),
             Ok(seed) => Ok(seed),
-            Err(error) => Err(format!("line {number}: {error}")),
+            Err(error) => Err(ResolveError::InvalidSeed { line, error }),
         })
         .collect::<Result<_, _>>()?;
     if seeds.len() > SEED_ADDRESSES_MAX {
-        return Err(format!("file has {} seeds, more than the limit of {SEED_ADDRESSES_MAX}", seeds.len()));
+        return Err(ResolveError::TooManySeeds { count: seeds.len() });
     }
     Ok(seeds)
 }
@@ -206,11 +236,11 @@ mod tests {
     fn seed_file_with_an_invalid_line_is_refused_entirely() {
         let text = "# cores\n10.0.0.1:4400\n\n core.example:4400 # the other one\n";
         let shown = parse_file(text).map(|seeds| seeds.iter().map(ToString::to_string).collect::<Vec<_>>());
-        assert_eq!(shown, Ok(vec!["10.0.0.1:4400".to_owned(), "dns:core.example:4400".to_owned()]));
-        assert_eq!(parse_file(""), Ok(vec![]));
-        let wrong = parse_file("10.0.0.1:4400\ncore:x\n").unwrap_err();
+        assert_eq!(shown.unwrap(), ["10.0.0.1:4400", "dns:core.example:4400"]);
+        assert!(parse_file("").unwrap().is_empty());
+        let wrong = parse_file("10.0.0.1:4400\ncore:x\n").unwrap_err().to_string();
         assert_eq!(wrong, "line 2: seed \"core:x\": a port is a number from 0 to 65535");
-        assert_eq!(parse_file("file:x").unwrap_err(), "line 1: a seed file can't refer to another file");
+        assert_eq!(parse_file("file:x").unwrap_err().to_string(), "line 1: a seed file can't refer to another file");
         assert!(parse_file(&"10.0.0.1:1\n".repeat(65)).is_err());
     }
 
@@ -221,7 +251,8 @@ mod tests {
         let path = dir.path().join("seeds");
         let read_back = |bytes: &[u8]| {
             std::fs::write(&path, bytes).unwrap();
-            parse_file(&read(&path)?).map(|seeds| seeds.len())
+            let seeds = read(&path).and_then(|text| parse_file(&text));
+            seeds.map(|seeds| seeds.len()).map_err(|error| error.to_string())
         };
         assert_eq!(read_back(b"\xef\xbb\xbf127.0.0.1:4400\r\n\r\ncore:4400 \r\n"), Ok(2));
         assert_eq!(read_back(b"\xff\xfea\0:\x001\0"), Ok(1));
@@ -235,6 +266,7 @@ mod tests {
         let at = |text: &str| text.parse::<SocketAddr>().unwrap();
         let v4 = at("10.0.0.1:4400");
         let v6 = at("[fd00::1]:4400");
+        let reachable_from = |listen, found| reachable_from(listen, found).map_err(|error| error.to_string());
         let error = reachable_from(at("0.0.0.0:4400"), [v6].into()).unwrap_err();
         assert!(error.contains("set listen.quic to \"[::]\""), "{error}");
         assert_eq!(reachable_from(at("0.0.0.0:4400"), [v4, v6].into()), Ok([v4, v6].into()));
@@ -251,7 +283,8 @@ mod tests {
         };
         let mut reported = None;
         let found = resolve_and_report_delay(slow, |late| reported = Some(late)).await;
+        let reported = reported.map(|late| late.map_err(|error| error.to_string()));
         assert_eq!(reported, Some(Err("no answer within 5 s".to_owned())));
-        assert_eq!(found.map(|found| found.len()), Ok(1));
+        assert_eq!(found.unwrap().len(), 1);
     }
 }

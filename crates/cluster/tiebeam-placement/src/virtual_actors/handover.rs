@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tiebeam_actor::{CallError, CodeChange, ExitReason, ExportedState, Pid, Starter, System};
+use tiebeam_wire::NodeId;
 use tiebeam_world::{lock, now, sleep};
 
 use super::activation::Activation;
@@ -65,15 +66,39 @@ impl Handover {
     }
 }
 
-/// Repeats `attempt` while it returns an error with `true`, for at most [`HANDOVER_TIME_MAX`].
-pub(super) async fn retry<F: Future<Output = Result<(), (String, bool)>>>(
+/// Describes why a state hasn't reached its next actor.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HandoverError {
+    #[error("no other node hosts the kind")]
+    NoOtherHost,
+    #[error("node {node} doesn't expect the shard, or has no handover")]
+    NotExpected { node: NodeId },
+    #[error("{error}")]
+    Call { error: CallError },
+    #[error("its shard didn't arrive, or the node is overloaded")]
+    NotActivated,
+}
+
+impl HandoverError {
+    const fn is_retryable(&self) -> bool {
+        match self {
+            Self::NoOtherHost => false,
+            Self::NotExpected { .. } | Self::NotActivated => true,
+            // After a timeout, the actor may run there already, and must not get its old state again.
+            Self::Call { error } => matches!(error, CallError::NoProc | CallError::Overloaded),
+        }
+    }
+}
+
+/// Repeats `attempt` while a retry can help, for at most [`HANDOVER_TIME_MAX`].
+pub(super) async fn retry<F: Future<Output = Result<(), HandoverError>>>(
     attempt: impl Fn() -> F,
-) -> Result<(), String> {
+) -> Result<(), HandoverError> {
     let deadline = now() + HANDOVER_TIME_MAX;
     loop {
         match attempt().await {
-            Err((_, true)) if now() < deadline => sleep(RETRY_PAUSE).await,
-            result => return result.map_err(|(reason, _)| reason),
+            Err(error) if error.is_retryable() && now() < deadline => sleep(RETRY_PAUSE).await,
+            result => return result,
         }
     }
 }

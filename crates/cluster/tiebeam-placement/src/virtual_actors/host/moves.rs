@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tiebeam_actor::{CallError, ExitReason, ExportedState, Pid, Starter};
+use tiebeam_actor::{ExitReason, ExportedState, Pid, Starter};
 use tiebeam_registry::context::spawn;
 use tiebeam_world::now;
 use tokio::sync::oneshot;
@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use super::{ACTIVATE_TAG, IncomingMessage, KindHost, VirtualActorsContext, deliver};
 use crate::virtual_actors::Activation;
 use crate::virtual_actors::gateway::{Gateway, Mode, MovedState};
-use crate::virtual_actors::handover::{HANDOVER_TIME_MAX, retry};
+use crate::virtual_actors::handover::{HANDOVER_TIME_MAX, HandoverError, retry};
 use crate::virtual_actors::ring::shard_of;
 
 type Node = Arc<dyn VirtualActorsContext>;
@@ -88,18 +88,17 @@ impl KindHost {
         let attempt = || async {
             let ring = node.virtual_actors().ring(&**node, self.kind);
             let gateway = ring.owner(self.kind, shard_of(key)).and_then(|owner| ring.gateway(owner));
-            let gateway = gateway.ok_or_else(|| ("no other node hosts the kind".to_owned(), false))?;
+            let gateway = gateway.ok_or(HandoverError::NoOtherHost)?;
 
             match node.system().addr::<Gateway>(gateway).call(moved.clone()).await {
                 Ok(true) => Ok(()),
-                Ok(false) => Err((format!("node {} doesn't expect the shard, or has no handover", gateway.node), true)),
-                // After a timeout, the actor may run there already, and must not get its old state again.
-                Err(error) => Err((error.to_string(), matches!(error, CallError::NoProc | CallError::Overloaded))),
+                Ok(false) => Err(HandoverError::NotExpected { node: gateway.node }),
+                Err(error) => Err(HandoverError::Call { error }),
             }
         };
 
-        if let Err(reason) = retry(attempt).await {
-            self.report_lost(node, key, &reason);
+        if let Err(error) = retry(attempt).await {
+            self.report_lost(node, key, &error.to_string());
         }
     }
 
@@ -135,11 +134,14 @@ impl KindHost {
 
             match answered.await {
                 Ok(Ok(_)) => Ok(()),
-                _ => Err(("its shard didn't arrive, or the node is overloaded".to_owned(), true)),
+                _ => Err(HandoverError::NotActivated),
             }
         };
 
-        let reason = retry(attempt).await.err().unwrap_or_else(|| "it runs already".to_owned());
+        let reason = match retry(attempt).await {
+            Ok(()) => "it runs already".to_owned(),
+            Err(error) => error.to_string(),
+        };
         // A state that stayed would be outdated when it is used.
         if self.take_received(key).is_some() {
             self.report_lost(node, key, &reason);
