@@ -411,7 +411,10 @@ fn authorize(names: &HostNames, route: RouteAccess, caller: &Caller, request: &R
     let needs_role = route.role > Role::Public;
     if !caller.has_role(route.role) {
         if caller.user().is_none() {
-            return Err(Refusal::forbidden(check_local(request).err().unwrap_or_else(|| NO_LOCAL_TRUST.to_owned())));
+            return Err(match check_local(request) {
+                Ok(()) => Refusal::forbidden(NO_LOCAL_TRUST),
+                Err(error) => Refusal::forbidden(error.to_string()),
+            });
         }
         if !route.checks_acls {
             return Err(Refusal::forbidden(caller.lacks_role(route.role)));

@@ -5,7 +5,6 @@ mod lease;
 mod secret;
 mod txn;
 
-use axum::body::Bytes;
 use axum::http::StatusCode;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
@@ -133,19 +132,6 @@ fn text_or_hex(value: &[u8]) -> (Option<String>, Option<String>) {
     match std::str::from_utf8(value) {
         Ok(text) => (Some(text.to_owned()), None),
         Err(_) => (None, Some(hex::encode(value))),
-    }
-}
-
-/// Decodes `value` or `hex`; none if both are missing.
-fn bytes(value: Option<String>, hex: Option<String>) -> Result<Option<Bytes>, String> {
-    match (value, hex) {
-        (None, None) => Ok(None),
-        (Some(text), None) => Ok(Some(text.into())),
-        (Some(_), Some(_)) => Err("a value is given as value or as hex, not as both".to_owned()),
-        (None, Some(digits)) => match hex::decode(&digits) {
-            Ok(bytes) => Ok(Some(bytes.into())),
-            Err(_) => Err(format!("{digits:?} is not an even number of hexadecimal digits")),
-        },
     }
 }
 

@@ -38,7 +38,22 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const OPEN_ANSWERS_MAX: usize = 256;
 
 /// Receives the next piece of an answer, and whether it is the last one.
-type PieceSender = oneshot::Sender<Result<(Bytes, bool), String>>;
+type PieceSender = oneshot::Sender<Result<(Bytes, bool), RemoteError>>;
+
+/// Why a client's message gets no HTTP answer, or no further piece of one.
+#[derive(Debug, thiserror::Error)]
+enum RemoteError {
+    #[error("request can't be read: {0}")]
+    Unreadable(codec::DecodeError),
+    #[error(transparent)]
+    InvalidHttp(#[from] axum::http::Error),
+    #[error(transparent)]
+    Body(#[from] axum::Error),
+    #[error("answer {number} is no longer open: it was read to its end, or it timed out")]
+    Closed { number: u64 },
+    #[error("the limit of {max} open answers is reached", max = OPEN_ANSWERS_MAX)]
+    TooManyOpen,
+}
 
 /// Handles requests of administrators like HTTP requests from the node's own machine. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -89,35 +104,42 @@ impl Remote {
     fn answer_bearer<'a>(&'a self, bearer: Bearer, message: &'a [u8]) -> BoxFuture<'a, Result<Bytes, String>> {
         Box::pin(async move {
             let _tracked = self.drain.track();
-            match codec::decode(VERSION, message).map_err(|error| format!("request can't be read: {error}"))? {
-                ClientMessage::Request { method, path, headers, body } => {
-                    let request = Request::builder().method(&*method).uri(path);
-                    let mut request = match bearer.clone() {
-                        Bearer::Administrator(name) => request.extension(Admin(name)),
-                        Bearer::User(name) => request.extension(CertifiedUser(name)),
-                    };
-                    for (name, value) in &headers {
-                        request = request.header(name, &value[..]);
-                    }
-                    let request = request.body(Body::from(body)).map_err(|error| error.to_string())?;
-
-                    let Ok(answer) = self.router.clone().oneshot(request).await;
-                    let (head, body) = answer.into_parts();
-                    let reader = AnswerReader { read: Bytes::new(), body: body.into_data_stream() };
-                    let piece = self.first_piece(bearer, reader).await?;
-
-                    let status = head.status.as_u16();
-                    let headers = header_pairs(&head.headers);
-                    Ok(codec::encode(VERSION, &AnswerHead { status, headers, piece }).into())
-                }
-                ClientMessage::NextPiece { answer } => {
-                    Ok(codec::encode(VERSION, &self.next_piece(&bearer, answer).await?).into())
-                }
-            }
+            self.respond(&bearer, message).await.map_err(|error| {
+                tracing::debug!(?bearer, %error, "message from another machine gets no answer");
+                error.to_string()
+            })
         })
     }
 
-    async fn first_piece(&self, bearer: Bearer, mut reader: AnswerReader) -> Result<Piece, String> {
+    async fn respond(&self, bearer: &Bearer, message: &[u8]) -> Result<Bytes, RemoteError> {
+        match codec::decode(VERSION, message).map_err(RemoteError::Unreadable)? {
+            ClientMessage::Request { method, path, headers, body } => {
+                let request = Request::builder().method(&*method).uri(path);
+                let mut request = match bearer.clone() {
+                    Bearer::Administrator(name) => request.extension(Admin(name)),
+                    Bearer::User(name) => request.extension(CertifiedUser(name)),
+                };
+                for (name, value) in &headers {
+                    request = request.header(name, &value[..]);
+                }
+                let request = request.body(Body::from(body))?;
+
+                let Ok(answer) = self.router.clone().oneshot(request).await;
+                let (head, body) = answer.into_parts();
+                let reader = AnswerReader { read: Bytes::new(), body: body.into_data_stream() };
+                let piece = self.first_piece(bearer.clone(), reader).await?;
+
+                let status = head.status.as_u16();
+                let headers = header_pairs(&head.headers);
+                Ok(codec::encode(VERSION, &AnswerHead { status, headers, piece }).into())
+            }
+            ClientMessage::NextPiece { answer } => {
+                Ok(codec::encode(VERSION, &self.next_piece(bearer, answer).await?).into())
+            }
+        }
+    }
+
+    async fn first_piece(&self, bearer: Bearer, mut reader: AnswerReader) -> Result<Piece, RemoteError> {
         // The first event of a stream may take long, and the client must learn before it that the stream has begun.
         let (bytes, is_last) = match reader.body.size_hint().exact() {
             Some(_) => reader.next().await?,
@@ -127,8 +149,8 @@ impl Remote {
         Ok(Piece { bytes, answer })
     }
 
-    async fn next_piece(&self, bearer: &Bearer, number: u64) -> Result<Piece, String> {
-        let closed_error = || format!("answer {number} is no longer open: it was read to its end, or it timed out");
+    async fn next_piece(&self, bearer: &Bearer, number: u64) -> Result<Piece, RemoteError> {
+        let closed_error = || RemoteError::Closed { number };
         // Numbers can be guessed.
         let answer = self.open().by_number.get(&number).filter(|(asker, _)| asker == bearer).cloned();
         let (_, answer) = answer.ok_or_else(closed_error)?;
@@ -139,16 +161,17 @@ impl Remote {
     }
 
     /// Keeps an answer open for requests of its next pieces. Returns its number.
-    fn keep_open(&self, bearer: Bearer, reader: AnswerReader) -> Result<u64, String> {
+    fn keep_open(&self, bearer: Bearer, reader: AnswerReader) -> Result<u64, RemoteError> {
         let (sender, requests) = mpsc::channel(1);
         let mut open = self.open();
         if open.by_number.len() >= OPEN_ANSWERS_MAX {
-            return Err(format!("the limit of {OPEN_ANSWERS_MAX} open answers is reached"));
+            return Err(RemoteError::TooManyOpen);
         }
         open.last += 1;
         let number = open.last;
         open.by_number.insert(number, (bearer, sender));
         drop(open);
+
         let remote = self.clone();
         let tracked = self.drain.track();
         drop(tiebeam_world::spawn("admin.rest", async move {
@@ -173,9 +196,9 @@ struct AnswerReader {
 
 impl AnswerReader {
     /// Waits for the next piece. Returns it, and whether it is the last one.
-    async fn next(&mut self) -> Result<(Bytes, bool), String> {
+    async fn next(&mut self) -> Result<(Bytes, bool), RemoteError> {
         if self.read.is_empty() {
-            self.read = self.body.next().await.transpose().map_err(|error| error.to_string())?.unwrap_or_default();
+            self.read = self.body.next().await.transpose()?.unwrap_or_default();
             if self.read.is_empty() {
                 return Ok((Bytes::new(), true));
             }
@@ -259,7 +282,8 @@ mod tests {
         let of_other = remote.next_piece(&Bearer::User("ada".into()), number).await;
         assert!(of_other.is_err(), "somebody else reads the answer");
         tiebeam_world::sleep(IDLE_TIMEOUT * 2).await;
-        assert!(remote.next_piece(&ada, number).await.is_err_and(|error| error.contains("is no longer open")));
+        let late = remote.next_piece(&ada, number).await;
+        assert!(late.is_err_and(|error| error.to_string().contains("is no longer open")));
     }
 
     #[tokio::test]

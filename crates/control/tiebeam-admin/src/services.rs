@@ -44,7 +44,7 @@ async fn register(call: Call, request: RegisterInstance) -> Result<(), Problem> 
         let (least, most) = TTL_MS.into_inner();
         return Err(Problem::invalid(format!("ms is {ms}, expected {least} to {most}")));
     }
-    let spec = spec(service, id, instance).map_err(Problem::invalid)?;
+    let spec = spec(service, id, instance)?;
     call.source().services().register_with_ttl(spec, Duration::from_millis(ms)).map_err(|error| match error {
         RegisterError::Taken { .. } => Problem::conflict(error),
         RegisterError::Unusable { .. } => Problem::invalid(error),
@@ -65,7 +65,7 @@ async fn deregister(call: Call, DeregisterInstance { service, id, .. }: Deregist
     }
 }
 
-fn spec(service: String, id: String, instance: NewInstance) -> Result<InstanceSpec, String> {
+fn spec(service: String, id: String, instance: NewInstance) -> Result<InstanceSpec, Problem> {
     let NewInstance { address, version, zone, weight, metadata, check } = instance;
     let mut spec = InstanceSpec::new(service, id).address(address).version(version).weight(weight.unwrap_or(1));
     if let Some(zone) = zone {
@@ -78,7 +78,9 @@ fn spec(service: String, id: String, instance: NewInstance) -> Result<InstanceSp
         None => spec,
         Some("tcp") => spec.check(Check::tcp(address)),
         Some(path) if path.starts_with('/') => spec.check(Check::http(address, path, 200)),
-        Some(other) => return Err(format!("check is {other:?}, expected tcp or a path that begins with /")),
+        Some(other) => {
+            return Err(Problem::invalid(format!("check is {other:?}, expected tcp or a path that begins with /")));
+        }
     })
 }
 

@@ -114,7 +114,7 @@ impl Service {
         id: String,
         seen: Snapshot,
     ) -> Result<Option<BackupJobView>, BackupError> {
-        self.check(&request, &id, &seen).map_err(BackupError::Refused)?;
+        self.check(&request, &id, &seen)?;
         let is_first_backup = matches!(request, Request::Backup(_)) && seen.state.success_ms == 0;
         if is_first_backup {
             // The job checks this too, but its refusal counts as a failed backup.
@@ -147,25 +147,30 @@ impl Service {
         Ok(Some(view))
     }
 
-    fn check(&self, request: &Request, id: &str, seen: &Snapshot) -> Result<(), String> {
+    fn check(&self, request: &Request, id: &str, seen: &Snapshot) -> Result<(), BackupError> {
         let version = self.environment.context.cluster.version();
-        version.require(ClusterVersion::V3, "a backup or restore").map_err(|error| error.to_string())?;
+        version
+            .require(ClusterVersion::V3, "a backup or restore")
+            .map_err(|error| BackupError::Refused(error.to_string()))?;
+
         if let Some(BackupJobView { kind, backup, node, .. }) = &seen.running {
-            return Err(format!("a job is running on {node}: {kind} {backup}; hint: see `tiebeam backup jobs`"));
+            let reason = format!("a job is running on {node}: {kind} {backup}; hint: see `tiebeam backup jobs`");
+            return Err(BackupError::Refused(reason));
         }
         if seen.is_drill && matches!(request, Request::Backup(_)) {
-            return Err(crate::drill::NO_BACKUPS.to_owned());
+            return Err(BackupError::Refused(crate::drill::NO_BACKUPS.to_owned()));
         }
+
         let Some(unfinished) = seen.state.restores.iter().find(|restore| restore.topic.is_none()) else {
             return Ok(());
         };
         match (request, &unfinished.backup) {
             (Request::Verify, _) => Ok(()),
             (Request::Restore(None) | Request::Drill, backup) if backup == id => Ok(()),
-            (_, backup) => Err(format!(
+            (_, backup) => Err(BackupError::Refused(format!(
                 "restore of backup {backup} hasn't finished; hint: run `tiebeam backup restore {backup}` again, or \
                  begin with a new cluster"
-            )),
+            ))),
         }
     }
 

@@ -48,22 +48,34 @@ impl HostNames {
     }
 }
 
-/// Returns why a request can't be trusted as one of a program on this machine.
-pub(super) fn check_local(request: &Request) -> Result<(), String> {
+/// Why a request can't be trusted as one of a program on this machine.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum NotLocal {
+    #[error("only programs on this machine may do this; hint: from other machines use tiebeam proxy")]
+    OtherMachine,
+    #[error(
+        "only programs on this machine may do this, and header {header} shows that a reverse proxy or a task \
+         sent this request; hint: send it to the node directly or with a token, or from other machines use \
+         tiebeam proxy"
+    )]
+    Forwarded { header: String },
+    #[error(
+        "only programs on this machine may do this, and this request uses HTTP/1.0 as some reverse proxies do; \
+         hint: use HTTP/1.1"
+    )]
+    OldHttp,
+}
+
+/// Checks that a program on this machine has sent a request directly.
+pub(super) fn check_local(request: &Request) -> Result<(), NotLocal> {
     if !is_from_loopback(request) {
-        return Err("only programs on this machine may do this; hint: from other machines use tiebeam proxy".to_owned());
+        return Err(NotLocal::OtherMachine);
     }
     if let Some(header) = forwarding_header(request.headers()) {
-        return Err(format!(
-            "only programs on this machine may do this, and header {header} shows that a reverse proxy or a task \
-             sent this request; hint: send it to the node directly or with a token, or from other machines use \
-             tiebeam proxy"
-        ));
+        return Err(NotLocal::Forwarded { header: header.to_owned() });
     }
     if request.version() < Version::HTTP_11 {
-        return Err("only programs on this machine may do this, and this request uses HTTP/1.0 as some reverse proxies do; hint: use \
-                    HTTP/1.1"
-            .to_owned());
+        return Err(NotLocal::OldHttp);
     }
     Ok(())
 }

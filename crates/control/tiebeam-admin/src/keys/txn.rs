@@ -1,17 +1,34 @@
 //! Applies transactions in JSON: compare, then, else.
 
+use axum::body::Bytes;
 use tiebeam_api::operations::RunTransaction;
 use tiebeam_api::{Transaction, TransactionCondition, TransactionOperation, TransactionResult};
 use tiebeam_kv_client::{Compare, Keys, LeaseId, Op, Revision, Test, Txn, TxnReply};
 
-use super::{bytes, pair_view};
+use super::pair_view;
 use crate::call::Call;
 use crate::problem::Problem;
+
+/// Why the JSON of a transaction has no meaning, or must not be applied.
+#[derive(Debug, thiserror::Error)]
+enum InvalidTransaction {
+    #[error("comparison of key {key:?} needs exactly one of revision, created, value and hex")]
+    Comparison { key: String },
+    #[error("an operation is put with value or hex, or delete, or delete_prefix")]
+    Operation,
+    #[error("a value is given as value or as hex, not as both")]
+    ValueAndHex,
+    #[error("{digits:?} is not an even number of hexadecimal digits")]
+    Hex { digits: String },
+    #[error("{key_or_prefix:?} is refused: keys below {reserved:?} are the cluster's own")]
+    Reserved { key_or_prefix: String, reserved: String },
+}
 
 pub(super) async fn run(call: Call, request: RunTransaction) -> Result<TransactionResult, Problem> {
     let kv = call.keys();
     let reserved_prefixes = call.source().keys().reserved_prefixes;
-    match kv.txn(&to_txn(request.transaction, reserved_prefixes).map_err(Problem::invalid)?).await? {
+    let txn = to_txn(request.transaction, reserved_prefixes).map_err(Problem::invalid)?;
+    match kv.txn(&txn).await? {
         TxnReply::Done(revision) => Ok(TransactionResult { held: true, revision: Some(revision.0), pairs: None }),
         TxnReply::Conflict(found) => Ok(TransactionResult {
             held: false,
@@ -22,7 +39,7 @@ pub(super) async fn run(call: Call, request: RunTransaction) -> Result<Transacti
     }
 }
 
-fn to_txn(transaction: Transaction, reserved_prefixes: &[&str]) -> Result<Txn, String> {
+fn to_txn(transaction: Transaction, reserved_prefixes: &[&str]) -> Result<Txn, InvalidTransaction> {
     let ops = |operations: Vec<TransactionOperation>| {
         operations.into_iter().map(|operation| to_op(operation, reserved_prefixes)).collect::<Result<_, _>>()
     };
@@ -33,20 +50,18 @@ fn to_txn(transaction: Transaction, reserved_prefixes: &[&str]) -> Result<Txn, S
     })
 }
 
-fn to_compare(condition: TransactionCondition) -> Result<Compare, String> {
+fn to_compare(condition: TransactionCondition) -> Result<Compare, InvalidTransaction> {
     let TransactionCondition { key, revision, created, value, hex } = condition;
     let test = match (revision, created, bytes(value, hex)?) {
         (Some(revision), None, None) => Test::Changed(Revision(revision)),
         (None, Some(created), None) => Test::Created(Revision(created)),
         (None, None, Some(value)) => Test::Holds(value),
-        _ => {
-            return Err(format!("comparison of key {key:?} needs exactly one of revision, created, value and hex"));
-        }
+        _ => return Err(InvalidTransaction::Comparison { key }),
     };
     Ok(Compare { key, test })
 }
 
-fn to_op(operation: TransactionOperation, reserved_prefixes: &[&str]) -> Result<Op, String> {
+fn to_op(operation: TransactionOperation, reserved_prefixes: &[&str]) -> Result<Op, InvalidTransaction> {
     let TransactionOperation { put, value, hex, lease, delete, delete_prefix } = operation;
     let value = bytes(value, hex)?;
     let has_more = value.is_some() || lease.is_some();
@@ -54,15 +69,30 @@ fn to_op(operation: TransactionOperation, reserved_prefixes: &[&str]) -> Result<
         (Some(key), Some(value), None, None) => (key.clone(), Op::Put { key, value, lease: lease.map(LeaseId) }),
         (None, _, Some(key), None) if !has_more => (key.clone(), Op::Delete(Keys::One(key))),
         (None, _, None, Some(prefix)) if !has_more => (prefix.clone(), Op::Delete(Keys::Prefix(prefix))),
-        _ => return Err("an operation is put with value or hex, or delete, or delete_prefix".to_owned()),
+        _ => return Err(InvalidTransaction::Operation),
     };
+
     let touches = |reserved: &&&str| {
         tiebeam_api::reserves(reserved, &key_or_prefix)
             || matches!(op, Op::Delete(Keys::Prefix(_))) && reserved.starts_with(&key_or_prefix)
     };
-    match reserved_prefixes.iter().find(touches) {
-        Some(reserved) => Err(format!("{key_or_prefix:?} is refused: keys below {reserved:?} are the cluster's own")),
+    let touched = reserved_prefixes.iter().find(touches);
+    match touched {
+        Some(reserved) => Err(InvalidTransaction::Reserved { key_or_prefix, reserved: (*reserved).to_owned() }),
         None => Ok(op),
+    }
+}
+
+/// Decodes `value` or `hex`; none if both are missing.
+fn bytes(value: Option<String>, hex: Option<String>) -> Result<Option<Bytes>, InvalidTransaction> {
+    match (value, hex) {
+        (None, None) => Ok(None),
+        (Some(text), None) => Ok(Some(text.into())),
+        (Some(_), Some(_)) => Err(InvalidTransaction::ValueAndHex),
+        (None, Some(digits)) => match hex::decode(&digits) {
+            Ok(bytes) => Ok(Some(bytes.into())),
+            Err(_) => Err(InvalidTransaction::Hex { digits }),
+        },
     }
 }
 
@@ -71,7 +101,8 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<Txn, String> {
-        to_txn(serde_json::from_str(text).map_err(|error| error.to_string())?, &["topics/"])
+        let transaction = serde_json::from_str(text).map_err(|error| error.to_string())?;
+        to_txn(transaction, &["topics/"]).map_err(|error| error.to_string())
     }
 
     #[test]

@@ -52,7 +52,9 @@ impl Alerts {
     pub fn new(context: &Context, samples: Samples) -> Self {
         let evaluator = Evaluator::new(context.name.clone(), samples, context.events.clone());
         let local = evaluator.clone();
-        context.settings.add_check(RULES, move |rule: AlertRule| rule::check(&rule, &local.ranges()).map(drop));
+        context.settings.add_check(RULES, move |rule: AlertRule| {
+            rule::check(&rule, &local.ranges()).map(drop).map_err(|error| error.to_string())
+        });
         context.settings.set_limit(RULES, RULES_MAX);
         context.settings.add_check(DISABLED, |_: bool| Ok(()));
         let local = evaluator.clone();
@@ -106,8 +108,8 @@ impl Alerts {
         Box::pin(async move {
             let value = json!(rule);
             let mut rule = Rule::new(name, Some(rule), &self.evaluator.ranges());
-            if let Err(reason) = rule.condition {
-                return Err(AlertRuleError::Invalid { name: name.to_owned(), reason });
+            if let Err(error) = &rule.condition {
+                return Err(AlertRuleError::Invalid { name: name.to_owned(), reason: error.to_string() });
             }
             rule.view.disabled = self.is_disabled(name).await?;
             self.store_rule(name, Some(value), by).await?;
@@ -190,7 +192,7 @@ impl Alerts {
 
     fn describe(&self, mut rule: Rule) -> AlertRuleView {
         rule.view.absent_metrics = self.evaluator.absent_metrics(&rule);
-        rule.view.error = rule.condition.err();
+        rule.view.error = rule.condition.err().map(|error| error.to_string());
         rule.view
     }
 

@@ -79,7 +79,7 @@ impl Evaluator {
         rules.retain(|rule| !rule.view.disabled);
         let mut events = lock(&self.tracker).retain(|name| rules.iter().any(|rule| rule.view.name == name));
         for Rule { view, condition } in rules {
-            let result = condition.and_then(|condition| condition.evaluate(&self.metrics()));
+            let result = condition.and_then(|condition| Ok(condition.evaluate(&self.metrics())?));
             events.extend(lock(&self.tracker).update(&view, result, now));
         }
         let has_changed = !events.is_empty();

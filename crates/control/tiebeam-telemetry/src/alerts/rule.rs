@@ -9,8 +9,8 @@ use serde::Deserialize as _;
 use serde_json::Value;
 use tiebeam_api::{AlertRule, AlertRuleOrigin, AlertRuleView};
 
-use super::expression::{self, Expression, Labels};
-use super::summary;
+use super::expression::{self, EvaluateError, Expression, Labels, ParseError};
+use super::summary::{self, TemplateError};
 
 /// The path of all settings of alerts.
 pub(super) const SETTINGS: &str = "tiebeam/alerts";
@@ -32,12 +32,38 @@ static BUILT_IN: LazyLock<BTreeMap<String, AlertRule>> =
 /// The ranges over which a node's samples can tell an increase: from their interval to their retention.
 pub(super) type Ranges = RangeInclusive<Duration>;
 
+/// Why a rule can't be evaluated.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RuleError {
+    #[error("a name has 1 to {max} letters, digits, hyphens and underscores", max = NAME_BYTES_MAX)]
+    InvalidName,
+    #[error("{field} has more than {max} bytes", max = TEXT_BYTES_MAX)]
+    TooLong { field: &'static str },
+    #[error("in summary, {0}")]
+    Summary(TemplateError),
+    #[error("in expr, {0}")]
+    Condition(ParseError),
+    #[error(
+        "in expr, the range of {range:?} is not between metrics.interval_ms ({interval:?}) and \
+         metrics.retention_ms ({retention:?})"
+    )]
+    Range { range: Duration, interval: Duration, retention: Duration },
+    #[error("it has no expr, and no built-in rule has its name")]
+    NoCondition,
+    #[error("there are more than {max} rules", max = RULES_MAX)]
+    TooMany,
+    #[error("its setting is not a rule: {0}")]
+    Unreadable(serde_json::Error),
+    #[error(transparent)]
+    Evaluation(#[from] EvaluateError),
+}
+
 /// A rule as it applies to this node.
 #[derive(Debug)]
 pub(super) struct Rule {
     pub(super) view: AlertRuleView,
     /// The parsed condition, or why the rule can't be evaluated.
-    pub(super) condition: Result<Expression, String>,
+    pub(super) condition: Result<Expression, RuleError>,
 }
 
 impl Rule {
@@ -67,7 +93,7 @@ impl Rule {
         rule.summary = rule.summary.or(built_in.summary);
         let condition = check_name(name)
             .and_then(|()| check(&rule, ranges))
-            .and_then(|parsed| parsed.ok_or_else(|| "it has no expr, and no built-in rule has its name".to_owned()));
+            .and_then(|parsed| parsed.ok_or(RuleError::NoCondition));
 
         view.name = name.to_owned();
         view.expr = rule.expr.unwrap_or_default();
@@ -86,9 +112,9 @@ impl Rule {
             let unusable = |why| Self { condition: Err(why), ..Self::new(name, Some(AlertRule::default()), ranges) };
             let rule = match AlertRule::deserialize(&**value) {
                 // Concurrent changes of settings, and writes of their keys, can exceed this limit.
-                _ if index >= RULES_MAX => unusable(format!("there are more than {RULES_MAX} rules")),
+                _ if index >= RULES_MAX => unusable(RuleError::TooMany),
                 Ok(rule) => Self::new(name, Some(rule), ranges),
-                Err(error) => unusable(format!("its setting is not a rule: {error}")),
+                Err(error) => unusable(RuleError::Unreadable(error)),
             };
             rules.insert(name, rule);
         }
@@ -107,31 +133,30 @@ pub(super) fn is_built_in(name: &str) -> bool {
     BUILT_IN.contains_key(name)
 }
 
-pub(super) fn check_name(name: &str) -> Result<(), String> {
+pub(super) fn check_name(name: &str) -> Result<(), RuleError> {
     let is_legal = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-'));
     if is_legal && (1..=NAME_BYTES_MAX).contains(&name.len()) {
         return Ok(());
     }
-    Err(format!("a name has 1 to {NAME_BYTES_MAX} letters, digits, hyphens and underscores"))
+    Err(RuleError::InvalidName)
 }
 
 /// Checks the fields that a rule has, and returns its condition.
-pub(super) fn check(rule: &AlertRule, ranges: &Ranges) -> Result<Option<Expression>, String> {
+pub(super) fn check(rule: &AlertRule, ranges: &Ranges) -> Result<Option<Expression>, RuleError> {
     for (field, text) in [("expr", &rule.expr), ("summary", &rule.summary), ("todo", &rule.todo)] {
         if text.as_ref().is_some_and(|text| text.len() > TEXT_BYTES_MAX) {
-            return Err(format!("{field} has more than {TEXT_BYTES_MAX} bytes"));
+            return Err(RuleError::TooLong { field });
         }
     }
+
     let template = rule.summary.as_deref().unwrap_or_default();
-    summary::render(template, &Labels::new(), 0.0, "").map_err(|error| format!("in summary, {error}"))?;
+    summary::render(template, &Labels::new(), 0.0, "").map_err(RuleError::Summary)?;
+
     let Some(text) = &rule.expr else { return Ok(None) };
-    let condition = expression::parse(text).map_err(|error| format!("in expr, {error}"))?;
-    if let Some(range) = condition.selectors().iter().filter_map(|(_, range)| *range).find(|r| !ranges.contains(r)) {
-        return Err(format!(
-            "in expr, the range of {range:?} is not between metrics.interval_ms ({:?}) and metrics.retention_ms ({:?})",
-            ranges.start(),
-            ranges.end()
-        ));
+    let condition = expression::parse(text).map_err(RuleError::Condition)?;
+    let unusable = condition.selectors().iter().filter_map(|(_, range)| *range).find(|range| !ranges.contains(range));
+    if let Some(range) = unusable {
+        return Err(RuleError::Range { range, interval: *ranges.start(), retention: *ranges.end() });
     }
     Ok(Some(condition))
 }
@@ -199,7 +224,7 @@ pub(super) mod tests {
             ("A/B", json!({ "expr": "a" }), "a name has 1 to 100"),
         ] {
             let rules = rules([(format!("rules/{name}"), value)]);
-            let error = rules[name].condition.as_ref().unwrap_err();
+            let error = rules[name].condition.as_ref().unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");
         }
     }

@@ -1,17 +1,31 @@
 //! Fills in the summary of an alert. The placeholders are those of Prometheus's annotations.
 
-use super::expression::{Labels, check_label, label};
+use super::expression::{Labels, ParseError, check_label, label};
 
 /// The number of characters that a summary shows of a label's value.
 const LABEL_CHARS_MAX: usize = 256;
 
-/// Replaces the placeholders in `template`. The error names one that isn't known.
-pub(super) fn render(template: &str, labels: &Labels, value: f64, node: &str) -> Result<String, String> {
+/// A mistake in the template of a summary.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TemplateError {
+    #[error("{{{{ is not closed by }}}}")]
+    Unclosed,
+    #[error(
+        "{placeholder:?} is not supported; use $labels.NAME, or $value with an optional | humanize, | \
+         humanizePercentage or | humanizeDuration"
+    )]
+    Unsupported { placeholder: String },
+    #[error(transparent)]
+    Label(#[from] ParseError),
+}
+
+/// Replaces the placeholders in `template`.
+pub(super) fn render(template: &str, labels: &Labels, value: f64, node: &str) -> Result<String, TemplateError> {
     let mut parts = template.split("{{");
     let mut summary = parts.next().unwrap_or_default().to_owned();
 
     for part in parts {
-        let (placeholder, text) = part.split_once("}}").ok_or("{{ is not closed by }}")?;
+        let (placeholder, text) = part.split_once("}}").ok_or(TemplateError::Unclosed)?;
         match placeholder.split('|').map(str::trim).collect::<Vec<_>>()[..] {
             ["$value"] | ["$value", "humanize"] => summary += &rounded(value),
             ["$value", "humanizePercentage"] => summary += &format!("{}%", rounded(value * 100.0)),
@@ -19,13 +33,7 @@ pub(super) fn render(template: &str, labels: &Labels, value: f64, node: &str) ->
             [name] if let Some(name) = name.strip_prefix("$labels.") => {
                 summary.extend(label(labels, check_label(name)?, node).chars().take(LABEL_CHARS_MAX));
             }
-            _ => {
-                return Err(format!(
-                    "{:?} is not supported; use $labels.NAME, or $value with an optional | humanize, | \
-                     humanizePercentage or | humanizeDuration",
-                    placeholder.trim()
-                ));
-            }
+            _ => return Err(TemplateError::Unsupported { placeholder: placeholder.trim().to_owned() }),
         }
         summary += text;
     }
@@ -53,7 +61,7 @@ mod tests {
     #[test]
     fn placeholders_are_replaced_once() {
         let labels = Labels::from([("shop".to_owned(), "{{ $value }}".to_owned())]);
-        let render = |template, value| render(template, &labels, value, "core-1");
+        let render = |template, value| render(template, &labels, value, "core-1").map_err(|error| error.to_string());
         assert_eq!(render("{{$labels.shop}} on {{ $labels.instance }}", 1.0).unwrap(), "{{ $value }} on core-1");
         assert_eq!(render("{{ $value }}, {{ $value | humanizePercentage }}", 1.0 / 3.0).unwrap(), "0.3333, 33.33%");
         assert_eq!(render("{{ $value }}", 1_234_567.0).unwrap(), "1234567");

@@ -1,6 +1,7 @@
 //! Follows the alerts of one node from pending to firing to resolved, without IO or a clock.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::time::Duration;
 
 use serde_json::json;
@@ -68,7 +69,12 @@ impl Tracker {
 
     /// Takes the result of a rule, and returns at most one event for resolved alerts and one for those that began to
     /// fire. After an error the rule's alerts stay as they are, since nothing shows that their cause is gone.
-    pub(super) fn update(&mut self, rule: &AlertRuleView, result: Result<Series, String>, now: Now) -> Vec<Event> {
+    pub(super) fn update(
+        &mut self,
+        rule: &AlertRuleView,
+        result: Result<Series, impl Display>,
+        now: Now,
+    ) -> Vec<Event> {
         let state = self.rules.entry(rule.name.clone()).or_default();
         let values: BTreeMap<Labels, f64> = match result {
             Ok(series) => series.into_iter().collect(),

@@ -39,7 +39,7 @@ pub(crate) struct Plan {
 impl Plan {
     /// Checks a query for samples that are `interval` apart.
     pub(crate) fn new(mut query: MetricQuery, interval: Duration) -> Result<Self, QueryError> {
-        check(&query, interval).map_err(QueryError::Invalid)?;
+        check(&query, interval)?;
         if query.step.is_none() && !query.range.is_zero() {
             let intervals = query.range.as_nanos().div_ceil(STEPS_DEFAULT * interval.as_nanos());
             query.step = Some(interval * u32::try_from(intervals).unwrap_or(u32::MAX));
@@ -83,25 +83,29 @@ impl Plan {
     }
 }
 
-fn check(query: &MetricQuery, interval: Duration) -> Result<(), String> {
+fn check(query: &MetricQuery, interval: Duration) -> Result<(), QueryError> {
+    let invalid = |reason: String| Err(QueryError::Invalid(reason));
+
     let durations =
         [("range", Some(query.range)), ("end", Some(query.ago)), ("step", query.step), ("window", query.window)];
     let retention_max = Some(Duration::from_millis(RETENTION_MS_MAX));
     if let Some((name, _)) = durations.iter().find(|(_, duration)| *duration > retention_max) {
-        return Err(format!("the {name} reaches back more than a week, and no node keeps samples that long"));
+        return invalid(format!("the {name} reaches back more than a week, and no node keeps samples that long"));
     }
     if query.matchers.len().max(query.by.len()) > LABELS_MAX {
-        return Err(format!("a query takes at most {LABELS_MAX} conditions, and groups by at most as many labels"));
+        return invalid(format!("a query takes at most {LABELS_MAX} conditions, and groups by at most as many labels"));
     }
 
     match (query.function, query.step, query.window) {
         (MetricFunction::Percentile(percent), ..) if !(0.0..=100.0).contains(&percent) => {
-            Err(format!("the percentile is {percent}, expected 0 to 100"))
+            invalid(format!("the percentile is {percent}, expected 0 to 100"))
         }
-        (MetricFunction::Value, _, Some(_)) => Err("a window needs the function rate, increase or a percentile".into()),
-        (_, Some(_), _) if query.range.is_zero() => Err("a step needs a range".into()),
+        (MetricFunction::Value, _, Some(_)) => {
+            invalid("a window needs the function rate, increase or a percentile".into())
+        }
+        (_, Some(_), _) if query.range.is_zero() => invalid("a step needs a range".into()),
         (_, Some(step), _) if step < interval => {
-            Err(format!("the step is {step:?}, but samples are {interval:?} apart; hint: take a longer step"))
+            invalid(format!("the step is {step:?}, but samples are {interval:?} apart; hint: take a longer step"))
         }
         _ => Ok(()),
     }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::error::EvaluateError;
 use super::syntax::{Aggregation, Expression, Operator, Selector};
 
 pub(crate) type Labels = BTreeMap<String, String>;
@@ -34,7 +35,7 @@ pub(crate) fn label<'a>(labels: &'a Labels, name: &str, node: &'a str) -> &'a st
 
 impl Expression {
     /// Returns the resulting series. A scalar is one series without labels.
-    pub(crate) fn evaluate(&self, metrics: &dyn Metrics) -> Result<Series, String> {
+    pub(crate) fn evaluate(&self, metrics: &dyn Metrics) -> Result<Series, EvaluateError> {
         let increase = |selector: &Selector, range| selector.select(metrics.increase(&selector.metric, range), metrics);
         Ok(match self {
             Self::Number(number) => vec![(Labels::new(), *number)],
@@ -82,7 +83,7 @@ impl Operator {
     }
 
     /// Applies the operator to the matching series of two sides.
-    fn combine(self, on: Option<&[String]>, mut lefts: Series, rights: Series) -> Result<Series, String> {
+    fn combine(self, on: Option<&[String]>, mut lefts: Series, rights: Series) -> Result<Series, EvaluateError> {
         let key = |labels: &Labels| on.map_or_else(|| labels.clone(), |on| only(labels, on));
         let keys = |series: &Series| series.iter().map(|(labels, _)| key(labels)).collect::<BTreeSet<_>>();
 
@@ -106,7 +107,7 @@ impl Operator {
 
                 // Left series without a result may have the same labels.
                 if is_right_ambiguous || keys(&lefts).len() < lefts.len() {
-                    return Err("several series of one side match the same labels; hint: aggregate them".to_owned());
+                    return Err(EvaluateError::AmbiguousMatch);
                 }
             }
         }
@@ -137,11 +138,11 @@ fn aggregate(function: Aggregation, by: &[String], series: Series) -> Series {
     groups.into_iter().map(|(labels, values)| (labels, reduce(values))).collect()
 }
 
-fn quantiles(quantile: f64, buckets: Series) -> Result<Series, String> {
+fn quantiles(quantile: f64, buckets: Series) -> Result<Series, EvaluateError> {
     let mut histograms = BTreeMap::<Labels, Vec<(f64, f64)>>::new();
     for (mut labels, count) in buckets {
         let bound = labels.remove("le").and_then(|bound| bound.parse().ok());
-        let bound = bound.ok_or("histogram_quantile needs the label le; hint: aggregate with by (le)")?;
+        let bound = bound.ok_or(EvaluateError::NoBucketBound)?;
         histograms.entry(labels).or_default().push((bound, count));
     }
     Ok(histograms.into_iter().map(|(labels, buckets)| (labels, interpolate(quantile, buckets))).collect())

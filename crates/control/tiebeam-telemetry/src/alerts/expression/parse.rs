@@ -2,6 +2,7 @@
 
 use regex_lite::RegexBuilder;
 
+use super::error::ParseError;
 use super::syntax::{Aggregation, Expression, Matcher, Operator, Selector};
 use super::tokens::{Tokens, is_in_word};
 
@@ -39,18 +40,20 @@ const AGGREGATIONS: [(&str, Aggregation); 5] = [
 /// The keywords of PromQL that can follow an operator. As metrics they would change the meaning of `a > bool -1`.
 const MODIFIERS: [&str; 4] = ["bool", "ignoring", "group_left", "group_right"];
 
-/// Parses a condition whose result is series. The error is a message for the rule's author.
-pub(crate) fn parse(text: &str) -> Result<Expression, String> {
+/// Parses a condition whose result is series.
+pub(crate) fn parse(text: &str) -> Result<Expression, ParseError> {
     let mut parser = Parser { tokens: Tokens::new(text), terms: 0 };
     let expression = parser.series()?;
     if parser.tokens.is_at_end() { Ok(expression) } else { Err(parser.tokens.unexpected("an operator")) }
 }
 
 /// Refuses a name that no label can have, and `__name__`, which the series of a node lack.
-pub(crate) fn check_label(name: &str) -> Result<&str, String> {
+pub(crate) fn check_label(name: &str) -> Result<&str, ParseError> {
     match name {
-        "__name__" => Err("the label __name__ is not supported; hint: write a rule for each metric".to_owned()),
-        _ if name.is_empty() || !name.chars().all(is_in_word) => Err(format!("{name:?} is not the name of a label")),
+        "__name__" => Err(ParseError::NameLabel),
+        _ if name.is_empty() || !name.chars().all(is_in_word) => {
+            Err(ParseError::InvalidLabel { label: name.to_owned() })
+        }
         _ => Ok(name),
     }
 }
@@ -61,13 +64,13 @@ struct Parser<'a> {
 }
 
 impl Parser<'_> {
-    fn series(&mut self) -> Result<Expression, String> {
+    fn series(&mut self) -> Result<Expression, ParseError> {
         let expression = self.binary(0)?;
-        if expression.is_scalar() { Err("expected a metric, found only numbers".to_owned()) } else { Ok(expression) }
+        if expression.is_scalar() { Err(ParseError::NoMetric) } else { Ok(expression) }
     }
 
     /// Reads terms, and the operators between them that bind more tightly than `above`.
-    fn binary(&mut self, above: u8) -> Result<Expression, String> {
+    fn binary(&mut self, above: u8) -> Result<Expression, ParseError> {
         let mut left = self.term()?;
         while let Some(&(symbol, precedence, operator)) = OPERATORS.iter().find(|(next, ..)| self.tokens.is_at(next))
             && precedence > above
@@ -82,7 +85,7 @@ impl Parser<'_> {
                 _ => 0,
             };
             if usize::from(left.is_scalar()) + usize::from(right.is_scalar()) > scalars_max {
-                return Err(format!("expected a metric beside {symbol}, found only numbers"));
+                return Err(ParseError::NoMetricBeside { operator: symbol });
             }
 
             left = Expression::Binary { operator, on, left: Box::new(left), right: Box::new(right) };
@@ -90,10 +93,10 @@ impl Parser<'_> {
         Ok(left)
     }
 
-    fn term(&mut self) -> Result<Expression, String> {
+    fn term(&mut self) -> Result<Expression, ParseError> {
         self.terms += 1;
         if self.terms > TERMS_MAX {
-            return Err(format!("it has more than {TERMS_MAX} terms"));
+            return Err(ParseError::TooManyTerms { max: TERMS_MAX });
         }
 
         if let Some(number) = self.tokens.number() {
@@ -113,7 +116,7 @@ impl Parser<'_> {
 
         let name = self.tokens.word("a metric, a number or a function")?;
         if MODIFIERS.iter().any(|modifier| name.eq_ignore_ascii_case(modifier)) {
-            return Err(format!("{name} is not supported; an operator takes only on (label)"));
+            return Err(ParseError::UnsupportedModifier { modifier: name.to_owned() });
         }
         if let Some(&(_, function)) = AGGREGATIONS.iter().find(|(known, _)| *known == name) {
             let before = self.labels_after("by")?;
@@ -127,7 +130,7 @@ impl Parser<'_> {
         Ok(Expression::Newest(self.selector(name)?))
     }
 
-    fn arguments(&mut self, function: &str) -> Result<Expression, String> {
+    fn arguments(&mut self, function: &str) -> Result<Expression, ParseError> {
         match function {
             "rate" | "increase" => {
                 let metric = self.tokens.word("a metric")?;
@@ -144,34 +147,30 @@ impl Parser<'_> {
             "abs" => Ok(Expression::Abs(Box::new(self.series()?))),
             "histogram_quantile" => {
                 let quantile = self.tokens.number().filter(|quantile| *quantile <= 1.0);
-                let quantile = quantile.ok_or("the quantile must be a number from 0 to 1, such as 0.99")?;
+                let quantile = quantile.ok_or(ParseError::InvalidQuantile)?;
                 self.tokens.expect(",")?;
 
                 let of = self.series()?;
                 match of.selectors().iter().find(|(selector, _)| !selector.metric.ends_with("_bucket")) {
-                    Some((other, _)) => {
-                        Err(format!("histogram_quantile needs buckets, such as {}_bucket", other.metric))
-                    }
+                    Some((other, _)) => Err(ParseError::NoBuckets { metric: other.metric.clone() }),
                     None => Ok(Expression::Quantile(quantile, Box::new(of))),
                 }
             }
-            _ => Err(format!(
-                "{function} is not supported; the functions are rate, increase, histogram_quantile, abs, sum, min, max, \
-                 avg and count"
-            )),
+            _ => Err(ParseError::UnsupportedFunction { function: function.to_owned() }),
         }
     }
 
-    fn selector(&mut self, metric: &str) -> Result<Selector, String> {
+    fn selector(&mut self, metric: &str) -> Result<Selector, ParseError> {
         let matchers = if self.tokens.skip("{") { self.list("}", Self::matcher)? } else { Vec::new() };
         Ok(Selector { metric: metric.to_owned(), matchers })
     }
 
-    fn matcher(&mut self) -> Result<Matcher, String> {
+    fn matcher(&mut self) -> Result<Matcher, ParseError> {
         let label = self.label()?;
         let symbol = ["=~", "!~", "!=", "="].into_iter().find(|symbol| self.tokens.skip(symbol));
         let symbol = symbol.ok_or_else(|| self.tokens.unexpected("=, !=, =~ or !~"))?;
         let value = self.tokens.string()?;
+
         let pattern = match value.parse::<f64>() {
             _ if symbol.ends_with('~') => value,
             // Prometheus 2 writes a bound as `1`, and Prometheus 3 as `1.0`.
@@ -181,16 +180,16 @@ impl Parser<'_> {
         let compile = |text: &str| RegexBuilder::new(text).size_limit(PATTERN_BYTES_MAX).build();
         // Compiled alone first, since a stray parenthesis would be valid within the anchors.
         let pattern = compile(&pattern).and_then(|_| compile(&format!("^(?s:{pattern})$")));
-        let pattern = pattern.map_err(|error| format!("the pattern for label {label} is not valid: {error}"))?;
+        let pattern = pattern.map_err(|error| ParseError::InvalidPattern { label: label.clone(), error })?;
         Ok(Matcher { label, pattern, is_negated: symbol.starts_with('!') })
     }
 
-    fn label(&mut self) -> Result<String, String> {
+    fn label(&mut self) -> Result<String, ParseError> {
         self.tokens.word("a label").and_then(check_label).map(str::to_owned)
     }
 
     /// Reads `keyword (label, label)`, if it is next.
-    fn labels_after(&mut self, keyword: &str) -> Result<Option<Vec<String>>, String> {
+    fn labels_after(&mut self, keyword: &str) -> Result<Option<Vec<String>>, ParseError> {
         if !self.tokens.skip(keyword) {
             return Ok(None);
         }
@@ -198,7 +197,7 @@ impl Parser<'_> {
         self.list(")", Self::label).map(Some)
     }
 
-    fn list<T>(&mut self, end: &str, item: impl Fn(&mut Self) -> Result<T, String>) -> Result<Vec<T>, String> {
+    fn list<T>(&mut self, end: &str, item: impl Fn(&mut Self) -> Result<T, ParseError>) -> Result<Vec<T>, ParseError> {
         let mut items = Vec::new();
         while !self.tokens.skip(end) {
             items.push(item(self)?);
@@ -211,8 +210,8 @@ impl Parser<'_> {
 
     fn in_parentheses(
         &mut self,
-        inner: impl FnOnce(&mut Self) -> Result<Expression, String>,
-    ) -> Result<Expression, String> {
+        inner: impl FnOnce(&mut Self) -> Result<Expression, ParseError>,
+    ) -> Result<Expression, ParseError> {
         self.tokens.expect("(")?;
         let expression = inner(self)?;
         self.tokens.expect(")")?;

@@ -48,7 +48,9 @@ const METRICS: Fixed<'_> = Fixed(&[
 
 fn result(text: &str) -> Result<String, String> {
     let show = |(labels, value): (Labels, f64)| format!("{}={value}", Vec::from_iter(labels.into_values()).join("/"));
-    Ok(parse(text)?.evaluate(&METRICS)?.into_iter().map(show).collect::<Vec<_>>().join(" "))
+    let condition = parse(text).map_err(|error| error.to_string())?;
+    let series = condition.evaluate(&METRICS).map_err(|error| error.to_string())?;
+    Ok(series.into_iter().map(show).collect::<Vec<_>>().join(" "))
 }
 
 #[test]

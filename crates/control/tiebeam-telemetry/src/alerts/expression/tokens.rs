@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use super::error::ParseError;
+
 /// The part of a condition that is not read yet. Each method skips white space first.
 pub(super) struct Tokens<'a> {
     text: &'a str,
@@ -32,11 +34,11 @@ impl<'a> Tokens<'a> {
         is_next
     }
 
-    pub(super) fn expect(&mut self, token: &str) -> Result<(), String> {
+    pub(super) fn expect(&mut self, token: &str) -> Result<(), ParseError> {
         if self.skip(token) { Ok(()) } else { Err(self.unexpected(token)) }
     }
 
-    pub(super) fn word(&mut self, expected: &str) -> Result<&'a str, String> {
+    pub(super) fn word(&mut self, expected: &str) -> Result<&'a str, ParseError> {
         let word = self.peek(is_in_word);
         if word.is_empty() || word.starts_with(|char: char| char.is_ascii_digit()) {
             return Err(self.unexpected(expected));
@@ -60,7 +62,7 @@ impl<'a> Tokens<'a> {
     }
 
     /// Reads a duration such as `5m` or `1h30m`.
-    pub(super) fn duration(&mut self) -> Result<Duration, String> {
+    pub(super) fn duration(&mut self) -> Result<Duration, ParseError> {
         let text = self.peek(is_in_word);
         let duration = tiebeam_units::parse_duration(text).ok().filter(|duration| !duration.is_zero());
         let duration = duration.ok_or_else(|| self.unexpected("a duration such as 5m"))?;
@@ -74,7 +76,7 @@ impl<'a> Tokens<'a> {
     }
 
     /// Reads a string in double or single quotes.
-    pub(super) fn string(&mut self) -> Result<String, String> {
+    pub(super) fn string(&mut self) -> Result<String, ParseError> {
         let mut chars = self.rest.trim_start().chars();
         let quote = chars.next().filter(|char| matches!(char, '"' | '\''));
         let quote = quote.ok_or_else(|| self.unexpected("a string in quotes"))?;
@@ -98,13 +100,15 @@ impl<'a> Tokens<'a> {
     }
 
     /// Describes that something else than `expected` is next.
-    pub(super) fn unexpected(&self, expected: &str) -> String {
+    pub(super) fn unexpected(&self, expected: &str) -> ParseError {
+        let expected = expected.to_owned();
         let rest = self.rest.trim_start();
         if rest.is_empty() {
-            return format!("expected {expected} at the end");
+            return ParseError::UnexpectedEnd { expected };
         }
+
         let column = self.text[..self.text.len() - rest.len()].chars().count() + 1;
-        format!("expected {expected} at column {column}, found {:?}", rest.chars().take(20).collect::<String>())
+        ParseError::Unexpected { expected, column, found: rest.chars().take(20).collect() }
     }
 
     fn peek(&self, mut belongs: impl FnMut(char) -> bool) -> &'a str {
