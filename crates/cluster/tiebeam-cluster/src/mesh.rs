@@ -111,31 +111,38 @@ fn spawn_relayed_dial(node: &Arc<Node>, to: NodeId, address: SocketAddr) {
 
 /// Turns a successful dial into the connection to its node, or refuses it.
 async fn finish_dial(node: &Arc<Node>, dialled: Result<Candidate, Refusal>) -> Outcome {
-    match dialled {
-        Ok(candidate) => {
-            let answered = candidate.identity().node;
-            match establish(node, candidate).await {
-                Ok(()) => Outcome::Answered(answered),
-                // The node has chosen the other connection of the pair, or is about to.
-                Err(refusal) if refusal.reason == Reason::Duplicate => Outcome::Answered(answered),
-                Err(_) => Outcome::Failed,
-            }
-        }
-        Err(refusal) if refusal.reason == Reason::DialledItself => Outcome::OwnAddress,
-        Err(refusal) if refusal.reason.needs_operator() => {
-            if let Some(peer) = &refusal.peer {
-                node.note_refusal(peer, &refusal);
-            }
-            Outcome::Refused
-        }
-        Err(refusal) => {
-            // The refusal may overtake the peer's hello.
-            if let Some(core) = refusal.peer.as_ref().filter(|peer| peer.role == Role::Core) {
-                displaced::note_verdict(node, core.node, Err(&refusal));
-            }
-            Outcome::Failed
-        }
+    let candidate = match dialled {
+        Ok(candidate) => candidate,
+        Err(refusal) => return handle_failed_handshake(node, &refusal),
+    };
+
+    let answered = candidate.identity().node;
+    match establish(node, candidate).await {
+        Ok(()) => Outcome::Answered(answered),
+        // The node has chosen the other connection of the pair, or is about to.
+        Err(refusal) if refusal.reason == Reason::Duplicate => Outcome::Answered(answered),
+        Err(_) => Outcome::Failed,
     }
+}
+
+/// Classifies a dial that has produced no candidate, and notes whether cores take this node for removed or outdated.
+fn handle_failed_handshake(node: &Node, refusal: &Refusal) -> Outcome {
+    if refusal.reason == Reason::DialledItself {
+        return Outcome::OwnAddress;
+    }
+
+    if refusal.reason.needs_operator() {
+        if let Some(peer) = &refusal.peer {
+            node.note_refusal(peer, refusal);
+        }
+        return Outcome::Refused;
+    }
+
+    // The refusal may overtake the peer's hello.
+    if let Some(core) = refusal.peer.as_ref().filter(|peer| peer.role == Role::Core) {
+        displaced::note_verdict(node, core.node, Err(refusal));
+    }
+    Outcome::Failed
 }
 
 /// Accepts connections and authenticates them. Runs for ever. The endpoint limits the number of concurrent handshakes.
