@@ -35,6 +35,7 @@ use tiebeam_crdt::ReplicaId;
 use tiebeam_net::{Candidate, Peer, Reason, Refusal};
 use tiebeam_wire::{Incarnation, NodeId, Role};
 use tiebeam_world::lock;
+use tracing::Instrument as _;
 
 use self::dialler::{Dial, Outcome};
 use self::rejection::Rejection;
@@ -73,10 +74,22 @@ async fn dial_one(node: Arc<Node>, dial: Dial) {
         spawn_relayed_dial(&node, to, dial.address);
     }
 
-    let dialled = node.endpoint.dial(dial.address, dial.expected).await;
+    let Dial { address, expected } = dial;
+    let peer = expected.map(tracing::field::display);
+    tracing::debug!(%address, peer, "dialling");
+    let dialled = node.endpoint.dial(address, expected).await;
     let outcome = finish_dial(&node, dialled).await;
 
-    node.view().dialler.ended(tiebeam_world::now(), dial.address, outcome, tiebeam_world::random());
+    let pause = node.view().dialler.ended(tiebeam_world::now(), address, outcome, tiebeam_world::random());
+    match outcome {
+        Outcome::Answered(_) => {}
+        Outcome::OwnAddress => tracing::debug!(%address, "address is this node's own, and isn't dialled again"),
+        Outcome::Failed => tracing::debug!(%address, peer, ?pause, "dial failed, retrying"),
+        Outcome::Refused => {
+            tracing::debug!(%address, peer, ?pause, "dial refused, retrying slowly: it needs an operator")
+        }
+    }
+
     node.dial_due.notify_one();
 }
 
@@ -96,7 +109,7 @@ fn spawn_relayed_dial(node: &Arc<Node>, to: NodeId, address: SocketAddr) {
     }
 
     let node = Arc::clone(node);
-    drop(tiebeam_world::spawn("cluster.dial", async move {
+    let search = async move {
         if paths::needs_relay(&node, to, address).await {
             finish_dial(&node, node.endpoint.dial_relayed(to).await).await;
         }
@@ -106,7 +119,8 @@ fn spawn_relayed_dial(node: &Arc<Node>, to: NodeId, address: SocketAddr) {
             node.view().dialler.keep(tiebeam_world::now(), address);
         }
         lock(&node.links.dialling).remove(&to);
-    }));
+    };
+    drop(tiebeam_world::spawn("cluster.dial", search.instrument(peer_span(to))));
 }
 
 /// Turns a successful dial into the connection to its node, or refuses it.
@@ -169,6 +183,12 @@ async fn establish(node: &Arc<Node>, candidate: Candidate) -> Result<(), Refusal
     let is_core = candidate.identity().role == Role::Core;
     let replica = ReplicaId::new(peer, candidate.incarnation());
 
+    tracing::debug!(
+        %peer,
+        incarnation = %replica.incarnation,
+        decides = candidate.decides(),
+        "peer is authenticated, choosing a connection"
+    );
     let checked = clones::check(node, &candidate).await;
     let joined = match checked {
         Err(rejection) => Err(rejection.close(candidate)),
@@ -237,6 +257,11 @@ fn superseded_by(node: &Node, peer: NodeId, incarnation: Incarnation) -> Option<
     Some(format!("{peer} {incarnation} is outdated, {latest} is known"))
 }
 
+/// Returns the span of a task that works for one peer. It has no parent: the task outlives the one that starts it.
+fn peer_span(peer: NodeId) -> tracing::Span {
+    tracing::debug_span!(parent: None, "peer", %peer)
+}
+
 fn pair_lock(node: &Node, peer: NodeId) -> Arc<PairLock> {
     // There is one entry for each node that has proved its id and hasn't departed.
     Arc::clone(lock(&node.pair_locks).entry(peer).or_default())
@@ -276,6 +301,7 @@ fn check_not_connected(node: &Node, candidate: &Candidate) -> Result<(), Rejecti
 async fn close_existing(node: &Arc<Node>, peer: NodeId) {
     let session = node.sessions().get(&peer).cloned();
     if let Some(session) = session {
+        tracing::debug!(%peer, incarnation = %session.peer.incarnation(), "a newer connection replaces the session");
         session.peer.close(Reason::Replaced, "replaced by a newer connection");
         session.drained().await;
         lifecycle::end(node, &session);
@@ -286,12 +312,14 @@ async fn close_existing(node: &Arc<Node>, peer: NodeId) {
 async fn admit_admin(node: &Arc<Node>, candidate: Candidate) -> Result<(), Refusal> {
     if node.admin_count.fetch_add(1, Ordering::Relaxed) >= ADMINS_MAX {
         node.admin_count.fetch_sub(1, Ordering::Relaxed);
+        tracing::debug!(peer = %candidate.identity(), limit = ADMINS_MAX, "admin refused: too many are connected");
         return Err(candidate.reject(Reason::Full, &format!("{ADMINS_MAX} admins are connected, the limit")));
     }
 
     let confirmed = candidate.settle().await;
-    if let Ok(peer) = &confirmed {
-        serve_admin(node, peer).await;
+    match &confirmed {
+        Ok(peer) => serve_admin(node, peer).await,
+        Err(refusal) => tracing::debug!(%refusal, "admin hasn't completed its handshake"),
     }
     node.admin_count.fetch_sub(1, Ordering::Relaxed);
     confirmed.map(drop)

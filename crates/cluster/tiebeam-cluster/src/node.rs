@@ -168,6 +168,7 @@ impl Node {
 
     /// Refuses `node` as a removed one, whatever deny list is set later.
     pub(crate) fn ban(&self, node: NodeId) -> Result<(), DenyListFull> {
+        tracing::debug!(peer = %node, "node is banned, because it was removed from the cluster");
         lock(&self.forgotten).insert(node);
         self.view().known.remove(&node);
         self.endpoint.deny_removed(node)
@@ -181,6 +182,7 @@ impl Node {
     pub(crate) fn note_refusal(&self, peer: &Identity, refusal: &Refusal) {
         let is_trusted = peer.role == Role::Core && !self.endpoint.is_revoked(&DenyListEntry::Node(peer.node));
         if refusal.reason == Reason::Removed && refusal.by == Side::Peer && is_trusted {
+            tracing::debug!(core = %peer.node, "core refuses this node as a removed one");
             lock(&self.removal).refused_by(peer.node, RemovalNotice::parse(&refusal.detail));
         }
         self.review_removal();
@@ -220,6 +222,11 @@ impl Node {
 
         let is_outdated = supported_version(peer.agreed().features) < version;
         if is_outdated {
+            tracing::debug!(
+                peer = %peer.node(),
+                %version,
+                "closing the connection: the peer lacks the cluster's version"
+            );
             let detail =
                 format!("cluster has version {version}, which the program of {} lacks; hint: upgrade it", peer.node());
             peer.close(Reason::VersionMismatch, &detail);
@@ -255,6 +262,7 @@ impl Node {
 
         let before = visibility.get(&node).copied();
         if before != now {
+            tracing::debug!(peer = %node, ?before, ?now, "reachability of a node has changed");
             self.registries.set_visibility(self, node, before, now);
             match now {
                 Some(now) => visibility.insert(node, now),
@@ -311,6 +319,12 @@ impl Node {
         }
         let is_at_limit = latest.is_none() && view.known.len() + 1 >= self.config.members_max;
         if is_at_limit && !view.evict_oldest() {
+            tracing::debug!(
+                peer = %node,
+                limit = self.config.members_max,
+                "node is ignored: the member limit is reached"
+            );
+
             return false;
         }
 
@@ -405,7 +419,12 @@ impl MembershipView {
         let absent = self.known.iter().filter(|(node, _)| !self.live.contains_key(node));
 
         let oldest = absent.min_by_key(|(_, known)| known.last_heard).map(|(node, _)| *node);
-        oldest.is_some_and(|node| self.known.remove(&node).is_some())
+        let Some(node) = oldest else { return false };
+        tracing::debug!(
+            peer = %node,
+            "forgetting the unreachable node with the oldest news: the member limit is reached"
+        );
+        self.known.remove(&node).is_some()
     }
 }
 

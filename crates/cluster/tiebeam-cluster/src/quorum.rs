@@ -58,6 +58,7 @@ pub(crate) async fn run(node: Arc<Node>) {
     let mut voters = node.voters.watch();
     let mut detector = QuorumDetector::new(&node.config.quorum);
     let mut sent = BTreeMap::new();
+    let mut last_reach = None;
 
     loop {
         // Mark the versions as seen before reading the state, so that a concurrent change triggers another read.
@@ -72,6 +73,15 @@ pub(crate) async fn run(node: Arc<Node>) {
 
         detector.observe(now, reach.is_majority);
         publish_status(&node, detector.status(), &reach);
+        if last_reach.as_ref() != Some(&reach) {
+            tracing::debug!(
+                reached = ?reach.reached,
+                is_majority = reach.is_majority,
+                status = ?detector.status(),
+                "reached voters have changed"
+            );
+            last_reach = Some(reach);
+        }
 
         tokio::select! {
             () = tiebeam_world::sleep_until_deadline(detector.deadline()) => {}

@@ -99,6 +99,11 @@ fn update_member(node: &Arc<Node>, id: NodeId, latest: Option<(Incarnation, &Nod
     if let (Some(member), Some(peer)) = (&member, connected)
         && peer.incarnation() < member.incarnation
     {
+        tracing::debug!(
+            peer = %id,
+            later = %member.incarnation,
+            "closing the connection: cores reach a later incarnation"
+        );
         peer.close(Reason::Replaced, "a later incarnation of the node is running");
     }
 
@@ -114,6 +119,7 @@ fn update_member(node: &Arc<Node>, id: NodeId, latest: Option<(Incarnation, &Nod
         return;
     }
 
+    tracing::debug!(peer = %id, is_reached = !is_gone, "cores' reports about an edge have changed");
     node.publish_reachability(id);
     if is_gone {
         on_demand::abandon(node, id);

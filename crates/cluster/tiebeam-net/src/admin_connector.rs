@@ -111,7 +111,14 @@ impl AdminConnector {
                         state.recent.insert(address, (peer.clone(), now()));
                         return Ok(state.peer.insert(peer).clone());
                     }
-                    Err(refusal) => last_refusal = refusal,
+                    Err(refusal) => {
+                        tracing::debug!(
+                            %address,
+                            %refusal,
+                            "node doesn't accept this admin, trying the next address if there is one"
+                        );
+                        last_refusal = refusal;
+                    }
                 }
             }
             Err(last_refusal)

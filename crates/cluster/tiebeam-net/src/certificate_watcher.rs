@@ -137,6 +137,11 @@ impl CertificateWatcher {
             let left = ours.since(tiebeam_world::now());
             let spread = EARLY_END_MAX.min(left / 20);
             let early = spread.mul_f64(f64::from(u32::try_from(tiebeam_world::random() >> 32).unwrap_or(0)) / 4.3e9);
+            tracing::debug!(
+                peer = %self.leaf().identity,
+                ?left,
+                "peer can't take a new certificate, so the connection ends early"
+            );
             return Some(tiebeam_world::now() + left.saturating_sub(early));
         }
 
@@ -157,7 +162,10 @@ impl CertificateWatcher {
             }
             // The connection has ended, or the peer has finished the stream. Then the old certificate remains in
             // effect.
-            Ok(Err(_)) => Some(ours),
+            Ok(Err(error)) => {
+                tracing::debug!(peer = %self.leaf().identity, %error, "new certificate not sent, the old one remains");
+                Some(ours)
+            }
             Err(_) => None,
         }
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tiebeam_wire::NodeId;
+use tracing::Instrument as _;
 
 use self::handshake_limiter::{Admission, HandshakeLimiter, HandshakeSlot};
 use crate::handshake::Candidate;
@@ -269,7 +270,8 @@ impl Endpoint {
             )
             .await
         };
-        let result = with_handshake_timeout(&self.local, attempt).await;
+        let span = tracing::debug_span!("connection", %address);
+        let result = with_handshake_timeout(&self.local, attempt).instrument(span).await;
         result.inspect_err(|refusal| self.local.log(refusal, address, true))
     }
 
@@ -313,9 +315,15 @@ impl Endpoint {
             let address = incoming.remote_address();
             match self.handshake_limiter.admit(slot, address.ip(), incoming.remote_address_validated()) {
                 Admission::Accept(slot) => return Some(Incoming { local: Arc::clone(&self.local), incoming, slot }),
-                Admission::ValidateAddress => incoming.retry(),
+                Admission::ValidateAddress => {
+                    tracing::debug!(%address, "handshake must prove its address first: too many are running");
+                    incoming.retry();
+                }
                 // A legitimate client repeats its packet.
-                Admission::Ignore => incoming.ignore(),
+                Admission::Ignore => {
+                    tracing::debug!(%address, "handshake ignored: too many from this address are running");
+                    incoming.ignore();
+                }
             }
         }
     }
@@ -430,7 +438,8 @@ impl Incoming {
             .await
         };
 
-        let result = with_handshake_timeout(&local, attempt).await;
+        let span = tracing::debug_span!("connection", %address);
+        let result = with_handshake_timeout(&local, attempt).instrument(span).await;
         drop(slot);
         result.inspect_err(|refusal| local.log(refusal, address, false))
     }

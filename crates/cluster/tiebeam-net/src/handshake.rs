@@ -82,6 +82,7 @@ impl Candidate {
             // the reason.
             let mut streams = None;
             let leaf = leaf_of(&connection).map_err(|refusal| refuse(&connection, refusal))?;
+            tracing::debug!(peer = %leaf.identity, "TLS is established, checking the certificate and the hello");
             let result =
                 Self::exchange(&local, &handshake_config, &connection, end, (&leaf, expected), &mut streams).await;
             let refuse_peer = |refusal| refuse(&connection, refusal).with_peer(Some(&leaf.identity));

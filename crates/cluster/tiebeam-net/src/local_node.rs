@@ -100,7 +100,7 @@ impl LocalNode {
         Arc::clone(&self.current.borrow())
     }
 
-    /// Logs a refusal, unless it only repeats one that was logged before.
+    /// Logs a refusal; only at debug level if it repeats one that was logged before.
     pub(crate) fn log(&self, refusal: &Refusal, address: SocketAddr, dialled: bool) {
         let peer = match &refusal.peer {
             Some(peer) => RefusalPeer::Node(peer.node),
@@ -115,6 +115,14 @@ impl LocalNode {
         };
         if let Some(line) = line {
             refusal.log(self.identity.node, address, line);
+        } else {
+            tracing::debug!(
+                %address,
+                ?peer,
+                dialled,
+                %refusal,
+                "handshake refused; its warning is suppressed as a repetition"
+            );
         }
     }
 

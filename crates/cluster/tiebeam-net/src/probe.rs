@@ -35,6 +35,11 @@ impl PathProbe {
         datagram.starts_with(&MAGIC)
     }
 
+    /// Returns whether a probe's datagram has the size of [`PathProbes::full`].
+    pub(crate) const fn is_full(datagram: &[u8]) -> bool {
+        datagram.len() == FULL_BYTES
+    }
+
     /// Returns the bytes to send.
     #[must_use]
     pub fn datagram(&self) -> &[u8] {

@@ -29,7 +29,7 @@ use tokio::sync::{Notify, watch};
 use self::acceptor::Acceptor;
 pub use self::fence::Fence;
 use self::holder::{Holder, LeaseTimes, Output, WANTED_LEASES_MAX};
-use self::message::{Refusal, Request, Response, VERSION};
+use self::message::{Decision, LeaseId, Refusal, Request, Response, VERSION};
 use crate::voters::{Voters, VotersCell};
 
 /// How often a restarted voter asks the others for the highest fence they know.
@@ -259,6 +259,7 @@ impl Drop for Claim {
         self.node.leases().apply_and_wake(&self.node, |local| {
             // A later claim of the same resource belongs to another caller.
             if local.entries.get(&self.resource).is_some_and(|entry| Arc::ptr_eq(entry, &self.entry)) {
+                tracing::debug!(resource = self.resource, "lease or request for it is released");
                 local.entries.remove(&self.resource);
                 local.holder.release(&self.resource);
             }
@@ -344,7 +345,14 @@ impl LeaseManager {
                     if let Some(entry) = local.entries.get(&resource) {
                         entry.deadline.extend(until);
                         let held = ClaimState::Held(fence);
-                        entry.state.send_if_modified(|state| std::mem::replace(state, held) != held);
+                        let is_new = entry.state.send_if_modified(|state| std::mem::replace(state, held) != held);
+                        if is_new {
+                            tracing::debug!(
+                                resource,
+                                %fence,
+                                "lease acquired: a majority of the voters has granted it"
+                            );
+                        }
                     }
                 }
                 Output::Lost { resource, fence } => {
@@ -354,6 +362,8 @@ impl LeaseManager {
                     }
                 }
                 Output::Denied { resource, holder } => {
+                    tracing::debug!(resource, ?holder, "no majority has granted the lease, retrying");
+
                     if let Some(entry) = local.entries.get(&resource) {
                         entry.state.send_replace(ClaimState::Pending { holder });
                     }
@@ -377,6 +387,7 @@ async fn send(node: Arc<dyn LeasesContext>, to: NodeId, round: Option<u64>, requ
     let timeout = LeaseTimes { lease: node.leases().lease_time }.response_timeout();
     let is_release = matches!(request, Request::Release { .. });
     let answer = send_request(&node, to, &request, timeout).await;
+    log_refusals(to, &request, answer.as_ref());
     if let Some(Response::Refused(Refusal::Voters { version })) = answer {
         node.voters().report_version(version);
     }
@@ -392,6 +403,35 @@ async fn send(node: Arc<dyn LeasesContext>, to: NodeId, round: Option<u64>, requ
     }
 }
 
+/// Logs why `voter` hasn't granted or renewed leases. The refusals explain each lease that is denied or lost.
+fn log_refusals(voter: NodeId, request: &Request, answer: Option<&Response>) {
+    let Request::Acquire(acquire) = request else { return };
+    if !tracing::enabled!(tracing::Level::DEBUG) {
+        return;
+    }
+
+    match answer {
+        Some(Response::Decided(decisions)) => {
+            for (LeaseId { resource, fence }, decision) in acquire.lease_ids.iter().zip(decisions) {
+                if *decision != Decision::Granted {
+                    tracing::debug!(%voter, resource, %fence, ?decision, "voter refuses a lease");
+                }
+            }
+        }
+        Some(Response::Refused(refusal)) => {
+            tracing::debug!(
+                %voter,
+                ?refusal,
+                voters_version = acquire.voters_version,
+                lease_ms = acquire.lease_ms,
+                "voter refuses all leases: it knows other voters or another lease time"
+            );
+        }
+        // A missing answer was logged with its error.
+        Some(Response::Fences { .. } | Response::Done) | None => {}
+    }
+}
+
 async fn send_request(
     node: &Arc<dyn LeasesContext>,
     to: NodeId,
@@ -401,9 +441,12 @@ async fn send_request(
     let body = codec::encode(VERSION, request).into();
     let answer = Arc::clone(node).request(to, Service::LEASE, body, timeout).await;
     match answer {
-        Ok(body) => codec::decode(VERSION, &body).ok(),
+        Ok(body) => codec::decode(VERSION, &body)
+            .inspect_err(|error| tracing::debug!(voter = %to, %error, "voter's response is invalid"))
+            .ok(),
         Err(error) => {
-            tracing::trace!(%to, %error, "voter doesn't respond");
+            tracing::debug!(voter = %to, %error, "voter doesn't respond");
+
             None
         }
     }
@@ -564,7 +607,9 @@ pub fn release_all(node: &Arc<dyn LeasesContext>) -> BoxFuture<'_, ()> {
             }
         };
 
-        let _ = tiebeam_world::timeout(LEAVE_MAX, all_released).await;
+        if tiebeam_world::timeout(LEAVE_MAX, all_released).await.is_err() {
+            tracing::debug!("leaving before all voters have confirmed the releases; their grants expire instead");
+        }
     })
 }
 

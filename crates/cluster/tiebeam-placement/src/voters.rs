@@ -72,6 +72,7 @@ impl VotersCell {
         self.now.send_if_modified(|current| {
             let later = voters.replaces(current);
             if later {
+                tracing::debug!(version = voters.version, nodes = ?voters.nodes, "adopting later voters");
                 *current = Arc::new(voters);
             }
             later

@@ -301,6 +301,7 @@ impl<S: RegistrySchema> RegistryState<S> {
                     self.entries.set(&topic, &entry, after.map(|after| after.value));
                 }
                 Output::Expelled(why) => {
+                    tracing::debug!(kind = S::NAME, ?why, "registry stops replicating: this replica is expelled");
                     self.is_duplicate = why == Expulsion::Duplicate;
                     self.expelled = Some(why);
                 }

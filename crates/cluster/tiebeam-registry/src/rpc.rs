@@ -402,8 +402,18 @@ pub fn start(node: &Arc<dyn RpcContext>) {
 async fn run(node: &Arc<dyn RpcContext>, caller: PeerIdentity, request: Request) -> Result<Bytes, Refusal> {
     let functions = node.functions();
     let entry = read_lock(&functions.by_name).get(&*request.function).cloned();
-    let entry = entry.ok_or(Refusal::NoFunction)?;
-    let permit = Arc::clone(&functions.running).try_acquire_owned().map_err(|_| Refusal::Overloaded)?;
+    let Some(entry) = entry else {
+        tracing::debug!(
+            function = request.function,
+            caller = %caller.node,
+            "call refused: no such function is offered"
+        );
+        return Err(Refusal::NoFunction);
+    };
+    let Ok(permit) = Arc::clone(&functions.running).try_acquire_owned() else {
+        tracing::debug!(function = request.function, caller = %caller.node, "call refused: too many are running");
+        return Err(Refusal::Overloaded);
+    };
 
     let name = request.function;
     let work = async move {

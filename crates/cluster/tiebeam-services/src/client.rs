@@ -217,8 +217,21 @@ impl<A: Actor> ServiceClient<A> {
             tried.insert(name);
 
             if is_over || !self.inner.may_retry() {
+                tracing::debug!(
+                    service = %self.inner.service,
+                    attempts = tried.len(),
+                    is_over_budget = !is_over,
+                    "giving up a call"
+                );
+
                 return Err(failed.expect("the error was just stored"));
             }
+            tracing::debug!(
+                service = %self.inner.service,
+                node = %pid.node,
+                attempts = tried.len(),
+                "call failed, trying another instance"
+            );
         }
     }
 
@@ -307,9 +320,17 @@ impl Inner {
                 Ok(SelectedInstance { inner: Arc::clone(inner), name, details, permit: Some(permit) })
             }
             Err(NoneAvailable { retry_in: Some(retry_in) }) => {
+                tracing::debug!(service = %inner.service, ?retry_in, "no instance is called: all breakers are open");
+
                 Err(ServiceError::Broken { service: inner.service.to_string(), retry_in })
             }
             Err(NoneAvailable { retry_in: None }) => {
+                tracing::debug!(
+                    service = %inner.service,
+                    known = candidates.len(),
+                    "no healthy instance is left to call"
+                );
+
                 Err(ServiceError::NoInstance { service: inner.service.to_string(), known: candidates.len() })
             }
         }

@@ -60,7 +60,15 @@ fn send_since(node: &Node, session: &Session, serial: u64) -> u64 {
 pub(crate) fn receive(node: &Node, peer: &PeerIdentity, frame: &[u8]) {
     match codec::decode::<Report>(REPORT_VERSION, frame) {
         Ok(report) if may_send(peer, &report) && report.faults.len() <= node.config.members_max => store(node, report),
-        _ => tracing::debug!(peer = %peer.node, "report about links is invalid, dropped"),
+        Ok(report) => {
+            tracing::debug!(
+                peer = %peer.node,
+                reporter = %report.node,
+                faults = report.faults.len(),
+                "report about links dropped: it has too many faults, or the peer may not pass it on"
+            )
+        }
+        Err(error) => tracing::debug!(peer = %peer.node, %error, "report about links is invalid, dropped"),
     }
 }
 

@@ -62,6 +62,8 @@ impl Links {
 
         let is_changed = before != fault;
         if is_changed {
+            tracing::debug!(peer = %to, ?before, now = ?fault, "fault of the direct path has changed");
+
             self.gossip_due.notify_one();
         }
         is_changed

@@ -68,6 +68,7 @@ pub(super) fn note_verdict(node: &Node, core: ReplicaId, joined: &Result<(), Ref
         // That core has found the original gone.
         Ok(()) if refusals.contains_key(&core) => refusals.clear(),
         Err(Refusal { reason: Reason::AlreadyRunning, by: Side::Peer, .. }) => {
+            tracing::debug!(%core, "core takes this node for a clone, so other peers are refused");
             refusals.insert(core, tiebeam_world::now());
         }
         _ => {}
@@ -90,6 +91,7 @@ async fn wait_for_known_address(node: &Node, candidate: &Candidate) {
         return;
     }
 
+    tracing::debug!(peer = %id, "new incarnation comes from another address, trying the known one first");
     node.view().dialler.retry_node_now(tiebeam_world::now(), id);
     node.dial_due.notify_one();
 
@@ -124,6 +126,13 @@ async fn detect_clone(node: &Node, candidate: &Candidate) -> bool {
         false
     };
 
+    tracing::debug!(
+        peer = %id,
+        %earlier,
+        address = %clone.address,
+        is_clone,
+        "checked whether the known incarnation still runs"
+    );
     if is_clone {
         lock(&node.clones).insert(id, (clone, tiebeam_world::now()));
     } else {

@@ -195,13 +195,19 @@ impl Dialler {
         dials
     }
 
-    /// Records the result of a dial.
-    pub(crate) fn ended(&mut self, now: Instant, address: SocketAddr, outcome: Outcome, random: u64) {
-        let Some(target) = self.targets.get_mut(&address) else { return };
+    /// Records the result of a dial. Returns the pause until the address is due again, or `None` if it never is.
+    pub(crate) fn ended(
+        &mut self,
+        now: Instant,
+        address: SocketAddr,
+        outcome: Outcome,
+        random: u64,
+    ) -> Option<Duration> {
+        let target = self.targets.get_mut(&address)?;
         match outcome {
             Outcome::OwnAddress => {
                 target.state = State::OwnAddress;
-                return;
+                return None;
             }
             Outcome::Answered(node) => {
                 target.node = Some(node);
@@ -212,8 +218,10 @@ impl Dialler {
 
         let max = if outcome == Outcome::Refused { self.backoff.max * REFUSED_FACTOR } else { self.backoff.max };
         let backoff = Backoff { max, ..self.backoff };
-        target.state = State::Waiting { due: now + backoff.delay(target.attempts, random) };
+        let pause = backoff.delay(target.attempts, random);
+        target.state = State::Waiting { due: now + pause };
         target.attempts = target.attempts.saturating_add(1);
+        Some(pause)
     }
 
     /// Returns when to call [`Dialler::take_due`] next, or `None` if only an event can make an address due.

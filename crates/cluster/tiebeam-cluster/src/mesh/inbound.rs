@@ -12,6 +12,7 @@ use tiebeam_net::{Declined, Lane, Peer, Reason, Service};
 use tiebeam_registry::request::PeerIdentity;
 use tiebeam_world::read_lock;
 use tiebeam_world::spans::{self, Span};
+use tokio::sync::mpsc::error::TrySendError;
 
 use super::relay;
 use crate::node::Node;
@@ -53,11 +54,17 @@ impl tiebeam_net::Handler for InboundHandler {
         }
 
         if !SERVICES_FOR_FOREIGN_CORES.contains(&service) && self.node.is_foreign(self.identity.node) {
+            tracing::debug!(
+                peer = %self.identity.node,
+                %service,
+                "request refused: the peer has another cluster's data"
+            );
             let reason = "the two cores have the data of different clusters".to_owned();
             return std::future::ready(Err(Declined::Failed(reason))).boxed();
         }
 
         let Some(handler) = self.node.handler(service) else {
+            tracing::debug!(peer = %self.identity.node, %service, "request refused: the service has no handler");
             return std::future::ready(Err(Declined::NoService)).boxed();
         };
 
@@ -81,7 +88,11 @@ impl tiebeam_net::Handler for InboundHandler {
         match lane.service {
             Service::GOSSIP if lane == lanes::LINKS => links::gossip::receive(&self.node, &self.identity, &frame),
             // Gossip repeats itself, so that a full queue may drop it.
-            Service::GOSSIP => drop(self.node.gossip_inbox.try_send((self.peer.address(), frame))),
+            Service::GOSSIP => {
+                if let Err(TrySendError::Full(_)) = self.node.gossip_inbox.try_send((self.peer.address(), frame)) {
+                    tracing::debug!(peer = %self.identity.node, "gossip message dropped: too many are waiting");
+                }
+            }
             Service::ACTOR => self.deliver_signal(frame),
             Service::RELAY => relay::receive(&self.node, &self.peer, lane, frame),
             Service::SHARE => {

@@ -7,11 +7,12 @@ use tiebeam_crdt::ReplicaId;
 use tiebeam_net::{Features, Peer, Reason, Refusal, Side};
 use tiebeam_wire::Role;
 use tiebeam_world::{lock, write_lock};
+use tracing::Instrument as _;
 
 use super::inbound::inbound_handler;
 use super::pending::QueuedSignal;
 use super::session::Session;
-use super::{on_demand, pair_lock, paths};
+use super::{on_demand, pair_lock, paths, peer_span};
 use crate::member::{Member, Reach};
 use crate::node::Node;
 use crate::{gossip, reach};
@@ -50,7 +51,9 @@ pub(super) fn start(node: &Arc<Node>, peer: Peer) {
     peer.serve(inbound_handler(node, &peer));
     gossip::gossip_with(node, peer.address());
     node.links.gossip_due.notify_one();
-    drop(tiebeam_world::spawn("cluster.session", watch(Arc::clone(node), session)));
+
+    let watching = watch(Arc::clone(node), session).instrument(peer_span(peer.node()));
+    drop(tiebeam_world::spawn("cluster.session", watching));
 }
 
 /// Adds a session to the map, after sending the signals that waited for it.
@@ -106,6 +109,15 @@ pub(super) fn end(node: &Node, session: &Session) {
 
     let end = peer.close_reason();
     if let Some(end) = &end {
+        tracing::debug!(
+            peer = %peer.node(),
+            reason = %end.reason,
+            by = ?end.by,
+            detail = end.detail,
+            is_relayed = peer.path().is_relayed(),
+            "connection has ended"
+        );
+
         node.note_refusal(peer.identity(), end);
     }
     record_loss(node, peer, end.as_ref());

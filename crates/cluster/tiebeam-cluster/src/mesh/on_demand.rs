@@ -14,6 +14,7 @@ use tiebeam_registry::context::spawn;
 use tiebeam_registry::request::RequestError;
 use tiebeam_wire::{Incarnation, NodeId};
 use tiebeam_world::lock;
+use tracing::Instrument as _;
 
 use super::dialler::Outcome;
 use super::pending::{QueueOutcome, QueuedSignal};
@@ -39,6 +40,8 @@ pub(crate) fn queue_signal(
     let mut frame = BytesMut::new();
     signal.write(&mut frame);
     if frame.len() > FRAME_BYTES_MAX {
+        tracing::debug!(peer = %to, bytes = frame.len(), limit = FRAME_BYTES_MAX, "signal not sent: it is too large");
+
         return Err(NoConnection);
     }
 
@@ -93,7 +96,9 @@ fn request_connection(
     let outcome = lock(&node.pending).enqueue(tiebeam_world::now(), to, incarnation, signal);
     match outcome {
         QueueOutcome::Dial(dial_id) => {
-            drop(spawn(&node.runtime, "cluster.dial", dial(Arc::clone(node), to, dial_id)));
+            tracing::debug!(peer = %to, %incarnation, "connecting on demand");
+            let dialling = dial(Arc::clone(node), to, dial_id).instrument(mesh::peer_span(to));
+            drop(spawn(&node.runtime, "cluster.dial", dialling));
         }
         QueueOutcome::Overflow => {
             tracing::warn!(peer = %to, "too many signals wait for a connection, all are dropped");
@@ -112,6 +117,7 @@ pub(crate) fn abandon(node: &Arc<Node>, to: NodeId) {
         pending.fail(to, None)
     };
     if failed {
+        tracing::debug!(peer = %to, "dropping the waiting signals: no core reaches the node any more");
         report_failure(node, to);
     }
 }

@@ -46,6 +46,10 @@ pub(super) async fn maintain(node: &Node, peer: &Peer) {
         } else {
             if !peer.path().is_relayed() && node.links.fault(to).is_none() && loss.is_good() {
                 peer.path_suspected().await;
+                tracing::debug!(
+                    peer = %to,
+                    "probing the direct path: it loses packets or is silent, or the peer seeks a relay"
+                );
             }
             node.endpoint.probes().full(to)
         };
@@ -61,7 +65,15 @@ pub(super) async fn maintain(node: &Node, peer: &Peer) {
 
         match fault {
             None if loss.is_lossy() => avoid_loss(node, peer, &loss).await,
-            None if peer.path().is_relayed() && successes + 1 < SUCCESSES_MIN => successes += 1,
+            None if peer.path().is_relayed() && successes + 1 < SUCCESSES_MIN => {
+                successes += 1;
+                tracing::debug!(
+                    peer = %to,
+                    successes,
+                    needed = SUCCESSES_MIN,
+                    "direct path answers, keeping the relay for now"
+                );
+            }
             None => use_direct(node, peer, direct),
             Some(fault) => {
                 successes = 0;
@@ -105,6 +117,8 @@ async fn avoid_fault(node: &Node, peer: &Peer, fault: PathFault) {
     let PathFault { relay, is_mtu_too_small, .. } = fault;
     if relay.is_none() && !is_mtu_too_small {
         // The peer is probably dead, which is for the idle timeout to decide.
+        tracing::debug!(peer = %peer.node(), "peer answers on no path, so the idle timeout decides");
+
         return;
     }
 
@@ -131,6 +145,8 @@ async fn avoid_loss(node: &Node, peer: &Peer, loss: &LossMeter) {
 
     let is_new = node.links.set_fault(to, Some(PathFault { relay, is_mtu_too_small: false, is_lossy: true }));
     if relay.is_some() != peer.path().is_relayed() {
+        tracing::debug!(peer = %to, ?relay, "changing the path: the direct one is lossy");
+
         peer.set_path(if relay.is_some() { NetworkPath::relayed(to) } else { peer.direct_path() });
         peer.ping();
     }
@@ -178,6 +194,7 @@ pub(super) async fn needs_relay(node: &Node, to: NodeId, address: SocketAddr) ->
     }
 
     let Some(via) = fault.and_then(|fault| fault.relay) else { return false };
+    tracing::debug!(peer = %to, %address, relay = %via, "dialling through a relay: only there the node answers probes");
     relay::remember(node, to, via);
     true
 }
@@ -228,7 +245,16 @@ async fn find_fault(node: &Node, to: NodeId, direct: NetworkPath, probe: &PathPr
 
     let answered = relayed.iter().filter(|(_, probe)| probe.is_answered()).map(|(core, _)| *core);
     let relay = choose_relay(node, to, answered);
-    Some(PathFault { relay, is_mtu_too_small: small.iter().all(PathProbe::is_answered), is_lossy: false })
+    let is_mtu_too_small = small.iter().all(PathProbe::is_answered);
+    tracing::debug!(
+        peer = %to,
+        address = %direct.address(),
+        is_mtu_too_small,
+        relays_probed = relayed.len(),
+        ?relay,
+        "probe of the direct path got no answer"
+    );
+    Some(PathFault { relay, is_mtu_too_small, is_lossy: false })
 }
 
 /// Selects one of `cores`, preferring the relay in use.

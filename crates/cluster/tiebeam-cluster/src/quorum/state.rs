@@ -147,7 +147,8 @@ impl QuorumState {
 
     /// Records the report of a core.
     pub(crate) fn core_reported(&self, from: NodeId, is_majority: bool, reached: Vec<NodeId>) {
-        let reached = reached.into_iter().take(REACHED_MAX).collect();
+        let reached: BTreeSet<NodeId> = reached.into_iter().take(REACHED_MAX).collect();
+        tracing::debug!(core = %from, is_majority, ?reached, "core reports which voters it reaches");
         lock(&self.reports).insert(from, VotersReached { reached, is_majority });
         self.report_changed.notify_one();
     }

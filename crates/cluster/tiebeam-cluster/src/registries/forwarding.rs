@@ -147,6 +147,7 @@ impl Forwarding {
         if *current == now {
             return None;
         }
+        tracing::debug!(before = ?*current, ?now, "another core forwards this edge's messages");
         *current = now;
         Some(now)
     }

@@ -64,6 +64,9 @@ pub(crate) async fn run(
     loop {
         let found = resolve_and_report_delay(resolve(&target.seed), &apply_resolution).await;
         let found = found.and_then(|found| reachable_from(node.config.net.listen, found));
+        if let Err(error) = &found {
+            tracing::debug!(seed = %target.seed, %error, "resolution failed, retrying");
+        }
         let failed = found.is_err();
         apply_resolution(found);
 

@@ -85,6 +85,7 @@ impl LaneSender {
     /// Closes the connection, because a dropped frame would leave a gap in the lane.
     #[cold]
     fn close_for_overflow(&self) {
+        tracing::debug!(lane = ?self.lane.lane, "closing the connection: the peer reads a lane too slowly");
         let detail = format!("{:?} is full", self.lane.lane);
         // An earlier reason remains.
         let _ = self.ended.set(Refusal::local(Reason::Overflow, detail.clone()));

@@ -161,11 +161,14 @@ impl Inner {
         }
         let received = state.proto.stats().udp_rx.datagrams;
         let Some(probe) = &state.probe else {
+            tracing::debug!(address = %report.address, "peer's port is reported as closed, checking with a ping");
             state.probe = Some(Probe { received, sent: None });
             state.proto.ping();
             return true;
         };
         if probe.sent.is_some() && probe.sent == report.quote && probe.received == received {
+            tracing::debug!(address = %report.address, "connection is lost: the ping has reached a closed port");
+
             state.time_out(&self.notifications);
         }
         false
@@ -176,6 +179,11 @@ impl Inner {
         let mut locked = self.lock_state();
         let received = locked.state.proto.stats().udp_rx.datagrams;
         if locked.state.probe.take().is_some_and(|probe| probe.received == received) && locked.error().is_none() {
+            tracing::debug!(
+                address = %locked.state.path.address,
+                "connection is lost: no answer since its port was reported as closed"
+            );
+
             locked.state.time_out(&self.notifications);
         }
     }

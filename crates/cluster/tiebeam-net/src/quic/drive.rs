@@ -123,6 +123,12 @@ impl State {
             self.proto.handle_timeout(now);
         }
         if self.silence_deadline(endpoint).is_some_and(|silent| silent <= now) {
+            tracing::debug!(
+                address = %self.path.address,
+                silence = ?endpoint.silence.lost_after,
+                "connection is lost: nothing has arrived"
+            );
+
             self.time_out(notifications);
         }
         // A path whose MTU has shrunk isn't silent: it loses only the large packets.
@@ -304,6 +310,7 @@ impl State {
             | Event::DatagramReceived
             | Event::DatagramsUnblocked => {}
         }
+
         false
     }
 

@@ -540,7 +540,7 @@ impl Shared {
                     if !PathProbe::matches(received) {
                         self.route(&mut routes, meta, datagram, received, events);
                     } else if let Some(reply) = self.probes.receive(received) {
-                        self.send_probe(&reply, path_back(meta));
+                        self.answer_probe(&reply, meta);
                     }
                 }
             }
@@ -580,6 +580,15 @@ impl Shared {
             drive::count_transferred(meta.len);
         }
         Ok(())
+    }
+
+    /// Returns a probe on the path on which it has arrived.
+    fn answer_probe(&self, reply: &[u8], meta: &RecvMeta) {
+        // If only one direction of a path is cut, both nodes get no answers, but only one of them logs this.
+        if PathProbe::is_full(reply) {
+            tracing::debug!(from = %meta.addr, "probe has arrived, so the direct path works towards this node");
+        }
+        self.send_probe(reply, path_back(meta));
     }
 
     /// Passes a datagram to its connection. QUIC consumes `datagram`; `received` has the same bytes.

@@ -108,6 +108,8 @@ impl Acceptor {
         self.voters = voters.clone();
         self.newest_version = self.newest_version.max(voters.version);
         self.silent_until = self.clock.now + self.lease;
+        tracing::debug!(version = voters.version, pause = ?self.lease, "voters have changed, so new grants pause");
+
         if !was_voter {
             self.memory = FenceMemory::Recovering { since: self.clock.now, answers: BTreeMap::new() };
         }
@@ -163,8 +165,24 @@ impl Acceptor {
             return Decision::Full;
         }
 
+        self.log_grant(holder, lease_id);
         self.record_grant(holder, lease_id, until);
         Decision::Granted
+    }
+
+    /// Logs a new grant with the one that it replaces, which must have no time left.
+    fn log_grant(&self, (holder, incarnation): HolderId, lease_id: &LeaseId) {
+        let former = || self.grants.get(&lease_id.resource);
+        tracing::debug!(
+            resource = lease_id.resource,
+            %holder,
+            %incarnation,
+            fence = %lease_id.fence,
+            former_holder = ?former().map(|grant| grant.holder),
+            former_is_released = former().map(|grant| grant.is_released),
+            former_left_ms = former().map(|grant| millis_rounded_up(grant.until.saturating_sub(self.clock.now))),
+            "granting a lease"
+        );
     }
 
     /// Ends leases. Returns which nodes to notify that which resource is available.
@@ -293,6 +311,7 @@ impl Acceptor {
                     "voter starts to grant leases without a majority that remembers fences"
                 );
             }
+            tracing::debug!(remembering, forgetful, majority, "voter has recovered the fences");
             self.memory = FenceMemory::Complete;
         }
     }

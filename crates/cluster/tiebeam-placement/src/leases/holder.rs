@@ -283,7 +283,14 @@ impl Holder {
 
     fn end_lease(&mut self, now: Instant, resource: &str) {
         match self.wants.get(resource).map(|want| &want.state) {
-            Some(State::Held { fence, .. }) => {
+            Some(State::Held { fence, granted, .. }) => {
+                tracing::debug!(
+                    resource,
+                    %fence,
+                    still_granted_by = ?granting_voters(granted, now),
+                    majority = self.voters.majority(),
+                    "lease has expired: too few voters have renewed it"
+                );
                 let fence = *fence;
                 self.wants.remove(resource);
                 self.outputs.push_back(Output::Lost { resource: resource.to_owned(), fence });
@@ -467,6 +474,11 @@ impl Attempt {
 fn grant(granted: &mut BTreeMap<NodeId, Instant>, from: NodeId, until: Instant) {
     let known = granted.entry(from).or_insert(until);
     *known = until.max(*known);
+}
+
+/// Returns the voters whose grants last beyond `now`.
+fn granting_voters(granted: &BTreeMap<NodeId, Instant>, now: Instant) -> Vec<NodeId> {
+    granted.iter().filter(|(_, until)| **until > now).map(|(voter, _)| *voter).collect()
 }
 
 /// Returns until when a majority of the voters has granted the lease, or `None` if no majority has.

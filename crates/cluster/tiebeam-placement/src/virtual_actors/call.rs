@@ -147,6 +147,7 @@ impl<A: Actor> VirtualRef<A> {
             let hinted_owner = owner_hint.take().filter(|node| ring.gateway(*node).is_some());
             let host = hinted_owner.or_else(|| ring.owner(self.kind, shard)).ok_or(VirtualError::NoHost(self.kind))?;
             if tiebeam_world::now() >= until {
+                tracing::debug!(kind = self.kind, shard, %host, "giving up: no host has taken the message in time");
                 return Err(VirtualError::NotTaken);
             }
 
@@ -176,6 +177,15 @@ impl<A: Actor> VirtualRef<A> {
                     return Ok(answer);
                 }
                 Attempt::Elsewhere(node) => {
+                    tracing::debug!(
+                        kind = self.kind,
+                        shard,
+                        %host,
+                        hint = ?node,
+                        ?pause,
+                        "host doesn't have the shard, retrying"
+                    );
+
                     lock(&hosts.last_owners).remove(&owner_key);
                     owner_hint = node;
                 }

@@ -97,7 +97,10 @@ pub(super) async fn retry<F: Future<Output = Result<(), HandoverError>>>(
     let deadline = now() + HANDOVER_TIME_MAX;
     loop {
         match attempt().await {
-            Err(error) if error.is_retryable() && now() < deadline => sleep(RETRY_PAUSE).await,
+            Err(error) if error.is_retryable() && now() < deadline => {
+                tracing::debug!(%error, pause = ?RETRY_PAUSE, "handover of a state failed, retrying");
+                sleep(RETRY_PAUSE).await;
+            }
             result => return result,
         }
     }

@@ -177,12 +177,15 @@ pub(super) async fn open(
         spawn(node.runtime(), "cluster.virtual", run(Arc::clone(node), Arc::clone(&host))).into_guard(),
     ];
     lock(&host.tasks).extend(tasks);
+    tracing::debug!(kind, "hosting a kind of virtual actors");
+
     Ok(())
 }
 
 /// Stops hosting a kind after its actors have ended.
 pub(super) async fn close(node: &Arc<dyn VirtualActorsContext>, kind: &str) -> bool {
     let Some(host) = node.virtual_actors().host(kind) else { return false };
+    tracing::debug!(kind, "no longer hosting a kind, stopping its actors");
     host.stop_receiving().await;
 
     let gateway = node.virtual_actors().gateway.lock().await.clone();
@@ -277,8 +280,14 @@ impl KindHost {
             let result = change(&mut state);
             while let Some(output) = state.manager.next_output() {
                 match output {
-                    Output::Claim(shard) => self.claim(node, &mut state, shard),
-                    Output::Release(shard) => drop(state.claims.remove(&shard)),
+                    Output::Claim(shard) => {
+                        tracing::debug!(kind = self.kind, shard, "requesting the lease of a shard");
+                        self.claim(node, &mut state, shard);
+                    }
+                    Output::Release(shard) => {
+                        tracing::debug!(kind = self.kind, shard, "giving up a shard: it is unused or moves");
+                        state.claims.remove(&shard);
+                    }
                     Output::Start { activation } => self.start_actor(node, &state, activation),
                     Output::Deliver { activation, pid, message } => {
                         if let Err(message) = forward_to_actor(node, pid, message) {
@@ -296,7 +305,14 @@ impl KindHost {
                             let _ = addr.stop(ExitReason::Shutdown).await;
                         }));
                     }
-                    Output::Kill(pid) => node.system().exit(pid, ExitReason::Kill),
+                    Output::Kill(pid) => {
+                        tracing::debug!(
+                            kind = self.kind,
+                            %pid,
+                            "killing a virtual actor: its lease is lost, or it stops too slowly"
+                        );
+                        node.system().exit(pid, ExitReason::Kill);
+                    }
                 }
             }
 
@@ -454,6 +470,7 @@ async fn maintain_claim(node: Arc<dyn VirtualActorsContext>, host: Arc<KindHost>
                 }
                 ClaimState::Ended => {
                     state.claims.remove(&shard);
+                    tracing::debug!(kind = host.kind, shard, "lease of a shard has ended, evicting its actors");
                     state.manager.lease_lost(shard);
                     // Requests the lease again. Otherwise a singleton would not run again until the set of hosts
                     // changes.

@@ -130,6 +130,7 @@ impl Deferred<Run> for Host {
     async fn handle_call(&mut self, run: Run, reply_to: ReplyTo<Self::Reply>, ctx: &mut Ctx<Self>) {
         let Some(node) = self.node.upgrade() else { return };
         if ctx.system().is_overloaded() {
+            tracing::debug!(function = %run.function, "task refused: this node is overloaded");
             return reply_to.send(Err(Failure::Overloaded));
         }
 

@@ -24,6 +24,12 @@ pub(in crate::virtual_actors) fn receive_state(
     let Some(host) = node.virtual_actors().host(&kind) else { return false };
     // The sender keeps its lease until both agree on the next owner. Otherwise a third node could start the actor anew.
     if node.virtual_actors().ring(&**node, host.kind).owner(host.kind, shard_of(&key)) != Some(node.me().node) {
+        tracing::debug!(
+            kind = host.kind,
+            shard = shard_of(&key),
+            "state refused: the shard is assigned to another node"
+        );
+
         return false;
     }
     let Some(handover) = &host.handover else { return false };
