@@ -107,9 +107,9 @@ pub(crate) struct RouteAccess {
 
 /// Why a request is refused.
 #[derive(Debug)]
-struct Refusal {
-    status: StatusCode,
-    reason: String,
+pub(crate) struct Refusal {
+    pub(crate) status: StatusCode,
+    pub(crate) reason: String,
 }
 
 impl Refusal {
@@ -185,23 +185,21 @@ impl Gate {
     }
 
     /// Refuses an address that has sent too many wrong tokens.
-    fn check_attempts(&self, from: Option<IpAddr>) -> Result<(), (StatusCode, String)> {
+    fn check_attempts(&self, from: Option<IpAddr>) -> Result<(), Refusal> {
         if self.wrong_tokens.is_exhausted(from, WRONG_TOKENS_MAX) {
             let reason = "too many wrong tokens came from this address; hint: try again in a minute";
-            return Err((StatusCode::TOO_MANY_REQUESTS, reason.to_owned()));
+            return Err(Refusal { status: StatusCode::TOO_MANY_REQUESTS, reason: reason.to_owned() });
         }
         Ok(())
     }
 
-    /// Returns who has a token, or the status and the reason of the refusal.
-    pub(crate) fn account(&self, token: &str, from: Option<IpAddr>) -> Result<Caller, (StatusCode, String)> {
+    /// Returns who has a token. A wrong one counts against the address `from`.
+    pub(crate) fn account(&self, token: &str, from: Option<IpAddr>) -> Result<Caller, Refusal> {
         self.check_attempts(from)?;
         self.owner(token).ok_or_else(|| {
             self.wrong_tokens.add(from);
-            (
-                StatusCode::UNAUTHORIZED,
-                "token is wrong or was revoked; hint: ask an administrator for a new one".to_owned(),
-            )
+            let reason = "token is wrong or was revoked; hint: ask an administrator for a new one";
+            Refusal { status: StatusCode::UNAUTHORIZED, reason: reason.to_owned() }
         })
     }
 
@@ -238,7 +236,7 @@ impl Gate {
         let from = rate_limit::address(request);
         // A wrong bearer token is an error. A stale cookie is ignored, so that the browser can sign in again.
         if let Some(token) = bearer_token(request.headers()) {
-            return self.account(token, from).map_err(|(status, reason)| Refusal { status, reason });
+            return self.account(token, from);
         }
         let account = cookie(request.headers()).and_then(|token| self.account(token, from).ok());
         Ok(account.unwrap_or_else(|| self.without_token(request)))

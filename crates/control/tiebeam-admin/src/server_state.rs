@@ -110,7 +110,7 @@ impl ServerState {
     /// # Errors
     /// Returns the status and the reason of the refusal if the token is wrong, or too many from that address were.
     pub fn check_token(&self, token: &str, from: Option<IpAddr>) -> Result<(), (StatusCode, String)> {
-        self.0.gate.account(token, from).map(drop)
+        self.0.gate.account(token, from).map(drop).map_err(|refusal| (refusal.status, refusal.reason))
     }
 
     /// Returns the newest changes and refusals of this node, the newest first. Only an administrator gets the

@@ -379,7 +379,7 @@ impl ClusterView {
         // A deposed leader that doesn't know of its successor answers as well. It has counted fewer starts.
         all.sort_by_key(|w| (w.partition, Reverse(w.counts.started)));
         all.dedup_by_key(|w| w.partition);
-        all.into_iter().fold(WorkflowCounts::default(), |sum, w| sum.plus(w.counts))
+        all.into_iter().fold(WorkflowCounts::default(), |sum, partition| sum.plus(partition.counts))
     }
 
     fn statuses(&self) -> impl Iterator<Item = &NodeStatus> {

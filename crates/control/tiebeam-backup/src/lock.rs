@@ -91,6 +91,7 @@ impl<'a> Lock<'a> {
                 self.check()?;
             }
         };
+
         let result = tokio::select! {
             biased;
             lost = renew => lost,

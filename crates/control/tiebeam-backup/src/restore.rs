@@ -57,15 +57,7 @@ impl Restorer<'_> {
 
         self.check_drill(&restore).await?;
         if !restore.resumed {
-            progress.report("checking the cluster");
-            for (source, reader) in &readers {
-                source.check_restore(reader, &restore).await?;
-            }
-            if self.is_drill {
-                let drill = Drill { backup: backup.to_owned(), restore: id, postponed: None };
-                drill.write(self.kv).await?;
-            }
-            claim.update(|state| self.remember(&mut state.restores, id)).await?;
+            self.begin(&readers, &restore, id).await?;
         }
 
         // This fails where the repository can only be read; the missing lock has caused a warning then.
@@ -117,6 +109,20 @@ impl Restorer<'_> {
             tracing::debug!(backup, %error, "pin of the backup stays until it expires");
         }
         Ok(())
+    }
+
+    /// Checks that the cluster can take the data, and records that the restore `id` has begun.
+    async fn begin(&self, readers: &[Part<'_>], restore: &Restore, id: u64) -> Result<(), BackupError> {
+        self.progress.report("checking the cluster");
+        for (source, reader) in readers {
+            source.check_restore(reader, restore).await?;
+        }
+
+        if self.is_drill {
+            let drill = Drill { backup: self.backup.to_owned(), restore: id, postponed: None };
+            drill.write(self.kv).await?;
+        }
+        self.claim.update(|state| self.remember(&mut state.restores, id)).await
     }
 
     /// Says what a single topic lacks, since the other sources aren't restored with it.

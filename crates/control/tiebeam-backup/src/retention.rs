@@ -113,6 +113,7 @@ async fn remove_unused_packs(
     for (_, packs) in &mut unused {
         packs.retain(|pack, _| !used.contains(pack));
     }
+
     lock.check()?;
     repository.store.delete_partial(PACKS).await?;
     for (folder, packs) in unused {

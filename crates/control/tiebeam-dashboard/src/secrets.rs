@@ -24,33 +24,42 @@ pub fn toggle(address: &Address) -> Markup {
 
 /// Masks the values of a spec that may be credentials, and returns whether there are any.
 pub(crate) fn mask_spec(spec: &mut OrderedJson) -> bool {
-    let mut has_masked = false;
     match spec {
-        // The path of a webhook is often its credential.
-        OrderedJson::Scalar(Value::String(url)) if url.contains("://") => {
-            let public = origin(&tiebeam_secrets::redacted_url(url)).to_owned();
-            if public != url.trim_end_matches('/') {
-                *url = format!("{public}/{MASK}");
-                has_masked = true;
-            }
-        }
-        OrderedJson::Scalar(_) => {}
+        OrderedJson::Scalar(Value::String(url)) if url.contains("://") => mask_url(url),
+        OrderedJson::Scalar(_) => false,
         OrderedJson::Array(items) => {
+            let mut has_masked = false;
             for item in items {
                 has_masked |= mask_spec(item);
             }
+            has_masked
         }
         OrderedJson::Object(fields) => {
+            let mut has_masked = false;
             for (name, value) in fields {
-                has_masked |= match value {
-                    OrderedJson::Array(words) if name == "command" => mask_each(words.iter_mut().skip(1)),
-                    _ if MASKED_FIELDS.contains(&name.as_str()) => mask_all(value),
-                    _ => mask_spec(value),
-                };
+                has_masked |= mask_field(name, value);
             }
+            has_masked
         }
     }
-    has_masked
+}
+
+fn mask_field(name: &str, value: &mut OrderedJson) -> bool {
+    match value {
+        OrderedJson::Array(words) if name == "command" => mask_each(words.iter_mut().skip(1)),
+        _ if MASKED_FIELDS.contains(&name) => mask_all(value),
+        _ => mask_spec(value),
+    }
+}
+
+/// Masks all but the origin, since the path of a webhook is often its credential.
+fn mask_url(url: &mut String) -> bool {
+    let public = origin(&tiebeam_secrets::redacted_url(url)).to_owned();
+    if public == url.trim_end_matches('/') {
+        return false;
+    }
+    *url = format!("{public}/{MASK}");
+    true
 }
 
 fn mask_all(json: &mut OrderedJson) -> bool {

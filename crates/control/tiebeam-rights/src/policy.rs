@@ -68,31 +68,29 @@ impl Policy {
 
     /// Applies the new value of a key, or its deletion.
     pub(crate) fn apply(&mut self, key: &str, value: Option<&[u8]>) {
-        match key.strip_prefix(RIGHTS_PREFIX).and_then(|rest| rest.split_once('/')) {
-            Some(("users", name)) => self.set_user(name, value.and_then(|value| decode(key, value))),
-            Some(("deleted", name)) => {
-                match value {
-                    Some(value) => self.deletions.insert(name.to_owned(), decode(key, value).unwrap_or(i64::MAX)),
-                    None => self.deletions.remove(name),
-                };
+        let Some((table, name)) = key.strip_prefix(RIGHTS_PREFIX).and_then(|rest| rest.split_once('/')) else { return };
+
+        match (table, value) {
+            ("users", _) => self.set_user(name, value.and_then(|value| decode(key, value))),
+            ("deleted", Some(value)) => {
+                self.deletions.insert(name.to_owned(), decode(key, value).unwrap_or(i64::MAX));
             }
-            Some(("acls", user)) => match value {
-                // ACLs that can't be read may deny something.
-                Some(value) => {
-                    let acls: Vec<Acl> = decode(key, value).unwrap_or_else(|| deny_everything(user));
-                    self.acls.insert(user.to_owned(), acls.into());
-                }
-                None => drop(self.acls.remove(user)),
-            },
-            Some(("calls", user)) => match value {
-                Some(value) => {
-                    let acls: Vec<CallAcl> = decode(key, value).unwrap_or_else(|| deny_all_calls(user));
-                    self.call_acls.insert(user.to_owned(), acls.into());
-                }
-                None => drop(self.call_acls.remove(user)),
-            },
-            Some(("quotas", subject)) => {
-                let Some(subject) = decode(key, subject.as_bytes()) else { return };
+            ("deleted", None) => {
+                self.deletions.remove(name);
+            }
+            // ACLs that can't be read may deny something.
+            ("acls", Some(value)) => {
+                let acls: Vec<Acl> = decode(key, value).unwrap_or_else(|| deny_everything(name));
+                self.acls.insert(name.to_owned(), acls.into());
+            }
+            ("acls", None) => drop(self.acls.remove(name)),
+            ("calls", Some(value)) => {
+                let acls: Vec<CallAcl> = decode(key, value).unwrap_or_else(|| deny_all_calls(name));
+                self.call_acls.insert(name.to_owned(), acls.into());
+            }
+            ("calls", None) => drop(self.call_acls.remove(name)),
+            ("quotas", _) => {
+                let Some(subject) = decode(key, name.as_bytes()) else { return };
                 match value.and_then(|value| decode(key, value)) {
                     Some(quota) => self.quotas.insert(subject, quota),
                     None => self.quotas.remove(&subject),

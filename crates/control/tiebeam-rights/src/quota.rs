@@ -111,6 +111,7 @@ impl Meter {
     pub fn charge(&self, now: Instant, bytes: usize) -> Duration {
         let mut balances = lock(&self.balances.0);
         let bytes_per_second = self.bytes_per_second.max(1) as f64;
+
         let mut key = (self.direction, self.sharers.clone());
         if balances.len() >= BALANCES_MAX && !balances.contains_key(&key) {
             balances.retain(|_, balance| balance.bytes_at(now) < Balance::full(balance.bytes_per_second));
@@ -119,6 +120,7 @@ impl Meter {
                 key = (self.direction, self.quota.clone());
             }
         }
+
         let full = Balance::full(bytes_per_second);
         let left = balances.get(&key).map_or(full, |balance| balance.bytes_at(now).min(full)) - bytes as f64;
         balances.insert(key, Balance { bytes: left, bytes_per_second, at: now });

@@ -256,6 +256,7 @@ impl Subtree {
         if starts == 0 {
             return Ok(());
         }
+
         let mut ended = 0;
         loop {
             let (supervisor, start) = self.supervisor_after(ended).await?;

@@ -104,7 +104,9 @@ impl ServiceAccess {
         // Many clients may share an address, and the wrong tokens of one must not shut the others out.
         let caller = match self.0.owner(token).filter(|_| token.len() >= UNGUESSABLE_BYTES_MIN) {
             Some(caller) => caller,
-            None => self.0.account(token, Some(from)).map_err(|(status, reason)| Problem::new(status, reason))?,
+            None => {
+                self.0.account(token, Some(from)).map_err(|refusal| Problem::new(refusal.status, refusal.reason))?
+            }
         };
         if !self.allows(&caller, from, service) {
             return Err(Problem::forbidden(CallRefused { caller, callee: Callee::Service, name: service.to_owned() }));

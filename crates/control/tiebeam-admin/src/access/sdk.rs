@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::audit::{AuditLog, AuditedAction};
 use super::origin::header_text;
 use super::signature::Signature;
-use super::{Admin, Caller, Gate, Signer};
+use super::{Admin, Caller, Gate, Refusal, Signer};
 use crate::chain::Chain;
 use crate::{problem, rate_limit};
 
@@ -45,7 +45,7 @@ pub(crate) async fn adapt(gate: &Gate, mut request: Request, next: impl Chain) -
     let entry = AuditLog::entry(&Caller::Unknown, &request);
     let answer = match identify(gate, request).await {
         Ok(request) => next.run(request).await,
-        Err((status, reason)) => {
+        Err(Refusal { status, reason }) => {
             tracing::debug!(status = status.as_u16(), reason, "signed request is refused");
             gate.audit.add_if_refused(&Caller::Unknown, entry, status).await;
             problem::refused(status, &reason)
@@ -71,7 +71,7 @@ pub(crate) async fn adapt(gate: &Gate, mut request: Request, next: impl Chain) -
 }
 
 /// Verifies the signature of a request whose key id is an account with a signing key. Other signatures prove nothing.
-async fn identify(gate: &Gate, request: Request) -> Result<Request, (StatusCode, String)> {
+async fn identify(gate: &Gate, request: Request) -> Result<Request, Refusal> {
     let rules = gate.control.rules();
     let from = rate_limit::address(&request);
     let (mut head, body) = request.into_parts();
@@ -86,10 +86,13 @@ async fn identify(gate: &Gate, request: Request) -> Result<Request, (StatusCode,
 
     gate.check_attempts(from)?;
     let body = axum::body::to_bytes(body, SIGNED_BYTES_MAX).await;
-    let body = body.map_err(|error| (StatusCode::BAD_REQUEST, format!("signed body can't be read: {error}")))?;
+    let body = body.map_err(|error| Refusal {
+        status: StatusCode::BAD_REQUEST,
+        reason: format!("signed body can't be read: {error}"),
+    })?;
     if let Err(reason) = signature.verify(key, &head, &body, tiebeam_world::wall_clock_ms()) {
         gate.wrong_tokens.add(from);
-        return Err((StatusCode::UNAUTHORIZED, format!("signature is refused: {reason}")));
+        return Err(Refusal { status: StatusCode::UNAUTHORIZED, reason: format!("signature is refused: {reason}") });
     }
 
     head.extensions.insert(Signer(Arc::clone(account)));

@@ -38,6 +38,7 @@ impl ModelSpec {
         require!(self.memory.bytes > 0, "memory", "expected more than 0");
         check_count("replicas", self.replicas, REPLICAS_MAX)?;
         check_span("timeout", self.timeout)?;
+
         if let Some(fallback) = &self.fallback {
             check_model_name("fallback", fallback)?;
             require!(*fallback != self.name, "fallback", "expected another model");
@@ -45,6 +46,7 @@ impl ModelSpec {
         if let Some(files) = &self.files {
             files.check()?;
         }
+
         require!(self.onnx.is_some() != self.server.is_some(), "onnx", "expected either [onnx] or [server]");
         require!(!self.placement.zones.contains(&String::new()), "placement.zones", "a zone is empty");
         self.check_env()?;
