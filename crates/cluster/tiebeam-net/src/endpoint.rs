@@ -261,6 +261,7 @@ impl Endpoint {
                 .connect(handshake_config.client.clone(), address, "node.tiebeam")
                 .map_err(|error| Refusal::local(Reason::Lost, format!("{address} can't be dialled: {error}")))?;
             connection.established().await.map_err(|error| Refusal::from_quic(&error))?;
+
             Candidate::authenticate(
                 Arc::clone(&self.local),
                 handshake_config,
@@ -270,6 +271,7 @@ impl Endpoint {
             )
             .await
         };
+
         let span = tracing::debug_span!("connection", %address);
         let result = with_handshake_timeout(&self.local, attempt).instrument(span).await;
         result.inspect_err(|refusal| self.local.log(refusal, address, true))

@@ -107,12 +107,14 @@ impl LocalNode {
             None if dialled => RefusalPeer::Dialled(address),
             None => RefusalPeer::Unauthenticated(SocketAddr::new(address.ip(), 0)),
         };
+
         // Refusals that are normal are logged at debug level without a limit.
         let line = if refusal.is_normal_end() {
             Some(LogLine { repeated: 0, unlogged: 0 })
         } else {
             self.refusals().record(tiebeam_world::now(), peer, refusal.reason)
         };
+
         if let Some(line) = line {
             refusal.log(self.identity.node, address, line);
         } else {

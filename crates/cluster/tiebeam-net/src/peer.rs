@@ -106,6 +106,7 @@ impl Peer {
     ) -> Self {
         let certificate = Arc::clone(&certificate_watcher.peer);
         let identity = lock(&certificate).identity.clone();
+
         Self {
             inner: Arc::new(Inner {
                 connection,

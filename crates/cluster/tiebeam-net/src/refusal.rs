@@ -261,6 +261,7 @@ fn from_transport(code: quinn_proto::TransportErrorCode) -> Reason {
     {
         return Reason::Lost;
     }
+
     let Some(alert) = u64::from(code).checked_sub(0x100).and_then(|alert| u8::try_from(alert).ok()) else {
         return Reason::Protocol;
     };

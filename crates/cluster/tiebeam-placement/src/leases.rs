@@ -60,7 +60,7 @@ pub enum LeaseError {
     /// Another part of this node holds the resource or waits for it.
     #[error("resource {0:?} is already held or requested on this node")]
     Taken(String),
-    /// The timeout expired.
+    /// No majority of the voters has granted the resource before the timeout.
     #[error("resource {resource:?} could not be acquired in time, last known holder is {holder:?}")]
     Timeout {
         /// The name that was passed to [`Leases::acquire`].

@@ -255,6 +255,7 @@ impl Balancer {
         // Begin at a random position, so that clients don't all select the same of several equal instances.
         let start = usize::try_from(request.random % count as u64).unwrap_or(0);
         let rotated = usable.iter().copied().cycle().skip(start).take(count);
+
         let chosen = match self.policy.balance {
             Balance::RoundRobin => Some(self.next_turn(candidates, usable)),
             _ if count == 1 => Some(usable[0]),
@@ -265,7 +266,8 @@ impl Balancer {
                 let pair = [usable[start], usable[(start + step) % count]];
                 let loaded = |index: &usize| {
                     let candidate = &candidates[*index];
-                    self.cost(candidate, (request.load)(candidate.name.1.node))
+                    let (_, holder) = &candidate.name;
+                    self.cost(candidate, (request.load)(holder.node))
                 };
                 pair.into_iter().min_by_key(loaded)
             }
@@ -281,18 +283,21 @@ impl Balancer {
     /// the others.
     fn next_turn(&mut self, candidates: &[Candidate], usable: &[usize]) -> usize {
         let mut total = 0;
-        let mut best = (usable[0], i64::MIN);
+        let mut best = usable[0];
+        let mut best_turn = i64::MIN;
         for index in usable {
             let weight = i64::from(candidates[*index].weight);
             let known = self.state_mut(&candidates[*index].name);
             known.turn += weight;
             total += weight;
-            if known.turn > best.1 {
-                best = (*index, known.turn);
+            if known.turn > best_turn {
+                best = *index;
+                best_turn = known.turn;
             }
         }
-        self.state_mut(&candidates[best.0].name).turn -= total;
-        best.0
+
+        self.state_mut(&candidates[best].name).turn -= total;
+        best
     }
 
     /// Returns the cost of one more call: running calls plus this one, multiplied by a factor for the load that the

@@ -148,6 +148,7 @@ impl Check {
                 Probe::Function(function) => function().await,
             }
         };
+
         let outcome = tiebeam_world::timeout(self.timeout, AssertUnwindSafe(probing).catch_unwind()).await;
         match outcome {
             Ok(Ok(result)) => result,

@@ -197,7 +197,8 @@ impl<A: Actor> ServiceClient<A> {
             };
 
             let name = chosen.name.clone();
-            let actor = node.system().addr::<A>(chosen.name.1);
+            let (_, pid) = name;
+            let actor = node.system().addr::<A>(pid);
             let left = deadline.since(tiebeam_world::now());
             let is_last = tried.len() + 1 >= policy.attempts_max.max(1) as usize;
             let error = match actor.call(message.clone()).timeout(policy.attempt_time(left, is_last)).await {
@@ -212,7 +213,7 @@ impl<A: Actor> ServiceClient<A> {
             let is_over = is_last || deadline <= tiebeam_world::now() || !policy.retries_after(&error);
             may_have_run |= error.may_have_been_done();
             let service = self.inner.service.to_string();
-            let (id, pid) = name.clone();
+            let (id, _) = name.clone();
             failed = Some(ServiceError::Call { service, id, node: pid.node, error, may_have_run });
             tried.insert(name);
 
@@ -375,7 +376,8 @@ impl CachedInstances {
 }
 
 const fn is_actor(candidate: &Candidate) -> bool {
-    candidate.name.1.serial != 0
+    let (_, holder) = &candidate.name;
+    holder.serial != 0
 }
 
 impl SelectedInstance {
@@ -452,6 +454,7 @@ impl<A: Actor> fmt::Debug for ServiceClient<A> {
 
 impl fmt::Debug for SelectedInstance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SelectedInstance({:?} of {:?} on {})", self.name.0, self.inner.service, self.name.1.node)
+        let (id, holder) = &self.name;
+        write!(f, "SelectedInstance({id:?} of {:?} on {})", self.inner.service, holder.node)
     }
 }

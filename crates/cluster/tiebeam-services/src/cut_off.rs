@@ -92,5 +92,6 @@ async fn start(stopped: Children) -> Children {
         };
         again.then_some(((pid, child), supervisor))
     });
+
     join_all(starts).await.into_iter().flatten().collect()
 }

@@ -103,6 +103,7 @@ impl tiebeam_net::Handler for InboundHandler {
             }
             service => {
                 let handler = read_lock(&self.node.frame_handlers).get(&service).cloned();
+
                 match handler.filter(|_| !self.node.is_foreign(self.identity.node)) {
                     Some(handler) => handler(&self.peer, frame),
                     None => tracing::debug!(peer = %self.identity.node, %service, "frame without a handler dropped"),

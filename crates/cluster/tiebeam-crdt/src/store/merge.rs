@@ -52,6 +52,7 @@ impl<K: Ord + Clone, V: Value> DotStore<K, V> {
         let gone = self.removed_by(other, kept);
         let unseen = |dot: &Dot| !self.context.contains(dot);
         let new: Vec<Dot> = other.dots.keys().copied().filter(unseen).collect();
+
         let mut before: BTreeMap<K, Option<V>> = BTreeMap::new();
         let keys = gone.iter().filter_map(|dot| self.dots.get(dot));
         for (key, _) in keys.chain(new.iter().filter_map(|dot| other.dots.get(dot))) {
@@ -59,6 +60,7 @@ impl<K: Ord + Clone, V: Value> DotStore<K, V> {
                 before.insert(key.clone(), self.get_visible(key, visible).cloned());
             }
         }
+
         for dot in gone {
             self.drop_dot(dot);
         }
@@ -66,6 +68,7 @@ impl<K: Ord + Clone, V: Value> DotStore<K, V> {
             self.insert(dot, key.clone(), value.clone());
         }
         self.context.merge(&other.context);
+
         self.changes_since(before, visible)
     }
 
