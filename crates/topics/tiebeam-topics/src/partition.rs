@@ -368,6 +368,7 @@ impl Partition {
     fn apply_command(&mut self, command: Command) -> Bytes {
         match command {
             Command::OpenProducer { producer, nonce } => command::encode(&self.producers.open(producer, nonce)),
+
             Command::CommitConsumer { consumer, expected, next, state } => {
                 let reply = self.consumers.commit(consumer, expected..next, state, self.index.end());
                 command::encode(&reply)
@@ -381,6 +382,7 @@ impl Partition {
                 self.committed_epochs.remove(&consumer);
                 command::encode(&CommitReply::Committed)
             }
+
             Command::Trim { before } => {
                 self.index.trim(before);
                 self.after_deletion()
