@@ -331,6 +331,7 @@ fn answer_requests(
                 // A handler that takes over the connection keeps the request's extensions as long as it uses it.
                 request.extensions_mut().insert(upgrades.subscribe());
             }
+
             let mut active_request = ActiveRequest::new(&slot);
             let router = router.clone();
             async move {
@@ -339,6 +340,7 @@ fn answer_requests(
                 if transport == Transport::Https {
                     request.extensions_mut().insert(Encrypted);
                 }
+
                 let Ok(answer) = if transport == Transport::HttpToHttps && !PLAIN_PATHS.contains(&request.uri().path())
                 {
                     Ok(last_answer(
@@ -355,9 +357,11 @@ fn answer_requests(
                 Ok::<_, Infallible>(answer.map(|body| TrackedBody { body, _active_request: active_request }))
             }
         });
+
         let mut builder = http1::Builder::new();
         builder.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT);
         let mut connection = Box::pin(builder.serve_connection(TokioIo::new(stream), answer).with_upgrades());
+
         // Errors are the client's fault: it disconnected or sent invalid HTTP.
         let time_left = tokio::select! {
             ended = connection.as_mut() => {
@@ -373,6 +377,7 @@ fn answer_requests(
             // The server gives up first, so that it reports the unanswered request.
             () = slot.connections.drain().begun() => DRAIN_TIME_MAX + CLOSE_TIMEOUT,
         };
+
         connection.as_mut().graceful_shutdown();
         let _ = tiebeam_world::timeout(time_left, connection).await;
     })

@@ -88,6 +88,7 @@ impl ByteStream {
                 }
             }
         };
+
         let abandoned = async {
             let error = tokio::select! {
                 error = self.closed() => error,
@@ -96,12 +97,14 @@ impl ByteStream {
             tiebeam_world::sleep(LINGER).await;
             error
         };
+
         let result = tokio::select! {
             biased;
             result = both => result,
             error = abandoned => Err(error),
             () = idle(&moved_at, idle_timeout) => Err(io::ErrorKind::TimedOut.into()),
         };
+
         for end in [self, other] {
             if let (Err(_), Self::Socket(socket)) = (&result, end) {
                 lock(socket).io.reset_on_close();

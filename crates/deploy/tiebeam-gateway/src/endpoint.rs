@@ -86,7 +86,9 @@ impl Endpoint {
 
     /// Changes the version with which an actor is registered, without a gap. Does nothing if it isn't registered.
     pub fn set_version(&mut self, version: &str) {
-        if let Some((((service, id), _), actor)) = self.registered.as_ref().zip(self.instance.backend.actor) {
+        if let Some(((service, id), _)) = &self.registered
+            && let Some(actor) = self.instance.backend.actor
+        {
             let spec = self.spec(service, id, version);
             // After an error it stays registered as before.
             let _ = self.services.register(spec, &self.system.addr::<Supervisor>(actor));
@@ -100,7 +102,8 @@ impl Endpoint {
         // The successor of an actor that has ended may have taken the name.
         if endpoints.get(&name).is_some_and(|instance| Arc::ptr_eq(instance, &self.instance)) {
             endpoints.remove(&name);
-            self.services.deregister(&name.0, &name.1);
+            let (service, id) = &name;
+            self.services.deregister(service, id);
         }
     }
 

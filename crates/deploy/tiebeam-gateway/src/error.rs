@@ -9,13 +9,13 @@ pub enum DeploymentCallError {
     /// No deployment has this name. Nothing was done.
     #[error("there is no deployment {service:?}; hint: tiebeam deploy list shows all")]
     Unknown {
-        /// The name.
+        /// The name that the caller gave.
         service: String,
     },
     /// No instance took the call. Nothing was done.
     #[error("service {service:?} has no healthy instance that takes the call: {reason}")]
     NoInstance {
-        /// The deployment.
+        /// The name of the deployment that was called.
         service: String,
         /// Why none did.
         reason: String,
@@ -23,7 +23,7 @@ pub enum DeploymentCallError {
     /// The instance didn't answer in time. The call may have been handled.
     #[error("instance {instance} of service {service:?} on node {} didn't answer within {timeout:?}", .node.0)]
     Timeout {
-        /// The deployment.
+        /// The name of the deployment that was called.
         service: String,
         /// The instance's id.
         instance: String,
@@ -37,19 +37,19 @@ pub enum DeploymentCallError {
         "instance {instance} of service {service:?} on node {} was lost, and may have handled the call: {reason}", .node.0
     )]
     Lost {
-        /// The deployment.
+        /// The name of the deployment that was called.
         service: String,
         /// The instance's id.
         instance: String,
         /// The instance's node.
         node: NodeId,
-        /// The cause.
+        /// What showed the loss, such as the end of the connection.
         reason: String,
     },
     /// The instance handled the call, and answered with an error or with something that can't be decoded.
     #[error("instance {instance} of service {service:?} on node {} failed: {reason}", .node.0)]
     Worker {
-        /// The deployment.
+        /// The name of the deployment that was called.
         service: String,
         /// The instance's id.
         instance: String,
@@ -61,7 +61,7 @@ pub enum DeploymentCallError {
     /// The service doesn't take such a request. Nothing was done.
     #[error("service {service:?} refuses the request: {reason}")]
     Invalid {
-        /// The deployment.
+        /// The name of the deployment that was called.
         service: String,
         /// The problem with the request.
         reason: String,
@@ -69,7 +69,7 @@ pub enum DeploymentCallError {
     /// A part of the request exceeds its limit. Nothing was done.
     #[error("the request to service {service:?} has a {part} of more than {limit} bytes, the limit")]
     TooLarge {
-        /// The deployment.
+        /// The name of the deployment that was called.
         service: String,
         /// `body` or `head`.
         part: &'static str,

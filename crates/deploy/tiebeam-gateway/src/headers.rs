@@ -20,11 +20,13 @@ pub(crate) fn remove_hop_by_hop(headers: &mut HeaderMap) {
     if names.is_empty() {
         return;
     }
+
     // After an upgrade to HTTP/2, the client's requests would reach the instance without a check of their paths.
     let is_http = ["h2c", "h2", "HTTP/2.0"].iter().any(|protocol| has_token(headers, &UPGRADE, protocol));
     let is_upgrade = has_token(headers, &CONNECTION, "upgrade") && !is_http;
     let upgrade = if is_upgrade { headers.get(UPGRADE).cloned() } else { None };
     let takes_trailers = has_token(headers, &TE, "trailers");
+
     if names.contains(&TRANSFER_ENCODING) {
         // The encoding overrides a length (RFC 9112, section 6.3).
         names.push(CONTENT_LENGTH);
@@ -34,6 +36,7 @@ pub(crate) fn remove_hop_by_hop(headers: &mut HeaderMap) {
     for name in names {
         headers.remove(name);
     }
+
     if let Some(upgrade) = upgrade {
         headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
         headers.insert(UPGRADE, upgrade);

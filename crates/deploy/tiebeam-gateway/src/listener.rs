@@ -111,6 +111,7 @@ impl ServiceListener {
             lock(&self.sockets).clear();
             self.state.phase.send_replace(Phase::Closed);
             connections.end_keep_alive();
+
             let began = tiebeam_world::now();
             // The end of an answer may still be in a buffer when its call ends.
             let mut last_call = began;
@@ -121,6 +122,7 @@ impl ServiceListener {
                 if open == 0 {
                     return;
                 }
+
                 if connections.has_finite_calls() && now.since(began) < ANSWER_WAIT_MAX {
                     last_call = now;
                 } else if now.since(last_call) >= self.state.config.stop_timeout {

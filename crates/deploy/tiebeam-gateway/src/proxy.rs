@@ -60,6 +60,7 @@ impl DeploymentClient {
             if request.body.whole().is_none() && self.reads_first(&request) {
                 Box::pin(self.read_whole(&mut request, &mut attempts, &mut memory)).await?;
             }
+
             loop {
                 let attempt = attempts.begin().await?;
                 let instance = &attempt.instance;
@@ -81,6 +82,7 @@ impl DeploymentClient {
                     }
                     continue;
                 };
+
                 match result {
                     Ok(answer) => {
                         let instance = attempt.succeed();
@@ -98,6 +100,7 @@ impl DeploymentClient {
         if head.method == Method::CONNECT {
             return Err(self.invalid("the method CONNECT isn't passed on".to_owned()));
         }
+
         let mut headers = head.headers;
         remove_hop_by_hop(&mut headers);
         join_cookies(&mut headers);
@@ -108,6 +111,7 @@ impl DeploymentClient {
         if let Some(host) = uri.authority.and_then(|authority| HeaderValue::from_str(authority.as_str()).ok()) {
             headers.insert(HOST, host);
         }
+
         let body = if body.is_end_stream() {
             Upload::Whole(Bytes::new())
         } else {
@@ -116,6 +120,7 @@ impl DeploymentClient {
             }
             Upload::stream(if head.version == Version::HTTP_2 { Body::new(Http2Body(body)) } else { body })
         };
+
         let target = uri.path_and_query.unwrap_or_else(|| PathAndQuery::from_static("/"));
         Ok((ProxyRequest { method: head.method, target, headers, body }, head.extensions))
     }
@@ -148,11 +153,13 @@ impl DeploymentClient {
                 }
             };
             let Ok(data) = frame.into_data() else { continue };
+
             let size = whole.len() + data.len();
             // Only real progress earns more time, so a client can't hold the request with a byte now and then.
             if size as u64 / REPEATABLE_BYTES_MAX > whole.len() as u64 / REPEATABLE_BYTES_MAX {
                 attempts.deadline = tiebeam_world::now() + self.timeout;
             }
+
             if size > BODY_BYTES_MAX {
                 request.body = request.body.after([whole.into(), data]);
                 return Ok(());
@@ -166,6 +173,7 @@ impl DeploymentClient {
             }
             whole.extend_from_slice(&data);
         }
+
         request.body = Upload::Whole(whole.into());
         attempts.deadline = tiebeam_world::now() + self.timeout;
         Ok(())

@@ -46,6 +46,7 @@ pub(crate) async fn receive_answer(tunnel: Tunnel, body: &Upload) -> Result<Answ
         upload = Some(task.into_guard());
         message = tunnel.receive().await?;
     }
+
     let Message::Head { status, headers, has_body } = message else { return Err(message.into_failure()) };
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
     let content = if status == StatusCode::SWITCHING_PROTOCOLS {
@@ -89,16 +90,19 @@ async fn serve_request(endpoints: &Endpoints, tunnel: &Tunnel, name: &Name, head
             let _ = tunnel.send_continue();
         }
     };
+
     let Answer { status, headers, content, running } = tokio::select! {
         biased;
         error = tunnel.closed() => return Err(error.into()),
         answer = Box::pin(endpoints.exchange(name, &request, &ask_for_body)) => answer?,
     };
+
     let has_body = matches!(&content, Content::Body(body) if !body.is_end_stream());
     let head = Message::Head { status: status.as_u16(), headers: HeaderBlock::new(&headers), has_body };
     // The headers refer to whole read buffers, which an open stream shouldn't keep.
     drop((request, headers));
     tunnel.send(head).await?;
+
     match content {
         Content::Upgraded(instance) => relay(tunnel, instance, running.as_ref()).await?,
         Content::Body(body) if has_body => tokio::select! {
@@ -108,6 +112,7 @@ async fn serve_request(endpoints: &Endpoints, tunnel: &Tunnel, name: &Name, head
         },
         Content::Body(body) => drop(body),
     }
+
     tunnel.closed().await;
     Ok(())
 }

@@ -54,6 +54,7 @@ async fn forward(gateway: &Gateway, request: Request) -> Result<Response, Error>
     let invalid = |reason: String| Error::Invalid { service: service.clone(), reason };
     let timeout = timeout(request.headers()).map_err(invalid)?;
     *request.uri_mut() = target.parse().map_err(|error| invalid(format!("its path is invalid: {error}")))?;
+
     let headers = request.headers_mut();
     remove_hop_by_hop(headers);
     for credential in CREDENTIAL_HEADERS {
@@ -65,12 +66,14 @@ async fn forward(gateway: &Gateway, request: Request) -> Result<Response, Error>
     if let Ok(prefix) = HeaderValue::from_str(&prefix) {
         headers.insert("x-forwarded-prefix", prefix);
     }
+
     let mut client = gateway.client(&service).timeout(timeout);
     // Servers such as Python's take a chunked body for an empty one.
     client.buffers_chunked_requests = true;
     if headers.contains_key("idempotency-key") {
         client = client.idempotent();
     }
+
     let mut response = client.proxy(request).await?.map(Body::new);
     isolate(response.headers_mut());
     prefix_location(response.headers_mut(), &prefix, None);

@@ -107,14 +107,17 @@ impl Transport {
         if node == self.cluster.node() {
             return self.endpoints.handle(call(request)).await;
         }
+
         let is_long = request.head_bytes() + request.body.len() + 1024 > SHORT_BYTES_MAX;
         let permit = self.permits(node).acquire_many_owned(if is_long { LONG_CALL_WEIGHT } else { 1 });
         let full = |_| Failure::Busy("this node has too many calls in flight to its node".to_owned());
         let _permit = tiebeam_world::timeout(left(), permit).await.map_err(full)?;
+
         // A request doesn't tell whether it failed before or after it was sent, so the connection is made first.
         let connected = tiebeam_world::timeout(left(), self.cluster.connect(node)).await;
         let connected = connected.unwrap_or(Err(RequestError::Unreachable(node)));
         connected.map_err(|error| Failure::Unreachable(error.to_string()))?;
+
         let body = codec::encode(VERSION, &call(request)).into();
         match self.cluster.request(node, Service::GATEWAY, body, left()).await {
             Ok(reply) => codec::decode(VERSION, &reply)

@@ -54,12 +54,14 @@ impl Appender {
             self.producer = None;
             self.uncounted = 0;
         }
+
         let mut failures = 0_u32;
         loop {
             let error = match self.attempt(first, events).await {
                 Ok(offset) => return offset,
                 Err(error) => error,
             };
+
             tiebeam_world::sleep(RETRY_PAUSE.delay(failures, tiebeam_world::random())).await;
             failures = failures.saturating_add(1);
             if failures == ATTEMPTS_UNTIL_WARNING {
@@ -83,9 +85,11 @@ impl Appender {
             None => self.open(&partition).await?,
         };
         self.producer = Some(producer);
+
         self.uncounted = self.uncounted.max(first.saturating_sub(producer.appended));
         let stored = usize::try_from(producer.appended + self.uncounted - first).unwrap_or(usize::MAX);
         let Some(missing) = events.get(stored..).filter(|missing| !missing.is_empty()) else { return Ok(None) };
+
         let batches = batches(&producer, producer.appended, missing)?;
         let offset = match self.topics.client().append_all(&partition, &batches, ATTEMPT_TIMEOUT).await? {
             AppendReply::Appended { base_offset } => Some(base_offset),
@@ -96,6 +100,7 @@ impl Appender {
                 return Err(format!("partition answered {refusal:?}"));
             }
         };
+
         producer.appended += missing.len() as u64;
         self.producer = Some(producer);
         Ok(offset.filter(|_| stored == 0).map(tiebeam_topics::Offset::get))

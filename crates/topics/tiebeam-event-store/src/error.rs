@@ -19,7 +19,7 @@ pub enum QueryError {
     /// No replica of a topic answers.
     #[error("events of {topic} can't be read: {reason}; hint: tiebeam topic describe {topic}")]
     Unavailable {
-        /// The topic.
+        /// The topic that can't be read: that of the cluster's events, or that of programs.
         topic: &'static str,
         /// The error of the last attempt.
         reason: String,

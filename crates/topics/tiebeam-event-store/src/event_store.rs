@@ -44,13 +44,14 @@ impl EventStore {
     /// Blocks while it reads the spool.
     #[must_use]
     pub fn new(context: &Context, events: Events, disk: Arc<dyn Disk>, dir: &Path, replica: LocalReplica) -> Self {
-        // Zero is no stream.
         let dir = dir.join("events");
+        // Zero is no stream.
         let stream = tiebeam_world::random().max(1);
         let replicas = Arc::new(Replicas::new(replica, &disk, &dir));
         let spool = Spool::open(events.recorder.clone(), disk, &dir, stream);
         let writer = Arc::new(Writer::new(events.recorder.clone(), events.topics.clone(), spool, stream));
         events.recorder.expect_writer();
+
         // The cluster keeps its handlers, and the replicas keep the cluster.
         let weak = Arc::downgrade(&replicas);
         let recorder = events.recorder.clone();
@@ -63,12 +64,14 @@ impl EventStore {
                     join_all(records.into_iter().map(|json| recorder.record_forwarded(json.into()))).await;
                     return Ok(Bytes::new());
                 }
+
                 let search = codec::decode(VERSION, &body).map_err(|error| error.to_string())?;
                 let found = replicas.search(search).await?;
                 Ok(codec::encode(VERSION, &found).into())
             }
             .boxed()
         };
+
         context.cluster.serve(Service::EVENTS, Arc::new(answer));
         Self { events, writer, replicas }
     }

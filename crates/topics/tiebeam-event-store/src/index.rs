@@ -132,6 +132,7 @@ impl Index {
         if state.open.offsets.end != from {
             return Ok(());
         }
+
         let mut records = records.filter(|record| record.offset.get() >= from).peekable();
         while let Some(record) = records.next() {
             if state.open.is_full() {
@@ -142,6 +143,7 @@ impl Index {
                 state.open = OpenRun::new(run.offsets.end);
                 state.runs.push(run);
             }
+
             state.open.add(record.offset.get(), record.value.as_deref().unwrap_or_default());
             // Only the last event of a run, or of this call, needs its checksum.
             if state.open.is_full() || records.peek().is_none() {
@@ -181,14 +183,16 @@ impl Index {
         if state.open.offsets.contains(&offset) {
             return Ok((state.open.offsets.clone(), state.open.select(filter)));
         }
+
         let run = state.runs.get(state.runs.partition_point(|run| run.offsets.end <= offset));
         let Some(run) = run.filter(|run| run.offsets.contains(&offset)).cloned() else {
             let start = offset - offset % SCAN_EVENTS;
-            let indexed_end = Some(state.open.offsets.end).filter(|end| *end <= offset).unwrap_or(0);
+            let indexed_end = if state.open.offsets.end <= offset { state.open.offsets.end } else { 0 };
             let uncovered = start.max(indexed_end)..start + SCAN_EVENTS;
             return Ok((uncovered.clone(), vec![uncovered]));
         };
         drop(state);
+
         let path = self.dir.join(run.name());
         match self.disk.open(&path).and_then(|file| select_in_file(&*file, filter)) {
             Ok(selected) => Ok((run.offsets, selected)),

@@ -82,6 +82,7 @@ pub(crate) async fn page(topics: &EventTopics, request: ListEvents) -> Result<Ev
     }
     let filter = Filter { since_ms, until_ms, kind, node, correlation, trace };
     let cursor = cursor.as_deref().map(parse_cursor).transpose()?;
+
     // One more event shows whether there is a next page.
     let mut merge = Merge::begin(topics, filter, (order, cursor), limit + 1).await?;
     let mut page = EventPage::default();
@@ -96,10 +97,12 @@ pub(crate) async fn page(topics: &EventTopics, request: ListEvents) -> Result<Ev
         bytes += size;
         page.events.push(event);
     }
+
     if order == EventOrder::Newest {
         page.events.reverse();
     }
     page.events.sort_by_key(|event| event.at_ms);
+
     page.next = (!merge.scans.iter().all(Scan::is_done)).then(|| format_cursor(merge.positions()));
     page.follow = format_cursor(if order == EventOrder::Newest { merge.ends() } else { merge.positions() });
     page.warning = merge.scans.iter().find_map(Scan::warning);
@@ -152,6 +155,7 @@ impl Stage {
                             return Err(expired(before, at, start));
                         }
                     }
+
                     let next = merge.pop();
                     let positions = merge.positions();
                     let Some((_, event)) = next else {
@@ -173,6 +177,7 @@ impl Stage {
                     }
                 },
             };
+
             event.cursor = Some(format_cursor(positions));
             return Ok(Some((event, self)));
         }

@@ -58,8 +58,10 @@ struct Matches<'a> {
     filter: &'a Filter,
     order: EventOrder,
     events: Vec<(u64, Bytes)>,
-    /// The events and bytes for which there is still room. One event may exceed the bytes.
-    room: (usize, usize),
+    /// How many more events fit into the answer.
+    events_left: usize,
+    /// How many more bytes fit into the answer. One event may exceed them.
+    bytes_left: usize,
 }
 
 impl Replicas {
@@ -85,6 +87,7 @@ impl Replicas {
                 continue;
             };
             absences = 0;
+
             let result = index_next(&group, index).await;
             if let Err(error) = &result {
                 if !is_failing {
@@ -103,12 +106,15 @@ impl Replicas {
             wait_past(&group, last, Duration::from_millis(wait_ms)).await;
         }
         let extent = readable(&group).await;
+
         let _permit = self.searches.acquire().await;
         let index = &self.indexes[source as usize];
         let filter = Arc::new(filter);
         let is_verified = verify(&group, index).await?;
+
         let began = tiebeam_world::now();
-        let mut matches = Matches { filter: &filter, order, events: Vec::new(), room: (limit, FOUND_BYTES_MAX) };
+        let mut matches =
+            Matches { filter: &filter, order, events: Vec::new(), events_left: limit, bytes_left: FOUND_BYTES_MAX };
         let mut rest = offsets.start.max(extent.start)..offsets.end.min(extent.end);
         'search: while !rest.is_empty() {
             let index = Arc::clone(index);
@@ -120,10 +126,12 @@ impl Replicas {
                 Ok(Candidates::unindexed(offsets, order))
             };
             let Candidates { ranges, rest: later } = found.map_err(|error| format!("index can't be read: {error}"))?;
+
             for range in ranges {
-                match (matches.scan(&group, range).await?, order) {
-                    (scanned, EventOrder::Newest) => rest.end = scanned.start,
-                    (scanned, EventOrder::Oldest) => rest.start = scanned.end,
+                let scanned = matches.scan(&group, range).await?;
+                match order {
+                    EventOrder::Newest => rest.end = scanned.start,
+                    EventOrder::Oldest => rest.start = scanned.end,
                 }
                 if matches.is_full() || tiebeam_world::now().since(began) >= SEARCH_TIME {
                     break 'search;
@@ -131,13 +139,14 @@ impl Replicas {
             }
             rest = later;
         }
+
         Ok(Found { events: matches.events, rest, extent, refusal: group.read(Partition::lack_of_room) })
     }
 }
 
 impl Matches<'_> {
     const fn is_full(&self) -> bool {
-        self.room.0 == 0 || self.room.1 == 0
+        self.events_left == 0 || self.bytes_left == 0
     }
 
     /// Adds the matching events of `range` while there is room. Returns the part of it that needs no further search.
@@ -148,6 +157,7 @@ impl Matches<'_> {
         while next < range.end {
             let batches = read(group, next, SEARCH_READ_BYTES).await?;
             let Some(last) = batches.last() else { break };
+
             let wanted = next..range.end;
             for record in batches.iter().flat_map(RecordBatch::records) {
                 let offset = record.offset.get();
@@ -155,26 +165,30 @@ impl Matches<'_> {
                 if !wanted.contains(&offset) || !Fields::parse(&json).is_some_and(|event| self.filter.matches(&event)) {
                     continue;
                 }
-                if self.order == EventOrder::Oldest && (found.len() >= self.room.0 || bytes >= self.room.1) {
+                if self.order == EventOrder::Oldest && (found.len() >= self.events_left || bytes >= self.bytes_left) {
                     range.end = offset;
                     break;
                 }
+
                 bytes += json.len();
                 // The copy doesn't keep its batch in memory.
                 found.push_back((offset, Bytes::copy_from_slice(&json)));
+
                 // Records are read forwards, so the newest ones displace those that were found before.
                 while let Some((oldest, json)) = found.front()
-                    && (found.len() > self.room.0 || bytes - json.len() >= self.room.1)
+                    && (found.len() > self.events_left || bytes - json.len() >= self.bytes_left)
                     && self.order == EventOrder::Newest
                 {
                     range.start = oldest + 1;
-                    bytes = bytes - json.len();
+                    bytes -= json.len();
                     found.pop_front();
                 }
             }
             next = last.end_offset().get();
         }
-        self.room = (self.room.0 - found.len(), self.room.1.saturating_sub(bytes));
+
+        self.events_left -= found.len();
+        self.bytes_left = self.bytes_left.saturating_sub(bytes);
         match self.order {
             EventOrder::Newest => self.events.extend(found.into_iter().rev()),
             EventOrder::Oldest => self.events.extend(found),
@@ -191,6 +205,7 @@ async fn index_next(group: &Group<Partition>, index: &Arc<Index>) -> Result<(), 
     let retained = extent.start..if is_complete { extent.end } else { u64::MAX };
     let shared = Arc::clone(index);
     let next = tiebeam_world::blocking(move || shared.retain(retained)).await.map_err(|error| error.to_string())?;
+
     if next >= extent.end {
         wait_past(group, Offset::ZERO.advance(extent.end), FETCH_WAIT_MAX).await;
         tiebeam_world::sleep(INDEX_PAUSE).await;
@@ -199,6 +214,7 @@ async fn index_next(group: &Group<Partition>, index: &Arc<Index>) -> Result<(), 
     if !verify(group, index).await? {
         return Ok(());
     }
+
     let batches = read(group, next, INDEX_READ_BYTES).await?;
     let index = Arc::clone(index);
     let add = move || index.add(next, batches.iter().flat_map(RecordBatch::records));
@@ -215,12 +231,14 @@ async fn verify(group: &Group<Partition>, index: &Arc<Index>) -> Result<bool, St
     if newest.offset >= readable(group).await.end {
         return Ok(false);
     }
+
     let batches = read(group, newest.offset, 1).await?;
     let stored = batches.iter().flat_map(RecordBatch::records).find(|record| record.offset.get() == newest.offset);
     // If retention has deleted the event, the index covers none of those that are left.
     if stored.is_none_or(|record| Fingerprint::of(&record) == newest) {
         return Ok(true);
     }
+
     tracing::info!(offset = newest.offset, "index of events describes other events than its topic, building it again");
     let shared = Arc::clone(index);
     tiebeam_world::blocking(move || shared.retain(0..0)).await.map_err(|error| error.to_string())?;

@@ -72,6 +72,7 @@ impl Scan {
                 source.topic()
             )));
         }
+
         let rest = match order {
             EventOrder::Newest => 0..position.or(end).unwrap_or(u64::MAX),
             EventOrder::Oldest => position.unwrap_or(0)..end.unwrap_or(u64::MAX),
@@ -79,6 +80,7 @@ impl Scan {
         let found = VecDeque::new();
         let extent = 0..end.unwrap_or(0);
         let is_confirmed = end.is_some();
+
         let mut scan = Self { topics, source, filter, order, found, rest, extent, is_confirmed, refusal: None };
         let extent = scan.refill(limit).await?;
         scan.extent = extent.start..end.unwrap_or(extent.end);
@@ -173,6 +175,7 @@ impl Scan {
                     Err(error) => reason = error,
                 }
             }
+
             let now = tiebeam_world::now();
             if now.since(*first_failure.get_or_insert(now)) >= patience {
                 break;

@@ -73,6 +73,7 @@ impl Events {
             OpenReply::Opened(producer) => producer,
             OpenReply::Refused { reason } => return Err(reason),
         };
+
         let mut appended = producer.appended;
         let mut after = if appended == last.appended { last.after } else { last.upto };
         loop {
@@ -86,8 +87,9 @@ impl Events {
                     AppendReply::Appended { .. } | AppendReply::Duplicate { .. } => {}
                     refusal => return Err(format!("partition answered {refusal:?}")),
                 }
+
                 after = upto;
-                appended = appended + versions.len() as u64;
+                appended += versions.len() as u64;
                 *failures = 0;
             }
             versions = history.next(BATCH_EVENTS).await.map_err(|error| error_chain(&error))?;

@@ -97,16 +97,18 @@ impl Spool {
         let Some(taken) = buffer.take(usize::MAX) else { return };
         let first = taken.end - taken.events.len() as u64;
         let dropped_by_buffer = first - queue.taken;
+
         let mut dropped = 0;
         for (end, event) in (first + 1..).zip(taken.events) {
             queue.taken = end;
             let bytes_max = if event.is_audit { SPOOL_BYTES_MAX } else { SPOOL_BYTES_MAX - AUDIT_RESERVE_BYTES };
             if queue.bytes + FRAME_BYTES + event.json.len() <= bytes_max {
-                queue.push_new(event).is_counted = true
+                queue.push_new(event).is_counted = true;
             } else {
-                dropped += 1
+                dropped += 1;
             }
         }
+
         if dropped > 0 && queue.unreported == 0 {
             tracing::warn!("spool of events is full: the cluster's new events are dropped until it stores them again");
         }
@@ -125,10 +127,12 @@ impl Spool {
     pub(crate) fn save(&self) -> io::Result<()> {
         let mut file = lock(&self.file);
         let queue = lock(&self.queue);
+
         let len = file.len().filter(|len| *len <= (queue.bytes + OBSOLETE_BYTES_MAX) as u64);
         let is_obsolete = queue.saved <= queue.front && queue.unreported_in_file == 0;
         let kept = if is_obsolete { file.len().map(|_| 0) } else { len };
         let skipped = kept.map_or(0, |_| queue.saved.saturating_sub(queue.front) as usize);
+
         let mut frames = Vec::new();
         for Entry { stream, number, event, .. } in queue.entries.iter().skip(skipped) {
             Frame { stream: *stream, number: *number, json: event.json.clone() }.write_to(&mut frames);
@@ -139,10 +143,12 @@ impl Spool {
             Frame { stream: 0, number: unreported, json: Bytes::new() }.write_to(&mut frames);
         }
         drop(queue);
+
         match kept {
             Some(kept) => file.append(kept, &frames)?,
             None => file.replace(&frames)?,
         }
+
         let mut queue = lock(&self.queue);
         queue.release_audit_entries(end);
         queue.saved = end;

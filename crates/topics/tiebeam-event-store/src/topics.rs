@@ -122,6 +122,7 @@ impl EventTopics {
             self.client.admin().create_internal(topic, settings).await.map_err(|error| error_chain(&error))?;
             found = self.client.find(source.topic()).await;
         }
+
         let first = found.map_err(|error| error_chain(&error))?.partitions.into_iter().next();
         let partition = first.ok_or("topic has no partition")?;
         lock(&self.known)[source as usize] = Some(partition.clone());

@@ -38,14 +38,22 @@ pub(crate) struct Writer {
 struct UserWriter {
     appender: Appender,
     in_flight: Option<Taken>,
-    /// The number of dropped events that were reported, and the time of the last report.
-    reported: (u64, Instant),
+    reported: DropReport,
+}
+
+/// The last report of dropped events.
+#[derive(Debug)]
+struct DropReport {
+    /// The number of dropped events in this report and all before it.
+    dropped: u64,
+    at: Instant,
 }
 
 impl Writer {
     pub(crate) fn new(recorder: EventRecorder, topics: EventTopics, spool: Spool, stream: u64) -> Self {
         let [cluster, appender] = Source::ALL.map(|source| Appender::new(topics.clone(), source));
-        let users = UserWriter { appender, in_flight: None, reported: (0, tiebeam_world::now()) };
+        let users =
+            UserWriter { appender, in_flight: None, reported: DropReport { dropped: 0, at: tiebeam_world::now() } };
         Self { recorder, topics, spool: Arc::new(spool), stream, cluster: cluster.into(), users: users.into() }
     }
 
@@ -54,10 +62,13 @@ impl Writer {
         let mut is_failing = false;
         loop {
             let saved = self.save().await;
-            if let (Err(error), false) = (&saved, is_failing) {
+            if let Err(error) = &saved
+                && !is_failing
+            {
                 tracing::warn!(%error, "spool of events can't be written: a crash would lose waiting events");
             }
             is_failing = saved.is_err();
+
             let arrived = self.recorder.cluster_buffer().wait();
             if is_failing {
                 // Each attempt writes the whole file.
@@ -102,26 +113,32 @@ impl Writer {
         let mut writer = self.users.lock().await;
         let UserWriter { appender, in_flight, reported } = &mut *writer;
         self.topics.wait_until_enabled().await;
+
         loop {
             let Some(taken) = in_flight else {
                 buffer.wait().await;
                 *in_flight = buffer.take(PROPOSAL_BYTES_MAX);
                 continue;
             };
+
             let events: Vec<Bytes> = taken.events.iter().map(|event| event.json.clone()).collect();
             let offset = appender.append(self.stream, buffer.counts().stored, &events).await;
             buffer.count(events.len() as u64, 0);
+
             let counts = buffer.counts();
             let now = tiebeam_world::now();
-            let is_due = counts.recorded == taken.end || now.since(reported.1) >= REPORT_INTERVAL;
-            if counts.dropped > reported.0 && is_due {
-                self.recorder.record_system(report_drops(Source::User, counts.dropped - reported.0));
-                *reported = (counts.dropped, now);
+            let is_due = counts.recorded == taken.end || now.since(reported.at) >= REPORT_INTERVAL;
+            if counts.dropped > reported.dropped && is_due {
+                self.recorder.record_system(report_drops(Source::User, counts.dropped - reported.dropped));
+                *reported = DropReport { dropped: counts.dropped, at: now };
             }
+
             buffer.complete(taken.end);
             for (number, event) in (0..).zip(taken.events.drain(..)) {
-                // The caller may have stopped waiting.
-                let _ = event.waiter.map(|waiter| waiter.send(offset.map(|first| first + number)));
+                if let Some(waiter) = event.waiter {
+                    // The caller may have stopped waiting.
+                    let _ = waiter.send(offset.map(|first| first + number));
+                }
             }
             *in_flight = None;
         }
@@ -140,11 +157,13 @@ impl Writer {
             let writing = Box::pin(join3(self.spool(), self.write_cluster_events(), self.write_user_events()));
             tokio::select! { biased; _ = flushed => {}, _ = writing => {} }
         }
+
         let counts = users.counts();
-        let unreported = counts.recorded - counts.stored - self.users.lock().await.reported.0;
+        let unreported = counts.recorded - counts.stored - self.users.lock().await.reported.dropped;
         if unreported > 0 {
             self.recorder.record_system(report_drops(Source::User, unreported));
         }
+
         if let Err(error) = self.save().await {
             tracing::warn!(%error, "spool of events can't be written: events that aren't stored are lost");
         }

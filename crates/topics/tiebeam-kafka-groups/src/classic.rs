@@ -179,6 +179,7 @@ impl ClassicGroup {
         if let Err(code) = self.check(caller).and_then(|()| self.check_protocol(protocol)) {
             return self.answers.push((ticket, Answer::Sync(Err(code))));
         }
+
         let state = self.state;
         let synced = |assignment| Synced {
             protocol_type: self.protocol_type.clone(),
@@ -187,6 +188,7 @@ impl ClassicGroup {
         };
         let Some(member) = self.members.get_mut(caller.member) else { return };
         member.record_contact(now);
+
         match state {
             State::Empty => self.answers.push((ticket, Answer::Sync(Err(ResponseError::UnknownMemberId)))),
             State::Joining { .. } => {
@@ -259,6 +261,7 @@ impl ClassicGroup {
             self.complete_join(now);
             return Ok(());
         }
+
         let id = match instance {
             None => member.to_owned(),
             Some(instance) => {
@@ -269,11 +272,11 @@ impl ClassicGroup {
                 found
             }
         };
-        if self.members.contains_key(&id) {
-            self.remove(now, &id)
-        } else {
+        if !self.members.contains_key(&id) {
             return Err(ResponseError::UnknownMemberId);
         }
+
+        self.remove(now, &id);
         Ok(())
     }
 
@@ -305,6 +308,7 @@ impl ClassicGroup {
     /// Removes members whose session has expired, and continues without those that are late.
     pub fn tick(&mut self, now: Instant) {
         self.expected.retain(|_, until| *until > now);
+
         let is_expired = |member: &Member| member.session_end().is_some_and(|end| end <= now);
         let expired: Vec<String> =
             self.members.iter().filter(|(_, member)| is_expired(member)).map(|(id, _)| id.clone()).collect();
@@ -312,15 +316,19 @@ impl ClassicGroup {
             tracing::info!(member = id, "member removed from its group: its session has expired");
             self.remove(now, &id);
         }
+
         if let State::Syncing { until } = self.state
             && until <= now
         {
             let late = self.members.iter().filter(|(_, member)| member.syncing.is_none());
             let late: Vec<String> = late.map(|(id, _)| id.clone()).collect();
-            late.iter().for_each(|id| self.remove(now, id));
+            for id in &late {
+                self.remove(now, id);
+            }
             // All remaining members wait for an assignment, so the leader must be among the removed ones.
             self.rebalance(now);
         }
+
         self.complete_join(now);
     }
 

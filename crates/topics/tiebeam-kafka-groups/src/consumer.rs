@@ -165,6 +165,7 @@ impl ConsumerGroup {
             None if self.members.len() >= MEMBERS_MAX => return Err(HeartbeatError::Full),
             None => self.next_epoch(),
         }
+
         self.members.entry(beat.member.clone()).or_default().identify(beat);
         self.is_changed = true;
         Ok(())
@@ -186,12 +187,15 @@ impl ConsumerGroup {
         if self.assignment_epoch == self.epoch && self.subscribed.is_current(catalog) {
             return;
         }
+
         let are_changed = self.subscribed.refresh(self.members.values().map(|member| &member.subscription), catalog);
-        match (self.assignment_epoch == self.epoch, are_changed) {
-            (true, false) => return,
-            (true, true) => self.next_epoch(),
-            (false, _) => {}
+        if self.assignment_epoch == self.epoch {
+            if !are_changed {
+                return;
+            }
+            self.next_epoch();
         }
+
         let assignor = self.assignor();
         let subscribed = &self.subscribed;
         let mut members: Vec<&mut Member> = self.members.values_mut().collect();
@@ -201,9 +205,13 @@ impl ConsumerGroup {
             let topics = subscribed.names_of(&member.subscription).filter_map(|name| subscribed.all().get(name));
             Subscriber { topics: topics.map(|topic| topic.id).collect(), before: &member.target }
         });
+
         let topics: Vec<Topic> = subscribed.all().values().copied().collect();
         let targets = assignor.assign(&topics, &subscribers.collect::<Vec<_>>());
-        members.into_iter().zip(targets).for_each(|(member, target)| member.target = target);
+        for (member, target) in members.into_iter().zip(targets) {
+            member.target = target;
+        }
+
         self.assignment_epoch = self.epoch;
         self.is_changed = true;
     }

@@ -39,7 +39,7 @@ impl<'a> Subscription<'a> {
 #[derive(Debug, PartialEq, Eq)]
 pub struct Assignment<'a> {
     version: i16,
-    /// The partitions.
+    /// The partitions that the member may read, by topic.
     pub topics: NamedPartitions<'a>,
     rest: &'a [u8],
 }

@@ -127,6 +127,7 @@ impl SchemaCache {
                 wanted.splice(..0, references);
             }
         }
+
         let parse = move || {
             let schema = Schema::parse(stored.format.parse()?, &stored.text, &sources)?;
             Ok(Parsed { stored, schema })
@@ -158,6 +159,7 @@ impl SchemaCache {
                 }
             },
         };
+
         let live = stored.iter().flatten().filter(|version| !version.deleted);
         let latest = live.clone().max_by_key(|version| version.version).map(|version| version.id);
         let versions = Versions { ids: live.map(|version| version.id).collect(), latest, read_at: asked };
@@ -196,6 +198,7 @@ impl SchemaCache {
             Ok(id) => return Ok(Err(format!("schema {id} is not one of its versions"))),
             Err(mismatch) => return Ok(Err(mismatch.to_string())),
         };
+
         let parsed = self.get(id).await?;
         let validated = if data.len() <= INLINE_BYTES_MAX {
             parsed.schema.validate(data)
@@ -216,6 +219,7 @@ impl SchemaCache {
 
     async fn convert(&self, data: Vec<Option<Bytes>>) -> Result<Vec<Option<Bytes>>, Error> {
         let ids: BTreeSet<_> = data.iter().flatten().filter_map(|data| schema_id(data).ok()).collect();
+
         let mut schemas = BTreeMap::new();
         let mut last_id = None;
         let mut gap = Range::<String>::default();
@@ -236,6 +240,7 @@ impl SchemaCache {
                 schemas.insert(id, parsed);
             }
         }
+
         let convert = move |data: Bytes| schemas.get(&schema_id(&data).ok()?)?.schema.to_json(&data).ok();
         let mut bytes = 0;
         let within_limit = move |data: Option<Bytes>| {

@@ -63,6 +63,7 @@ pub(crate) async fn import(
     imported: Imported,
 ) -> Result<Version, Error> {
     registry.require_mode(subject, Mode::Import).await?;
+
     let kv = &registry.cache.kv;
     let id = imported.id;
     for _ in 0..ATTEMPTS {
@@ -74,6 +75,7 @@ pub(crate) async fn import(
         if is_taken && !ids.contains(&id) {
             return Err(Error::NotPermitted(format!("the id {id} already belongs to another schema")));
         }
+
         let added = imported.insert(subject, &mut versions)?;
         let mut txn = Txn::of(vec![Key::Subject(subject).put(&versions)]);
         txn.compare.push(Compare::changed(Key::Subject(subject).path(), revision));
@@ -88,6 +90,7 @@ pub(crate) async fn import(
                 txn.then.push(Key::Duplicates(&draft.hash).put(&ids.split_off(1)));
             }
         }
+
         if registry.commit(&txn).await? {
             return Ok(added);
         }

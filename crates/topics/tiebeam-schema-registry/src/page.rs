@@ -82,6 +82,7 @@ async fn detail(registry: Registry, context: &Context, address: &Address) -> Res
     let mode = registry.mode(subject).await?;
     let schema = registry.cache.get(shown.id).await?;
     let schema = &schema.stored;
+
     let facts = html! {
         dl.facts {
             dt { "Version" } dd { @for other in versions.iter().rev() {
@@ -97,6 +98,7 @@ async fn detail(registry: Registry, context: &Context, address: &Address) -> Res
             }
         }
     };
+
     // An update would change the version to which an open form applies.
     Ok(View::of("schemas", subject)
         .part("facts", facts)

@@ -147,6 +147,7 @@ impl Registry {
         if draft.parsed.schema.format() == Format::Avro {
             self.require_version(ClusterVersion::V4, "Avro")?;
         }
+
         let kv = &self.cache.kv;
         for _ in 0..ATTEMPTS {
             let (mut versions, revision) = self.read(subject).await?;
@@ -154,23 +155,31 @@ impl Registry {
             let (last_id, last_revision) = Key::LastId.get::<u32>(kv).await?;
             let ids = self.ids(draft).await?;
             let known = ids.first().copied();
-            if let Some(same) =
-                versions.iter().rev().filter(|of| !of.deleted).take(newest).find(|of| ids.contains(&of.id))
+
+            if let Some(same) = versions
+                .iter()
+                .rev()
+                .filter(|version| !version.deleted)
+                .take(newest)
+                .find(|version| ids.contains(&version.id))
             {
                 return Ok(*same);
             }
+
             self.require_mode(subject, Mode::ReadWrite).await?;
             check_room(subject, &versions)?;
             let conflicts = self.conflicts(subject, draft, &versions).await?;
             if !conflicts.is_empty() {
                 return Err(Error::Incompatible(conflicts));
             }
+
             let id = match known {
                 Some(id) => id,
                 None => next_id(last_id.unwrap_or(0), last_revision, kv.epoch().await?),
             };
             let added = Version { version: versions.last().map_or(1, |last| last.version + 1), id, deleted: false };
             versions.push(added);
+
             let mut txn = Txn::of(vec![Key::Subject(subject).put(&versions)]);
             txn.compare.push(Compare::changed(Key::Subject(subject).path(), revision));
             let schema = if known.is_none() { draft.store(id) } else { Vec::new() };
@@ -178,6 +187,7 @@ impl Registry {
                 self.require_version(ClusterVersion::V4, "the registration of schemas without a role")?;
                 charge(kv, user, &schema, &mut txn).await?;
             }
+
             if known.is_none() {
                 let now_ms = u64::try_from(self.cluster.clock().now_ms()).unwrap_or(0);
                 if let Some(wait) = wait_for(id, now_ms) {
@@ -187,6 +197,7 @@ impl Registry {
                 txn.then.extend(schema);
                 txn.then.extend([Key::Hash(&draft.hash).put(&id), Key::LastId.put(&id)]);
             }
+
             if self.commit(&txn).await? {
                 return Ok(added);
             }
@@ -222,11 +233,13 @@ impl Registry {
     pub(crate) async fn delete(&self, subject: &str, only: Option<u32>, is_permanent: bool) -> Result<Vec<u32>, Error> {
         self.check_writable(subject).await?;
         let (mut versions, revision) = self.read(subject).await?;
-        let is_meant = |of: &Version| only.is_none_or(|only| only == of.version) && (is_permanent || !of.deleted);
+        let is_meant =
+            |version: &Version| only.is_none_or(|only| only == version.version) && (is_permanent || !version.deleted);
         let meant: Vec<_> = versions.iter().copied().filter(is_meant).collect();
         if meant.is_empty() {
             return Err(Error::NoSubject(subject.to_owned()));
         }
+
         if is_permanent {
             for version in &meant {
                 if !version.deleted {
@@ -237,10 +250,13 @@ impl Registry {
                     return Err(Error::Referenced(version.version));
                 }
             }
-            versions.retain(|of| !is_meant(of));
+            versions.retain(|version| !is_meant(version));
         } else {
-            versions.iter_mut().filter(|of| is_meant(of)).for_each(|of| of.deleted = true);
+            for version in versions.iter_mut().filter(|version| is_meant(version)) {
+                version.deleted = true;
+            }
         }
+
         let key = Key::Subject(subject);
         let mut then: Vec<Op> = if versions.is_empty() {
             [key, Key::Compatibility(subject), Key::Mode(subject)].map(|key| Op::Delete(key.path().into())).into()
@@ -251,8 +267,9 @@ impl Registry {
             // No application may prune a later subject of this name.
             then.push(Op::Delete(owner_key("schemas", subject).into()));
         }
+
         if self.commit(&Txn { compare: vec![Compare::changed(key.path(), revision)], ..Txn::of(then) }).await? {
-            Ok(meant.iter().map(|of| of.version).collect())
+            Ok(meant.iter().map(|version| version.version).collect())
         } else {
             Err(Error::Unavailable("the subject was changed at the same time; hint: try again".to_owned()))
         }

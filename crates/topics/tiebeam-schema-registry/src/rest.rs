@@ -42,6 +42,7 @@ pub(crate) fn operations(registry: &Registry) -> Operations {
         .route("/config/{subject}", get(settings::config))
         .route("/mode", get(settings::mode))
         .route("/mode/{subject}", get(settings::mode));
+
     let registrations = Router::<Registry>::new().route("/subjects/{subject}/versions", post(register));
     let changes = Router::new()
         .route("/subjects/{subject}", delete(delete_subject))
@@ -50,9 +51,11 @@ pub(crate) fn operations(registry: &Registry) -> Operations {
         .route("/config/{subject}", put(settings::set_config).delete(settings::delete_config))
         .route("/mode", put(settings::set_mode))
         .route("/mode/{subject}", put(settings::set_mode).delete(settings::delete_mode));
+
     let nested = |routes: Router<Registry>| Router::new().nest(SCHEMA_REGISTRY_PATH, routes);
     let reads =
         nested(reads).route(SCHEMA_REGISTRY_PATH, get(root)).route(&format!("{SCHEMA_REGISTRY_PATH}/"), get(root));
+
     // Users without a role reach the first two, so each of their handlers takes a `Scope`.
     Operations::default()
         .with_foreign_acls(Role::Viewer, reads.with_state(registry.clone()))
@@ -176,10 +179,12 @@ async fn referenced_by(
     let is_number = number.parse::<u32>().is_ok();
     let target = scope.version(&subject, &number, is_number).await?;
     let cache = &scope.registry.cache;
+
     // Consoles ask this of each version that they show, and few are referred to.
     if Key::Referenced(&subject, target.version).get::<bool>(&cache.kv).await?.0.is_none() {
         return Ok(Json(json!([])));
     }
+
     let mut ids = BTreeSet::new();
     for (_, mut versions) in scope.subjects().await? {
         versions.retain(|version| query.lists(version.deleted));

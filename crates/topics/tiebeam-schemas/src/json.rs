@@ -30,11 +30,14 @@ impl JsonSchema {
         };
         let mut root = parse(text)?;
         root.sort_all_objects();
+
         let is_union = |text: &str| text.contains("anyOf") || text.contains("oneOf");
         let has_unions = is_union(text) || references.iter().any(|source| is_union(&source.text));
+
         let references = references.iter().map(|source| Ok((source.name.clone(), parse(&source.text)?)));
         let references = Documents(references.collect::<Result<_, InvalidSchema>>()?);
         chains::check(&root, &references)?;
+
         // Serializers don't check `format`, and a topic must take what they write.
         let mut options = jsonschema::options().with_retriever(references.clone()).should_validate_formats(false);
         if root.get("$schema").is_none() {

@@ -106,15 +106,18 @@ impl FileResolver for Sources {
                 None => GoogleFileResolver::new().open_file(name),
             };
         };
+
         // Each statement of a text has a character that base64 lacks.
         let Ok(mut descriptor) = STANDARD.decode(text.trim()) else {
             check_brackets(text).map_err(protox::Error::new)?;
             return File::from_source(name, text);
         };
+
         // Compilers leave none of these, and nothing would bound their nesting.
         if decode_descriptor(&descriptor).is_ok_and(|decoded| has_uninterpreted_options(&decoded)) {
             return Err(protox::Error::new(InvalidSchema::new("its descriptor has uninterpreted options")));
         }
+
         // The last value of a field counts, and field 1 is the name.
         string::encode(1, &name.to_owned(), &mut descriptor);
         File::decode_file_descriptor_proto(&*descriptor).map_err(|error| {
@@ -161,6 +164,7 @@ fn check_brackets(text: &str) -> Result<(), InvalidSchema> {
             }
             _ => {}
         }
+
         if dots > BRACKETS_MAX {
             return Err(InvalidSchema::new(format!("one of its names has more than {BRACKETS_MAX} dots")));
         }

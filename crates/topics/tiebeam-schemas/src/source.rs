@@ -53,6 +53,6 @@ impl FromStr for Format {
 pub struct Source {
     /// The name in the `import` or the `$ref`. Avro finds types by the names in the text instead.
     pub name: String,
-    /// The schema.
+    /// The schema, in the same format as the one that refers to it.
     pub text: String,
 }

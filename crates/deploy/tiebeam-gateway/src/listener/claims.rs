@@ -89,6 +89,7 @@ async fn maintain_file(state: &State) {
         state.is_restored.store(true, Ordering::Relaxed);
         state.set_claims(claims.clone());
     }
+
     let mut tables = state.table.subscribe();
     let mut is_failing = false;
     loop {
@@ -97,6 +98,7 @@ async fn maintain_file(state: &State) {
             let _ = tables.changed().await;
             continue;
         };
+
         let dir = state.config.dir.clone();
         let claims = table.claims.clone();
         let written = tiebeam_world::blocking_io(move || write(&dir, &claims).map(|()| claims)).await;

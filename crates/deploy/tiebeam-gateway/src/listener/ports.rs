@@ -70,6 +70,7 @@ impl OpenPorts {
                 offered = self.offered(&table);
             }
             self.announce(offered);
+
             tokio::select! {
                 _ = tables.changed() => {}
                 _ = phases.changed() => {}
@@ -81,10 +82,12 @@ impl OpenPorts {
     /// Opens the claimed ports, and closes the others. Their connections end with their instances.
     fn open(&mut self, host: IpAddr, table: &Table) {
         self.accepting.retain(|port, _| table.ports.contains_key(port));
+
         let cluster = &self.state.context.cluster;
         let now = tiebeam_world::now();
         let failed_before = std::mem::take(&mut self.failing_since);
         let mut closed = BTreeMap::new();
+
         let missing: Vec<_> = table.ports.iter().filter(|(port, _)| !self.accepting.contains_key(port)).collect();
         for (&port, service) in missing {
             let address = SocketAddr::new(host, port);
@@ -103,6 +106,7 @@ impl OpenPorts {
                 }
             }
         }
+
         *lock(&self.state.closed_ports) = closed;
     }
 

@@ -60,8 +60,10 @@ impl Session {
         let version = request.version();
         self.connection.needs_reset.store(version == Version::HTTP_10, Ordering::Relaxed);
         let running = self.connection.begin_request();
+
         let mut answer = self.route(request.map(Body::new)).await.unwrap_or_else(refusal);
         answer.body_mut()._running = Some(running);
+
         if answer.status() == StatusCode::SWITCHING_PROTOCOLS
             && let Some(call) = answer.body_mut().call.take()
         {
@@ -87,22 +89,26 @@ impl Session {
         if self.peer.transport == Transport::HttpToHttps {
             return Err(Problem::invalid("this address serves HTTPS; hint: use https:// instead of http://"));
         }
+
         let mut table = self.state.table();
         if table.is_none() {
             Box::pin(claims::wait_for_table(&self.state, TABLE_TIMEOUT)).await;
             table = self.state.table();
         }
         let table = table.ok_or_else(|| Problem::unavailable(NO_TABLE))?;
+
         let host = host(&request).ok_or_else(|| Problem::invalid("the request needs one valid header Host"))?;
         let Some(route) = table.find(host.to_str().unwrap_or_default(), request.uri().path()) else {
             self.state.unrouted.fetch_add(1, Ordering::Relaxed);
             let path = request.uri().path();
             return Err(Problem::not_found(format!("no deployment exposes the path {path:?} at the host {host:?}")));
         };
+
         let Some(mut call) = self.state.connections.begin_call(&route.service.calls) else {
             route.service.count_response(StatusCode::SERVICE_UNAVAILABLE);
             return Ok(overloaded(self.state.config.connections_max));
         };
+
         let method = request.method().clone();
         let mut answer = self.forward(route, host, request).await.unwrap_or_else(refusal);
         if is_subscription(&method, answer.headers()) {
@@ -133,16 +139,19 @@ impl Session {
         if has_prefix && has_parent_segment(request.uri().path()) {
             return Err(Problem::invalid(format!("the path has the segment .., which may leave {}", claim.prefix)));
         }
+
         let headers = request.headers_mut();
         // First, since a client could name the headers that follow in `Connection`.
         proxy::remove_hop_by_hop(headers);
         headers.insert(header::HOST, host.clone());
         let client = self.peer.describe(headers, host.clone(), &self.state.config.trusted_proxies);
+
         let mut token = None;
         if !claim.public {
             token = Some(Box::pin(self.authorize(&service.name, client, &mut request)).await?);
         }
         credentials::remove_from_request(request.headers_mut());
+
         let strips_prefix = has_prefix && claim.strip_prefix;
         if strips_prefix {
             if let Some(redirect) = redirect_to_slash(&request, &claim.prefix) {
@@ -150,14 +159,17 @@ impl Session {
             }
             strip_prefix(&mut request, &claim.prefix).map_err(Problem::invalid)?;
         }
+
         let mut answer = match service.client.proxy(request).await {
             Ok(response) => response.map(|body| AnswerBody::new(Body::new(body))),
             Err(error) => return Ok(proxy::error_response(&error).map(AnswerBody::new)),
         };
+
         credentials::remove_from_response(answer.headers_mut());
         if strips_prefix {
             crate::routes::prefix_location(answer.headers_mut(), &claim.prefix, host.to_str().ok());
         }
+
         if let Some(token) = token.filter(|_| may_be_endless(&answer)) {
             let revoked = wait_for_revocation(Arc::clone(&self.state), token, client, service.name.clone());
             answer.body_mut().revoked = Some(Box::pin(revoked));

@@ -61,6 +61,7 @@ pub(super) async fn serve(state: Arc<State>, socket: HttpSocket) {
         .max_send_buf_size(HEAD_BYTES_MAX as usize)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(4 * STREAM_WINDOW_BYTES);
+
     let server = Arc::new(Server { state, tls: socket.tls, http });
     let refusals = Refusals::new(REFUSALS_MAX);
     while let Some((stream, from)) = sockets::accept(&server.state, &socket.listener).await {
@@ -79,6 +80,7 @@ impl Server {
     async fn serve(self: Arc<Self>, stream: TcpStream, from: SocketAddr, slot: Slot) {
         // The connection also works without this option.
         let _ = setsockopt(&stream, sockopt::TcpUserTimeout, &UNACKNOWLEDGED_TIMEOUT_MS);
+
         let connection = Arc::clone(&slot.connection);
         let opened = tokio::select! {
             biased;
@@ -86,17 +88,20 @@ impl Server {
             () = poll_fn(|cx| connection.poll_closing(cx)) => None,
         };
         let Some((stream, transport)) = opened else { return };
+
         let peer = Peer::new(from.ip(), transport, &self.state.config.trusted_proxies);
         let session = Arc::new(Session { state: Arc::clone(&self.state), connection: Arc::clone(&connection), peer });
         let service = service_fn(move |request| Arc::clone(&session).answer(request).map(Ok::<_, Infallible>));
         let stream = TokioIo::new(ClientStream::new(stream, slot));
         let mut serving = pin!(self.http.serve_connection_with_upgrades(stream, service));
+
         // An error means that the client has disconnected or sent invalid HTTP, or that an answer was cut.
         tokio::select! {
             biased;
             _ = serving.as_mut() => return,
             () = poll_fn(|cx| connection.poll_closing(cx)) => {}
         }
+
         serving.as_mut().graceful_shutdown();
         tokio::select! {
             biased;

@@ -59,6 +59,7 @@ impl Table {
             table.ports.extend(claimed.tcp_ports.iter().map(|port| (*port, Arc::clone(&service))));
             table.services.insert(name.clone(), service);
         }
+
         for routes in table.by_host.values_mut().chain([&mut table.any_host]) {
             routes.sort_by_key(|route| Reverse(route.claim.prefix.len()));
         }

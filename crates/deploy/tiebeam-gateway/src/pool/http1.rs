@@ -94,6 +94,7 @@ impl Http1Pool {
             // Otherwise hyper leaves out the body of a GET.
             request.headers_mut().insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
         }
+
         let mut response = pin!(unconstrained(connection.sender.try_send_request(request)));
         let mut ended = None;
         let response = poll_fn(|cx| {
@@ -104,6 +105,7 @@ impl Http1Pool {
             Some(_) => Failure::Busy("it closed the connection before the request".to_owned()),
             None => Failure::Lost(format!("its connection ended: {}", error_chain(&error.into_error()))),
         })?;
+
         let (head, body) = response.into_parts();
         let content = if head.status == StatusCode::SWITCHING_PROTOCOLS {
             let parts = ended.or_else(|| connection.end());

@@ -42,6 +42,7 @@ impl Http2Pool {
         move_host_to_uri(&mut request).ok_or_else(|| Failure::Invalid("its header Host is invalid".to_owned()))?;
         let connection = self.connection(address).await?;
         on_connected();
+
         let mut sender = SendRequest::clone(&connection);
         let mut error = match sender.try_send_request(request.map(|body| body.begin())).await {
             Ok(response) => {
@@ -54,6 +55,7 @@ impl Http2Pool {
             }
             Err(error) => error,
         };
+
         // The server may be closing the connection. Requests that run on it continue.
         self.0.lock().await.retain(|other| !Arc::ptr_eq(other, &connection));
         let was_sent = error.take_message().is_none();

@@ -47,12 +47,14 @@ impl HttpBody for ProxyBody {
             // Only the text is kept. Hyper would pass on a code of HTTP/2 among the sources, which may say "no error".
             return Poll::Ready(frame).map_err(|error| io::Error::other(error_chain(&error)));
         }
+
         let timeout = this.idle_timeout;
         let idle = this.idle.get_or_insert_with(|| {
             let upload = this.upload.clone();
             async move { upload.stalled(tiebeam_world::now() + timeout, timeout).await }.boxed()
         });
         ready!(idle.poll_unpin(cx));
+
         this.idle = None;
         let reason = format!("the instance sent nothing for {timeout:?}");
         Poll::Ready(Some(Err(io::Error::new(io::ErrorKind::TimedOut, reason))))

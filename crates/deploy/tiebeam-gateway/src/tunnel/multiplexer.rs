@@ -126,6 +126,7 @@ impl Tunnels {
         if let Some(known) = known {
             return known;
         }
+
         let new = Arc::new(Multiplexer {
             peer: peer.clone(),
             lane: peer.lane(LANE),
@@ -135,6 +136,7 @@ impl Tunnels {
             queued: Notify::new(),
             growth_budget: Arc::clone(&self.growth_budget),
         });
+
         let first = Arc::clone(lock(&self.by_connection).entry(id).or_insert_with(|| Arc::clone(&new)));
         if Arc::ptr_eq(&first, &new) {
             let by_connection = Arc::clone(&self.by_connection);

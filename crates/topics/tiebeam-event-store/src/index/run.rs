@@ -76,16 +76,21 @@ impl OpenRun {
         if self.block_bytes.is_none() {
             self.blocks.push(Block { offsets: offset..offset, earliest_ms: i64::MAX, latest_ms: i64::MIN });
         }
+
         let number = self.blocks.len() - 1;
         let block = &mut self.blocks[number];
         let bytes = self.block_bytes.unwrap_or(0) + json.len();
         block.offsets.end = offset + 1;
         self.offsets.end = offset + 1;
+
         if let Some(event) = Fields::parse(json) {
             block.earliest_ms = block.earliest_ms.min(event.at_ms);
             block.latest_ms = block.latest_ms.max(event.at_ms);
-            event.terms().for_each(|term| self.postings.push((term, number as u8)));
+            for term in event.terms() {
+                self.postings.push((term, number as u8));
+            }
         }
+
         self.block_bytes = (bytes < BLOCK_BYTES && offset + 1 - block.offsets.start < BLOCK_EVENTS).then_some(bytes);
         if self.block_bytes.is_none() {
             let mut added = self.postings.split_off(self.closed);

@@ -55,7 +55,7 @@ pub struct JoinAnswer {
 /// A member as the leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinedMember {
-    /// Its id.
+    /// The id by which the leader addresses the member's assignment.
     pub id: String,
     /// The name of a static member.
     pub instance: Option<String>,
@@ -66,7 +66,7 @@ pub struct JoinedMember {
 /// A member as administrators see it.
 #[derive(Clone, Debug)]
 pub struct MemberView<'a> {
-    /// Its id.
+    /// The id that the coordinator gave the member. A static member gets a new one with each restart.
     pub id: &'a str,
     /// The name of a static member.
     pub instance: Option<&'a str>,

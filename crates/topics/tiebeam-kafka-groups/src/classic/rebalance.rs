@@ -24,6 +24,7 @@ impl ClassicGroup {
         if join.protocols.is_empty() || !self.has_common_protocol(&join) {
             return refuse(ResponseError::InconsistentGroupProtocol);
         }
+
         let known = join.instance.as_deref().and_then(|instance| self.id_of_instance(instance));
         match known {
             // A static member has restarted. It gets a new id, and the old one is fenced.
@@ -31,10 +32,12 @@ impl ClassicGroup {
             Some(old) if old != join.member => return refuse(ResponseError::FencedInstanceId),
             _ => {}
         }
+
         let is_member = self.members.contains_key(&join.member);
         if !is_member && self.members.len() + self.expected.len() >= MEMBERS_MAX {
             return refuse(ResponseError::GroupMaxSizeReached);
         }
+
         if join.member.is_empty() {
             join.member = std::mem::take(&mut join.new_id);
             if join.must_know_id && join.instance.is_none() {
@@ -44,6 +47,7 @@ impl ClassicGroup {
         } else if !is_member && self.expected.remove(&join.member).is_none() {
             return refuse(ResponseError::UnknownMemberId);
         }
+
         let id = join.member.clone();
         let is_leader = self.leader == id;
         let unchanged = self.members.get(&id).is_some_and(|member| member.protocols == join.protocols);
@@ -53,6 +57,7 @@ impl ClassicGroup {
             State::Stable if unchanged && !is_leader => return self.repeat_join_answer(now, ticket, &id),
             _ => {}
         }
+
         self.protocol_type.clone_from(&join.protocol_type);
         self.upsert_member(now, ticket, id, join);
         self.rebalance(now);
@@ -92,10 +97,15 @@ impl ClassicGroup {
         let Some(mut member) = self.members.remove(old) else {
             return Err(Answer::JoinRefused(ResponseError::UnknownMemberId, String::new()));
         };
+
         let fenced = ResponseError::FencedInstanceId;
-        let joining = member.joining.take().map(|before| (before, Answer::JoinRefused(fenced, String::new())));
-        let syncing = member.syncing.take().map(|before| (before, Answer::Sync(Err(fenced))));
-        self.answers.extend(joining.into_iter().chain(syncing));
+        if let Some(waiting) = member.joining.take() {
+            self.answers.push((waiting, Answer::JoinRefused(fenced, String::new())));
+        }
+        if let Some(waiting) = member.syncing.take() {
+            self.answers.push((waiting, Answer::Sync(Err(fenced))));
+        }
+
         let unchanged = self.wants_the_same(&member, &join);
         self.members.insert(id.clone(), member);
         self.is_changed = true;
@@ -112,6 +122,7 @@ impl ClassicGroup {
             }
             return Ok(());
         }
+
         if was_leader {
             self.leader.clone_from(&id);
         }
@@ -190,24 +201,29 @@ impl ClassicGroup {
         if now < until && (now < from || !self.all_joined()) {
             return;
         }
+
         // Static members stay until their session ends.
         self.members.retain(|_, member| member.joining.is_some() || member.instance.is_some());
         if self.members.values().all(|member| member.joining.is_none()) {
             self.members.clear();
         }
+
         self.generation = self.generation.wrapping_add(1).max(1);
         self.is_changed = true;
-        let Some(first) = self.members.iter().find(|(_, member)| member.joining.is_some()) else {
+        let Some((first_joined, _)) = self.members.iter().find(|(_, member)| member.joining.is_some()) else {
             self.state = State::Empty;
-            (self.leader, self.protocol) = Default::default();
+            self.leader = String::new();
+            self.protocol = String::new();
             return;
         };
         if self.members.get(&self.leader).is_none_or(|leader| leader.joining.is_none()) {
-            self.leader = first.0.clone();
+            self.leader = first_joined.clone();
         }
+
         self.protocol = self.elect_protocol();
         let timeout = self.members.values().map(|member| member.rebalance_timeout).max().unwrap_or_default();
         self.state = State::Syncing { until: now + timeout };
+
         let joined: Vec<(String, Ticket)> =
             self.members.iter_mut().filter_map(|(id, member)| Some((id.clone(), member.joining.take()?))).collect();
         for (id, ticket) in joined {

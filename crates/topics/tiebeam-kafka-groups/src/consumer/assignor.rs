@@ -76,17 +76,24 @@ impl<'a> Uniform<'a> {
         let assigned = vec![BTreeMap::new(); members.len()];
         let loads = vec![0; members.len()];
         let mut this = Self { members, assigned, loads, by_load: (0..members.len()).map(|at| (0, at)).collect() };
+
         let all = topics.iter().flat_map(|topic| (0..topic.partitions).map(|number| (topic.id, number)));
         let mut free: Partitions = all.collect();
-        for (at, member) in members.iter().enumerate() {
-            let kept = member.before.iter().filter(|kept| member.topics.contains(&kept.0) && free.remove(*kept));
-            kept.for_each(|partition| this.add(at, *partition));
+        for (index, member) in members.iter().enumerate() {
+            for partition in member.before {
+                let (topic, _) = partition;
+                if member.topics.contains(topic) && free.remove(partition) {
+                    this.add(index, *partition);
+                }
+            }
         }
+
         for partition in free {
             if let Some(&(_, at)) = this.by_load.iter().find(|(_, at)| members[*at].topics.contains(&partition.0)) {
                 this.add(at, partition);
             }
         }
+
         // This ends, since each move lowers the sum of the squared loads.
         while this.balance() {}
         let flatten = |(topic, numbers): (TopicId, Vec<i32>)| numbers.into_iter().map(move |number| (topic, number));

@@ -14,7 +14,7 @@ pub struct TopicId(
 /// A topic that exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Topic {
-    /// Its id.
+    /// The id by which assignments name the topic.
     pub id: TopicId,
     /// The number of its partitions.
     pub partitions: i32,
@@ -30,7 +30,9 @@ pub type Partitions = BTreeSet<Partition>;
 #[must_use]
 pub fn by_topic(partitions: &Partitions) -> BTreeMap<TopicId, Vec<i32>> {
     let mut topics: BTreeMap<TopicId, Vec<i32>> = BTreeMap::new();
-    partitions.iter().for_each(|(topic, number)| topics.entry(*topic).or_default().push(*number));
+    for (topic, number) in partitions {
+        topics.entry(*topic).or_default().push(*number);
+    }
     topics
 }
 

@@ -18,7 +18,7 @@ const PARTITION_BYTES: usize = 2 * size_of::<Partition>();
 pub struct Member {
     /// The name of a static member.
     pub instance: Option<String>,
-    /// Its rack.
+    /// The client's `client.rack`, if it has one. It is only shown; no assignor reads it.
     pub rack: Option<String>,
     /// The client's id, which it chooses itself.
     pub client: String,
@@ -111,6 +111,7 @@ impl Member {
     pub(super) fn update(&mut self, now: Instant, beat: &Heartbeat) -> Update {
         self.last_contact = now;
         self.sent_epoch = beat.epoch;
+
         // A first heartbeat resets the fields that it omits, so a restarted member inherits none.
         let is_first = beat.epoch == JOIN_EPOCH;
         let topics = beat.topics.clone().or_else(|| is_first.then(BTreeSet::new));
@@ -118,11 +119,13 @@ impl Member {
         let subscription = replace(&mut self.subscription.topics, topics)
             | replace(&mut self.subscription.pattern, (is_first || beat.pattern.is_some()).then_some(pattern))
             | replace(&mut self.assignor, (is_first || beat.assignor.is_some()).then_some(beat.assignor));
+
         let details = replace(&mut self.rack, beat.rack.clone().map(Some))
             | replace(&mut self.client, Some(beat.client.clone()))
             | replace(&mut self.host, Some(beat.host.clone()))
             | replace(&mut self.session_timeout, Some(beat.session_timeout))
             | replace(&mut self.rebalance_timeout, beat.rebalance_timeout);
+
         match (subscription, details) {
             (true, _) => Update::Subscription,
             (false, true) => Update::Details,

@@ -47,6 +47,7 @@ impl ConsumerGroup {
         if !is_new && instance.and_then(|instance| self.id_of_instance(instance)).is_some_and(|id| id != join.member) {
             return Err(ResponseError::FencedInstanceId);
         }
+
         let (protocol, metadata) = join.protocols.first().ok_or(ResponseError::InconsistentGroupProtocol)?;
         let view = MemberView {
             id: if is_new { &join.new_id } else { &join.member },
@@ -58,6 +59,7 @@ impl ConsumerGroup {
             metadata: metadata.clone(),
             assignment: Bytes::new(),
         };
+
         let beat = as_heartbeat(&view, &join.protocol_type, protocol, catalog);
         let beat = beat.ok_or(ResponseError::InconsistentGroupProtocol)?;
         if is_new && join.must_know_id && instance.is_none() { Err(ResponseError::MemberIdRequired) } else { Ok(beat) }

@@ -114,7 +114,8 @@ impl World {
         let mut world = Self { stored: Group::default().encode(), ..Self::default() };
         TOPICS.into_iter().for_each(|topic| world.topics.set(topic, 3));
         for at in 0..CLIENTS {
-            (world.clients[at].instance, world.clients[at].bits) = ((at < 2).then(|| format!("static-{at}")), 3);
+            world.clients[at].instance = (at < 2).then(|| format!("static-{at}"));
+            world.clients[at].bits = 3;
             world.restart(at);
         }
         world
@@ -141,12 +142,14 @@ impl World {
         let topics = &self.topics;
         let group = self.group.switch_to_consumer(now, topics).unwrap();
         let caller = |generation| Caller { member: &client.id, instance: client.instance.as_deref(), generation };
+
         if client.epoch != JOIN_EPOCH && !client.must_repeat {
             assert_eq!(
                 group.heartbeat_classic(now, caller(client.epoch), topics).err()?,
                 ResponseError::RebalanceInProgress
             );
         }
+
         let name = |id| TOPICS.into_iter().find(|name| topics.find(name).is_some_and(|topic| topic.id == id));
         let owned = by_topic(&(&client.reading | &client.granted)).into_iter();
         // An assignment has the same list between its version and its user data.
@@ -161,9 +164,11 @@ impl World {
             protocols: vec![("sticky".to_owned(), [&client.subscription(), &owned[2..]].concat().into())],
             ..Join::default()
         };
+
         let beat = group.translate_join(&join, topics).unwrap();
         let generation = group.join_classic(now, beat, topics).unwrap().generation;
         let synced = group.sync_classic(now, caller(generation)).unwrap();
+
         let assigned = Assignment::decode(&synced.assignment).unwrap().topics.into_iter();
         let with_ids =
             assigned.flat_map(|(name, all)| all.into_iter().map(move |n| (topics.find(name).unwrap().id, n)));
@@ -173,9 +178,11 @@ impl World {
     fn run(&mut self, event: &Event) {
         match *event {
             Event::Heartbeat(at) if self.clients[at].is_classic => {
-                if let Some(synced) = self.send_classic(at) {
+                if let Some((epoch, granted)) = self.send_classic(at) {
                     let client = &mut self.clients[at];
-                    ((client.epoch, client.granted), client.must_repeat) = (synced, false);
+                    client.epoch = epoch;
+                    client.granted = granted;
+                    client.must_repeat = false;
                 }
             }
             Event::HeartbeatWithLostAnswer(at) if self.clients[at].is_classic => {
@@ -230,9 +237,11 @@ impl World {
             Event::Wait(seconds) => self.wait(Duration::from_secs(seconds)),
             Event::Failover => self.group = Group::decode(&self.stored, self.now).unwrap(),
         }
+
         if self.group.take_change() {
             self.stored = self.group.encode();
         }
+
         let all: Vec<Partition> = self.clients.iter().flat_map(|client| &client.reading | &client.granted).collect();
         assert_eq!(all.iter().collect::<BTreeSet<_>>().len(), all.len(), "a partition has two readers: {self:#?}");
     }

@@ -36,6 +36,7 @@ impl Comparison<'_> {
         if self.is_cut_short {
             return Vec::new();
         }
+
         self.depth += 1;
         let reasons = match (read, written) {
             (_, Type::Union(branches)) => {
@@ -89,11 +90,13 @@ impl Comparison<'_> {
         let pair = (read, written);
         let Self { reader, writer, .. } = *self;
         let Named { name, definition, .. } = &reader.named[read];
+
         match self.verdicts.get(&pair) {
             Some(true) => return Vec::new(),
             Some(false) => return vec![format!("{place} can't be read as {name}")],
             None => {}
         }
+
         self.verdicts.insert(pair, true);
         let reasons = match (definition, &writer.named[written].definition) {
             (Definition::Record(read), Definition::Record(written)) => self.fields(name, read, written),
@@ -105,8 +108,11 @@ impl Comparison<'_> {
                 lacking.map(|symbol| format!("the reader's enum {name} lacks {symbol}, and has no default")).collect()
             }
             (Definition::Fixed { size: read, .. }, Definition::Fixed { size: written, .. }) => {
-                let reason = || format!("{place} is written with {written} bytes and read with {read}");
-                (read != written).then(reason).into_iter().collect()
+                if read == written {
+                    Vec::new()
+                } else {
+                    vec![format!("{place} is written with {written} bytes and read with {read}")]
+                }
             }
             _ => vec![format!("{place} is written as another kind of type than the reader's {name}")],
         };

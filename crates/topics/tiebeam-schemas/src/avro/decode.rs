@@ -50,6 +50,7 @@ impl<'a> Decoder<'a> {
         self.budget.spend(1, at)?;
         let layout = self.layout;
         let wrong = || at.mismatch(format!("has no valid {}", layout.name_of(schema)));
+
         match schema {
             Type::Null => self.write("null"),
             Type::Boolean => self.boolean().ok_or_else(wrong)?,
@@ -93,6 +94,7 @@ impl<'a> Decoder<'a> {
                 Definition::Fixed { size, decimal } => self.bytes(*size, *decimal).ok_or_else(wrong)?,
             },
         }
+
         if self.json.as_ref().is_some_and(|json| json.len() > JSON_BYTES_MAX) {
             return Err(Mismatch::new(format!("its JSON has more than {JSON_BYTES_MAX} bytes")));
         }
@@ -128,6 +130,7 @@ impl<'a> Decoder<'a> {
                 self.write(close);
                 return Ok(());
             }
+
             let size = if count < 0 { Some(self.size().ok_or_else(damaged)?) } else { None };
             let before = self.rest.len();
             for _ in 0..count.unsigned_abs() {

@@ -76,6 +76,7 @@ impl Document {
         if depth > DEPTH_MAX {
             return Err(InvalidSchema::new(format!("its types are nested more than {DEPTH_MAX} deep")));
         }
+
         let mut namespace = enclosing.to_owned();
         match schema {
             Value::String(name) if !PRIMITIVES.contains(&name.as_str()) => {
@@ -88,6 +89,7 @@ impl Document {
         for child in children(schema) {
             self.normalize(child, &namespace, depth + 1)?;
         }
+
         let is_wrapper = schema.as_object().is_some_and(|object| object.len() == 1);
         if is_wrapper && schema["type"].as_str().is_some_and(|name| PRIMITIVES.contains(&name)) {
             *schema = schema["type"].take();
@@ -128,6 +130,7 @@ fn prepare(schema: &mut Value, defined: &BTreeSet<String>) -> Result<(), Invalid
                 *name = hide_hyphens(name);
             }
             rename(object, "aliases", ALIASES);
+
             let fields = object.get_mut("fields").and_then(Value::as_array_mut).into_iter().flatten();
             for field in fields.filter_map(Value::as_object_mut) {
                 rename(field, "default", DEFAULT);
@@ -135,6 +138,7 @@ fn prepare(schema: &mut Value, defined: &BTreeSet<String>) -> Result<(), Invalid
             if kind(object) == "error" {
                 object.insert("type".to_owned(), "record".into());
             }
+
             // The other logical types are checked, compared and shown as the type that they annotate.
             let is_decimal = object.get("logicalType").and_then(Value::as_str) == Some("decimal");
             if !(is_decimal && matches!(kind(object), "bytes" | "fixed")) {
@@ -143,6 +147,7 @@ fn prepare(schema: &mut Value, defined: &BTreeSet<String>) -> Result<(), Invalid
         }
         _ => {}
     }
+
     children(schema).into_iter().try_for_each(|child| prepare(child, defined))
 }
 

@@ -42,6 +42,7 @@ impl<'a> Encoder<'a> {
         self.budget.spend(1 + value.as_str().map_or(0, str::len) / BYTES_PER_VALUE, at)?;
         let layout = self.layout;
         let wrong = || at.mismatch(format!("has no valid {}", layout.name_of(schema)));
+
         match schema {
             Type::Null => value.as_null().ok_or_else(wrong)?,
             Type::Boolean => self.output.push(u8::from(value.as_bool().ok_or_else(wrong)?)),
@@ -110,6 +111,7 @@ impl<'a> Encoder<'a> {
         {
             return Err(Mismatch::new(format!("record {name} has no field {unknown:.100}")));
         }
+
         for field in fields {
             let at = at.field(name, &field.name);
             match (members.get(&field.name), &field.default, &field.schema) {
@@ -134,12 +136,14 @@ impl<'a> Encoder<'a> {
         if value.is_object() && !self.is_in_default && self.layout.is_ambiguous(branches) {
             return self.only_branch(branches, value, at);
         }
+
         let fitting = (0..branches.len()).filter(|index| (branches[*index] == Type::Null) == value.is_null());
         let mut candidates: Vec<_> = fitting.map(|index| (index, value)).collect();
         if !self.is_in_default {
             candidates.sort_by_key(|(index, _)| precedence(&branches[*index], value));
         }
         candidates.extend(self.named_branch(branches, value));
+
         let start = self.output.len();
         for (index, value) in &candidates {
             self.size(*index);
@@ -158,6 +162,7 @@ impl<'a> Encoder<'a> {
             self.size(index);
             return self.value(&branches[index], inner, at);
         }
+
         let mut is_written = false;
         for (index, branch) in branches.iter().enumerate() {
             let start = self.output.len();

@@ -53,22 +53,25 @@ impl<'a> Chains<'a> {
         if let Some(known) = self.lengths.get(&std::ptr::from_ref(value)) {
             return *known;
         }
+
         // The validator leaves a cycle when it meets a subschema again.
         self.lengths.insert(value, 0);
         let mut next = Vec::new();
         for (keyword, inner) in IN_PLACE.into_iter().filter_map(|keyword| Some((keyword, value.get(keyword)?))) {
             if inner.is_array() || keyword.starts_with("dependen") {
-                next.extend(children(inner).map(|inner| (inner, document)))
+                next.extend(children(inner).map(|inner| (inner, document)));
             } else {
-                next.push((inner, document))
+                next.push((inner, document));
             }
         }
+
         for reference in ["$ref", "$dynamicRef"].into_iter().filter_map(|keyword| value.get(keyword)?.as_str()) {
             match self.references.follow(reference, document) {
                 Some(target) => next.push(target),
                 None => _ = self.unfollowed.insert(reference),
             }
         }
+
         let longest = next.into_iter().map(|(inner, document)| 1 + self.length(inner, document, depth + 1)).max();
         self.lengths.insert(value, longest.unwrap_or(0));
         longest.unwrap_or(0)

@@ -125,12 +125,14 @@ impl Comparison {
         if self.is_cut_short || *reader.value == true || *writer.value == false || self.open.contains(&pair) {
             return Vec::new();
         }
+
         self.open.push(pair);
         if let (read, written @ Some(_)) | (read @ Some(_), written) = (reader.replacement(), writer.replacement()) {
             let reasons = self.compare(read.unwrap_or(reader), written.unwrap_or(writer), path);
             self.open.pop();
             return reasons;
         }
+
         let mut reasons = self.keywords(reader, writer, path);
         // The writer's values also match the subschemas that it combines.
         if let Some(target) = writer.target().filter(|_| !reasons.is_empty()) {
@@ -144,6 +146,7 @@ impl Comparison {
                 reasons.clear();
             }
         }
+
         self.open.pop();
         reasons
     }
@@ -152,6 +155,7 @@ impl Comparison {
         if *reader.value == false {
             return vec![format!("{path} may be written, but the reader forbids it")];
         }
+
         let mut reasons: Vec<_> = constraints(reader, writer).iter().map(|why| format!("{path} {why}")).collect();
         match (reader.target(), reader.get("$ref")) {
             (Some(target), _) => reasons.extend(self.compare(target, writer.target().unwrap_or(writer), path)),
@@ -160,37 +164,45 @@ impl Comparison {
             }
             _ => {}
         }
+
         // The reader must exclude no more than the writer does.
         if let Some(excluded) = reader.get("not")
             && (writer.get("not").is_none() || !self.compare(writer.child("not"), reader.at(excluded), path).is_empty())
         {
             reasons.push(format!("{path} has another not in the reader"));
         }
+
         for keyword in EXACT {
             let Some(value) = reader.get(keyword) else { continue };
             if writer.get(keyword) != Some(value) || !self.has_same_targets(reader.at(value), writer) {
                 reasons.push(format!("{path} has another {keyword} in the reader"));
             }
         }
+
         // What these limit depends on all other keywords.
         if ["unevaluatedItems", "unevaluatedProperties"].iter().any(|keyword| reader.get(keyword).is_some())
             && (reader.value != writer.value || !self.has_same_targets(reader, writer))
         {
             reasons.push(format!("{path} limits unevaluated members in the reader, so it can't change"));
         }
+
         reasons.extend(self.items(reader, writer, path));
         reasons.extend(self.dependencies(reader, writer, path));
         for member in reader.list("allOf").unwrap_or_default() {
             reasons.extend(self.compare(reader.at(member), writer, path));
         }
+
         for members in ["anyOf", "oneOf"].into_iter().filter_map(|keyword| reader.list(keyword)) {
             let mut accepts = |written: Node<'_>| {
                 members.iter().any(|member| self.compare(reader.at(member), written, path).is_empty())
             };
-            if !writer.union().is_some_and(|all| all.iter().all(|of| accepts(writer.at(of)))) && !accepts(writer) {
+            if !writer.union().is_some_and(|all| all.iter().all(|member| accepts(writer.at(member))))
+                && !accepts(writer)
+            {
                 reasons.push(format!("{path} may be written in a form that none of the reader's alternatives has"));
             }
         }
+
         reasons.extend(self.undeclared_properties(reader, writer, path));
         reasons.extend(self.properties(reader, writer, path));
         reasons.truncate(100);
@@ -238,10 +250,12 @@ impl Comparison {
         let mut others = vec![("any other property", writer.child("additionalProperties"))];
         let patterns = writer.members("patternProperties").into_iter();
         others.extend(patterns.filter(|(pattern, _)| reader.member("patternProperties", pattern).is_none()));
+
         let mut reasons = Vec::new();
         for (names, written) in &others {
             reasons.extend(self.compare(read_others, *written, &format!("{path}/({names})")));
         }
+
         for (pattern, read) in reader.members("patternProperties") {
             let path = format!("{path}/({pattern})");
             match writer.member("patternProperties", pattern) {
@@ -256,12 +270,14 @@ impl Comparison {
 
     fn properties(&mut self, reader: Node<'_>, writer: Node<'_>, path: &str) -> Vec<String> {
         let declared = [reader.get("properties"), writer.get("properties")].into_iter().flatten();
-        let names: BTreeSet<_> = declared.filter_map(Value::as_object).flat_map(|of| of.keys()).collect();
+        let names: BTreeSet<_> =
+            declared.filter_map(Value::as_object).flat_map(|properties| properties.keys()).collect();
         let mut reasons = Vec::new();
         for name in names {
             let path = format!("{path}/{name}");
             let written = self.subschemas_of(writer, name);
             let is_open = writer.member("properties", name).is_none() && written.iter().all(|node| *node.value == true);
+
             for read in self.subschemas_of(reader, name) {
                 // The value matches all of the writer's subschemas, so one that the reader accepts is enough.
                 let found = written.iter().map(|written| self.compare(read, *written, &path)).min_by_key(Vec::len);
@@ -327,30 +343,36 @@ fn constraints(reader: Node<'_>, writer: Node<'_>) -> Vec<String> {
             reasons.push(format!("is written as {written} and read as {}", reader.child("type").value));
         }
     }
+
     if let Some(values) = reader.values() {
         match writer.values().map(|written| written.iter().find(|value| !values.contains(value))) {
             None => reasons.push("has a list of values only in the reader".to_owned()),
             Some(lacking) => reasons.extend(lacking.map(|value| format!("may be {value}, which the reader refuses"))),
         }
     }
+
     for (keywords, sign) in [(LOWER_BOUNDS, 1.0), (UPPER_BOUNDS, -1.0)] {
         for keyword in keywords {
-            let (Some(read), written) = (reader.get(keyword), writer.get(keyword)) else { continue };
+            let Some(read) = reader.get(keyword) else { continue };
+            let written = writer.get(keyword);
             let bounds = read.as_f64().zip(written.and_then(Value::as_f64));
             if written != Some(read) && !bounds.is_some_and(|(read, written)| sign * read <= sign * written) {
                 reasons.push(format!("has a stricter {keyword} in the reader: {read}"));
             }
         }
     }
+
     if let Some(factor) = reader.get("multipleOf")
         && !writer.get("multipleOf").is_some_and(|written| is_multiple(written, factor))
     {
         reasons.push(format!("has a stricter multipleOf in the reader: {factor}"));
     }
+
     let is_unique = |node: Node<'_>| node.get("uniqueItems").and_then(Value::as_bool) == Some(true);
     if is_unique(reader) && !is_unique(writer) {
         reasons.push("has uniqueItems only in the reader".to_owned());
     }
+
     let has_default = |name: &str| reader.member("properties", name).is_some_and(|node| node.get("default").is_some());
     let written: BTreeSet<_> = writer.list("required").unwrap_or_default().iter().filter_map(Value::as_str).collect();
     let required = reader.list("required").unwrap_or_default().iter().filter_map(Value::as_str);

@@ -12,6 +12,7 @@ pub(super) fn files(reader: &FileDescriptor, writer: &FileDescriptor) -> Vec<Str
     if read != written {
         return vec![format!("the package is written as {written:?} and read as {read:?}")];
     }
+
     let mut reasons = Vec::new();
     let mut pairs = Vec::new();
     let mut declared: Vec<_> = writer.messages().collect();
@@ -22,11 +23,12 @@ pub(super) fn files(reader: &FileDescriptor, writer: &FileDescriptor) -> Vec<Str
             None => reasons.push(format!("the reader lacks the message {}", written.full_name())),
         }
     }
+
     // Fields lead to imported messages too, and may lead in circles.
     let mut compared = BTreeSet::new();
     while let Some((read, written)) = pairs.pop() {
         if compared.insert((read.full_name().to_owned(), written.full_name().to_owned())) {
-            reasons.extend(read.fields().filter_map(|of| field(&of, written.get_field(of.number()), &mut pairs)));
+            reasons.extend(read.fields().filter_map(|read| field(&read, written.get_field(read.number()), &mut pairs)));
             let removed =
                 written.fields().filter(|field| is_required(field) && read.get_field(field.number()).is_none());
             reasons.extend(removed.map(|field| format!("the reader lacks the required {}", describe(&field))));
@@ -83,7 +85,6 @@ fn encoding(kind: &Kind) -> Kind {
 /// A reader keeps only one field of a oneof, and can't tell an unknown one from none.
 fn oneofs(read: &MessageDescriptor, written: &MessageDescriptor) -> Vec<String> {
     let mut reasons = Vec::new();
-    let mut first_of = BTreeMap::new();
     // The reader's name for each oneof of the writer. One that was renamed is known by its members.
     let mut kept = BTreeMap::new();
     for field in read.fields() {
@@ -93,12 +94,15 @@ fn oneofs(read: &MessageDescriptor, written: &MessageDescriptor) -> Vec<String> 
         }
         kept.insert(name.clone(), name);
     }
+
+    let mut first_of = BTreeMap::new();
     for field in written.fields() {
         let Some(counterpart) = read.get_field(field.number()) else {
             let name = oneof(&field).and_then(|name| kept.get(&name));
             reasons.extend(name.map(|name| format!("the reader's oneof {name} lacks {}", describe(&field))));
             continue;
         };
+
         let Some(name) = oneof(&counterpart) else { continue };
         let first = first_of.entry(name.clone()).or_insert_with(|| field.clone());
         if *first != field && (oneof(&field).is_none() || oneof(&field) != oneof(first)) {

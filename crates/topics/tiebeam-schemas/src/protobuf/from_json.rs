@@ -15,11 +15,13 @@ pub(super) fn convert(message: &MessageDescriptor, value: &Value) -> Result<Dyna
 fn explain(message: &MessageDescriptor, value: &Value) -> String {
     let name = message.full_name();
     let Some(members) = value.as_object() else { return format!("message {name} must be an object") };
+
     for (key, member) in members {
         let alone = Value::Object(Map::from_iter([(key.clone(), member.clone())]));
         if DynamicMessage::deserialize(message.clone(), alone).is_ok() {
             continue;
         }
+
         let Some(field) = message.get_field_by_json_name(key).or_else(|| message.get_field_by_name(key)) else {
             return format!("message {name} has no field {key}");
         };

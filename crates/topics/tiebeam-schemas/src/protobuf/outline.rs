@@ -36,25 +36,29 @@ fn enumeration(of: &EnumDescriptor) -> Vec<String> {
     block(&format!("enum {}", of.name()), option.into_iter().chain(values))
 }
 
-fn field(of: &FieldDescriptor) -> String {
-    let is_proto2 = of.parent_file().syntax() == Syntax::Proto2;
-    let label = match of.cardinality() {
+fn field(field: &FieldDescriptor) -> String {
+    let is_proto2 = field.parent_file().syntax() == Syntax::Proto2;
+    let label = match field.cardinality() {
         Cardinality::Required => "required ",
-        Cardinality::Optional if oneof(of).is_none() && (is_proto2 || of.containing_oneof().is_some()) => "optional ",
+        Cardinality::Optional if oneof(field).is_none() && (is_proto2 || field.containing_oneof().is_some()) => {
+            "optional "
+        }
         _ => "",
     };
-    let declared = of.field_descriptor_proto();
+
+    let declared = field.field_descriptor_proto();
     let option = match (&declared.default_value, declared.options.as_ref().and_then(|options| options.packed)) {
         // A descriptor has the default of bytes escaped, and that of a string as it is.
-        (Some(default), _) if of.kind() == Kind::String => {
+        (Some(default), _) if field.kind() == Kind::String => {
             format!(" [default = \"{}\"]", default.as_bytes().escape_ascii())
         }
-        (Some(default), _) if of.kind() == Kind::Bytes => format!(" [default = \"{default}\"]"),
+        (Some(default), _) if field.kind() == Kind::Bytes => format!(" [default = \"{default}\"]"),
         (Some(default), _) => format!(" [default = {default}]"),
         (None, Some(packed)) => format!(" [packed = {packed}]"),
         (None, None) => String::new(),
     };
-    format!("{label}{} {} = {}{option};", type_of(of), of.name(), of.number())
+
+    format!("{label}{} {} = {}{option};", type_of(field), field.name(), field.number())
 }
 
 /// Returns the name of a field's oneof, unless the compiler has made that for an `optional` field.

@@ -19,22 +19,27 @@ fn fields(message: &MessageDescriptor, bytes: &mut &[u8], group: Option<u32>, de
     if depth > DEPTH_MAX {
         return Err(format!("message {name} is nested more than {DEPTH_MAX} deep"));
     }
+
     let mut missing = Vec::new();
     if message.parent_file().syntax() == Syntax::Proto2 {
         missing.extend(message.fields().filter(|field| field.cardinality() == Cardinality::Required));
     }
+
     while !bytes.is_empty() || group.is_some() {
         let (number, wire_type) = decode_key(bytes).map_err(|_| format!("message {name} is damaged"))?;
         if wire_type == WireType::EndGroup && group == Some(number) {
             break;
         }
         missing.retain(|field| field.number() != number);
+
         let field = message.get_field(number);
         let extension = || message.get_extension(number);
-        let declared = field.as_ref().map(|of| (of.kind(), of.is_list(), of.is_group()));
-        let declared = declared.or_else(|| extension().map(|of| (of.kind(), of.is_list(), of.is_group())));
+        let declared = field.as_ref().map(|field| (field.kind(), field.is_list(), field.is_group()));
+        let declared = declared.or_else(|| extension().map(|field| (field.kind(), field.is_list(), field.is_group())));
         let (kind, is_list, is_group) = declared.ok_or_else(|| format!("message {name} has no field {number}"))?;
-        let wrong = || format!("field {name}.{} has no valid {kind:?}", field.as_ref().map_or("?", |of| of.name()));
+
+        let wrong =
+            || format!("field {name}.{} has no valid {kind:?}", field.as_ref().map_or("?", |field| field.name()));
         match (&kind, wire_type) {
             (Kind::Message(child), WireType::StartGroup) if is_group => fields(child, bytes, Some(number), depth + 1)?,
             (Kind::Message(child), WireType::LengthDelimited) if !is_group => {
@@ -43,6 +48,7 @@ fn fields(message: &MessageDescriptor, bytes: &mut &[u8], group: Option<u32>, de
             _ => scalars(&kind, wire_type, bytes, is_list).ok_or_else(wrong)?,
         }
     }
+
     missing.first().map_or(Ok(()), |field| Err(format!("required field {} is missing", field.full_name())))
 }
 
