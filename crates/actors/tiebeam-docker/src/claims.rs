@@ -41,6 +41,7 @@ impl Claims {
 
             let ending = changes.wait_for(|claims| claims.get(&key) != Some(&ClaimState::Supervised));
             if tiebeam_world::timeout(SUCCESSOR_WAIT_MAX, ending).await.is_err() {
+                tracing::debug!(%kind, name, "refused a claim: another child still supervises the object");
                 return Err(DockerError::AlreadySupervised { kind, name: name.to_owned() });
             }
             let _ = changes.wait_for(|claims| claims.get(&key) != Some(&ClaimState::Ending)).await;

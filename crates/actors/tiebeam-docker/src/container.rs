@@ -38,6 +38,15 @@ pub struct Container {
 
 struct Ended(ContainerExit);
 
+/// The reason why a container that was started or adopted never became healthy.
+#[derive(Debug, thiserror::Error)]
+enum NotHealthy {
+    #[error("{0}, before it was healthy")]
+    Ended(ContainerExit),
+    #[error("not healthy within {0:?}")]
+    TimedOut(Duration),
+}
+
 impl ContainerSpec {
     /// Returns a permanent child whose id is the container's name, and which gets enough time to stop.
     #[must_use]
@@ -74,14 +83,14 @@ impl Container {
         Ok(container)
     }
 
-    async fn wait_until_healthy(&self, watch: &mut Watch) -> Result<(), String> {
+    async fn wait_until_healthy(&self, watch: &mut Watch) -> Result<(), NotHealthy> {
         match timeout(self.spec.start_timeout, watch.until_healthy()).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(exit)) => {
                 *lock(&self.spec.handle.0.last_exit) = Some(exit.clone());
-                Err(format!("{exit}, before it was healthy"))
+                Err(NotHealthy::Ended(exit))
             }
-            Err(_) => Err(format!("not healthy within {:?}", self.spec.start_timeout)),
+            Err(_) => Err(NotHealthy::TimedOut(self.spec.start_timeout)),
         }
     }
 

@@ -93,6 +93,7 @@ impl Engine {
             request
         });
 
+        tracing::debug!(%socket, %version, "connected to the engine");
         *lock(&self.client) = Some(client.clone());
         Ok(client)
     }
@@ -123,6 +124,7 @@ impl Engine {
             Ok(Err(error)) => error_chain(&error),
             Err(_) => format!("it didn't {action} within {timeout:?}"),
         };
+        tracing::debug!(action, reason, "engine doesn't answer, the next request connects again");
         *lock(&self.client) = None;
         Err(DockerError::Unreachable { socket: self.socket.clone(), reason })
     }
@@ -204,6 +206,7 @@ impl Engine {
                 match client.remove_container(&id, Some(options.clone())).await {
                     // Another removal is in progress.
                     Err(ClientError::DockerResponseServerError { status_code: 409, .. }) => {
+                        tracing::debug!(container = name, "engine is already removing a container, waiting");
                         tiebeam_world::sleep(RETRY_PAUSE).await;
                     }
                     result => return unless_missing(result),

@@ -147,6 +147,7 @@ impl Resource {
         }
 
         let client = engine.client().await?;
+        tracing::debug!(%kind, name, "creating an object that the engine lacks");
         let action = format!("create the {kind} {name}");
         let labels = Some(engine.labels(name));
         let name = name.clone();

@@ -151,14 +151,25 @@ impl Guard {
                 _ => break result,
             };
 
-            let Some(pause) = retries.pause(attempt) else { break result };
+            let Some(pause) = retries.pause(attempt) else {
+                tracing::debug!(
+                    guard = &*self.name,
+                    attempt,
+                    "call failed, and its attempts or the retry budget are used up"
+                );
+                break result;
+            };
             if pause >= left() {
+                tracing::debug!(guard = &*self.name, attempt, ?pause, "call failed, and no time is left for a retry");
                 break result;
             }
+
+            tracing::debug!(guard = &*self.name, attempt, ?pause, "call failed, retrying");
             tiebeam_world::sleep(pause).await;
             attempt += 1;
         };
 
+        self.log_failure(&result);
         self.record_metrics(&result);
         result
     }
@@ -196,6 +207,19 @@ impl Guard {
             });
         }
         result
+    }
+
+    /// Logs the failures that the guard itself has caused. The error of a call may hold its caller's data.
+    fn log_failure<T, E>(&self, result: &Result<T, GuardError<E>>) {
+        let guard = &*self.name;
+        match result {
+            Ok(_) | Err(GuardError::Call(_)) => {}
+            Err(GuardError::Open(error)) => tracing::debug!(guard, %error, "call refused by the breaker"),
+            Err(GuardError::Crowded(error)) => {
+                tracing::debug!(guard, %error, "call refused by the bulkhead or the rate")
+            }
+            Err(GuardError::Timeout(timeout)) => tracing::debug!(guard, ?timeout, "call timed out"),
+        }
     }
 
     fn record_metrics<T, E>(&self, result: &Result<T, GuardError<E>>) {

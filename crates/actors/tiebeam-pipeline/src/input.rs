@@ -163,6 +163,9 @@ impl<T: Send + Sync + 'static> Shared<T> {
             if buffer.is_closed {
                 return false;
             }
+            if !buffer.is_spilled {
+                tracing::debug!(limit = self.limit, "buffer of an input is full, spilling further events");
+            }
             buffer.is_spilled = true;
         }
         let is_written = writer.write(event).await;
@@ -182,6 +185,7 @@ impl<T: Send + Sync + 'static> Shared<T> {
         let writer = spilling.writer().await;
         let events = spilling.read(max).await?;
         if events.is_empty() {
+            tracing::debug!("all spilled events of an input are read, using its buffer again");
             lock(&self.buffer).is_spilled = false;
             drop(writer);
             self.has_room.notify_waiters();

@@ -135,6 +135,7 @@ impl Pipeline {
                 spec = spec.child(child);
             }
 
+            tracing::debug!(pipeline = self.name, stages = parts.stages.len(), "starting a pipeline");
             let name = process_name(&self.name, None);
             let started = spec.start(system.starter().named(name)).await;
             let supervisor = started

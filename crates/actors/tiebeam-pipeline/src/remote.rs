@@ -269,7 +269,10 @@ impl<T: Event + Clone> BatchConsumer for Forward<T> {
                     }
                     rest = later;
                 }
-                Err(CallError::TooLarge) if sent.len() > 1 => count_max = sent.len() / 2,
+                Err(CallError::TooLarge) if sent.len() > 1 => {
+                    count_max = sent.len() / 2;
+                    tracing::debug!(to = ?self.target, count_max, "events exceed one message, sending fewer");
+                }
                 Err(error @ (CallError::Incompatible | CallError::TooLarge)) => return Err(error.into()),
                 Err(error) => {
                     tracing::debug!(%error, to = ?self.target, "events aren't handled on the other node, trying again");

@@ -71,6 +71,7 @@ impl RunningPipeline {
     /// [allowed](crate::Pipeline::intensity).
     pub async fn wait(&self) -> Result<(), PipelineEnded> {
         let reason = self.0.system.wait(self.0.supervisor.pid()).await;
+
         let parts = lock(&self.0.parts);
         let unfinished = parts.stages.iter().filter(|stage| !stage.is_finished());
         let unfinished: Vec<String> = unfinished.map(|stage| stage.name.clone()).collect();
@@ -85,12 +86,14 @@ impl RunningPipeline {
     /// # Errors
     /// As [`RunningPipeline::wait`].
     pub async fn drain(&self) -> Result<(), PipelineEnded> {
+        tracing::debug!(pipeline = self.0.name, "draining a pipeline");
         self.for_each_worker(None, |worker| worker.drain());
         self.wait().await
     }
 
     /// Stops all stages at once. Events that aren't handled are dropped.
     pub async fn stop(&self) {
+        tracing::debug!(pipeline = self.0.name, "stopping a pipeline, which drops its unhandled events");
         // It fails only if the pipeline has ended already.
         let _ = self.0.supervisor.stop(ExitReason::Shutdown).await;
     }
@@ -104,6 +107,7 @@ impl RunningPipeline {
     /// Ends all subscriptions of a stage. Its workers handle the event that they have begun, and end. The other events
     /// go back to the stages that emitted them. Returns `false` if there is no such stage.
     pub fn cancel(&self, stage: &str) -> bool {
+        tracing::debug!(pipeline = self.0.name, stage, "cancelling the subscriptions of a stage");
         self.for_each_worker(Some(stage), |worker| worker.cancel())
     }
 

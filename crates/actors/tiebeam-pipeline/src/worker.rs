@@ -203,6 +203,7 @@ impl<W: Work> AnyWork for W {
                         }
                     }
                     Ok(Turn::Finished) => {
+                        tracing::debug!(pid = %ctx.pid(), "worker of a pipeline has finished");
                         Counters::add(&state.counters.finished, 1);
                         return ctx.stop(ExitReason::Normal);
                     }

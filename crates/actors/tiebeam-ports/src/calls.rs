@@ -107,6 +107,7 @@ impl Calls {
                 return true;
             }
 
+            tracing::debug!(call = *id, is_silent, "forgetting a call whose caller has given up");
             if is_silent {
                 progress = Progress::Hung;
             }

@@ -13,6 +13,7 @@ use tokio::sync::{oneshot, watch};
 use crate::calls::{Calls, Progress};
 use crate::config::PortConfig;
 use crate::deliveries::Deliveries;
+use crate::failure::ProgramFailure;
 use crate::observer::OutputStream;
 use crate::output::Output;
 use crate::process_group::ProcessGroup;
@@ -29,9 +30,6 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// How much of a program's last error its exit reason quotes.
 const LAST_ERROR_BYTES_MAX: usize = 256;
 
-const DAEMON: &str =
-    "has ended and left processes in the background, which were killed; it must stay in the foreground";
-
 /// Watches a program until it has ended. Runs in a task that outlives the port, so that the program of a killed port is
 /// reaped, and its last output is logged.
 pub(crate) struct Driver {
@@ -40,8 +38,8 @@ pub(crate) struct Driver {
     /// Set while the port writes to the program.
     is_writing: Arc<AtomicBool>,
     /// `None` once its result was taken.
-    stdout: Option<Task<Result<(), String>>>,
-    stderr: Task<Result<(), String>>,
+    stdout: Option<Task<Result<(), ProgramFailure>>>,
+    stderr: Task<Result<(), ProgramFailure>>,
     deliveries: Option<Task<()>>,
 }
 
@@ -92,6 +90,11 @@ impl Driver {
     ) -> ExitReason {
         let failure = self.watch(&mut group, stop).await.err();
         if group.has_missed_deadline() {
+            tracing::debug!(
+                program = &*self.config.name,
+                os_pid = self.output.os_pid,
+                "program has missed its deadline"
+            );
             self.output.observer.record_missed_deadline();
         }
 
@@ -100,6 +103,7 @@ impl Driver {
 
         let Self { config, output, deliveries, .. } = self;
         output.observer.record_exit(output.os_pid, status.as_ref().ok().copied());
+        let failure = failure.map(|failure| failure.to_string());
         let reason = match failure.or_else(|| describe_failure(&status, lock(&output.last_error).take())) {
             Some(failure) => ExitReason::Other(format!("{} {failure}", config.name)),
             None => ExitReason::Normal,
@@ -110,7 +114,9 @@ impl Driver {
         drop(output);
         if let Some(deliveries) = deliveries {
             // A stuck receiver must not prevent a restart. The delivery continues without the port.
-            drop(timeout(config.hang_timeout, deliveries).await);
+            if timeout(config.hang_timeout, deliveries).await.is_err() {
+                tracing::debug!(program = &*config.name, "receiver hasn't taken the last messages, ending without it");
+            }
         }
         reason
     }
@@ -119,25 +125,27 @@ impl Driver {
     ///
     /// # Errors
     /// Why the program must be killed.
-    async fn watch(&mut self, group: &mut ProcessGroup, mut stop: oneshot::Receiver<()>) -> Result<(), String> {
+    async fn watch(&mut self, group: &mut ProcessGroup, mut stop: oneshot::Receiver<()>) -> Result<(), ProgramFailure> {
         let PortConfig { protocol, stop_timeout, hang_timeout, .. } = self.config;
         loop {
             tokio::select! {
                 biased;
                 Some(read) = OptionFuture::from(self.stdout.as_mut()) => {
                     self.stdout = None;
-                    read.map_err(|error| format!("could not be read: {error}"))??;
+                    read.map_err(ProgramFailure::ReaderTask)??;
                 }
                 status = group.wait() => {
                     let is_daemon = status.is_ok_and(|status| status.success()) && group.kill_descendants().await;
-                    return if is_daemon { Err(DAEMON.to_owned()) } else { Ok(()) };
+                    return if is_daemon { Err(ProgramFailure::Daemon) } else { Ok(()) };
                 }
                 stop = &mut stop => {
+                    let program = &*self.config.name;
+                    let os_pid = self.output.os_pid;
+                    tracing::debug!(program, os_pid, is_graceful = stop.is_ok(), "port ends, stopping its program");
+
                     let before_signal = if protocol == Protocol::None { Duration::ZERO } else { stop_timeout / 2 };
                     // Without a request to stop, the port has ended abruptly and has killed the group.
                     if stop.is_ok() && timeout(stop_timeout, group.terminate(before_signal)).await.is_err() {
-                        let program = &*self.config.name;
-                        let os_pid = self.output.os_pid;
                         tracing::warn!(program, os_pid, ?stop_timeout, "program did not stop in time: killing it");
                         group.terminate_rest(stop_timeout).await;
                     }
@@ -148,15 +156,13 @@ impl Driver {
         }
     }
 
-    fn check_progress(&self) -> Result<(), String> {
+    fn check_progress(&self) -> Result<(), ProgramFailure> {
         let PortConfig { name, hang_timeout, .. } = &self.config;
         let blocked_for = self.output.deliveries.as_ref().and_then(Deliveries::blocked_for);
         let progress = self.output.calls.check(now(), *hang_timeout);
         let is_deadlocked = blocked_for >= Some(*hang_timeout) && self.is_writing.load(Ordering::Relaxed);
         if is_deadlocked || (progress == Progress::Hung && blocked_for.is_some()) {
-            return Err(format!(
-                "was blocked for {hang_timeout:?} by the receiver of its messages, which may be waiting for the port"
-            ));
+            return Err(ProgramFailure::Blocked { hang_timeout: *hang_timeout });
         }
 
         match progress {
@@ -166,18 +172,13 @@ impl Driver {
                 os_pid = self.output.os_pid,
                 "a caller gave up, and the program has never answered: check that it flushes its output"
             ),
-            Progress::Hung => {
-                return Err(format!(
-                    "answered nothing for {hang_timeout:?} after a caller gave up: \
-                     it hangs, or doesn't flush its output"
-                ));
-            }
+            Progress::Hung => return Err(ProgramFailure::Hung { hang_timeout: *hang_timeout }),
         }
         Ok(())
     }
 
     /// Reads what the program wrote before it ended, such as its last replies.
-    async fn drain(&mut self) -> Result<(), String> {
+    async fn drain(&mut self) -> Result<(), ProgramFailure> {
         if let Some(deliveries) = &self.output.deliveries {
             deliveries.make_room_for_rest();
         }

@@ -18,6 +18,7 @@ mod config;
 mod deliveries;
 mod driver;
 mod error;
+mod failure;
 mod mark;
 mod observer;
 mod output;

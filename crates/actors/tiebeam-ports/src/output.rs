@@ -6,8 +6,9 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use crate::calls::Calls;
 use crate::config::Redact;
 use crate::deliveries::Deliveries;
+use crate::failure::ProgramFailure;
 use crate::observer::{OutputStream, PortObserver};
-use crate::protocol::{Decoder, Item, log_text};
+use crate::protocol::{Decoder, FrameError, Item, log_text};
 
 /// Passes what a program writes to its callers, its receiver and the log.
 pub(crate) struct Output {
@@ -25,25 +26,27 @@ impl Output {
     /// Reads one stream to its end.
     ///
     /// # Errors
-    /// Why the port must end, as a sentence without its subject, the program.
+    /// Why the port must end.
     pub(crate) async fn read(
         &self,
         stream: OutputStream,
         mut pipe: impl AsyncRead + Unpin,
         mut decoder: Decoder,
-    ) -> Result<(), String> {
-        while pipe.read_buf(decoder.buffer()).await.map_err(|error| format!("could not be read: {error}"))? > 0 {
-            while let Some(item) = decoder.next().map_err(&*self.redact)? {
+    ) -> Result<(), ProgramFailure> {
+        let redact = |error: FrameError| ProgramFailure::Protocol { redacted: (self.redact)(error.to_string()) };
+        while pipe.read_buf(decoder.buffer()).await.map_err(ProgramFailure::Pipe)? > 0 {
+            while let Some(item) = decoder.next().map_err(redact)? {
                 self.pass_on(stream, item).await?;
             }
         }
+
         match decoder.finish() {
             Some(rest) => self.pass_on(stream, rest).await,
             None => Ok(()),
         }
     }
 
-    async fn pass_on(&self, stream: OutputStream, item: Item) -> Result<(), String> {
+    async fn pass_on(&self, stream: OutputStream, item: Item) -> Result<(), ProgramFailure> {
         match (item, &self.deliveries) {
             (Item::Answer { id, result }, _) => {
                 if !self.calls.answer(id, result) {
@@ -51,7 +54,7 @@ impl Output {
                 }
             }
             (Item::Message(body), Some(deliveries)) => {
-                deliveries.push(body).await.ok_or("sent a message, but its receiver has panicked")?;
+                deliveries.push(body).await.ok_or(ProgramFailure::ReceiverPanicked)?;
             }
             (Item::Message(body), None) => self.log(stream, log_text(&body)),
             (Item::Text(line), _) => self.log(stream, line),

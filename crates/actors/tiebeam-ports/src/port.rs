@@ -91,7 +91,8 @@ impl Port {
             buffer.clear();
             buffer.shrink_to(BUFFER_BYTES_KEPT);
 
-            if written.is_err() {
+            if let Err(error) = written {
+                tracing::debug!(program = &*config.name, %error, "can't write to the program, waiting for its end");
                 // Usually the program has ended, and its status is the better reason.
                 tiebeam_world::sleep(EXIT_WAIT).await;
                 return Err(ExitReason::Other(format!("{} has closed its standard input", config.name)));

@@ -92,11 +92,13 @@ impl ProcessGroup {
         if let Some(signal) = self.main_signal
             && self.leader.id().is_some()
         {
+            tracing::debug!(os_pid = self.os_pid(), ?signal, "signalling the program before its group");
             let _ = kill_process(self.id, signal);
             drop(self.wait().await);
         }
 
         self.main_signal = None;
+        tracing::debug!(os_pid = self.os_pid(), "sending SIGTERM to the program's group");
         self.signaller.terminate();
         drop(self.wait().await);
         while self.has_inherited_members() || test_kill_process_group(self.id).is_ok() {
@@ -130,7 +132,9 @@ impl ProcessGroup {
                 sleep(POLL_INTERVAL).await;
             }
         };
-        let _ = timeout(REAP_TIMEOUT, reap).await;
+        if timeout(REAP_TIMEOUT, reap).await.is_err() {
+            tracing::debug!(os_pid = self.os_pid(), "killed members of the program's group haven't ended in time");
+        }
         self.kill_descendants().await;
         status
     }

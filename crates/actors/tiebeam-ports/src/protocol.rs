@@ -8,7 +8,7 @@ mod tests;
 use bytes::{BufMut, Bytes};
 use serde_json::value::RawValue;
 
-pub(crate) use self::decoder::Decoder;
+pub(crate) use self::decoder::{Decoder, FrameError};
 use crate::error::PortError;
 
 /// A frame begins with the length of its body (4 bytes), its kind (1 byte) and the id of its call (8 bytes).

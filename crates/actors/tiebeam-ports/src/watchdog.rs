@@ -93,6 +93,8 @@ impl Timer {
 /// Passes extensions on to the helper. Kills the program once the helper no longer guards it.
 async fn extend(timer: Timer, deadline: Deadline, mut helper: Child, mut trigger: PipeWriter) {
     while timeout(INTERVAL, helper.wait()).await.is_err() && timer.set(&deadline).is_ok() {}
+    tracing::debug!(has_passed = deadline.has_passed(), "deadline is no longer guarded, killing the program");
+
     // Repeatedly, because the program may not have started yet.
     while trigger.write_all(&[0]).is_ok() {
         sleep(INTERVAL).await;

@@ -58,6 +58,7 @@ pub(super) async fn follow_output(ContainerHandle(shared): ContainerHandle, runn
         let state = shared.engine.inspect(&running.id).await.map(|found| found.and_then(|found| found.state));
         has_ended = state.is_ok_and(|state| state.is_none_or(|state| state.running != Some(true)));
         if !has_ended {
+            tracing::debug!(container = shared.name, "output of a container broke off, following it again");
             tiebeam_world::sleep(RETRY_PAUSE).await;
         }
     }

@@ -31,6 +31,7 @@ pub(super) async fn adopt_or_create(spec: &ContainerSpec, removal: &mut Removal)
     if let Some(existing) = engine.own_container(name).await? {
         let is_running = existing.state.as_ref().is_some_and(|state| ContainerExit::from_state(state).is_none());
         if is_running && spec.describes(&existing, &image_id) {
+            tracing::debug!(container = name, "adopting a running container that fits its spec");
             removal.set_due();
             return Ok(Running { is_adopted: true, ..running(spec, existing) });
         }
@@ -41,6 +42,7 @@ pub(super) async fn adopt_or_create(spec: &ContainerSpec, removal: &mut Removal)
     removal.set_due();
     let created = create(spec, &image_id).await;
     if created.as_ref().is_err_and(|error| !error.is_retryable()) {
+        tracing::debug!(container = name, "engine refused the container, removing what was created");
         removal.remove(Duration::ZERO, std::future::ready(())).await;
     }
     created
@@ -52,6 +54,7 @@ async fn create(spec: &ContainerSpec, image_id: &str) -> Result<Running, DockerE
     let client = engine.client().await?;
 
     let options = CreateContainerOptions { name: Some(name.to_owned()), ..Default::default() };
+    tracing::debug!(container = name, image_id, "creating a container");
     let create = client.create_container(Some(options), spec.create_request(image_id));
     let id = engine.request(&format!("create the container {name}"), create).await?.id;
 

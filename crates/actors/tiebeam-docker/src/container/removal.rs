@@ -49,6 +49,7 @@ impl Removal {
             claim.set_ending();
         }
         if self.is_due && self.handle.0.is_left_running.swap(false, Ordering::Relaxed) {
+            tracing::debug!(container = self.handle.0.name, "leaving a container running for a later start");
             self.is_due = false;
         }
     }
@@ -66,7 +67,8 @@ impl Drop for Removal {
         let claim = self.claim.take();
         tiebeam_world::spawn("docker.remove", async move {
             let remove = async {
-                while shared.engine.remove_container(&shared.name, Duration::ZERO).await.is_err() {
+                while let Err(error) = shared.engine.remove_container(&shared.name, Duration::ZERO).await {
+                    tracing::debug!(container = shared.name, %error, "can't remove a container, retrying");
                     tiebeam_world::sleep(RETRY_PAUSE).await;
                 }
             };

@@ -71,7 +71,7 @@ impl Watch {
                     tracing::warn!(container, %error, "can't read the state of a container: assuming that it runs");
                     has_failed = true;
                 }
-                Err(_) => {}
+                Err(error) => tracing::debug!(container, %error, "still can't read the state of a container"),
             }
             sleep(RETRY_PAUSE).await;
         }

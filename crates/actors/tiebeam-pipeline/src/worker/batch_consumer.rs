@@ -173,7 +173,15 @@ impl<C: BatchConsumer> BatchConsumerWork<C> {
                     batch.give_up(&self.ports, |_| Some(error.as_str()));
                     break;
                 }
-                tiebeam_world::sleep(policy.pause_after(batch.attempts)).await;
+
+                let pause = policy.pause_after(batch.attempts);
+                tracing::debug!(
+                    events = batch.events.len(),
+                    attempts = batch.attempts,
+                    ?pause,
+                    "batch failed, retrying"
+                );
+                tiebeam_world::sleep(pause).await;
                 batch.attempts += 1;
             }
         }

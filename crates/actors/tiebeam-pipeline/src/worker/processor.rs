@@ -127,7 +127,9 @@ impl<P: Processor> ProcessorWork<P> {
             while let Err(error) = current.handle_until_error(&mut self.processor, end).await {
                 match current.attempts() {
                     attempts if attempts < attempts_max => {
-                        tiebeam_world::sleep(self.ports.failure_policy.pause_after(attempts)).await;
+                        let pause = self.ports.failure_policy.pause_after(attempts);
+                        tracing::debug!(attempts, attempts_max, ?pause, "event failed, retrying");
+                        tiebeam_world::sleep(pause).await;
                     }
                     _ => current.give_up(&error.to_string()),
                 }
@@ -146,6 +148,7 @@ pub(super) fn give_up<I, O>(ports: &Ports<I, O>, event: &I, ack: Option<&Ack>, e
         ack.fail(error);
     }
     let failed = ports.counters.failed.fetch_add(1, std::sync::atomic::Ordering::Relaxed) + 1;
+    tracing::debug!(failed, "gave up an event");
     // A stage that always fails must not fill the log.
     if failed.is_power_of_two() {
         tracing::warn!(error, failed, "event of a pipeline can't be handled");

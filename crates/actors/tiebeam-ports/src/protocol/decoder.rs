@@ -22,6 +22,18 @@ pub(crate) struct Decoder {
     is_skipping: bool,
 }
 
+/// A program has written something that is no frame. The frames after it can't be found.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FrameError {
+    #[error(
+        "wrote a frame of {length} bytes, but the limit is {limit}; it begins with \"{beginning}\". \
+         Text must go to standard error"
+    )]
+    TooLarge { length: usize, limit: usize, beginning: String },
+    #[error("wrote a frame of kind {kind}, but may only write 0 (message), 2 (reply) and 3 (error)")]
+    UnknownKind { kind: u8 },
+}
+
 impl Decoder {
     pub(crate) const fn new(protocol: Protocol, body_bytes_max: usize) -> Self {
         Self { protocol, body_bytes_max, buffer: Vec::new(), start: 0, searched: 0, is_skipping: false }
@@ -41,7 +53,7 @@ impl Decoder {
     ///
     /// # Errors
     /// The program's protocol error, if no further item can be found.
-    pub(crate) fn next(&mut self) -> Result<Option<Item>, String> {
+    pub(crate) fn next(&mut self) -> Result<Option<Item>, FrameError> {
         if self.protocol == Protocol::Frames { self.next_frame() } else { Ok(self.next_line()) }
     }
 
@@ -105,25 +117,19 @@ impl Decoder {
         Item::Answer { id, result: Err(PortError::InvalidReply(why)) }
     }
 
-    fn next_frame(&mut self) -> Result<Option<Item>, String> {
+    fn next_frame(&mut self) -> Result<Option<Item>, FrameError> {
         let rest = &self.buffer[self.start..];
         let mut fields = rest;
         // Each field is checked as soon as it has arrived: printed text may be shorter than a header.
         let Ok(length) = fields.try_get_u32().map(|length| length as usize) else { return Ok(None) };
         if length > self.body_bytes_max {
-            return Err(format!(
-                "wrote a frame of {length} bytes, but the limit is {}; it begins with \"{}\". \
-                 Text must go to standard error",
-                self.body_bytes_max,
-                rest[..rest.len().min(32)].escape_ascii()
-            ));
+            let beginning = rest[..rest.len().min(32)].escape_ascii().to_string();
+            return Err(FrameError::TooLarge { length, limit: self.body_bytes_max, beginning });
         }
 
         let Ok(kind) = fields.try_get_u8() else { return Ok(None) };
         if ![MESSAGE, REPLY, ERROR].contains(&kind) {
-            return Err(format!(
-                "wrote a frame of kind {kind}, but may only write 0 (message), 2 (reply) and 3 (error)"
-            ));
+            return Err(FrameError::UnknownKind { kind });
         }
 
         let Ok(id) = fields.try_get_u64() else { return Ok(None) };

@@ -14,7 +14,7 @@ fn decoded(protocol: Protocol, bytes: &[u8], piece: usize) -> Result<Vec<Item>, 
     let mut items = Vec::new();
     for piece in bytes.chunks(piece) {
         decoder.buffer().extend(piece);
-        while let Some(item) = decoder.next()? {
+        while let Some(item) = decoder.next().map_err(|error| error.to_string())? {
             items.push(item);
         }
     }
