@@ -165,7 +165,8 @@ impl AdminBackend {
                     return Ok(status.probes.answer(from.role, probe).await);
                 }
                 if let Some(request) = FoundingRequest::decode(&request) {
-                    return status.subsystems.founding.answer(from.role, request).await;
+                    let answer = status.subsystems.founding.answer(from.role, request).await;
+                    return answer.map_err(|error| error.to_string());
                 }
 
                 match from.role {
@@ -579,7 +580,7 @@ impl Source for AdminBackend {
     }
 
     fn finalize_upgrade(&self) -> BoxFuture<'_, Result<(), String>> {
-        self.probes.finalize().boxed()
+        async move { self.probes.finalize().await.map_err(|error| error.to_string()) }.boxed()
     }
 
     fn recover(&self, request: RecoveryRequest) -> BoxFuture<'_, Result<RecoveryView, Problem>> {

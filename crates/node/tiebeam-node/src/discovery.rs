@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use tiebeam_cluster::{Cluster, Reach, SEED_ADDRESSES_MAX, Service, Voters};
+use tiebeam_cluster::{Cluster, Reach, RequestError, SEED_ADDRESSES_MAX, Service, Voters};
 use tiebeam_subsystem::Context;
 use tiebeam_wire::{NodeId, Role, codec};
 
@@ -38,6 +38,17 @@ struct Answer {
     founders: BTreeSet<NodeId>,
     /// The cores that are up.
     cores: BTreeMap<NodeId, SocketAddr>,
+}
+
+/// Why no member has named the cores.
+#[derive(Debug, thiserror::Error)]
+enum AskError {
+    #[error("no seed accepts a connection")]
+    NotConnected,
+    #[error("{member} is starting, or its program is too old: {error}")]
+    Unanswered { member: String, error: RequestError },
+    #[error("the answer of {member} can't be decoded")]
+    Undecodable { member: String },
 }
 
 /// Returns this node's answer to a [`REQUEST`].
@@ -96,7 +107,7 @@ pub(crate) async fn find_cores(cluster: &Cluster) {
         if others.all(|member| member.role != Role::Core)
             && let Err(reason) = ask(cluster).await
         {
-            tracing::debug!(reason, "no core node is found");
+            tracing::debug!(%reason, "no core node is found");
         }
         tiebeam_world::tick(CHECK_INTERVAL).await;
     }
@@ -109,7 +120,7 @@ async fn wait_for_answer(cluster: &Cluster) -> Result<Answer, StartError> {
         match ask(cluster).await {
             Ok(answer) => return Ok(answer),
             Err(reason) if tiebeam_world::now().since(began) >= START_TIMEOUT => {
-                return Err(StartError::NoSeed(reason));
+                return Err(StartError::NoSeed(reason.to_string()));
             }
             Err(reason) => {
                 tracing::debug!(%reason, pause = ?START_INTERVAL, "no seed has named the founders, asking again");
@@ -120,16 +131,16 @@ async fn wait_for_answer(cluster: &Cluster) -> Result<Answer, StartError> {
 }
 
 /// Asks a random connected member, and connects to the cores that it names.
-async fn ask(cluster: &Cluster) -> Result<Answer, String> {
+async fn ask(cluster: &Cluster) -> Result<Answer, AskError> {
     let mut members = cluster.members();
     members.retain(|member| member.live && member.reach == Reach::Connected && member.node != cluster.node());
-    let index = tiebeam_world::random().checked_rem(members.len() as u64).ok_or("no seed accepts a connection")?;
+    let index = tiebeam_world::random().checked_rem(members.len() as u64).ok_or(AskError::NotConnected)?;
     let asked = &members[index as usize];
 
     let answer = cluster.request(asked.node, Service::ADMIN, REQUEST.into(), ANSWER_TIMEOUT).await;
-    let answer = answer.map_err(|error| format!("{} is starting, or its program is too old: {error}", asked.name))?;
+    let answer = answer.map_err(|error| AskError::Unanswered { member: asked.name.clone(), error })?;
     let answer = codec::decode(FORMAT, &answer).ok().filter(|answer: &Answer| !answer.founders.is_empty());
-    let answer = answer.ok_or_else(|| format!("the answer of {} can't be decoded", asked.name))?;
+    let answer = answer.ok_or_else(|| AskError::Undecodable { member: asked.name.clone() })?;
 
     let others = answer.cores.iter().filter(|(core, _)| **core != cluster.node());
     for (core, address) in others {

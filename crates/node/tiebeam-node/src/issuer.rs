@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use tiebeam_cluster::{PeerIdentity, Service};
-use tiebeam_net::ca::{Authority, valid_for, write_certificate};
+use tiebeam_net::ca::{Authority, AuthorityError, valid_for, write_certificate};
 use tiebeam_net::join::{JoinServer, JoinServerConfig, Tokens};
 use tiebeam_net::{Credentials, Identity};
 use tiebeam_subsystem::Context;
@@ -55,7 +55,7 @@ pub(crate) fn open(
     let issuer = Arc::new(Issuer { authority: load()?, lifetime, issued: Mutex::default() });
     let handler = move |peer: PeerIdentity, request: Bytes| {
         let issuer = Arc::clone(&issuer);
-        async move { issuer.issue(&peer, &request).map(Bytes::from) }.boxed()
+        async move { issuer.issue(&peer, &request).map(Bytes::from).map_err(|error| error.to_string()) }.boxed()
     };
     cluster.serve(Service::CERTIFICATE, Arc::new(handler));
     tracing::info!(address = %join.listen, "accepts new nodes that have a token");
@@ -90,6 +90,19 @@ fn settings(config: &Config) -> String {
     toml::to_string(&BTreeMap::from([("cluster", &config.cluster)])).expect("it was read from TOML")
 }
 
+/// Why a node gets no new certificate.
+#[derive(Debug, thiserror::Error)]
+enum IssueError {
+    #[error("request has {bytes} bytes, more than {REQUEST_BYTES_MAX}")]
+    TooLarge { bytes: usize },
+    #[error("{node} gets its certificates from {host}")]
+    Hosted { node: NodeId, host: NodeId },
+    #[error("{node} got a certificate within the last minute")]
+    TooSoon { node: NodeId },
+    #[error(transparent)]
+    Sign(#[from] AuthorityError),
+}
+
 struct Issuer {
     authority: Authority,
     lifetime: Duration,
@@ -99,25 +112,24 @@ struct Issuer {
 
 impl Issuer {
     /// Signs a certificate for the identity in the peer's own certificate, and for no other.
-    fn issue(&self, peer: &PeerIdentity, request: &[u8]) -> Result<String, String> {
+    fn issue(&self, peer: &PeerIdentity, request: &[u8]) -> Result<String, IssueError> {
         if request.len() > REQUEST_BYTES_MAX {
-            return Err(format!("request has {} bytes, more than {REQUEST_BYTES_MAX}", request.len()));
+            return Err(IssueError::TooLarge { bytes: request.len() });
         }
         // A certificate of the authority would outlast the revocation of the host's.
         if let Some(host) = tiebeam_net::hosted::host_of(peer.node, &peer.name) {
-            return Err(format!("{} gets its certificates from {host}", peer.node));
+            return Err(IssueError::Hosted { node: peer.node, host });
         }
 
         let now = tiebeam_world::now();
         let mut issued = lock(&self.issued);
         if issued.get(&peer.node).is_some_and(|last| now.since(*last) < ISSUE_INTERVAL_MIN) {
-            return Err(format!("{} got a certificate within the last minute", peer.node));
+            return Err(IssueError::TooSoon { node: peer.node });
         }
 
         let cluster = self.authority.cluster().to_owned();
         let identity = Identity { node: peer.node, name: peer.name.clone(), role: peer.role, cluster };
-        let certificate = self.authority.sign(identity.clone(), request, valid_for(self.lifetime));
-        let certificate = certificate.map_err(|error| error.to_string())?;
+        let certificate = self.authority.sign(identity.clone(), request, valid_for(self.lifetime))?;
 
         issued.insert(peer.node, now);
         tracing::info!(peer = %identity, "renewed a node's certificate");
@@ -162,10 +174,10 @@ mod tests {
         };
         assert!(issuer.issue(&peer(4), b"no request").is_err());
         assert!(issuer.issue(&peer(4), &request).unwrap().contains("BEGIN CERTIFICATE"));
-        assert!(issuer.issue(&peer(4), &request).unwrap_err().contains("within the last minute"));
+        assert!(issuer.issue(&peer(4), &request).unwrap_err().to_string().contains("within the last minute"));
         let hosted = PeerIdentity { name: "app-4-1".into(), ..peer(900_000_000_401) };
-        assert!(issuer.issue(&hosted, &request).unwrap_err().contains("gets its certificates from"));
+        assert!(issuer.issue(&hosted, &request).unwrap_err().to_string().contains("gets its certificates from"));
         assert!(issuer.issue(&peer(5), &request).is_ok());
-        assert!(issuer.issue(&peer(6), &[0; 3000]).unwrap_err().contains("more than 2048"));
+        assert!(issuer.issue(&peer(6), &[0; 3000]).unwrap_err().to_string().contains("more than 2048"));
     }
 }

@@ -139,7 +139,7 @@ impl Probes {
                 && self.cluster.version() < ClusterVersion::NEWEST
                 && let Err(reason) = self.finalize().await
             {
-                tracing::debug!(reason, "cluster version stays");
+                tracing::debug!(%reason, "cluster version stays");
             }
 
             interval = match tiebeam_world::timeout(interval, events.next()).await {

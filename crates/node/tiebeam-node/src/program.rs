@@ -344,7 +344,10 @@ fn parse(arguments: impl Iterator<Item = OsString>) -> Arguments {
 
     if arguments.next_if(|first| first == "replay").is_some() {
         #[cfg(feature = "durable")]
-        return Replay::parse(arguments).map_or_else(Arguments::Invalid, Arguments::Replay);
+        return match Replay::parse(arguments) {
+            Ok(replay) => Arguments::Replay(replay),
+            Err(error) => Arguments::Invalid(error.to_string()),
+        };
         #[cfg(not(feature = "durable"))]
         return Arguments::Invalid("replay needs the feature `durable`, which this program lacks".to_owned());
     }

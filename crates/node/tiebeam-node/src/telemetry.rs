@@ -151,13 +151,14 @@ pub(crate) fn configure(node: NodeId, name: &str, section: &LogSection) {
     }
 }
 
+/// The program's subscriber lacks the layer that keeps the recent lines.
+#[derive(Debug, thiserror::Error)]
+#[error("its program keeps no log lines; hint: add telemetry::layer to its subscriber")]
+pub(crate) struct NoRecentLines;
+
 /// Returns the recent lines of the node `name` that match `query`.
-pub(crate) fn recent_lines(name: &str, query: &LineQuery) -> Result<SelectedLines, String> {
-    if KEEPS_LINES.load(Ordering::Relaxed) {
-        Ok(recent::RECENT.select(name, query))
-    } else {
-        Err("its program keeps no log lines; hint: add telemetry::layer to its subscriber".to_owned())
-    }
+pub(crate) fn recent_lines(name: &str, query: &LineQuery) -> Result<SelectedLines, NoRecentLines> {
+    if KEEPS_LINES.load(Ordering::Relaxed) { Ok(recent::RECENT.select(name, query)) } else { Err(NoRecentLines) }
 }
 
 /// Writes all lines as JSON from now on, also the reports of panics.

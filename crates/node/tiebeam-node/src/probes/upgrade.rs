@@ -10,6 +10,24 @@ use tiebeam_wire::{ClusterVersion, NodeId, Role};
 
 use super::{Outcome, Probes};
 
+/// Why the cluster's version isn't raised on all nodes.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FinalizeError {
+    #[error("an edge can't raise the cluster version; hint: ask a core with --node")]
+    Edge,
+    #[error("cluster version can't be raised, because this node reaches no replica of meta")]
+    LayoutUnknown,
+    #[error(
+        "cluster version can't be raised to {version}: {}; hint: upgrade and start these nodes, make \
+         room on them, or remove them with `tiebeam cluster remove`",
+        obstacles.join("; ")
+    )]
+    Obstacles { version: ClusterVersion, obstacles: Vec<String> },
+    /// This node uses the new version already.
+    #[error("nodes {nodes:?} have not confirmed version {version}; hint: run the command again")]
+    Unconfirmed { version: ClusterVersion, nodes: Vec<u64> },
+}
+
 impl Probes {
     /// Asks all cores of the layout and all members that are up.
     pub(crate) async fn status(&self) -> UpgradeView {
@@ -60,23 +78,19 @@ impl Probes {
 
     /// Raises the version to the newest, if all nodes support it. Succeeds once all of them use it, and all cores have
     /// stored it. Returns the reason otherwise; it may be called again.
-    pub(crate) async fn finalize(&self) -> Result<(), String> {
+    pub(crate) async fn finalize(&self) -> Result<(), FinalizeError> {
         let newest = ClusterVersion::NEWEST;
         if self.role != Role::Core {
-            return Err("an edge can't raise the cluster version; hint: ask a core with --node".to_owned());
+            return Err(FinalizeError::Edge);
         }
 
         // Until the stored layout is known, this node may not know all cores.
         let known = tiebeam_world::timeout(super::ANSWER_TIMEOUT * 5, self.layout.changed_from(None)).await;
-        known.map_err(|_| "cluster version can't be raised, because this node reaches no replica of meta")?;
+        known.map_err(|_| FinalizeError::LayoutUnknown)?;
 
         let before = self.status().await;
         if !before.obstacles.is_empty() {
-            let obstacles = before.obstacles.join("; ");
-            return Err(format!(
-                "cluster version can't be raised to {newest}: {obstacles}; hint: upgrade and start these nodes, make \
-                 room on them, or remove them with `tiebeam cluster remove`"
-            ));
+            return Err(FinalizeError::Obstacles { version: newest, obstacles: before.obstacles });
         }
 
         tracing::debug!(version = %newest, nodes = before.nodes.len(), "all nodes support the version, raising it");
@@ -84,11 +98,7 @@ impl Probes {
         // These probes carry the new version, which each node adopts before it answers.
         let after = self.status().await.nodes;
         let behind: Vec<u64> = after.iter().filter(|node| node.version < Some(newest.0)).map(|node| node.id).collect();
-        if behind.is_empty() {
-            Ok(())
-        } else {
-            Err(format!("nodes {behind:?} have not confirmed version {newest}; hint: run the command again"))
-        }
+        if behind.is_empty() { Ok(()) } else { Err(FinalizeError::Unconfirmed { version: newest, nodes: behind }) }
     }
 }
 

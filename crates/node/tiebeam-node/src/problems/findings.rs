@@ -192,27 +192,38 @@ pub(super) async fn check_cluster(checks: &[Check], state: &ClusterState) -> Vec
     join_all(running).await
 }
 
+/// Why a check has no result.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CheckFailure {
+    #[error("{}", error_chain(&**error))]
+    Failed { error: CheckError },
+    #[error("the check has panicked: {message}")]
+    Panicked { message: String },
+    #[error("the check didn't end within {limit:?}")]
+    TimedOut { limit: Duration },
+}
+
 /// Awaits `check`, and turns a panic or a delay beyond `limit` into an error.
 pub(super) async fn within<T>(
     limit: Duration,
     check: impl Future<Output = Result<T, CheckError>>,
-) -> Result<T, String> {
+) -> Result<T, CheckFailure> {
     match tiebeam_world::timeout(limit, AssertUnwindSafe(check).catch_unwind()).await {
-        Ok(Ok(result)) => result.map_err(|error| error_chain(&*error)),
-        Ok(Err(panic)) => Err(format!("the check has panicked: {}", panic_message(&*panic))),
-        Err(_) => Err(format!("the check didn't end within {limit:?}")),
+        Ok(Ok(result)) => result.map_err(|error| CheckFailure::Failed { error }),
+        Ok(Err(panic)) => Err(CheckFailure::Panicked { message: panic_message(&*panic) }),
+        Err(_) => Err(CheckFailure::TimedOut { limit }),
     }
 }
 
 /// Bounds the `result` of `check`, and adds `failure` if it is incomplete.
-fn outcome(check: &Check, result: Result<Vec<ClusterProblem>, String>, mut failure: ClusterProblem) -> Outcome {
+fn outcome(check: &Check, result: Result<Vec<ClusterProblem>, CheckFailure>, mut failure: ClusterProblem) -> Outcome {
     let (mut problems, error) = match result {
         Ok(found) if found.len() > CHECK_PROBLEMS_MAX => {
             let error = format!("the check has found {} problems, and reports {CHECK_PROBLEMS_MAX}", found.len());
             (found, Some(error))
         }
         Ok(found) => (found, None),
-        Err(error) => (Vec::new(), Some(error)),
+        Err(error) => (Vec::new(), Some(error.to_string())),
     };
 
     problems.sort_by_key(|problem| problem.severity);

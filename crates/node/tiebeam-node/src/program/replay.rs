@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use tiebeam_cluster::NODE_PORT;
-use tiebeam_net::input::{self, HostPort};
+use tiebeam_net::input::{self, HostPort, HostPortError};
 use tiebeam_net::{AdminConnector, Cookie, Credentials};
 use tiebeam_workflow::{Registry, ReplayMismatch, ReplayReport};
 use tiebeam_world::error_chain;
@@ -28,8 +28,23 @@ pub(super) struct Replay {
     name: String,
 }
 
+/// A mistake in the options of `replay`.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum OptionError {
+    #[error("unexpected argument {argument:?}")]
+    Unexpected { argument: OsString },
+    #[error("{option} needs a value")]
+    NoValue { option: String },
+    #[error("{option} is given twice")]
+    Repeated { option: String },
+    #[error("replay needs --to with the address of a node")]
+    NoAddress,
+    #[error(transparent)]
+    Address(#[from] HostPortError),
+}
+
 impl Replay {
-    pub(super) fn parse(mut arguments: impl Iterator<Item = OsString>) -> Result<Self, String> {
+    pub(super) fn parse(mut arguments: impl Iterator<Item = OsString>) -> Result<Self, OptionError> {
         let [mut to, mut dir, mut name] = [None, None, None];
         while let Some(argument) = arguments.next() {
             let text = argument.to_str().unwrap_or_default();
@@ -39,18 +54,19 @@ impl Replay {
                 "--to" => &mut to,
                 "--dir" => &mut dir,
                 "--name" => &mut name,
-                _ => return Err(format!("unexpected argument {argument:?}")),
+                _ => return Err(OptionError::Unexpected { argument }),
             };
 
             let value = value.or_else(|| arguments.next()).filter(|value| !value.is_empty());
-            if slot.replace(value.ok_or_else(|| format!("{option} needs a value"))?).is_some() {
-                return Err(format!("{option} is given twice"));
+            let value = value.ok_or_else(|| OptionError::NoValue { option: option.to_owned() })?;
+            if slot.replace(value).is_some() {
+                return Err(OptionError::Repeated { option: option.to_owned() });
             }
         }
 
-        let to = to.ok_or("replay needs --to with the address of a node")?;
+        let to = to.ok_or(OptionError::NoAddress)?;
         Ok(Self {
-            to: HostPort::parse(&to.to_string_lossy(), Some(NODE_PORT)).map_err(|error| error.to_string())?,
+            to: HostPort::parse(&to.to_string_lossy(), Some(NODE_PORT))?,
             dir: dir.map_or_else(|| "ca".into(), PathBuf::from),
             name: name.map_or_else(|| "admin".to_owned(), |name| name.to_string_lossy().into_owned()),
         })
@@ -123,7 +139,8 @@ mod tests {
 
     #[test]
     fn address_is_required_and_the_rest_has_defaults() {
-        let parsed = |line: &str| Replay::parse(line.split_whitespace().map(OsString::from));
+        let parsed =
+            |line: &str| Replay::parse(line.split_whitespace().map(OsString::from)).map_err(|error| error.to_string());
         assert_eq!(parsed("--to core-1"), parsed("--name=admin --to=core-1:4400 --dir ca"));
         assert_eq!(parsed("--to a --name ci").unwrap().name, "ci");
         assert_eq!(parsed("").unwrap_err(), "replay needs --to with the address of a node");

@@ -37,6 +37,16 @@ const FOUNDED_AGAIN: ProblemType = ProblemType::critical("founded_again", "node"
 /// How long `tiebeam cluster found` tries to add one core.
 const ADD_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Why a peer's request about the founding isn't carried out.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AnswerError {
+    #[error("only a core may decide about the founding")]
+    NotFromCore,
+    /// The mark that forbids a founding can't be written.
+    #[error(transparent)]
+    Mark(#[from] std::io::Error),
+}
+
 /// The subsystem of the founding. Every node has it. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Founding {
@@ -73,16 +83,16 @@ impl Founding {
     }
 
     /// Answers a peer with the role `from`.
-    pub(crate) async fn answer(&self, from: Role, request: FoundingRequest) -> Result<Bytes, String> {
+    pub(crate) async fn answer(&self, from: Role, request: FoundingRequest) -> Result<Bytes, AnswerError> {
         let answer = match request {
             FoundingRequest::KnowsCluster => codec::encode(FORMAT, &self.knows_cluster().await),
-            _ if from != Role::Core => return Err("only a core may decide about the founding".to_owned()),
+            _ if from != Role::Core => return Err(AnswerError::NotFromCore),
             FoundingRequest::Found => {
                 self.expect_new_cluster();
                 codec::encode(FORMAT, &())
             }
             FoundingRequest::Forbid => {
-                self.forbid_here().await.map_err(|error| error.to_string())?;
+                self.forbid_here().await?;
                 codec::encode(FORMAT, &())
             }
         };

@@ -34,12 +34,16 @@ enum LogAnswer {
 
 impl Logs {
     pub(crate) fn new(context: &Context) -> Self {
-        context.settings.add_check(LOG_FILTER_SETTING, |directives: String| filter::check(&directives));
+        context.settings.add_check(LOG_FILTER_SETTING, |directives: String| {
+            filter::check(&directives).map_err(|error| error.to_string())
+        });
         let name = Arc::clone(&context.name);
         gather::serve(&context.cluster, Service::LOGS, move |_, request| {
             std::future::ready(match request {
-                LogRequest::Lines(query) => telemetry::recent_lines(&name, &query).map(LogAnswer::Lines),
-                LogRequest::Filter => filter::current().map(LogAnswer::Filter),
+                LogRequest::Lines(query) => {
+                    telemetry::recent_lines(&name, &query).map(LogAnswer::Lines).map_err(|error| error.to_string())
+                }
+                LogRequest::Filter => filter::current().map(LogAnswer::Filter).map_err(|error| error.to_string()),
             })
         });
         Self(context.clone())
@@ -69,7 +73,9 @@ async fn follow_setting(settings: LiveSettings) -> Result<(), SettingsError> {
         match filter::set(&setting.next().await) {
             Ok(true) => tracing::info!(filter = filter::current().ok(), "log filter changed"),
             Ok(false) => {}
-            Err(reason) => tracing::warn!(reason, "setting {LOG_FILTER_SETTING} has no effect on this node"),
+            Err(error) => {
+                tracing::warn!(reason = error.to_string(), "setting {LOG_FILTER_SETTING} has no effect on this node");
+            }
         }
     }
 }

@@ -12,6 +12,22 @@ const DIRECTIVES_BYTES_MAX: usize = 4096;
 
 static LIVE: Mutex<Option<LiveFilter>> = Mutex::new(None);
 
+/// Why the filter can't be read or changed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FilterError {
+    #[error("it has {bytes} bytes, and the limit is {DIRECTIVES_BYTES_MAX}")]
+    TooLong { bytes: usize },
+    #[error(
+        "{directive:?} is neither a level nor TARGET=LEVEL, as in info,tiebeam_log=debug; \
+         the levels are off, error, warn, info, debug and trace"
+    )]
+    Invalid { directive: String },
+    #[error("its program has a log filter of its own; hint: use telemetry::live_filter in its subscriber")]
+    OwnFilter,
+    #[error(transparent)]
+    Reload(#[from] reload::Error),
+}
+
 /// Controls a filter that [`reloadable`] has made.
 pub(super) struct LiveFilter {
     /// The directives with which the process has started.
@@ -50,10 +66,11 @@ impl LiveFilter {
 /// Checks the directives of a setting: `LEVEL` or `TARGET=LEVEL`, separated by commas.
 ///
 /// `EnvFilter` accepts more. But it would take a misspelt level for a target, and compile patterns of any size.
-pub(crate) fn check(directives: &str) -> Result<(), String> {
+pub(crate) fn check(directives: &str) -> Result<(), FilterError> {
     if directives.len() > DIRECTIVES_BYTES_MAX {
-        return Err(format!("it has {} bytes, and the limit is {DIRECTIVES_BYTES_MAX}", directives.len()));
+        return Err(FilterError::TooLong { bytes: directives.len() });
     }
+
     let is_level = |text: &str| text.starts_with(char::is_alphabetic) && text.parse::<LevelFilter>().is_ok();
     let is_in_target = |char: char| char.is_ascii_alphanumeric() || matches!(char, '_' | ':' | '.' | '-');
     let is_valid = |directive: &&str| match directive.split_once('=') {
@@ -61,10 +78,7 @@ pub(crate) fn check(directives: &str) -> Result<(), String> {
         None => directive.is_empty() || is_level(directive),
     };
     match directives.split(',').map(str::trim).find(|directive| !is_valid(directive)) {
-        Some(invalid) => Err(format!(
-            "{invalid:?} is neither a level nor TARGET=LEVEL, as in info,tiebeam_log=debug; \
-             the levels are off, error, warn, info, debug and trace"
-        )),
+        Some(invalid) => Err(FilterError::Invalid { directive: invalid.to_owned() }),
         None => Ok(()),
     }
 }
@@ -77,27 +91,25 @@ pub(super) fn doubt(directives: &str) -> Option<String> {
 }
 
 /// Replaces the directives of the setting. Returns whether they have changed.
-pub(crate) fn set(directives: &str) -> Result<bool, String> {
+pub(crate) fn set(directives: &str) -> Result<bool, FilterError> {
     check(directives)?;
     let mut live = lock(&LIVE);
     let Some(live) = live.as_mut() else {
-        return if directives.is_empty() { Ok(false) } else { Err(OWN_FILTER.to_owned()) };
+        return if directives.is_empty() { Ok(false) } else { Err(FilterError::OwnFilter) };
     };
     if live.added == directives {
         return Ok(false);
     }
     // This also makes `tracing` forget which call sites were disabled.
-    (live.reload)(live.with(directives)).map_err(|error| error.to_string())?;
+    (live.reload)(live.with(directives))?;
     directives.clone_into(&mut live.added);
     Ok(true)
 }
 
 /// Returns the filter that is in effect.
-pub(crate) fn current() -> Result<String, String> {
-    lock(&LIVE).as_ref().map(|live| live.with(&live.added).to_string()).ok_or_else(|| OWN_FILTER.to_owned())
+pub(crate) fn current() -> Result<String, FilterError> {
+    lock(&LIVE).as_ref().map(|live| live.with(&live.added).to_string()).ok_or(FilterError::OwnFilter)
 }
-
-const OWN_FILTER: &str = "its program has a log filter of its own; hint: use telemetry::live_filter in its subscriber";
 
 #[cfg(test)]
 mod tests {
@@ -109,7 +121,7 @@ mod tests {
     fn only_levels_and_targets_with_levels_are_accepted() {
         let longest = format!("{}=off", "a".repeat(DIRECTIVES_BYTES_MAX - 4));
         for valid in ["", "debug", "WARN", "info, tiebeam_log::group=debug,", &longest] {
-            assert_eq!(check(valid), Ok(()), "{valid}");
+            assert_eq!(check(valid).map_err(|error| error.to_string()), Ok(()), "{valid}");
         }
         for invalid in ["dbug", "shop", "shop=", "=info", "shop=loud", "a b=info", "a[b]=info", &format!("a{longest}")]
         {
