@@ -55,7 +55,7 @@ pub trait Actor: Sized + 'static {
 
 /// Handles messages of type `M`, and replies when the handler returns.
 pub trait Handler<M>: Actor {
-    /// The reply.
+    /// The value that the caller gets. It is encoded, because it leaves the module.
     type Reply: Serialize + DeserializeOwned;
 
     /// Handles one message.
@@ -64,7 +64,7 @@ pub trait Handler<M>: Actor {
 
 /// Handles messages of type `M`, and replies at any later time.
 pub trait Deferred<M>: Actor {
-    /// The reply.
+    /// The value that the caller gets once it is sent through the [`ReplyTo`].
     type Reply: Serialize + DeserializeOwned;
 
     /// Handles one message.
@@ -86,7 +86,7 @@ pub enum DeferredReply {}
 
 /// Names the reply of either kind of handler. The compiler infers `Mode`.
 pub trait Dispatch<M, Mode>: Actor {
-    /// The reply.
+    /// The value that a caller gets: the `Reply` of [`Handler`] or of [`Deferred`].
     type Answer: Serialize + DeserializeOwned;
 }
 

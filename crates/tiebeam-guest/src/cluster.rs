@@ -11,7 +11,7 @@ use crate::node::{ClusterRequest, Error, Request, parse, timeout_ms};
 /// Where a topic keeps a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Position {
-    /// The partition.
+    /// The number of the topic's partition, from 0. Records with the same key are in the same one.
     pub partition: u32,
     /// The offset within it.
     pub offset: u64,

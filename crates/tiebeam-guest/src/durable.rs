@@ -36,13 +36,10 @@ pub struct Call<T, E = Infallible> {
 
 impl<T, E> Call<T, E> {
     fn new(to: &ActorRef, method: &str, arguments: ArgumentWriter, read_error: fn(&str) -> Option<E>) -> Self {
-        let to = to.0.clone();
-        let method = method.to_owned();
-        let arguments = arguments.finish();
         Self {
-            to,
-            method,
-            arguments,
+            to: to.0.clone(),
+            method: method.to_owned(),
+            arguments: arguments.finish(),
             idempotency_key: None,
             timeout: limits::CALL_TIMEOUT,
             read_error,
@@ -72,6 +69,7 @@ impl<T: DeserializeOwned, E> IntoFuture for Call<T, E> {
         let key = &*to.key;
         let idempotency_key = self.idempotency_key.as_deref();
         let request = Request::Cluster(ClusterRequest::CallDurable { kind, key, method, idempotency_key, timeout_ms });
+
         let bad_reply = |what| DurableError::BadReply(format!("the reply can't be read: {what}"));
         let refusal = |json: String| (self.read_error)(&json).map_or_else(|| bad_reply(json), DurableError::Refused);
         ready(match self.arguments.as_ref().map(|arguments| request.send(arguments.as_bytes())) {

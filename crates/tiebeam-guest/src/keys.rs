@@ -11,9 +11,9 @@ use crate::node::{ClusterRequest, Error, Request, parse};
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[non_exhaustive]
 pub struct Pair {
-    /// The key.
+    /// The whole key, including the prefix by which it was listed.
     pub key: String,
-    /// The value.
+    /// The bytes that are stored under the key.
     pub value: Vec<u8>,
     /// The revision that has last changed it.
     pub revision: u64,

@@ -35,9 +35,9 @@ pub struct Ref {
 pub enum Info {
     /// A monitored actor has ended.
     Down {
-        /// The monitor.
+        /// The reference that the actor got when it began to monitor.
         monitor: Ref,
-        /// The actor.
+        /// The actor that was monitored.
         pid: Pid,
         /// Why it has ended.
         reason: ExitReason,
@@ -46,7 +46,7 @@ pub enum Info {
     Exit {
         /// The actor that has ended or has sent it.
         from: Pid,
-        /// The reason.
+        /// Why `from` has ended, or the reason that it chose for the signal.
         reason: ExitReason,
     },
     /// A timer has fired. Holds its tag.

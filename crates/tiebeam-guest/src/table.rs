@@ -74,7 +74,9 @@ impl<A> MessageTable<A> {
     /// Sets the name that the last message has in JSON.
     #[must_use]
     pub fn named(mut self, name: &'static str) -> Self {
-        self.0.last_mut().into_iter().for_each(|entry| entry.name = name);
+        if let Some(entry) = self.0.last_mut() {
+            entry.name = name;
+        }
         self
     }
 
@@ -107,6 +109,7 @@ impl<A> MessageTable<A> {
             Ok(name) => [(name, RawValue::NULL)].into(),
             Err(_) => serde_json::from_slice(json).unwrap_or_default(),
         };
+
         let only = fields.first_key_value().filter(|_| fields.len() == 1);
         let found = only.and_then(|(name, json)| Some((self.0.iter().find(|entry| entry.name == name)?, json.get())));
         let Some((entry, arguments)) = found else {

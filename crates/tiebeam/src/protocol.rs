@@ -140,7 +140,7 @@ pub trait Serves<P: ?Sized>: Sized {
 /// they are.
 #[diagnostic::on_unimplemented(message = "`{Self}` has no such method", label = "not in the protocol")]
 pub trait MessageOf<const METHOD: u64> {
-    /// The message type.
+    /// The struct that the macro generates for the arguments of the method.
     type Message: Send + 'static;
 }
 
