@@ -10,6 +10,7 @@ use tiebeam_wire::codec;
 
 use crate::actor::run;
 use crate::durable::{Durable, DurableCode};
+use crate::event::{self, Event, EventError};
 use crate::node::{Request, parse};
 use crate::state::IS_MIGRATING;
 use crate::table::Handled;
@@ -18,7 +19,7 @@ use crate::{Actor, Ctx, ExitReason, MessageTable, State, sys};
 /// The version byte of the values in the codec.
 const CODEC_VERSION: u8 = 1;
 
-type Started = Result<Box<dyn Running>, String>;
+type Started = Result<Box<dyn Running>, EventError>;
 
 /// One actor of a module, whatever its type.
 #[derive(Clone, Copy, Debug)]
@@ -37,7 +38,7 @@ struct PlainCode {
     #[serde(skip)]
     start: fn(&[u8]) -> Started,
     #[serde(skip)]
-    check_args: fn(&[u8]) -> Result<(), String>,
+    check_args: fn(&[u8]) -> Result<(), EventError>,
     #[serde(skip)]
     import: fn(u32, State) -> Started,
 }
@@ -76,40 +77,45 @@ impl<A: Durable> Exported<Stored> for A {
 
 /// The actor that this memory belongs to.
 pub(crate) trait Running {
-    fn handle(&mut self, event: (u32, u32, u64), input: &[u8]) -> Handled;
+    fn handle(&mut self, event: Event, input: &[u8]) -> Handled;
 }
 
 impl<A: Actor + Serialize> Running for (A, MessageTable<A>) {
-    fn handle(&mut self, (event, number, call): (u32, u32, u64), input: &[u8]) -> Handled {
+    fn handle(&mut self, Event { kind, number, call }: Event, input: &[u8]) -> Handled {
         let (actor, table) = self;
-        match event {
-            2 => return table.handle(actor, number, input, call),
-            3 => return table.handle_json(actor, input, call),
-            4 => run(actor.info(parse(input), &mut Ctx::new())),
-            5 => run(actor.terminate(&parse(input), &mut Ctx::new())),
-            6 => return export(actor, number).map(Some),
-            _ => return Err(format!("it doesn't know the event {event}")),
+        match kind {
+            event::MESSAGE => return table.handle(actor, number, input, call),
+            event::JSON_MESSAGE => return table.handle_json(actor, input, call),
+            event::INFO => run(actor.info(parse(input), &mut Ctx::new())),
+            event::TERMINATE => run(actor.terminate(&parse(input), &mut Ctx::new())),
+            event::EXPORT => return export(actor, number).map(Some),
+            _ => return Err(EventError::UnknownEvent { kind }),
         }
         Ok(Some(Vec::new()))
     }
 }
 
-fn args<A: Actor<Args: DeserializeOwned>>(json: &[u8]) -> Result<A::Args, String> {
-    serde_json::from_slice(json).map_err(|error| format!("the arguments don't fit {}: {error}", A::NAME))
+fn args<A: Actor<Args: DeserializeOwned>>(json: &[u8]) -> Result<A::Args, EventError> {
+    serde_json::from_slice(json).map_err(|error| EventError::Arguments { name: A::NAME, cause: Box::new(error) })
 }
 
 fn start<A: Actor<Args: DeserializeOwned> + Serialize>(json: &[u8]) -> Started {
-    let actor = args::<A>(json).map_err(ExitReason::Other).and_then(|args| run(A::init(args, &mut Ctx::new())));
-    Ok(Box::new((actor.map_err(|reason| serde_json::to_string(&reason).unwrap_or_default())?, A::table())))
+    let failed = |reason: ExitReason| EventError::Start { reason };
+    let args = args::<A>(json).map_err(|error| failed(ExitReason::Other(error.to_string())))?;
+    let actor = run(A::init(args, &mut Ctx::new())).map_err(failed)?;
+    Ok(Box::new((actor, A::table())))
 }
 
 /// Returns the version of the state, and then the state.
-fn export<A: Actor + Serialize>(actor: &A, for_version: u32) -> Result<Vec<u8>, String> {
-    let (version, state) = match (for_version < A::VERSION).then(|| actor.downgrade(for_version)).flatten() {
+fn export<A: Actor + Serialize>(actor: &A, for_version: u32) -> Result<Vec<u8>, EventError> {
+    let downgraded = if for_version < A::VERSION { actor.downgrade(for_version) } else { None };
+    let (version, state) = match downgraded {
         Some(state) => (for_version, state),
         None => (A::VERSION, State::of(actor)),
     };
-    Ok([&version.to_le_bytes(), &*state?.0].concat())
+
+    let state = state.map_err(|cause| EventError::Export { cause })?;
+    Ok([&version.to_le_bytes(), &*state.0].concat())
 }
 
 fn import<A: Actor + Serialize + DeserializeOwned>(version: u32, state: State) -> Started {
@@ -120,10 +126,9 @@ fn import<A: Actor + Serialize + DeserializeOwned>(version: u32, state: State) -
         }
         std::cmp::Ordering::Greater => (state.read(), "write `downgrade` in the newer code"),
     };
-    let explain = |error| {
-        format!("the state of version {version} doesn't fit version {} of the type: {error}; hint: {hint}", A::VERSION)
-    };
-    Ok(Box::new((actor.map_err(explain)?, A::table())))
+
+    let actor = actor.map_err(|cause| EventError::Import { version, own_version: A::VERSION, cause, hint })?;
+    Ok(Box::new((actor, A::table())))
 }
 
 /// Handles an event, and returns its status.
@@ -135,58 +140,73 @@ pub unsafe fn enter(actors: &[Code], event: (u32, u32, u64), length: u32) -> u32
     thread_local! {
         static RUNNING: UnsafeCell<Option<Box<dyn Running>>> = const { UnsafeCell::new(None) };
     }
+
+    let (kind, number, call) = event;
+    let event = Event { kind, number, call };
     // SAFETY: only this function has the cell, and by its contract it doesn't run twice at once.
     let handled = RUNNING.with(|running| handle(actors, unsafe { &mut *running.get() }, event, &sys::read(length)));
+
     let (status, output) = match handled {
         Ok(Some(output)) => (0, output),
-        Err(reason) => (1, reason.into_bytes()),
+        Err(error) => (1, error.to_string().into_bytes()),
         Ok(None) => (2, Vec::new()),
     };
     sys::write(&output);
     status
 }
 
-pub(crate) fn handle(
-    actors: &[Code],
-    running: &mut Option<Box<dyn Running>>,
-    event: (u32, u32, u64),
-    input: &[u8],
-) -> Handled {
-    IS_MIGRATING.set(matches!(event.0, 6 | 7));
+/// Passes an event to the running actor. Without one, the event starts it, or concerns the module as a whole.
+pub(crate) fn handle(actors: &[Code], running: &mut Option<Box<dyn Running>>, event: Event, input: &[u8]) -> Handled {
+    IS_MIGRATING.set(matches!(event.kind, event::EXPORT | event::IMPORT));
     if let Some(running) = running {
         return running.handle(event, input);
     }
+
     if cfg!(target_family = "wasm") {
         std::panic::set_hook(Box::new(report_panic));
     }
-    let mut plain = actors.iter().filter_map(|code| if let Kind::Plain(code) = code.0 { Some(code) } else { None });
-    let mut durable = actors.iter().filter_map(|code| if let Kind::Durable(code) = code.0 { Some(code) } else { None });
-    let missing = || "the module has no such actor".to_owned();
-    *running = Some(match event.0 {
-        0 => {
-            let http_methods = durable.clone().flat_map(|code| code.http_methods()).collect();
-            let actors: Vec<_> = plain.collect();
-            let kinds: Vec<_> = durable.map(|code| code.kind()).collect();
-            return Ok(serde_json::to_vec(&Description { actors, durable: kinds, http_methods }).ok());
+
+    let selected = || plain_actors(actors).nth(event.number as usize).ok_or(EventError::NoSuchActor);
+    match event.kind {
+        event::DESCRIBE => return Ok(describe(actors)),
+        event::DURABLE_JOB => return run_job(actors, input).map(Some),
+        event::CHECK_ARGUMENTS => (selected()?.check_args)(input)?,
+        event::START => *running = Some((selected()?.start)(input)?),
+        event::IMPORT => {
+            let (version, state) = input.split_first_chunk().ok_or(EventError::EmptyState)?;
+            let import = selected()?.import;
+            *running = Some(import(u32::from_le_bytes(*version), State(state.to_vec()))?);
         }
-        1 => (plain.nth(event.1 as usize).ok_or_else(missing)?.start)(input)?,
-        7 => {
-            let (version, state) = input.split_first_chunk().ok_or("the state is empty")?;
-            (plain.nth(event.1 as usize).ok_or_else(missing)?.import)(
-                u32::from_le_bytes(*version),
-                State(state.to_vec()),
-            )?
-        }
-        8 => {
-            let job: Job = codec::decode(CODEC_VERSION, input).map_err(|error| error.to_string())?;
-            OBSERVER.get_or_init(|| report_progress);
-            let code = durable.find(|code| code.kind() == job.actor.kind).ok_or_else(missing)?;
-            return Ok(Some(codec::encode(CODEC_VERSION, &code.run(job, None).0)));
-        }
-        9 => return (plain.nth(event.1 as usize).ok_or_else(missing)?.check_args)(input).map(|()| Some(Vec::new())),
-        event => return Err(format!("no actor runs that could handle the event {event}")),
-    });
+        kind => return Err(EventError::NotRunning { kind }),
+    }
     Ok(Some(Vec::new()))
+}
+
+fn plain_actors(actors: &[Code]) -> impl Iterator<Item = PlainCode> {
+    actors.iter().filter_map(|code| if let Kind::Plain(code) = code.0 { Some(code) } else { None })
+}
+
+fn durable_actors(actors: &[Code]) -> impl Iterator<Item = DurableCode> {
+    actors.iter().filter_map(|code| if let Kind::Durable(code) = code.0 { Some(code) } else { None })
+}
+
+/// Returns the JSON from which a node learns which actors the module has.
+fn describe(actors: &[Code]) -> Option<Vec<u8>> {
+    let description = Description {
+        actors: plain_actors(actors).collect(),
+        durable: durable_actors(actors).map(|code| code.kind()).collect(),
+        http_methods: durable_actors(actors).flat_map(|code| code.http_methods()).collect(),
+    };
+    serde_json::to_vec(&description).ok()
+}
+
+/// Runs an encoded [`Job`] of a durable actor, and returns its encoded outcome.
+fn run_job(actors: &[Code], input: &[u8]) -> Result<Vec<u8>, EventError> {
+    let job: Job = codec::decode(CODEC_VERSION, input).map_err(EventError::Job)?;
+    OBSERVER.get_or_init(|| report_progress);
+
+    let code = durable_actors(actors).find(|code| code.kind() == job.actor.kind).ok_or(EventError::NoSuchActor)?;
+    Ok(codec::encode(CODEC_VERSION, &code.run(job, None).0))
 }
 
 #[derive(Serialize)]

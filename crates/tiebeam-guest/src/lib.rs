@@ -41,6 +41,7 @@ mod addr;
 mod cluster;
 mod ctx;
 pub mod durable;
+mod event;
 mod export;
 pub mod keys;
 mod node;

@@ -9,11 +9,12 @@ use serde_json::value::RawValue;
 use tiebeam_wire::message::{Format, Schema};
 
 use crate::actor::run;
+use crate::event::EventError;
 use crate::reply::{Form, schema_of};
 use crate::{Ctx, Deferred, Handler, ReplyTo};
 
 /// The reply; `None` if it comes later. An error means that no handler has run.
-pub(crate) type Handled = Result<Option<Vec<u8>>, String>;
+pub(crate) type Handled = Result<Option<Vec<u8>>, EventError>;
 
 /// Lists the messages of an actor, each with its tag and its name. `#[actor]` makes it.
 pub struct MessageTable<A>(Vec<Entry<A>>);
@@ -98,7 +99,7 @@ impl<A> MessageTable<A> {
     }
 
     pub(crate) fn handle(&self, actor: &mut A, tag: u32, body: &[u8], call: u64) -> Handled {
-        let entry = self.0.iter().find(|entry| entry.tag == tag).ok_or_else(|| format!("it has no tag {tag}"))?;
+        let entry = self.0.iter().find(|entry| entry.tag == tag).ok_or(EventError::UnknownTag { tag })?;
         let form = if Format::of(body) == Format::Checked { Form::Checked } else { Form::Plain };
         (entry.handle)(entry, actor, (form, body), call)
     }
@@ -114,10 +115,7 @@ impl<A> MessageTable<A> {
         let found = only.and_then(|(name, json)| Some((self.0.iter().find(|entry| entry.name == name)?, json.get())));
         let Some((entry, arguments)) = found else {
             let names: Vec<_> = self.0.iter().map(|entry| entry.name).collect();
-            return Err(format!(
-                r#"expected "METHOD" or {{"METHOD": ARGUMENTS}}; its methods are {}"#,
-                names.join(", ")
-            ));
+            return Err(EventError::UnknownMethod { methods: names.join(", ") });
         };
         (entry.handle)(entry, actor, (Form::Json, arguments.as_bytes()), call)
     }
@@ -128,12 +126,15 @@ impl<A> Entry<A> {
         *self.schemas.get_or_init(self.find_schemas)
     }
 
-    fn decode<M: Serialize + DeserializeOwned>(&self, form: Form, body: &[u8]) -> Result<M, String> {
-        let message = match form {
-            Form::Json => serde_json::from_slice(body).map_err(|error| error.to_string()),
-            Form::Plain | Form::Checked => self.schemas().0.decode_whole(body).map_err(|error| error.to_string()),
-        };
-        message.map_err(|error| format!("the arguments don't fit {}: {error}", self.name))
+    fn decode<M: Serialize + DeserializeOwned>(&self, form: Form, body: &[u8]) -> Result<M, EventError> {
+        let misfit = |cause: Box<dyn std::error::Error>| EventError::Arguments { name: self.name, cause };
+        match form {
+            Form::Json => serde_json::from_slice(body).map_err(|error| misfit(Box::new(error))),
+            Form::Plain | Form::Checked => {
+                let (schema, _) = self.schemas();
+                schema.decode_whole(body).map_err(|error| misfit(Box::new(error)))
+            }
+        }
     }
 }
 

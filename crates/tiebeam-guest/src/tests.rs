@@ -10,6 +10,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tiebeam_wire::message::{Format, Schema};
 
+use crate::event::Event;
 use crate::export::{Code, Exported, Running, handle};
 use crate::sys::NODE;
 use crate::{Addr, Ctx, Ref, ReplyTo, State};
@@ -99,7 +100,8 @@ impl Sandbox {
     }
 
     fn event(&mut self, event: u32, number: u32, input: &[u8]) -> Result<Vec<u8>, String> {
-        handle(&[self.0], &mut self.1, (event, number, 9), input)
+        handle(&[self.0], &mut self.1, Event { kind: event, number, call: 9 }, input)
+            .map_err(|error| error.to_string())
             .map(|output| output.unwrap_or_else(|| b"later".to_vec()))
     }
 
