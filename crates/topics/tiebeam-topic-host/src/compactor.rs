@@ -50,10 +50,16 @@ pub(crate) async fn compact(catalog: Catalog, replicas: FetchServer, groups: Gro
 
         // A backup with transactions can't take later records in place of compacted ones.
         if Held::Cleanup.is_held(catalog.kv()).await.unwrap_or(true) {
+            tracing::debug!("compaction waits: a backup holds it back, or the key store doesn't answer");
             continue;
         }
-        // The key store may be unavailable for a moment, so try again later.
-        let Ok(mut settings) = read_settings(&catalog).await else { continue };
+        let mut settings = match read_settings(&catalog).await {
+            Ok(settings) => settings,
+            Err(error) => {
+                tracing::debug!(%error, "settings of topics can't be read, so compaction waits");
+                continue;
+            }
+        };
         settings.retain(|_, settings| settings.retention.compact && settings.restore.is_none());
         all.retain(|group, _| settings.contains_key(group));
 

@@ -144,8 +144,10 @@ impl Membership {
         loop {
             match self.share(&lease, &assign, &mut released).await {
                 Ended::Left => {
-                    // This releases all locks. If it fails, they are released when the lease expires.
-                    let _ = self.kv.revoke_lease(lease.id()).await;
+                    // This releases all locks.
+                    if let Err(error) = self.kv.revoke_lease(lease.id()).await {
+                        tracing::debug!(group = self.path, %error, "lease can't be revoked, so its locks expire");
+                    }
                     return;
                 }
                 // An error means that the member was dropped, which the next attempt notices.
@@ -185,6 +187,7 @@ impl Membership {
             }
             let (Ok(members), Some(changes)) = (self.kv.list(&prefix).await, &mut watch) else {
                 let pause = RETRY.delay(failures, tiebeam_world::random());
+                tracing::debug!(group = self.path, ?pause, "members can't be listed or watched, trying again");
                 failures = failures.saturating_add(1);
                 match tiebeam_world::timeout(pause, lease.ended()).await {
                     Ok(()) => return Ended::LeaseLost,
@@ -194,7 +197,11 @@ impl Membership {
             failures = 0;
 
             let members: Vec<String> = members.into_iter().map(|pair| pair.key).collect();
-            share.reassign(share_of(&me, &members, self.partitions)).await;
+            let wanted = share_of(&me, &members, self.partitions);
+            if wanted != share.wanted {
+                tracing::debug!(group = self.path, members = members.len(), ?wanted, "share of partitions has changed");
+            }
+            share.reassign(wanted).await;
 
             loop {
                 let is_settled = tokio::select! {
@@ -248,11 +255,15 @@ struct Share<'a> {
 
 impl<'a> Share<'a> {
     fn new(membership: &'a Membership, lease: &'a Arc<Lease>, assign: &'a mpsc::Sender<Assignment>) -> Self {
-        let wanted = BTreeSet::new();
-        let held = BTreeMap::new();
-        let awaited = BTreeSet::new();
-        let waiting = Waiting::new();
-        Self { membership, lease, assign, wanted, held, awaited, waiting }
+        Self {
+            membership,
+            lease,
+            assign,
+            wanted: BTreeSet::new(),
+            held: BTreeMap::new(),
+            awaited: BTreeSet::new(),
+            waiting: Waiting::new(),
+        }
     }
 
     /// Changes the assignment: revokes partitions that the member loses, and requests the locks of new ones.
@@ -261,11 +272,13 @@ impl<'a> Share<'a> {
         for partition in 0..self.membership.partitions {
             match (self.wanted.contains(&partition), self.held.remove(&partition)) {
                 (false, Some(Held::Assigned(lock))) => {
+                    tracing::debug!(group = self.membership.path, partition, "partition is another member's, revoking");
                     // An error means that the member was dropped. The channel `released` is closed then too.
                     let _ = self.assign.send(Assignment::Revoked(partition)).await;
                     self.held.insert(partition, Held::Revoked(lock));
                 }
                 (true, None) if self.awaited.insert(partition) => {
+                    tracing::debug!(group = self.membership.path, partition, "waiting for the lock of a partition");
                     self.waiting.push(self.membership.lock(partition, self.lease));
                 }
                 (_, Some(same)) => _ = self.held.insert(partition, same),
@@ -283,12 +296,15 @@ impl<'a> Share<'a> {
                 let _ = self.assign.send(Assignment::Assigned(partition)).await;
                 Ok(true)
             }
-            // Another member has joined while this one waited.
             Ok(lock) => {
+                tracing::debug!(group = self.membership.path, partition, "partition is no longer wanted, unlocking");
                 unlock(lock).await;
                 Ok(true)
             }
-            Err(KvError::LeaseEnded | KvError::Refused(_)) => Err(Ended::LeaseLost),
+            Err(error @ (KvError::LeaseEnded | KvError::Refused(_))) => {
+                tracing::debug!(group = self.membership.path, partition, %error, "lock is refused, the lease is lost");
+                Err(Ended::LeaseLost)
+            }
             Err(error) => {
                 tracing::debug!(
                     group = self.membership.path, partition, %error,

@@ -70,14 +70,20 @@ async fn answer_while_able(replicas: FetchServer, availability: Availability, bo
         answer = &mut answer => return answer,
         outage = availability.until_unable_for(OUTAGE_GRACE) => outage,
     };
-    if replicas.is_waiting(&body) { Err(outage.to_string()) } else { answer.await }
+
+    if !replicas.is_waiting(&body) {
+        return answer.await;
+    }
+    tracing::debug!(%outage, "node can't serve, failing a fetch that waits for records");
+    Err(outage.to_string())
 }
 
 /// Returns the node to ask in place of `addressed`, if the partition has moved and that one is down or has lost its
 /// replica. A client knows only the nodes on which the partition was created.
 fn successor(manager: &LayoutManager, addressed: NodeId, request: &[u8]) -> Option<NodeId> {
     let layout = manager.layout();
-    let group = FetchRequest::decode(request).ok().map(|request| request.group).filter(|of| layout.is_assigned(*of))?;
+    let group =
+        FetchRequest::decode(request).ok().map(|request| request.group).filter(|group| layout.is_assigned(*group))?;
     let (holders, before) = layout.locate(group, &[]);
     let up = manager.cores_up();
     // The nodes that a partition is leaving have all records.

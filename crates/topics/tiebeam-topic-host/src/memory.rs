@@ -62,6 +62,7 @@ impl MemoryReplicas {
     }
 
     fn insert(&self, topic: Arc<str>, group: GroupId) {
+        tracing::debug!(%topic, %group, "replica in memory is empty after the restart, and has to rejoin");
         lock(&self.restarted)
             .insert(group, Restarted { topic, state: Rejoining::Unknown, since: tiebeam_world::now() });
         self.is_inserted.notify_one();
@@ -90,13 +91,17 @@ impl MemoryReplicas {
         let mut all = lock(&self.restarted);
         let now = tiebeam_world::now();
         let Some(state) = state else {
+            tracing::debug!(%group, "replica in memory no longer waits to rejoin");
             all.remove(&group);
             return None;
         };
+
         let replica = all.get_mut(&group)?;
         if std::mem::replace(&mut replica.state, state) != state {
+            tracing::debug!(topic = %replica.topic, %group, ?state, "replica in memory hasn't rejoined yet");
             replica.since = now;
         }
+
         let patience = match state {
             // Twice in a row, because an empty replica may be a new one beside an intact majority.
             Rejoining::NoMajority => CHECK_INTERVAL,

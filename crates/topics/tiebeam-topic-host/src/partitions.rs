@@ -19,6 +19,8 @@ use tiebeam_topics::fetch::FetchServer;
 use tiebeam_topics::partition::Partition;
 use tiebeam_topics::settings::SharedSettings;
 use tiebeam_wire::{GroupId, NodeId};
+use tiebeam_world::error_chain;
+use tracing::Instrument as _;
 
 use crate::catalog::{self, Catalog, DeletedGroups};
 use crate::consumers::Consumers;
@@ -101,6 +103,7 @@ impl Partitions {
             }
             let is_unchanged = meta.read(|state| catalog::unchanged_until(state, revision)).is_some();
             if !has_opened && is_complete && is_unchanged && self.has_workflows(&layout).await {
+                tracing::debug!(partitions = hosted.len(), "all partitions of this node are open");
                 self.replicas.groups().finish_opening();
                 has_opened = true;
             }
@@ -121,11 +124,19 @@ impl Partitions {
     async fn layout_for(&self, topics: &[TopicMeta], has_opened: bool) -> (Arc<Layout>, bool) {
         let layout = self.layout.layout();
         let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
-        let may_found = partitions.any(|at| self.replicas.may_found(&layout, at.group, &at.replicas));
+        let may_found =
+            partitions.any(|partition| self.replicas.may_found(&layout, partition.group, &partition.replicas));
         if !may_found && (has_opened || !self.replicas.found_at_start().is_empty()) {
             return (layout, true);
         }
-        self.replicas.latest_layout(&self.layout).await.map_or((layout, false), |latest| (latest, true))
+
+        match self.replicas.latest_layout(&self.layout).await {
+            Some(latest) => (latest, true),
+            None => {
+                tracing::debug!("latest layout can't be read, so no partition is founded yet");
+                (layout, false)
+            }
+        }
     }
 
     /// Returns whether the partitions of workflows that `layout` assigns to this node are open, or are so in a moment.
@@ -143,7 +154,8 @@ impl Partitions {
     /// Removes the partitions that have moved to other nodes, with their records, and takes them out of `hosted`.
     /// `has_leftovers` tells whether there may be segments of such partitions. Returns false if it must be repeated.
     async fn remove_moved(&self, hosted: &mut BTreeSet<GroupId>, has_leftovers: &mut bool) -> Result<bool, HostError> {
-        let release = |group| async move {
+        let release = |group: GroupId| async move {
+            tracing::debug!(%group, "partition has moved to other nodes, releasing it");
             self.consumers.remove_partition(group).await;
             self.fetch.remove(group);
         };
@@ -198,14 +210,24 @@ impl Partitions {
                 // or it waits for those that are open.
                 match meta.read(|state| catalog::unchanged_until(state, revision)) {
                     Some(now) => revision = now,
-                    None => return result,
+                    None => {
+                        tracing::debug!(%group, "topics have changed while partitions were opened, beginning again");
+                        return result;
+                    }
                 }
 
                 let name = TopicPartition { topic: Arc::from(topic.name.as_str()), partition: number };
                 let partition = PartitionMeta { group: *group, replicas: Replicas::members(layout, *group, replicas) };
-                match self.host(name, &partition, config, self.settings.of(topic)).await {
-                    Ok(()) => drop(hosted.insert(*group)),
-                    Err(error) => result = result.and(Err(error)),
+                let span = tracing::debug_span!("partition", topic = topic.name, partition = number);
+                match self.host(name, &partition, config, self.settings.of(topic)).instrument(span).await {
+                    Ok(()) => {
+                        tracing::debug!(topic = topic.name, partition = number, %group, "partition is hosted");
+                        hosted.insert(*group);
+                    }
+                    Err(error) => {
+                        tracing::debug!(topic = topic.name, error = error_chain(&error), "partition can't be hosted");
+                        result = result.and(Err(error));
+                    }
                 }
             }
         }

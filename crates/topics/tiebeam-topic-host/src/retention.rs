@@ -162,10 +162,13 @@ async fn remove(node: &NodeTopics, topic: &str, meta: &PartitionMeta, candidate:
     if before <= group.read(Partition::start) {
         return;
     }
+
     // A backup may have begun while other partitions had their turn.
     if candidate.can_wait_for_backup(topic) && Held::Deletions.is_held(node.catalog().kv()).await.unwrap_or(true) {
+        tracing::debug!(topic, group = %group.id(), "old records stay, since a backup may need them");
         return;
     }
+
     tracing::debug!(group = %group.id(), %before, "removing old records");
     if group.cluster_version() < ClusterVersion::V4 {
         let command = if cut.is_exact { Command::DeleteRecords { before } } else { Command::Trim { before } };
@@ -269,7 +272,7 @@ fn missing_command(group: &Group<Partition>) -> Option<Bytes> {
         return None;
     }
     let (uses_segments, end, retention) =
-        group.read(|at| (at.uses_segments(), at.end(), at.settings().get().retention));
+        group.read(|partition| (partition.uses_segments(), partition.end(), partition.settings().get().retention));
     // A partition that nobody uses isn't woken for this.
     if !uses_segments && (end > Offset::ZERO || group.keeps_old_segments()) {
         return Some(USE_SEGMENTS);

@@ -87,8 +87,13 @@ impl Rooms {
         lock(&self.0).retain(|node, _| *node == cluster.node() || others.contains(node));
         let ask = async |node: NodeId| {
             let answer = cluster.request(node, Service::TOPICS, REPORT_REQUEST.into(), ANSWER_TIMEOUT).await;
-            if let Some(report) = answer.ok().and_then(|answer| Report::decode(&answer)) {
-                lock(&self.0).insert(node, report);
+            match answer {
+                Ok(answer) => {
+                    if let Some(report) = Report::decode(&answer) {
+                        lock(&self.0).insert(node, report);
+                    }
+                }
+                Err(error) => tracing::debug!(%node, %error, "core doesn't report its room, so its last report stays"),
             }
         };
         join_all(others.into_iter().map(ask)).await;

@@ -59,7 +59,14 @@ pub(crate) async fn fill(replicas: FetchServer) {
             group.read(Partition::uses_segments)
                 && (group.read(|partition| is_overdue(partition, are_many)) || group.keeps_old_segments())
         });
-        let moves = stream::iter(due).map(|group: Group<Partition>| async move { group.shorten_log().await });
+
+        let moves = stream::iter(due).map(|group: Group<Partition>| async move {
+            let has_moved = group.shorten_log().await;
+            if !has_moved {
+                tracing::debug!(group = %group.id(), "overdue batches haven't moved to segments, trying again");
+            }
+            has_moved
+        });
         if moves.buffer_unordered(MOVES_MAX).collect::<Vec<bool>>().await.contains(&false) {
             tiebeam_world::sleep(RETRY_PAUSE).await;
         }
@@ -132,12 +139,15 @@ pub(crate) async fn remove(directories: Directories, replicas: Replicas, partiti
 
             waiting.remove(&group.id());
             match blocking_io(move || segments.remove_before(start)).await {
-                Ok(()) => drop(failed.remove(&group.id())),
+                Ok(()) => {
+                    tracing::debug!(group = %group.id(), %start, "segments with deleted records are removed");
+                    failed.remove(&group.id());
+                }
                 Err(_) if meta.read(catalog::deleted_groups).contains(group.id()) => {}
                 Err(error) if failed.insert(group.id()) => {
                     tracing::error!(%error, "segment with deleted records can't be removed, trying again");
                 }
-                Err(_) => {}
+                Err(error) => tracing::debug!(group = %group.id(), %error, "segment still can't be removed"),
             }
         }
 
@@ -167,7 +177,7 @@ async fn split_if_due(group: &Group<Partition>, full: &[Volume]) {
 /// Returns the volumes that have only their reserve left.
 async fn full_volumes(directories: Directories) -> Vec<Volume> {
     let measure =
-        move || directories.spaces().filter(|(_, space)| space.spare_bytes() == 0).map(|(at, _)| at).collect();
+        move || directories.spaces().filter(|(_, space)| space.spare_bytes() == 0).map(|(volume, _)| volume).collect();
     tiebeam_world::blocking(measure).await.unwrap_or_default()
 }
 
@@ -204,7 +214,9 @@ pub(crate) async fn repair(copier: Copier, node: NodeId, groups: Groups, replica
             };
 
             let Some(error) = error else { continue };
-            if !logged.contains(&group.id()) {
+            if logged.contains(&group.id()) {
+                tracing::debug!(group = %group.id(), ?others, error, "segment still can't be copied");
+            } else {
                 tracing::error!(dir, error, "segment is damaged or missing, and can't be copied yet");
             }
             failed.push(group.id());
@@ -229,8 +241,14 @@ pub(crate) async fn verify(replicas: FetchServer) {
                 while next < segment.offsets.end {
                     let segments = Arc::clone(&segments);
                     let verified = blocking_io(move || segments.verify(next, VERIFY_BYTES).map_err(io::Error::other));
-                    // The segment was removed, or is marked for its repair.
-                    next = verified.await.unwrap_or(segment.offsets.end);
+                    next = match verified.await {
+                        Ok(end) => end,
+                        Err(error) => {
+                            // The segment was removed, or is marked for its repair.
+                            tracing::debug!(group = %group.id(), %next, %error, "segment can't be verified, skipping");
+                            segment.offsets.end
+                        }
+                    };
                     tiebeam_world::sleep(VERIFY_PAUSE).await;
                 }
             }

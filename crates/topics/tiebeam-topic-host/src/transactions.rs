@@ -52,6 +52,7 @@ impl KvTransactions {
         let began = tiebeam_world::now();
         while Held::Commits.is_held(&self.0).await.map_err(unavailable)? {
             if tiebeam_world::now().since(began) > HOLD_TIMEOUT {
+                tracing::debug!("a backup still holds commits back, so the producer has to ask again");
                 return Err("a backup holds commits back while it reads the ends of partitions".to_owned());
             }
             tiebeam_world::sleep(HOLD_POLL_INTERVAL).await;

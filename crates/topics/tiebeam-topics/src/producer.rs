@@ -577,6 +577,7 @@ impl Producer {
             PartitionSender::start(
                 Arc::clone(&self.inner.context),
                 Arc::clone(&self.inner.room),
+                &self.inner.topic.name,
                 partition,
                 meta.route(),
             )

@@ -123,6 +123,7 @@ impl Segments {
 
         for &(id, extension) in &found {
             if extension == DRAFT || (extension == INDEX && found.binary_search(&(id, LOG)).is_err()) {
+                tracing::debug!(%group, ?id, "removing a file that an interrupted write has left");
                 files.remove(id, extension)?;
             } else if extension == LOG {
                 let segment = writer::recover(&files, id, settings.get().index_interval_bytes)?;
@@ -130,6 +131,7 @@ impl Segments {
                 if segment.blocks > 0 && list.accepts(&segment) {
                     list.insert(segment).iter().try_for_each(|old| files.remove_segment(old.id))?;
                 } else if segment.blocks > 0 || segment.state == State::Open {
+                    tracing::debug!(%group, ?id, "removing a segment that is empty or was replaced");
                     files.remove_segment(id)?;
                 }
             }
@@ -257,6 +259,7 @@ impl Segments {
                 // It was removed or replaced meanwhile.
                 Err(_) if self.find(offset).is_none_or(|now| now.id != segment.id) => continue,
                 Err(ReadFailure::Index(error)) if !is_shortage(&error) && !std::mem::replace(&mut is_rebuilt, true) => {
+                    tracing::debug!(group = %self.files.group, %offset, %error, "index can't be read, rebuilding it");
                     match self.rebuild_index(segment.id) {
                         Ok(()) => continue,
                         Err(error) => error,
@@ -266,6 +269,7 @@ impl Segments {
             };
 
             if !is_shortage(&source) {
+                tracing::debug!(group = %self.files.group, %offset, error = %source, "segment is marked as damaged");
                 self.set_state(segment.id, State::Damaged);
             }
             return Err(SegmentError::Unreadable { path: self.files.path(segment.id, LOG), source });

@@ -226,7 +226,10 @@ impl Topics {
                 self.drop_producer(topic, &producer);
                 Err(error)
             }
-            Err(_) => Err(PublishError::Timeout { topic: topic.to_owned(), waited: timeout }),
+            Err(_) => {
+                tracing::debug!(topic, ?timeout, "records weren't acknowledged in time, but may still be stored");
+                Err(PublishError::Timeout { topic: topic.to_owned(), waited: timeout })
+            }
         }
     }
 
@@ -265,6 +268,13 @@ impl Topics {
             }
         }
 
+        if !postponed.is_empty() {
+            tracing::debug!(
+                topic = producer.topic().name,
+                records = postponed.len(),
+                "partitions are offline, waiting"
+            );
+        }
         for (number, partition, record) in postponed {
             self.until_online(&partitions[partition as usize]).await;
             receipts.push((number, producer.send_checked(Some(partition), record).await?));
@@ -434,6 +444,7 @@ impl Topics {
     fn drop_producer(&self, topic: &str, refused: &Producer) {
         let mut producers = lock(&self.inner.producers);
         if producers.get(topic).is_some_and(|found| found.is_same(refused)) {
+            tracing::debug!(topic, "producer was refused, so the next record opens a new one");
             producers.remove(topic);
         }
     }

@@ -132,6 +132,7 @@ impl Cleaner {
                 return Ok(None);
             }
 
+            tracing::debug!(group = %group.id(), %clean, %keys_end, records, "compaction is due");
             if !group.shorten_log().await {
                 return Err(io::Error::other("the newest records aren't in segments yet"));
             }

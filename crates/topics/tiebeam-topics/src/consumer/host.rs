@@ -168,7 +168,12 @@ impl<P: Processor> ConsumerHost<P> {
     fn pause(&mut self, number: usize, ctx: &mut Ctx<Self>) {
         let slot = &mut self.slots[number];
         slot.state = SlotState::Paused;
-        ctx.send_after(RESTART_BACKOFF.delay(slot.failures, tiebeam_world::random()), number as u64);
+        let pause = RESTART_BACKOFF.delay(slot.failures, tiebeam_world::random());
+        tracing::debug!(
+            partition = %slot.assignment.partition, consumer = slot.assignment.consumer, ?pause,
+            "consumer starts again after a pause"
+        );
+        ctx.send_after(pause, number as u64);
         slot.failures = slot.failures.saturating_add(1);
     }
 }

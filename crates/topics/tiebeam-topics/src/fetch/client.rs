@@ -297,6 +297,8 @@ impl FetchClient {
             self.from = next_replica(&replicas, from);
             tiebeam_world::sleep(PAUSE.delay(attempt, tiebeam_world::random())).await;
         }
+
+        tracing::debug!(group = %self.route.group, %offset, attempts, "no replica answers the fetch, giving up");
         Err(FetchFailed { group: self.route.group, offset, last })
     }
 
@@ -317,7 +319,9 @@ impl FetchClient {
         let (reply, status) = match fetched {
             Some(reply) => (reply, None),
             None => {
-                self.ahead = None;
+                if self.ahead.take().is_some() {
+                    tracing::debug!(%group, %from, %offset, "offset was not fetched ahead, asking directly");
+                }
                 let answer = self.transport.fetch(from, request.encode_for(self.view), wait + ANSWER_TIMEOUT).await;
                 let answer = answer.map_err(|reason| AttemptError::Transport { reason })?;
                 FetchReply::decode_with_status(answer).map_err(|error| AttemptError::Unreadable { from, error })?
@@ -342,6 +346,7 @@ impl FetchClient {
                 Ok(batches)
             }
             FetchReply::Trimmed { leader, bytes, start } => {
+                tracing::debug!(%group, %from, %offset, %start, "requested records were deleted");
                 self.trimmed = Some(start);
                 // Records may have been deleted since the batches were read. The first batches can begin before the
                 // start then.

@@ -111,6 +111,7 @@ impl Context {
         };
 
         if failed.cause != Cause::Record && window.split_batch(offset) {
+            tracing::debug!(topic = self.topic, group = self.group, %offset, "batch failed, retrying each record");
             return None;
         }
 

@@ -9,6 +9,7 @@ use futures::FutureExt;
 use tiebeam_resilience::Backoff;
 use tiebeam_world::{TaskGuard, error_chain};
 use tokio::sync::{mpsc, watch};
+use tracing::Instrument as _;
 
 use super::context::Context;
 use super::coordinator::{Assignment, Member};
@@ -66,6 +67,7 @@ pub(super) async fn consume_assigned(member: Member, context: Arc<Context>, mut 
         }
     }
 
+    tracing::debug!(topic = context.topic, group = context.group, workers = workers.len(), "leaving the group");
     workers.values().for_each(|worker| _ = worker.stop.send_replace(true));
     while !workers.is_empty() {
         let Some(partition) = ends.recv().await else { break };
@@ -79,7 +81,8 @@ pub(super) async fn consume_assigned(member: Member, context: Arc<Context>, mut 
 fn start(context: &Arc<Context>, partition: u32, ended: mpsc::Sender<u32>) -> Assigned {
     let (stop, stopped) = watch::channel(false);
     let context = Arc::clone(context);
-    let task = tiebeam_world::spawn("topics.group.partition", async move {
+    let span = tracing::debug_span!(parent: None, "partition", topic = context.topic, partition);
+    let consume = async move {
         let dead_letters = async {
             if partition == 0 {
                 handle_dead_letters(&context, stopped.clone()).await;
@@ -88,7 +91,9 @@ fn start(context: &Arc<Context>, partition: u32, ended: mpsc::Sender<u32>) -> As
         tokio::join!(supervise(&context, partition, stopped.clone()), dead_letters);
         // An error means that the member is gone.
         let _ = ended.send(partition).await;
-    });
+    };
+
+    let task = tiebeam_world::spawn("topics.group.partition", consume.instrument(span));
     Assigned { stop, _task: task.into_guard() }
 }
 

@@ -81,6 +81,8 @@ pub(super) async fn run(
 ) -> Result<(), WorkerError> {
     let commits = Commits { context, topic: &source.topic, consumer: &source.consumer, route: source.meta.route() };
     let mut committed = commits.position(&source.meta, source.start).await?;
+    tracing::debug!(group = %commits.route.group, consumer = commits.consumer, %committed, "reading from this offset");
+
     let mut window = Window::new(committed, context.batching);
     let mut running = Running::new();
 
@@ -98,6 +100,10 @@ pub(super) async fn run(
         if is_stopping {
             // The next member of the partition handles unfinished records again.
             if *drained_by.get_or_insert(now + context.options.drain_timeout) <= now {
+                tracing::debug!(
+                    group = %commits.route.group, consumer = commits.consumer, %committed,
+                    "drain timed out, leaving the unfinished records"
+                );
                 return Ok(());
             }
         } else {

@@ -52,6 +52,7 @@ impl CatchUp {
         if self.is_replacing {
             self.replace(batches)?;
         } else if has_own && batches.iter().any(StoredBatch::is_compacted) {
+            tracing::debug!(dir = ?self.segments.dir(), "leader's batches are compacted, replacing the own segments");
             self.is_replacing = true;
         } else {
             let appended = self.segments.append(&batches);

@@ -99,6 +99,10 @@ impl Copier {
         Box::pin(async move {
             let Some((segments, _)) = group.read(Partition::segments) else { return Ok(None) };
             let Some(replacement) = group.read(Replacement::next) else { return Ok(None) };
+            tracing::debug!(
+                group = %group.id(), offsets = ?replacement.wanted, is_outdated = replacement.is_outdated,
+                "replacing a segment by a copy"
+            );
             let sources = self.compacted_nodes(group.id(), nodes, replacement.compacted_to).await?;
             self.replace(group.id(), &segments, replacement, sources).await.map(Some)
         })
@@ -109,12 +113,16 @@ impl Copier {
         if point == Offset::ZERO || nodes.is_empty() {
             return Ok(nodes.to_vec());
         }
+
         let mut compacted = Vec::new();
         for node in nodes {
             if compacted_end(&*self.inner.transport, &[*node], group).await >= point {
                 compacted.push(*node);
+            } else {
+                tracing::debug!(%group, %node, %point, "replica is silent or not compacted enough, skipping");
             }
         }
+
         if compacted.is_empty() {
             return Err(io::Error::other(format!("no replica that answers is compacted up to offset {point} yet")));
         }
@@ -137,12 +145,14 @@ impl Copier {
             Ok(())
         };
         blocking_io(check).await?;
+
         let mut fetched = Fetched { deleted_before: wanted.start, batches: Vec::new() };
         let end = wanted.end;
         loop {
             let progress = Arc::clone(progress);
             let missing = blocking_io(move || lock(&progress).store(fetched, end)).await?;
             if missing.is_empty() {
+                tracing::debug!(%group, %from, %end, "segments have caught up with the snapshot");
                 return Ok(());
             }
             fetched = self.fetch(group, missing, from).await?;
@@ -174,6 +184,7 @@ impl Copier {
             };
             draft = blocking_io(write).await?;
         }
+
         blocking_io(move || draft.map_or(Ok(()), Draft::commit)).await.map(|()| wanted.start..next)
     }
 
@@ -193,12 +204,14 @@ impl Copier {
                 Ok(_) => io::Error::other(format!("{} has deleted offset {}", nodes[0], wanted.start)),
                 Err(error) => error,
             };
+            tracing::debug!(%group, node = %nodes[0], ?wanted, %error, "copy failed, trying the next replica");
             is_damaged |= error.kind() == io::ErrorKind::InvalidData;
             nodes.rotate_left(1);
         }
 
         // Copying the own batches is futile while the other replicas are only down.
         let Some(own) = own.filter(|_| is_damaged) else { return Err(error) };
+        tracing::debug!(%group, ?wanted, "no other replica has intact batches, trying the own ones");
         let own = Arc::clone(own);
         let read = move || {
             let batches = own.read(wanted.start, REQUEST_BYTES as usize).map_err(|_| error)?;

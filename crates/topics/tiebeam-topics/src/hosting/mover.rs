@@ -136,6 +136,7 @@ impl Mover {
     /// Lets the segments take over the blobs from `first` on; returns whether they did. Blocks.
     fn adopt(&self, first: BlobPosition, batches: &[StoredBatch]) -> io::Result<bool> {
         let Err(reason) = self.segments.adopt(&first, batches)? else { return Ok(true) };
+        tracing::debug!(group = %self.group, ?reason, "blobs can't become a segment, copying their batches");
         self.lacks_links.fetch_or(reason == NotAdopted::NoLinks, Ordering::Relaxed);
 
         // The rest of this file would be copied too, and would still take space in the segment that has its start.
@@ -180,7 +181,9 @@ impl ExternalData for Mover {
 
                 let mover = Arc::clone(&self);
                 let log = log.clone();
-                blocking_io(move || mover.step(&log, &locations)).await?;
+                blocking_io(move || mover.step(&log, &locations)).await.inspect_err(|error| {
+                    tracing::debug!(group = %self.group, %end, %error, "batches can't move from the log to segments");
+                })?;
             }
         })
     }
@@ -201,6 +204,7 @@ impl ExternalData for Mover {
             }
 
             let wanted = state.start()..state.end();
+            tracing::debug!(group = %self.group, %leader, ?wanted, "copying the records of a snapshot from the leader");
             self.copier.catch_up(self.group, &self.catch_up, wanted, state.compaction_point(), leader).await
         })
     }

@@ -27,6 +27,7 @@ use tiebeam_log::{Client, ClientError, Route};
 use tiebeam_wire::{ClusterVersion, Instant};
 use tiebeam_world::{TaskGuard, lock};
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot, watch};
+use tracing::Instrument as _;
 
 use super::buffer::{Buffer, Closed, Unsent};
 use super::rules::Rules;
@@ -64,14 +65,29 @@ struct Progress {
 }
 
 impl PartitionSender {
-    /// Starts to send to `partition`. `room` are the bytes that all partitions of the producer may hold.
-    pub(super) fn start(context: Arc<Context>, room: Arc<Semaphore>, partition: u32, route: Route) -> Self {
+    /// Starts to send to `partition` of `topic`. `room` are the bytes that all partitions of the producer may hold.
+    pub(super) fn start(
+        context: Arc<Context>,
+        room: Arc<Semaphore>,
+        topic: &str,
+        partition: u32,
+        route: Route,
+    ) -> Self {
         let buffer = Arc::new(Buffer::new(&context.config, Arc::clone(&context.rules), room));
         let (reporter, progress) = watch::channel(Progress::default());
-        let nonce = tiebeam_world::random();
-        let worker = Worker { context, partition, route, buffer: Arc::clone(&buffer), progress: reporter, nonce };
+        let worker = Worker {
+            context,
+            topic: topic.to_owned(),
+            partition,
+            route,
+            buffer: Arc::clone(&buffer),
+            progress: reporter,
+            nonce: tiebeam_world::random(),
+        };
 
-        let task = tiebeam_world::spawn("topics.producer.lane", worker.run());
+        // The task outlives the call that happens to start it, so it doesn't belong to that call's span.
+        let span = tracing::debug_span!(parent: None, "partition", topic, partition);
+        let task = tiebeam_world::spawn("topics.producer.lane", worker.run().instrument(span));
         Self { buffer, progress, _task: task.into_guard() }
     }
 
@@ -146,6 +162,7 @@ impl PartitionSender {
 /// The task that sends the batches of one partition.
 struct Worker {
     context: Arc<Context>,
+    topic: String,
     partition: u32,
     /// The partition's Raft group, and the nodes among which its leader is looked for.
     route: Route,
@@ -170,8 +187,10 @@ impl Worker {
     async fn run(self) {
         let Err(error) = self.send_batches().await;
 
-        // A full partition isn't logged: each refused publication ends a sender, and gets the error itself.
-        if !error.is_retryable() {
+        if error.is_retryable() {
+            // No warning: each refused publication ends a sender, and gets the error itself.
+            tracing::debug!(topic = self.topic, partition = self.partition, %error, "partition is full, sender stops");
+        } else {
             tracing::warn!(%error, partition = self.partition, "producer stopped writing to a partition");
         }
         self.progress.send_modify(|progress| {
@@ -219,7 +238,16 @@ impl Worker {
         let producer = self.context.name.clone();
         let command = Command::OpenProducer { producer, nonce: self.nonce }.encode();
         match self.propose(command).await? {
-            OpenReply::Opened(opened) => Ok(opened),
+            OpenReply::Opened(opened) => {
+                tracing::debug!(
+                    topic = self.topic,
+                    partition = self.partition,
+                    producer = self.context.name,
+                    ?opened,
+                    "producer opened"
+                );
+                Ok(opened)
+            }
             OpenReply::Refused { reason } => Err(self.refused(reason)),
         }
     }
@@ -275,6 +303,12 @@ impl Worker {
                 // With its former sequence the batch counts as a repetition, and gets its offset.
                 reopened.appended = opened.appended;
             }
+            tracing::debug!(
+                topic = self.topic,
+                partition = self.partition,
+                has_survived,
+                "partition has forgotten the producer, sending the batch again under a new id"
+            );
 
             *opened = reopened;
             batch = batch.with_producer(Some(next_stamp(reopened)));
@@ -322,6 +356,14 @@ impl Worker {
                     error
                 }
                 outcome => {
+                    if attempt > 0 {
+                        tracing::debug!(
+                            topic = self.topic,
+                            partition = self.partition,
+                            attempt,
+                            "wait for room has ended"
+                        );
+                    }
                     self.progress.send_if_modified(|progress| progress.full.take().is_some());
                     return outcome;
                 }
@@ -351,6 +393,7 @@ impl Worker {
         let base_offset = match self.propose(command).await? {
             AppendReply::Appended { base_offset } => Some(base_offset),
             AppendReply::Duplicate { base_offset } => {
+                tracing::debug!(topic = self.topic, partition, ?stamp, ?base_offset, "batch was stored before");
                 self.context.duplicates.fetch_add(1, Ordering::Relaxed);
                 base_offset
             }
@@ -395,6 +438,8 @@ impl Worker {
 
             if self.context.may_warn() {
                 tracing::warn!(%error, partition = self.partition, attempt, "no answer, sending again");
+            } else {
+                tracing::debug!(topic = self.topic, partition = self.partition, %error, attempt, "still no answer");
             }
             self.context.retries.fetch_add(1, Ordering::Relaxed);
             tiebeam_world::sleep(retry.delay(attempt, tiebeam_world::random())).await;

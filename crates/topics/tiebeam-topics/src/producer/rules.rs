@@ -69,10 +69,22 @@ impl Rules {
     pub(super) async fn refresh(self: Arc<Self>, catalog: Arc<dyn Catalog>, topic: TopicMeta) {
         loop {
             tiebeam_world::sleep(REFRESH_INTERVAL).await;
-            // The producer continues with the last settings while the catalog can't be read.
-            let Ok(found) = catalog.entry(&topic.name).await else { continue };
+            let found = match catalog.entry(&topic.name).await {
+                Ok(found) => found,
+                Err(error) => {
+                    tracing::debug!(topic = topic.name, %error, "settings can't be read, keeping the last ones");
+                    continue;
+                }
+            };
+
             let same = found.filter(|found| found.meta.partitions.first() == topic.partitions.first());
-            self.known().is_gone = same.is_none();
+            let was_gone = std::mem::replace(&mut self.known().is_gone, same.is_none());
+            if same.is_none() && !was_gone {
+                tracing::debug!(
+                    topic = topic.name,
+                    "topic was deleted or created again, so the producer stops retrying"
+                );
+            }
             if let Some(entry) = same {
                 self.set_settings(Arc::clone(&entry.settings));
             }

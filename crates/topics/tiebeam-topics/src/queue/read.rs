@@ -32,6 +32,7 @@ impl Queue {
     pub(super) async fn read_or_skip(&self, source: &Source, offset: Offset) -> Result<Found, QueueError> {
         let found = self.read(source, offset).await?;
         if let Found::Gap(to) = found {
+            tracing::debug!(queue = ?self, partition = source.partition, %offset, %to, "no jobs there, skipping");
             self.propose(source, Change::Skip(offset..to)).await?;
         }
         Ok(found)

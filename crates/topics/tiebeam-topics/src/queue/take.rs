@@ -53,7 +53,10 @@ impl Queue {
                 let Ok(found) = timeout(deadline.since(now()), self.wait_for_jobs(count)).await else { break };
                 match async { self.lease_from(found?, count, lease_ms).await }.await {
                     Ok(jobs) if jobs.is_empty() => {}
-                    Err(error) if error.is_retryable() => tiebeam_world::sleep(RETRY_PAUSE).await,
+                    Err(error) if error.is_retryable() => {
+                        tracing::debug!(queue = ?self, %error, "jobs can't be taken, trying again");
+                        tiebeam_world::sleep(RETRY_PAUSE).await;
+                    }
                     result => return result,
                 }
             }
@@ -141,9 +144,14 @@ impl Queue {
         let mut failed = None;
         for source in sources {
             match self.lease(&source, count - jobs.len(), lease_ms, &mut jobs).await {
-                Err(error) if error.is_retryable() && jobs.is_empty() => failed = Some(error),
-                Err(error) if jobs.is_empty() => return Err(error),
-                _ => {}
+                Ok(()) => {}
+                Err(error) if jobs.is_empty() && !error.is_retryable() => return Err(error),
+                Err(error) => {
+                    tracing::debug!(queue = ?self, partition = source.partition, %error, "lease failed, trying others");
+                    if jobs.is_empty() {
+                        failed = Some(error);
+                    }
+                }
             }
 
             if !jobs.is_empty()
@@ -173,6 +181,7 @@ impl Queue {
         let take = Change::Take { lease: id, jobs_max: count as u32, lease_ms };
         let mut reply = self.propose(source, take.clone()).await?;
         if reply == QueueReply::NoQueue {
+            tracing::debug!(queue = ?self, partition = source.partition, "partition lacks the queue, defining it");
             self.copy_definition_to(source).await?;
             reply = self.propose(source, take).await?;
         }

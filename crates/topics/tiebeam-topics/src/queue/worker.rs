@@ -226,6 +226,7 @@ impl Work {
                 return Ok(Settlement::Acknowledge);
             }
             Ok(Ok(Err(error))) if is_permanent(&*error) => {
+                tracing::debug!(queue = ?self.queue, partition, %offset, "failure is permanent, rejecting the job");
                 return Outcome::Reject { error: error_chain(&*error) }.checked();
             }
             Ok(Ok(Err(error))) => error_chain(&*error),
@@ -238,6 +239,7 @@ impl Work {
             && !has_panicked
             && let Some(delay) = lock(&self.health).fail(tiebeam_world::now())
         {
+            tracing::debug!(queue = ?self.queue, partition, %offset, ?delay, "outage suspected, postponing the job");
             return Ok(Settlement::Postpone { delay_ms: delay.as_millis() as u64 });
         }
         Outcome::Release { delay: delay.unwrap_or_default(), error }.checked()

@@ -32,7 +32,7 @@ impl Coordinator {
         if *outcome == Outcome::Commit && !scope.keys.is_empty() {
             let keys = Change::PutOthers(scope.keys.clone().into_iter().collect());
             if self.write(id, revision, keys).await?.is_none() {
-                // Another node has finished it.
+                tracing::debug!(id, "another node has finished the transaction");
                 return Ok(());
             }
         }
@@ -49,7 +49,10 @@ impl Coordinator {
 
         // A partition that doesn't answer must not hold up the others.
         let results: Vec<_> = stream::iter(markers).buffer_unordered(MARKERS_AT_ONCE).collect().await;
-        results.into_iter().collect::<Result<(), _>>().map_err(|error| TransactionError::Busy(error.to_string()))?;
+        if let Err(error) = results.into_iter().collect::<Result<(), _>>() {
+            tracing::debug!(id, ?outcome, %error, "not all partitions have the transaction's marker yet");
+            return Err(TransactionError::Busy(error.to_string()));
+        }
 
         let mut ended = entry.clone();
         ended.state = State::Ended(Some(*outcome));
@@ -83,6 +86,7 @@ impl Coordinator {
             loop {
                 tiebeam_world::sleep(DELETION_CHECK_INTERVAL).await;
                 if self.is_deleted(member).await {
+                    tracing::debug!(topic = member.topic, member.partition, "partition is deleted, needs no marker");
                     return;
                 }
             }

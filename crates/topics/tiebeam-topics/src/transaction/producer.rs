@@ -383,7 +383,9 @@ where
     let mut attempt = 0;
     loop {
         match step().await {
-            Err(error) if error.is_retryable() && tiebeam_world::now().since(began) < RETRY_TIME => {}
+            Err(error) if error.is_retryable() && tiebeam_world::now().since(began) < RETRY_TIME => {
+                tracing::debug!(attempt, %error, "step of a transaction failed, retrying");
+            }
             result => return result,
         }
         tiebeam_world::sleep(PAUSE.delay(attempt, tiebeam_world::random())).await;
