@@ -114,6 +114,7 @@ impl Node {
             }
             ActorCommand::Crashes { of } => {
                 let crashes = self.send(ListCrashes::new().of(of))?;
+
                 match output {
                     Output::Json => crashes.iter().try_for_each(|crash| print_line(&serde_json::to_string(crash)?)),
                     Output::Table if crashes.is_empty() => print_line("no actor has crashed since the node started"),
@@ -122,6 +123,7 @@ impl Node {
             }
             ActorCommand::Info { pid } => {
                 let actor = self.send(GetActor::new(pid))?;
+
                 match output {
                     Output::Json => print_line(&serde_json::to_string(&actor)?),
                     Output::Table => print_line(&details_table(actor).to_string()),
@@ -129,6 +131,7 @@ impl Node {
             }
             ActorCommand::State { pid } => {
                 let answer = self.send(InspectActor::new(&pid, ActorDetail::State))?;
+
                 match (output, &answer.state) {
                     (Output::Json, _) => print_line(&serde_json::to_string(&answer)?),
                     (Output::Table, Some(state)) => print_line(state),
@@ -214,6 +217,7 @@ fn details_table(actor: ActorView) -> Table {
         let state = child.pid.unwrap_or_else(|| "doesn't run".to_owned());
         format!("{} ({}, {})", child.id, state, child.restart)
     });
+
     let mut table = table(&["", &actor.pid]);
     table.add_rows(
         [
@@ -234,6 +238,7 @@ fn details_table(actor: ActorView) -> Table {
         ]
         .map(cells),
     );
+
     table
 }
 

@@ -90,6 +90,7 @@ enum AlertsCommand {
 /// Runs `tiebeam alerts`.
 pub fn run(args: AlertsArgs) -> Result<ExitCode> {
     let node = args.node.node()?;
+
     http::exit_code(match args.command.unwrap_or(AlertsCommand::List) {
         AlertsCommand::List => list(&node, args.output),
         AlertsCommand::Rules => list_rules(&node, args.output),
@@ -101,6 +102,7 @@ pub fn run(args: AlertsArgs) -> Result<ExitCode> {
             rule.for_ms = pending.map(milliseconds);
             rule.summary = summary;
             rule.todo = todo;
+
             set(&node, args.output, SetAlertRule::new(name, rule))
         }
         AlertsCommand::Delete { name } => node.send(DeleteAlertRule::new(name)),
@@ -134,7 +136,9 @@ fn list(node: &Node, output: Output) -> Result<()> {
             print_remark("hint", &format!("{}: {}", alerts[0].rule, alerts[0].todo));
         }
     }
-    list.warnings.iter().for_each(|warning| warn(warning));
+    for warning in &list.warnings {
+        warn(warning);
+    }
     warn_of_unanswered(&list.unanswered);
     Ok(())
 }

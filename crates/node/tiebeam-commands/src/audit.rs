@@ -95,6 +95,7 @@ pub fn run(args: &Args) -> anyhow::Result<ExitCode> {
         (true, ..) => Strictness::Strict,
         _ => Strictness::Normal,
     };
+
     let (files, own) = match read_files(args) {
         Ok(read) => read,
         Err(error) => {
@@ -102,6 +103,7 @@ pub fn run(args: &Args) -> anyhow::Result<ExitCode> {
             return Ok(ExitCode::from(USAGE));
         }
     };
+
     let mut bindings = match args.node.clone().filter(|_| files.iter().flatten().any(|text| uses_bindings(text))) {
         Some(node) => match Address::new(node).node().and_then(|node| bindings_of(&node)) {
             Ok(bindings) => bindings,
@@ -111,14 +113,17 @@ pub fn run(args: &Args) -> anyhow::Result<ExitCode> {
     };
     bindings.merge(own);
     bindings.substitutions.extend(args.substitutions.values());
+
     let reports: Vec<Report> =
         args.files.iter().zip(files).map(|(path, text)| report(path, text, &bindings, strictness)).collect();
+
     let mut output = stdout();
     match args.format {
         Format::Text => output.write_all(printable(&text(&reports)).as_bytes())?,
         Format::Json => writeln!(output, "{:#}", as_json(&reports))?,
         Format::Sarif => writeln!(output, "{:#}", sarif(&reports))?,
     }
+
     let mut findings = reports.iter().flat_map(|report| &report.findings);
     let fails = findings.any(|(_, finding)| args.fail_on_warnings || matches!(finding.severity, Severity::Error));
     Ok(if fails { ExitCode::from(FOUND) } else { ExitCode::SUCCESS })

@@ -93,7 +93,7 @@ fn execute(node: &Node, command: BackupCommand, output: Output) -> Result<()> {
         BackupCommand::Verify { id: None } => {
             // Clusters may share a repository. A backup that can't be read may be of this one.
             let all = list(node)?;
-            let newest = all.iter().find(|one| one.is_own || !one.error.is_empty()).or_else(|| all.first());
+            let newest = all.iter().find(|backup| backup.is_own || !backup.error.is_empty()).or_else(|| all.first());
             let newest = newest.context("there is no backup; hint: tiebeam backup create")?;
             node.send(VerifyBackup::new(newest.id.clone()))?
         }
@@ -107,12 +107,14 @@ fn execute(node: &Node, command: BackupCommand, output: Output) -> Result<()> {
             node.send(RestoreBackup::new(id).topic(topic).target(target).drill(drill.then_some(true)))?
         }
     };
+
     let job = wait(node, job.id).with_context(|| {
         format!("outcome of job {} is unknown, and `tiebeam backup jobs` at any node will show it", job.id)
     })?;
     if !job.warning.is_empty() {
         writeln!(std::io::stderr(), "warning: {}", printable(&job.warning))?;
     }
+
     let BackupJobView { kind, backup, status, error, .. } = &job;
     ensure!(*status == BackupJobStatus::Succeeded, "{kind} {backup} {status}: {error}");
     show_jobs(output, &[job])
@@ -150,12 +152,14 @@ fn wait(node: &Node, id: u64) -> Result<BackupJobView> {
     loop {
         let job = node.send(ListBackupJobs::new())?.into_iter().find(|job| job.id == id);
         let job = job.context("the cluster no longer lists it")?;
+
         if stderr.is_terminal() {
             write!(stderr, "\r\x1b[K")?;
         }
         if job.status != BackupJobStatus::Running {
             return Ok(job);
         }
+
         let line = printable(&format!("{} {}: {}; {}", job.kind, job.backup, done(&job), job.activity));
         if stderr.is_terminal() {
             // Without wrapping, so that the next line replaces all of it.
@@ -164,6 +168,7 @@ fn wait(node: &Node, id: u64) -> Result<BackupJobView> {
             writeln!(stderr, "{line}")?;
             logged = tiebeam_world::now();
         }
+
         http::runtime()?.block_on(tiebeam_world::sleep(POLL_INTERVAL));
     }
 }

@@ -69,9 +69,11 @@ pub fn run(args: BenchArgs) -> Result<ExitCode> {
         print_error(&error, None);
         return Ok(ExitCode::from(USAGE));
     }
+
     let node = node.node()?;
     // Several measurements at once don't share anything.
     let name = format!("tiebeam-bench-{:08x}", tiebeam_world::random() as u32);
+
     http::exit_code(http::runtime()?.block_on(async {
         let (interrupt, is_interrupted) = watch::channel(false);
         let mut load = Load::new(Plan { callers, duration, rate }, is_interrupted);
@@ -82,6 +84,7 @@ pub fn run(args: BenchArgs) -> Result<ExitCode> {
                 Subject::Workflows(args) => workflows::measure(&node, &name, args, &mut load).await,
             }
         };
+
         let ran = tokio::select! {
             // Signals keep their usual effect while the measurement reads its input.
             biased;
@@ -90,6 +93,7 @@ pub fn run(args: BenchArgs) -> Result<ExitCode> {
                 ended.inspect(|()| warn(&format!("nothing was cleaned up; the names of what was written begin with {name}")))
             }
         };
+
         report::print(output, load.results())?;
         load.finish().and(ran)
     }))

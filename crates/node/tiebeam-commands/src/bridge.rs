@@ -98,6 +98,7 @@ fn execute(node: &Node, command: BridgeCommand, output: Output) -> Result<()> {
             let spec = spec_file::read(&file, "bridge", |bytes| Ok(BridgeSpec::from_json(&spec_file::json(bytes)?)?))?;
             let name = spec.name.clone();
             let applied = node.send(ApplyBridge::new(spec))?;
+
             let state = if applied.changed { "is stored" } else { "is unchanged" };
             let hint =
                 if applied.paused { "it is paused; hint: tiebeam bridge resume" } else { "see tiebeam bridge status" };
@@ -119,6 +120,7 @@ fn execute(node: &Node, command: BridgeCommand, output: Output) -> Result<()> {
         }
         BridgeCommand::Delete { name } => node.send(DeleteBridge::new(&name)).map(|()| done(&name, "deleted"))?,
     };
+
     Ok(writeln!(stdout(), "{}", if output == Output::Json { json } else { text })?)
 }
 

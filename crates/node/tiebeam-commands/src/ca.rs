@@ -91,6 +91,7 @@ pub fn run(command: CaCommand) -> Result<()> {
             if role == Role::Admin {
                 bail!("an administrator is not a node and can't join; hint: tiebeam ca issue --role admin");
             }
+
             let identity = Identity { node: NodeId(id), name, role, cluster };
             let token = Tokens::of(&dir).create(&Authority::load(&dir)?, identity, ttl)?;
             writeln!(std::io::stdout(), "{token}")?;

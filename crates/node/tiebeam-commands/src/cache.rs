@@ -76,6 +76,7 @@ impl Node {
                 usage.invalidations.to_string(),
             ]
         })?;
+
         warn_of_unanswered(&list.unanswered);
         Ok(())
     }

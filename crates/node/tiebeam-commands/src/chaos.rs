@@ -60,10 +60,12 @@ impl Node {
             ChaosCommand::Stop => self.send(StopChaos::new())?,
             ChaosCommand::Status => self.send(GetChaos::new())?,
         };
+
         let mut out = stdout();
         if output == Output::Json {
             return Ok(writeln!(out, "{}", serde_json::to_string(&view)?)?);
         }
+
         writeln!(out, "{}", state(&view))?;
         let mut nodes = table(&["node", "actors killed", "engines killed", "connections closed"]);
         for node in &view.nodes {

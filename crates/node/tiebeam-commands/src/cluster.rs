@@ -167,18 +167,20 @@ fn show_epoch(node: &Node, output: Output) -> Result<()> {
 }
 
 fn change(node: &Node, change: CoreChange, Wait { wait }: Wait) -> Result<()> {
-    if let (true, CoreChange::Remove(old) | CoreChange::Replace { old, .. }) = (wait, change) {
+    if wait && let CoreChange::Remove(old) | CoreChange::Replace { old, .. } = change {
         let view = node.send(GetCluster::new())?;
         ensure!(
             view.seen_by != old,
             "node {old} can't observe its own removal, since the others disconnect from it; hint: ask another node"
         );
     }
+
     match change {
         CoreChange::Add(id) => node.send(AddCore::new(id))?,
         CoreChange::Remove(id) => node.send(RemoveNode::new(id))?,
         CoreChange::Replace { old, new } => node.send(AddCore::new(new).of(old))?,
     }
+
     match change {
         _ if !wait => Ok(()),
         _ if !node.has_controller()? => until_finished(node, change),
@@ -252,6 +254,7 @@ fn show_members(output: Output, view: &ClusterView) -> Result<()> {
                 Some(false) => format!("no: {}", member.unready_why),
                 None => "unknown".to_owned(),
             };
+
             [
                 member.id.to_string(),
                 member.name.clone(),

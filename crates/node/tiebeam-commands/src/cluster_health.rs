@@ -72,14 +72,18 @@ impl Node {
         let health = self.cluster_health()?;
         let reported: BTreeMap<_, _> = view.groups().into_iter().map(|group| (group.group, group)).collect();
         let replicas = view.members.iter().flat_map(|member| &member.status).flat_map(|status| &status.groups);
-        let stopped: BTreeMap<_, _> = replicas.filter_map(|of| Some((of.group, of.stopped.clone()?))).collect();
+        let stopped: BTreeMap<_, _> =
+            replicas.filter_map(|replica| Some((replica.group, replica.stopped.clone()?))).collect();
+
         let mut rows = Vec::with_capacity(health.groups.len());
         for group in &health.groups {
             let nodes = |has: fn(&ReplicaHealth) -> bool| -> Vec<u64> {
                 group.replicas.iter().filter(|replica| has(replica)).map(|replica| replica.node).collect()
             };
-            let (term, applied, rests) =
-                reported.get(&group.group).map(|of| (of.term, of.applied, of.rests)).unwrap_or_default();
+            let (term, applied, rests) = reported
+                .get(&group.group)
+                .map(|status| (status.term, status.applied, status.rests))
+                .unwrap_or_default();
             let status = GroupStatus {
                 group: group.group,
                 name: group.name.clone(),
@@ -93,6 +97,7 @@ impl Node {
             };
             rows.push(Row::new(status, Some(group)));
         }
+
         for problem in &health.problems {
             // The table has no row for a node, and standard output may be JSON.
             if matches!(problem.kind, ProblemKind::Overloaded | ProblemKind::ResourceLow | ProblemKind::DiskAlmostFull)
@@ -104,6 +109,7 @@ impl Node {
         if std::io::stderr().is_terminal() && health.groups.iter().all(|group| group.conditions.is_empty()) {
             self.warn_of_other_problems();
         }
+
         let head = ["group", "holds", "voters", "leader", "term", "entries", "stopped", "health", "out of sync"];
         show(output, &head, &rows, |row| {
             let group = &row.of;
@@ -137,11 +143,12 @@ impl Node {
         let details = self.send(GetTopic::new(topic))?;
         let health = self.cluster_health()?;
         let groups: BTreeMap<_, _> = health.partitions_of(topic).map(|group| (group.partition, group)).collect();
-        let row = |of: TopicPartitionView| {
-            let group = groups.get(&Some(of.partition)).copied();
-            Row::new(of, group)
+        let row = |view: TopicPartitionView| {
+            let group = groups.get(&Some(view.partition)).copied();
+            Row::new(view, group)
         };
         let rows: Vec<_> = details.partitions.into_iter().map(row).collect();
+
         let head = [
             "partition",
             "leader",
@@ -153,18 +160,19 @@ impl Node {
             "health",
             "out of sync",
         ];
+
         show(output, &head, &rows, |row| {
             let number = |number: Option<u64>| number.map_or_else(|| "unknown".to_owned(), |n| n.to_string());
-            let of = &row.of;
-            let is_offline = of.leader.is_none() && row.conditions.contains(&ProblemKind::Offline);
+            let view = &row.of;
+            let is_offline = view.leader.is_none() && row.conditions.contains(&ProblemKind::Offline);
             [
-                of.partition.to_string(),
-                if is_offline { "none".to_owned() } else { number(of.leader) },
-                ids(&of.replicas),
-                number(of.start_offset),
-                number(of.end_offset),
-                number(of.bytes),
-                of.error.clone(),
+                view.partition.to_string(),
+                if is_offline { "none".to_owned() } else { number(view.leader) },
+                ids(&view.replicas),
+                number(view.start_offset),
+                number(view.end_offset),
+                number(view.bytes),
+                view.error.clone(),
                 row.summary.clone(),
                 row.out_of_sync(),
             ]
@@ -186,9 +194,11 @@ impl Node {
             if !check.needs_action() {
                 needs_action_since = now;
             }
+
             if check.can_stop || now.since(needs_action_since) >= NEEDS_ACTION_TIMEOUT {
                 return print_verdict(node, &check, output);
             }
+
             let reasons = reasons(&check, &format!("node {}", check.node));
             if reasons != before {
                 writeln!(std::io::stderr(), "waiting: {}", printable(&reasons))?;

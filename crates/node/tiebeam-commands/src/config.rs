@@ -101,6 +101,7 @@ pub fn run(args: ConfigArgs) -> Result<ExitCode> {
 impl Node {
     fn config(&self, command: ConfigCommand, node: Option<&str>, output: Option<Output>) -> Result<()> {
         let by = std::env::var("USER").unwrap_or_default();
+
         match command {
             ConfigCommand::List { path, show_secrets } => {
                 let present = if show_secrets { identity } else { SettingView::masked };
@@ -131,8 +132,11 @@ impl Node {
                 let other = other.as_ref().map(Value::to_string);
                 let stored = self.send(SetSetting::new(&path, value.clone()).node(node).by(by).or(other))?;
                 number(output, "version", stored.version)?;
+
                 // Earlier versions don't return the stored value. They always store the first one.
-                notes(&text, &stored.value.unwrap_or(value)).iter().for_each(|note| print_note(&path, note));
+                for note in notes(&text, &stored.value.unwrap_or(value)) {
+                    print_note(&path, &note);
+                }
                 Ok(())
             }
             ConfigCommand::Apply(args) => {
@@ -225,6 +229,7 @@ fn serializes_as(value: &Value, text: &str) -> bool {
 /// Describes how `value` differs from the typed text.
 fn notes(text: &str, value: &Value) -> Vec<String> {
     let written = |number: &str| serde_json::from_str::<Number>(number).map(|number| number.to_string());
+
     match value {
         Value::Null => vec!["null takes the setting away".to_owned()],
         Value::Number(number) if number.to_string() != text => {
@@ -233,10 +238,10 @@ fn notes(text: &str, value: &Value) -> Vec<String> {
         Value::String(kept) if kept == text => match written(text) {
             Ok(number) if number == text => vec![format!("{text} is kept as text, which the schema wants")],
             Ok(number) => vec![format!("{text} is kept as text; the number is written {number}")],
-            Err(_) if text.trim_start().starts_with('{') => {
-                let error = parse_json::<Value>(text).err();
-                error.iter().map(|error| format!("the value is kept as text, since it isn't JSON: {error}")).collect()
-            }
+            Err(_) if text.trim_start().starts_with('{') => match parse_json::<Value>(text) {
+                Ok(_) => Vec::new(),
+                Err(error) => vec![format!("the value is kept as text, since it isn't JSON: {error}")],
+            },
             Err(_) => Vec::new(),
         },
         Value::Array(_) | Value::Object(_) => {

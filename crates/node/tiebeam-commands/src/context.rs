@@ -120,6 +120,7 @@ pub fn run(ContextArgs { output, command }: ContextArgs) -> Result<()> {
         ContextCommand::Use { name } => select(&name).map(|()| (name, "current"))?,
         ContextCommand::Delete { name } => delete(&name).map(|()| (name, "deleted"))?,
     };
+
     match output {
         Output::Json => writeln!(stdout(), "{}", json!({ state: name }))?,
         Output::Table => writeln!(stdout(), "context {name} is {state}")?,
@@ -132,16 +133,19 @@ fn set(change: Change) -> Result<()> {
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
     ensure!(is_plain && !name.is_empty(), "a name consists of letters, digits, dots, hyphens and underscores");
     ensure!(name != LOCAL, "it is built in; hint: choose another name");
+
     let token = token_file.as_deref().map(read_file).transpose()?;
     Contexts::update(&path()?, |all| {
         let context = all.contexts.entry(name).or_default();
         if !addresses.is_empty() {
             context.addresses = addresses;
         }
+
         if let Some(token) = token {
             context.token = Some(input::value(&input::text(&token)?).to_owned());
         }
         context.token_without_tls |= token_without_tls;
+
         if let Some(ca) = ca {
             context.ca = Some(std::path::absolute(ca)?);
         }
@@ -151,6 +155,7 @@ fn set(change: Change) -> Result<()> {
         if let Some(identity) = identity {
             context.identity = Some(std::path::absolute(identity)?);
         }
+
         context.check()
     })
 }
@@ -188,6 +193,7 @@ fn print(output: Output, names: &[String]) -> Result<()> {
         context.token = context.token.map(|_| MASK.to_owned());
         rows.push(Row { name, current: current.as_ref() == Some(name), context });
     }
+
     show(
         output,
         &["context", "current", "addresses", "signs in with", "ca"],

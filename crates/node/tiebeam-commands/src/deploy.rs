@@ -159,6 +159,7 @@ fn apply_several(node: &Node, file: PathBuf, wait: WaitArgs, output: Output) -> 
 fn execute(node: &Node, command: DeployCommand, output: Output) -> Result<()> {
     let is_release = matches!(command, DeployCommand::Release { .. });
     let has_target = matches!(command, DeployCommand::Release { target: Some(_), .. });
+
     let (applied, name, wait) = match command {
         DeployCommand::List => {
             let deployments = node.send(ListDeployments::new())?;
@@ -189,11 +190,13 @@ fn execute(node: &Node, command: DeployCommand, output: Output) -> Result<()> {
             (node.send(RollBackDeployment::new(&name).version(version))?, name, wait)
         }
     };
+
     let version = applied.version;
     let running = if wait.no_wait { None } else { Some(node.wait_for_version(&name, version, wait.timeout)?) };
     if output == Output::Json {
         return Ok(writeln!(stdout(), "{}", serde_json::to_string(&applied)?)?);
     }
+
     let state = match running.as_ref().map(|view| view.healthy) {
         None => "is stored; tiebeam deploy status shows the progress".to_owned(),
         Some(1) => "runs with 1 instance".to_owned(),
@@ -201,6 +204,7 @@ fn execute(node: &Node, command: DeployCommand, output: Output) -> Result<()> {
     };
     let unchanged = if applied.changed { "" } else { " is unchanged" };
     writeln!(stdout(), "{name}{unchanged}: version {version} {state}")?;
+
     if is_release && running.is_some() {
         for line in describe_nodes(&node.send(GetDeployment::new(&name))?) {
             writeln!(stdout(), "{}", printable(&line))?;
@@ -210,6 +214,7 @@ fn execute(node: &Node, command: DeployCommand, output: Output) -> Result<()> {
             writeln!(stdout(), "{note}")?;
         }
     }
+
     if let Some(line) = running.and_then(|view| describe_addresses(node, &view)) {
         writeln!(stdout(), "{}", printable(&line))?;
     }
@@ -281,6 +286,7 @@ fn logs(node: &Node, args: &LogsArgs, output: Output) -> Result<()> {
     let request = GetDeploymentLogs::new(&args.name).instance(args.instance);
     let mut page = node.send(request.clone().limit(args.limit))?;
     let mut warned = Vec::new();
+
     loop {
         for line in &page.lines {
             let LogLineView { node, instance, version, text, .. } = line;
@@ -290,10 +296,12 @@ fn logs(node: &Node, args: &LogsArgs, output: Output) -> Result<()> {
             };
             writeln!(stdout(), "{line}")?;
         }
+
         for reason in page.unreachable.iter().filter(|reason| !warned.contains(*reason)) {
             writeln!(std::io::stderr(), "warning: {}", printable(reason))?;
         }
         warned.clone_from(&page.unreachable);
+
         if !args.follow {
             return Ok(());
         }
@@ -302,7 +310,10 @@ fn logs(node: &Node, args: &LogsArgs, output: Output) -> Result<()> {
         }
         match node.try_send(request.clone().after(&page.next).limit(LINES_MAX)) {
             Ok(next) => page = next,
-            Err((ErrorKind::Unavailable, error)) => (page.lines, page.unreachable) = (vec![], vec![error.to_string()]),
+            Err((ErrorKind::Unavailable, error)) => {
+                page.lines = Vec::new();
+                page.unreachable = vec![error.to_string()];
+            }
             Err((_, error)) => return Err(error),
         }
     }
@@ -321,49 +332,50 @@ fn show_details(node: &Node, output: Output, details: &DeploymentDetails) -> Res
     if output == Output::Json {
         return Ok(writeln!(stdout(), "{}", serde_json::to_string(details)?)?);
     }
+
     let DeploymentView { name, runs, version, state, healthy, desired, scaling, .. } = &details.deployment;
     let mut lines = vec![
         format!("{name} is {state}: {healthy} of {desired} instances are healthy"),
         format!("version {version}: {runs}; count: {scaling}"),
     ];
-    let failed = details.deployment.rolled_back.iter();
-    lines.extend(failed.map(|failed| format!("version {} has failed: {}", failed.version, failed.reason)));
-    lines.extend(details.unplaced.iter().map(|of| format!("{} not placed: {}", of.instances, of.reason)));
+    if let Some(failed) = &details.deployment.rolled_back {
+        lines.push(format!("version {} has failed: {}", failed.version, failed.reason));
+    }
+    for unplaced in &details.unplaced {
+        lines.push(format!("{} not placed: {}", unplaced.instances, unplaced.reason));
+    }
     if details.unplaced.is_empty() && !details.deployment.waiting_for.is_empty() {
         lines.push(format!("waiting: {}", details.deployment.waiting_for));
     }
     lines.extend(describe_addresses(node, &details.deployment));
     lines.extend(describe_nodes(details));
-    lines.iter().try_for_each(|line| writeln!(stdout(), "{}", printable(line)))?;
+    for line in &lines {
+        writeln!(stdout(), "{}", printable(line))?;
+    }
+
     if !details.instances.is_empty() {
         writeln!(stdout())?;
-        show(
-            output,
-            &["instance", "version", "node", "state", "restarts", "address", "reason"],
-            &details.instances,
-            |of| {
-                let instance = of.instance.to_string();
-                let version = of.version.to_string();
-                let address = of.address.clone().unwrap_or_default();
-                [
-                    instance,
-                    version,
-                    of.node.clone(),
-                    of.state.clone(),
-                    of.restarts.to_string(),
-                    address,
-                    of.reason.clone(),
-                ]
-            },
-        )?;
+        let head = ["instance", "version", "node", "state", "restarts", "address", "reason"];
+        show(output, &head, &details.instances, |instance| {
+            [
+                instance.instance.to_string(),
+                instance.version.to_string(),
+                instance.node.clone(),
+                instance.state.clone(),
+                instance.restarts.to_string(),
+                instance.address.clone().unwrap_or_default(),
+                instance.reason.clone(),
+            ]
+        })?;
     }
+
     writeln!(stdout())?;
-    show(output, &["version", "runs", "applied", "by"], &details.versions, |of| {
-        let runs = match &of.image_digest {
-            Some(digest) if !of.runs.contains('@') => format!("{}@{digest}", of.runs),
-            _ => of.runs.clone(),
+    show(output, &["version", "runs", "applied", "by"], &details.versions, |applied| {
+        let runs = match &applied.image_digest {
+            Some(digest) if !applied.runs.contains('@') => format!("{}@{digest}", applied.runs),
+            _ => applied.runs.clone(),
         };
-        [of.version.to_string(), runs, time(of.at_ms), of.by.clone()]
+        [applied.version.to_string(), runs, time(applied.at_ms), applied.by.clone()]
     })
 }
 
@@ -374,11 +386,16 @@ fn describe_nodes(details: &DeploymentDetails) -> Vec<String> {
         let numbers: Vec<_> = numbers.iter().map(u32::to_string).collect();
         lines.push(format!("{node} has the data of instance {}", numbers.join(", ")));
     }
-    let unlimited: BTreeMap<_, _> =
-        details.instances.iter().filter_map(|of| Some((&of.node, of.unlimited_memory.as_ref()?))).collect();
+
+    let unlimited: BTreeMap<_, _> = details
+        .instances
+        .iter()
+        .filter_map(|instance| Some((&instance.node, instance.unlimited_memory.as_ref()?)))
+        .collect();
     for (node, reason) in unlimited {
         lines.push(format!("the memory limit doesn't hold on {node}: {reason}"));
     }
+
     let mut outdated = BTreeSet::new();
     for instance in &details.instances {
         outdated.extend(instance.outdated_secrets.iter().map(|variable| (&instance.node, variable)));

@@ -135,6 +135,7 @@ fn execute(node: &Node, command: DurableCommand, output: Output) -> Result<()> {
             (serde_json::json!({ "discarded": id }).to_string(), format!("dead letter {id} is removed"))
         }
     };
+
     Ok(writeln!(stdout(), "{}", if output == Output::Json { json } else { text })?)
 }
 
@@ -193,29 +194,36 @@ fn describe(actor: &ActorView) -> String {
         }
         None => vec![format!("{kind} {key:?} has stored no state yet")],
     };
+
     let mut add = |title: String, head: &[&str], rows: Vec<Vec<String>>| {
         if !rows.is_empty() {
             parts.push(format!("\n{title}\n{}", table(head).add_rows(rows)));
         }
     };
-    let message = |of: &MessageView| {
-        let failure = of.error.as_ref().map(|error| format!("{} failed: {error}", of.attempts));
-        [format!("{} {}", of.method, of.arguments), failure.unwrap_or_default()]
+
+    let message = |message: &MessageView| {
+        let failure = message.error.as_ref().map(|error| format!("{} failed: {error}", message.attempts));
+        [format!("{} {}", message.method, message.arguments), failure.unwrap_or_default()]
     };
-    let messages = actor.messages.iter().map(|of| cells(message(of))).collect();
+    let messages = actor.messages.iter().map(|waiting| cells(message(waiting))).collect();
     add(format!("waiting messages: {}", actor.message_count), &["message", "attempts"], messages);
-    let timers = actor.timers.iter().map(|of| {
-        let period = of.period_ms.map(|period_ms| format!("{period_ms} ms")).unwrap_or_default();
-        cells([of.name.clone(), time(of.due_ms), period].into_iter().chain(message(&of.message)))
+
+    let timers = actor.timers.iter().map(|timer| {
+        let period = timer.period_ms.map(|period_ms| format!("{period_ms} ms")).unwrap_or_default();
+        cells([timer.name.clone(), time(timer.due_ms), period].into_iter().chain(message(&timer.message)))
     });
     add("timers:".to_owned(), &["name", "due", "every", "message", "attempts"], timers.collect());
-    let rows = actor.rows.iter().map(|of| cells([of.key.clone(), of.value.to_string()])).collect();
+
+    let rows = actor.rows.iter().map(|row| cells([row.key.clone(), row.value.to_string()])).collect();
     add(
         format!("rows{}:", if actor.has_more_rows { ", continued by --rows-after" } else { "" }),
         &["key", "value"],
         rows,
     );
-    let events = actor.events.iter().map(|of| cells([of.number.to_string(), time(of.at_ms), of.event.to_string()]));
+
+    let events =
+        actor.events.iter().map(|event| cells([event.number.to_string(), time(event.at_ms), event.event.to_string()]));
     add(format!("events: {}", actor.event_count), &["number", "time", "event"], events.collect());
+
     parts.join("\n")
 }

@@ -109,12 +109,14 @@ impl Reader {
         let Query { since, until, kind, correlation, trace, limit, follow } = &self.query;
         let (since_ms, until_ms) = Moment::range(*since, *until, tiebeam_world::wall_clock_ms())?;
         let kind = (!kind.is_empty()).then(|| kind.join(","));
+
         let list = ListEvents::new().since_ms(since_ms).until_ms(until_ms).kind(kind.clone()).node(self.from.clone());
         let list = list.correlation(correlation.clone()).trace(trace.clone());
         let (printed, cursor) = match (since, limit) {
             (Some(_), None) => self.print_all(&list)?,
             _ => self.print_newest(&list, limit.unwrap_or(NEWEST_DEFAULT))?,
         };
+
         if *follow {
             let stream = FollowEvents::new().since_ms(since_ms).kind(kind).node(self.from.clone());
             return self.follow(stream.correlation(correlation.clone()).trace(trace.clone()), cursor);

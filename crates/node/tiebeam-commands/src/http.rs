@@ -162,6 +162,7 @@ impl Node {
         use ErrorKind::{NoAnswer, NotHttp, Tls, Unauthenticated, UnexpectedAnswer, Unreachable};
         let causes = std::iter::successors(std::error::Error::source(error), |cause| cause.source());
         let cause = causes.last().map(|cause| format!(": {cause}")).unwrap_or_default();
+
         let hint = match (error.kind(), self.route) {
             (Unreachable | Tls | NoAnswer, Route::Remote) => {
                 let node = self.name();

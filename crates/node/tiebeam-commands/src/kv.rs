@@ -149,12 +149,14 @@ impl Node {
                 self.watch(&prefix, after, |change| Ok(writeln!(stdout(), "{}", serde_json::to_string(&change)?)?))
             }
             KvCommand::Txn { file } => {
-                let text = input::text(&if file.as_os_str() == "-" {
+                let bytes = if file.as_os_str() == "-" {
                     standard_input()?
                 } else {
                     std::fs::read(&file).with_context(|| format!("can't read {}", file.display()))?
-                });
-                let transaction = text.map_err(anyhow::Error::from).and_then(|text| parse_json(&text));
+                };
+
+                let transaction = input::text(&bytes).map_err(anyhow::Error::from).and_then(|text| parse_json(&text));
+
                 number(output, "revision", self.txn(transaction.context("transaction can't be read")?)?)
             }
             KvCommand::Lease(command) => number(output, "lease", self.lease(&command)?),
@@ -187,6 +189,7 @@ impl Node {
             Some(after) => after,
             None => self.send(ListKeys::new().prefix(prefix).limit(1_u32))?.revision,
         };
+
         let mut changes = self.send(WatchKeys::new().prefix(prefix).after(seen))?;
         loop {
             match self.next_event(&mut changes) {
@@ -204,6 +207,7 @@ impl Node {
                 ),
                 _ => bail!("{} ended the watch; hint: tiebeam kv watch continues with --after REVISION", self.name()),
             }
+
             stdout().flush()?;
         }
     }

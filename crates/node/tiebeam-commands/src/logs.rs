@@ -85,6 +85,7 @@ impl Node {
         let since_ms = since.map(|since| since.resolve(tiebeam_world::wall_clock_ms()));
         let is_selective = since.is_some() || trace.is_some();
         let limit = limit.or_else(|| is_selective.then_some(LINES_MAX));
+
         if !follow {
             let request = ListLogs::new().node(from.clone()).trace(trace).level(level).since_ms(since_ms).limit(limit);
             let page = self.send(request)?;
@@ -93,6 +94,7 @@ impl Node {
             }
             return print_page(&page, output);
         }
+
         let request = FollowLogs::new().node(from).trace(trace).level(level).since_ms(since_ms).limit(limit);
         let mut unanswered = Vec::new();
         self.follow(request, |request, mut page: LogPage| {
@@ -123,18 +125,20 @@ impl Node {
             Some(from) => Some(self.member_name(&from).map_err(|(_, error)| error)?),
             None => None,
         };
-        let of = node.as_ref().map_or_else(|| "all nodes".to_owned(), |node| format!("node {node}"));
+        let target = node.as_ref().map_or_else(|| "all nodes".to_owned(), |node| format!("node {node}"));
+
         let (version, done) = match directives {
             Some(directives) => {
-                let done = format!("directives for {of} are now {directives:?}, until --reset");
+                let done = format!("directives for {target} are now {directives:?}, until --reset");
                 let request = SetSetting::new(LOG_FILTER_SETTING, serde_json::Value::from(directives));
                 (self.send(request.node(node).by(by))?.version, done)
             }
             None => {
                 let removed = self.send(RemoveSetting::new(LOG_FILTER_SETTING).node(node).by(by))?;
-                (removed.version, format!("directives for {of} are removed"))
+                (removed.version, format!("directives for {target} are removed"))
             }
         };
+
         match output {
             Output::Json => number(Some(output), "version", version),
             Output::Table => Ok(writeln!(stdout(), "{}", printable(&done))?),

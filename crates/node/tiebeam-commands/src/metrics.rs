@@ -77,14 +77,17 @@ impl QueryArgs {
     fn into_query(self, name: String, from: Option<String>, now_ms: i64) -> Result<MetricQuery> {
         ensure!(!name.is_empty(), "the name of the metric is empty; hint: tiebeam metrics lists the metrics");
         ensure!(!name.contains('{'), "metric {name:?} has labels in its name; hint: write them as --label LABEL=VALUE");
+
         let (since, until) = Moment::range(self.since, self.until, now_ms)?;
         let until = until.unwrap_or(now_ms).min(now_ms);
         ensure!(since <= Some(until), "--since is in the future; times without an offset are in UTC");
+
         let before = |later: i64, earlier: i64| Duration::from_millis(later.abs_diff(earlier));
         let mut query = MetricQuery::new(name).range(before(until, since.unwrap_or(until))).ago(before(now_ms, until));
         for conditions in &self.label {
             query.matchers.extend(LabelMatcher::parse_list(conditions)?);
         }
+
         let flags = [(self.rate, MetricFunction::Rate), (self.increase, MetricFunction::Increase)];
         let chosen = flags.into_iter().find_map(|(is_set, function)| is_set.then_some(function));
         query.function = chosen.or(self.percentile).unwrap_or(query.function);
@@ -118,7 +121,9 @@ impl Node {
             Output::Table => writeln!(stdout(), "{}", table(&query, &result))?,
         }
         output::warn_of_unanswered(&result.unanswered);
-        result.warnings.iter().for_each(|warning| output::warn(warning));
+        for warning in &result.warnings {
+            output::warn(warning);
+        }
         Ok(())
     }
 }
@@ -133,6 +138,7 @@ fn table(query: &MetricQuery, result: &MetricResult) -> comfy_table::Table {
     if result.cluster_wide && query.aggregation == Aggregation::Sum && !query.by.iter().any(|label| label == "node") {
         heading += " (highest node; each reports the whole cluster)";
     }
+
     let labels = query.by.iter().map(String::as_str);
     let mut table = output::table(&["time"].into_iter().chain(labels).chain([&*heading]).collect::<Vec<_>>());
     for series in &result.series {

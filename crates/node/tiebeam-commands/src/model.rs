@@ -154,6 +154,7 @@ fn execute(node: &Node, command: ModelCommand, output: Output) -> Result<()> {
         }
         ModelCommand::Result { id, wait } => result(node, &id, wait.then_some(30_000))?,
     };
+
     Ok(writeln!(stdout(), "{}", if output == Output::Json { json.to_string() } else { text })?)
 }
 

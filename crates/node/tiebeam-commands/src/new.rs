@@ -81,6 +81,7 @@ fn create(NewArgs { dir, language, source }: &NewArgs) -> Result<&str> {
          hyphens, with a letter first"
     );
     ensure!(!dir.exists(), "{} exists; hint: choose another name", dir.display());
+
     let (templates, source) = match language {
         Language::Rust => (RUST, dependency(source.as_deref())?),
         Language::Python => {
@@ -88,6 +89,7 @@ fn create(NewArgs { dir, language, source }: &NewArgs) -> Result<&str> {
             (PYTHON, String::new())
         }
     };
+
     let fill = |template: &str| template.replace("{{name}}", name).replace("{{source}}", &source);
     let files: Vec<_> = templates.iter().map(|(path, template)| (*path, fill(template))).collect();
     write_all(dir, &files).with_context(|| format!("{} can't be written", dir.display()))?;

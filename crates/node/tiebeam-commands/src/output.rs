@@ -25,15 +25,15 @@ pub enum Output {
 pub fn show<T: Serialize, const N: usize>(
     output: Output,
     head: &[&str; N],
-    of: &[T],
+    items: &[T],
     row: impl Fn(&T) -> [String; N],
 ) -> Result<()> {
     let mut out = stdout();
     match output {
-        Output::Json => of.iter().try_for_each(|one| Ok(writeln!(out, "{}", serde_json::to_string(one)?)?)),
+        Output::Json => items.iter().try_for_each(|item| Ok(writeln!(out, "{}", serde_json::to_string(item)?)?)),
         Output::Table => {
             let mut table = table(head);
-            table.add_rows(of.iter().map(row).map(cells));
+            table.add_rows(items.iter().map(row).map(cells));
             Ok(writeln!(out, "{table}")?)
         }
     }
@@ -88,7 +88,9 @@ pub(crate) fn warn(text: &str) {
 
 /// Names the nodes whose part of an answer is missing.
 pub(crate) fn warn_of_unanswered(nodes: &[UnansweredNode]) {
-    nodes.iter().for_each(|UnansweredNode { node, reason }| warn(&format!("node {node} is missing: {reason}")));
+    for UnansweredNode { node, reason } in nodes {
+        warn(&format!("node {node} is missing: {reason}"));
+    }
 }
 
 /// Formats a time in milliseconds since 1970. Returns an empty text if it is 0, which means unknown.

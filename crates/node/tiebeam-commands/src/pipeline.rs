@@ -51,13 +51,13 @@ impl Node {
             PipelineCommand::List => {
                 let pipelines = self.send(ListPipelines::new())?;
                 let head = ["pipeline", "stages", "workers", "waiting", "failed", "restarts"];
-                show(output, &head, &pipelines, |of| {
-                    let sum = |count: fn(&StageView) -> u64| of.stages.iter().map(count).sum::<u64>().to_string();
-                    let stages = of.stages.len().to_string();
+                show(output, &head, &pipelines, |pipeline| {
+                    let sum = |count: fn(&StageView) -> u64| pipeline.stages.iter().map(count).sum::<u64>().to_string();
+                    let stages = pipeline.stages.len().to_string();
                     let waiting = sum(|stage| (stage.waiting + stage.buffered) as u64);
                     let failed = sum(|stage| stage.failed);
                     let restarts = sum(|stage| stage.restarts);
-                    [of.name.clone(), stages, sum(|stage| stage.workers as u64), waiting, failed, restarts]
+                    [pipeline.name.clone(), stages, sum(|stage| stage.workers as u64), waiting, failed, restarts]
                 })
             }
             PipelineCommand::Show { name, seconds } => {
@@ -67,6 +67,7 @@ impl Node {
                 if output == Output::Json {
                     return show(output, &[""; 1], &stages, |_| Default::default());
                 }
+
                 let head = [
                     "stage",
                     "from",
@@ -87,6 +88,7 @@ impl Node {
                     let rate = events(stage).saturating_sub(former.map_or(0, events)) / seconds;
                     let busy_ms = stage.busy_ms.saturating_sub(former.map_or(0, |former| former.busy_ms));
                     let busy = busy_ms / (10 * seconds * stage.workers.max(1) as u64);
+
                     [
                         stage.name.clone(),
                         stage.upstream.join(", "),

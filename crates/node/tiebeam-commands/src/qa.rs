@@ -66,6 +66,7 @@ fn print_report(QaArgs { node, output, section: only, verbose }: QaArgs) -> Resu
     {
         return Err(error);
     }
+
     let report = Report::of(&node)?;
     let mut severities = Vec::new();
     for &section in Section::value_variants().iter().filter(|section| only.is_none_or(|only| only == **section)) {
@@ -80,6 +81,7 @@ fn print_report(QaArgs { node, output, section: only, verbose }: QaArgs) -> Resu
         if findings.is_empty() {
             findings.push(Finding::good(section.when_good()));
         }
+
         findings.retain(|finding| verbose || finding.severity > Severity::Good);
         severities.extend(findings.iter().map(|finding| finding.severity));
         match output {
@@ -87,6 +89,7 @@ fn print_report(QaArgs { node, output, section: only, verbose }: QaArgs) -> Resu
             Output::Table => print(section, &findings)?,
         }
     }
+
     if output == Output::Table {
         writeln!(stdout(), "{}", summary(&severities))?;
     }

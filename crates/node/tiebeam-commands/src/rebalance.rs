@@ -70,12 +70,14 @@ pub fn drain(DrainArgs { node, target, wait, cancel }: DrainArgs) -> Result<Exit
         let id = find_node(&target, named)?.or_else(|| target.parse().ok());
         let unknown = || format!("there is no node {target:?}; hint: tiebeam cluster members");
         let id = id.with_context(unknown)?;
+
         let role = members.iter().find(|member| member.id == id).map(|member| &*member.role);
         let has_instances = role == Some("edge") || node.is_host(id)?;
         // A core that is down may be missing from the members.
         let is_core = || node.send(GetRebalance::new()).map(|view| view.cores.iter().any(|core| core.id == id));
         ensure!(role.is_some() || has_instances || node.has_controller()? && is_core()?, unknown());
         let has_replicas = role == Some("core") || !has_instances;
+
         // A core may refuse, and then nothing must have changed.
         if has_replicas {
             if cancel { node.send(CancelDrain::new(id)) } else { node.send(DrainCore::new(id)) }?;
@@ -83,6 +85,7 @@ pub fn drain(DrainArgs { node, target, wait, cancel }: DrainArgs) -> Result<Exit
         if has_instances {
             if cancel { node.send(CancelHostDrain::new(id)) } else { node.send(DrainHost::new(id)) }?;
         }
+
         if wait && has_instances && !cancel {
             node.wait_for_instances(id)?;
             if let Some(member) = members.iter().find(|member| member.id == id) {
@@ -92,6 +95,7 @@ pub fn drain(DrainArgs { node, target, wait, cancel }: DrainArgs) -> Result<Exit
         if wait && has_replicas {
             node.wait_for_replicas(if cancel { Goal::Even } else { Goal::Drained(id) })?;
         }
+
         let state = match (cancel, wait) {
             (true, _) if has_replicas => "may hold replicas again",
             (true, _) => "may run instances again",
@@ -110,9 +114,11 @@ impl Node {
             self.send(Rebalance::new())?;
         }
         let view = if wait { self.wait_for_replicas(Goal::Even)? } else { self.send(GetRebalance::new())? };
+
         if output == Output::Json {
             return Ok(writeln!(stdout(), "{}", serde_json::to_string(&view)?)?);
         }
+
         let head = ["core", "zone", "state", "votes", "replicas", "leaders", "bytes"];
         show(output, &head, &view.cores, |core: &CoreLoadView| {
             let [id, replicas, leaders, bytes] =
@@ -120,13 +126,21 @@ impl Node {
             let votes = if core.votes { "yes" } else { "no" }.to_owned();
             [id, core.zone.clone(), core.state.clone(), votes, replicas, leaders, bytes]
         })?;
+
         if !view.moves.is_empty() {
             writeln!(stdout())?;
-            show(output, &["holds", "from", "to", "bytes", "why"], &view.moves, |of: &MoveView| {
+            show(output, &["holds", "from", "to", "bytes", "why"], &view.moves, |planned: &MoveView| {
                 let ids = |nodes: &[u64]| nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(" ");
-                [of.name.clone(), ids(&of.from), ids(&of.to), of.bytes.to_string(), of.reason.clone()]
+                [
+                    planned.name.clone(),
+                    ids(&planned.from),
+                    ids(&planned.to),
+                    planned.bytes.to_string(),
+                    planned.reason.clone(),
+                ]
             })?;
         }
+
         Ok(writeln!(stdout(), "{}", progress(&view))?)
     }
 
@@ -154,6 +168,7 @@ impl Node {
         let polls_per_line = if std::io::stderr().is_terminal() { 1 } else { POLLS_PER_LOGGED_LINE };
         let mut printed = String::new();
         let mut polls = 0;
+
         loop {
             let request = GetRebalance::new();
             let line = match self.try_send(if let Goal::Topic(topic) = goal { request.topic(topic) } else { request }) {
@@ -163,6 +178,7 @@ impl Node {
                 Err((ErrorKind::Unavailable, error)) => format!("waiting for the controller: {error}"),
                 Err((_, error)) => return Err(error),
             };
+
             polls += 1;
             if polls >= polls_per_line && line != printed {
                 writeln!(std::io::stderr(), "{line}")?;

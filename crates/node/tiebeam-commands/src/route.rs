@@ -105,7 +105,10 @@ fn execute(node: &Node, command: RouteCommand, output: Output) -> Result<()> {
             let spec = read(&file)?;
             let name = spec.name.clone();
             let applied = node.send(ApplyRoute::new(spec))?;
-            applied.warnings.iter().for_each(|warning| warn(warning));
+            for warning in &applied.warnings {
+                warn(warning);
+            }
+
             let state = if applied.changed { "is stored" } else { "is unchanged" };
             (serde_json::to_string(&applied)?, format!("{name}: version {} {state}", applied.version))
         }
@@ -123,7 +126,9 @@ fn execute(node: &Node, command: RouteCommand, output: Output) -> Result<()> {
         }
         RouteCommand::Resume { name } => {
             let applied = node.send(ResumeRoute::new(&name))?;
-            applied.warnings.iter().for_each(|warning| warn(warning));
+            for warning in &applied.warnings {
+                warn(warning);
+            }
             (serde_json::to_string(&applied)?, format!("{name} is resumed"))
         }
         RouteCommand::Redrive { name } => {
@@ -135,6 +140,7 @@ fn execute(node: &Node, command: RouteCommand, output: Output) -> Result<()> {
             (serde_json::json!({ "deleted": name }).to_string(), format!("{name} is deleted"))
         }
     };
+
     Ok(writeln!(stdout(), "{}", if output == Output::Json { json } else { text })?)
 }
 

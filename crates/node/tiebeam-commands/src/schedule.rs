@@ -105,7 +105,10 @@ fn execute(node: &Node, command: ScheduleCommand, output: Output) -> Result<()> 
         ScheduleCommand::Apply { file } => {
             let parse = |bytes: &[u8]| Ok(ScheduleSpec::from_json(&spec_file::json(bytes)?)?);
             let applied = node.send(ApplySchedule::new(spec_file::read(&file, "schedule", parse)?))?;
-            applied.warnings.iter().for_each(|warning| warn(warning));
+            for warning in &applied.warnings {
+                warn(warning);
+            }
+
             let schedule = &applied.schedule;
             let done = if applied.changed { "stored" } else { "unchanged" };
             (serde_json::to_string(&applied)?, format!("version {} is {done}; {}", schedule.version, summary(schedule)))
@@ -140,6 +143,7 @@ fn execute(node: &Node, command: ScheduleCommand, output: Output) -> Result<()> 
             (serde_json::json!({ "deleted": name }).to_string(), format!("{name} is deleted"))
         }
     };
+
     Ok(writeln!(stdout(), "{}", if output == Output::Json { json } else { text })?)
 }
 
@@ -191,6 +195,7 @@ fn describe(schedule: &ScheduleView) -> String {
     let next: Vec<_> = schedule.next_runs.iter().map(|next| &*next.local).collect();
     let next = next.join(", ");
     let condition = if pause.is_some() { " if resumed" } else { "" };
+
     let lines = [
         Some(format!("{} is {state}: workflow {}{pinned}, {}", spec.name, spec.target(), spec.timing())),
         problem.as_ref().map(|problem| format!("problem: {problem}")),
@@ -201,6 +206,7 @@ fn describe(schedule: &ScheduleView) -> String {
         Some(format!("next runs{condition}: {}", if next.is_empty() { "none" } else { &next })),
     ];
     let mut lines: Vec<_> = lines.iter().flatten().map(|line| printable(line.trim_end_matches([':', ' ']))).collect();
+
     if !schedule.recent_runs.is_empty() {
         let mut runs = table(&["due", "outcome", "workflow or reason", "status"]);
         runs.add_rows(schedule.recent_runs.iter().map(|run| {

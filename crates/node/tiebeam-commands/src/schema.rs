@@ -167,6 +167,7 @@ fn execute(node: &Node, command: SchemaCommand, output: Output) -> Result<()> {
                 let level = level.to_uppercase().replace('-', "_");
                 registry.call(Method::PUT, &path, Some(&json!({ "compatibility": level })))?;
             }
+
             let config: Value = registry.get(&format!("{path}?defaultToGlobal=true"))?;
             let level = config["compatibilityLevel"].as_str().unwrap_or_default().to_owned();
             (config, level)
@@ -192,12 +193,14 @@ fn execute(node: &Node, command: SchemaCommand, output: Output) -> Result<()> {
                 None => (format!("/subjects/{}", segment(&subject)), format!("subject {subject} is deleted")),
             };
             registry.call(Method::DELETE, &format!("{path}?permanent={permanent}"), None)?;
+
             if version.is_none() {
                 warn_of_dependents(node, "schemas", &subject);
             }
             (json!({ "deleted": subject, "version": version }), text)
         }
     };
+
     Ok(writeln!(stdout(), "{}", if output == Output::Json { json.to_string() } else { text })?)
 }
 

@@ -90,19 +90,24 @@ impl Node {
         match command {
             ServiceCommand::List => {
                 let services = self.send(ListServices::new())?;
-                let row = |of: &ServiceView| [of.service.clone(), of.passing.to_string(), of.instances.to_string()];
+                let row =
+                    |view: &ServiceView| [view.service.clone(), view.passing.to_string(), view.instances.to_string()];
                 show(output, &["service", "passing", "instances"], &services, row)
             }
             ServiceCommand::Describe { service } => {
                 let instances = self.send(ListInstances::new(service))?;
                 let head = ["instance", "node", "where", "condition", "reason", "version", "zone", "weight"];
-                show(output, &head, &instances, |of| {
-                    let at = of.actor.clone().or_else(|| of.address.clone()).unwrap_or_default();
-                    let condition = of.condition.clone();
-                    let reason = of.reason.clone();
-                    let version = of.version.clone();
-                    let zone = of.zone.clone();
-                    [of.id.clone(), of.node.to_string(), at, condition, reason, version, zone, of.weight.to_string()]
+                show(output, &head, &instances, |instance| {
+                    [
+                        instance.id.clone(),
+                        instance.node.to_string(),
+                        instance.actor.clone().or_else(|| instance.address.clone()).unwrap_or_default(),
+                        instance.condition.clone(),
+                        instance.reason.clone(),
+                        instance.version.clone(),
+                        instance.zone.clone(),
+                        instance.weight.to_string(),
+                    ]
                 })
             }
             ServiceCommand::Address { service } => self.print_addresses(&service, output),
@@ -138,6 +143,7 @@ impl Node {
         let registration = RegisterInstance::new(&service, &id, milliseconds(ttl), details);
         self.send(registration.clone())?;
         writeln!(stdout(), "{id} of {service} is registered; Ctrl-C ends it")?;
+
         let runtime = http::runtime()?;
         let mut interrupted = std::pin::pin!(tokio::signal::ctrl_c());
         while runtime.block_on(tiebeam_world::timeout(ttl / 3, &mut interrupted)).is_err() {
@@ -149,6 +155,7 @@ impl Node {
                 print_error(&error, None);
             }
         }
+
         self.send(DeregisterInstance::new(service, id))
     }
 }

@@ -131,6 +131,7 @@ impl Node {
                 options.retention = limits.view();
                 options.preset = settings.preset;
                 options.settings = settings.values([("storage", storage), ("directory", directory)]);
+
                 show_replicated(output, self.send(CreateTopic::new(topic, options))?, replicas)
             }
             TopicCommand::Apply(args) => apply_kind(self, "topics", args, output),
@@ -140,6 +141,7 @@ impl Node {
             TopicCommand::Delete { topic, yes } => {
                 let dependents = warn_of_dependents(self, "topics", &topic) + warn_of_queues(self, &topic);
                 ensure!(dependents == 0 || yes || may_continue()?, "topic {topic} isn't deleted");
+
                 self.send(DeleteTopic::new(&topic))?;
                 Ok(writeln!(stdout(), "topic {topic} is deleted")?)
             }

@@ -189,6 +189,7 @@ pub fn run(command: WorkflowCommands) -> Result<ExitCode> {
             return http::exit_code(operation::dead_letter(&node.node()?, output, command));
         }
     };
+
     let node = node.node()?;
     http::exit_code(match command {
         WorkflowCommand::Deploy { file, name, substitutions } => {

@@ -123,6 +123,7 @@ impl Application for Flights {
                     handle.catalog().create(topic, partitions, replication).await?;
                 }
             }
+
             if settings.offer_inventory {
                 inventory::offer(&handle);
             }

@@ -135,8 +135,10 @@ fn stream(cluster: &mut LocalCluster, expected: &Expected, kills: &mut Vec<Plann
     let mut progress = Progress::default();
     let mut last_step = tiebeam_node::world::now();
     let mut interruption: Option<Interruption> = None;
+
     loop {
         ensure_nodes_run(cluster)?;
+
         let now = tiebeam_node::world::now();
         let moved = progress.merge(watch.progress());
         if !moved.is_empty() {
@@ -144,6 +146,7 @@ fn stream(cluster: &mut LocalCluster, expected: &Expected, kills: &mut Vec<Plann
             gaps.record_progress(moved, now);
         }
         bars.show(&progress);
+
         if let Some(report) = watch.report()
             && report.done
             && kills.is_empty()
@@ -155,6 +158,7 @@ fn stream(cluster: &mut LocalCluster, expected: &Expected, kills: &mut Vec<Plann
         if now.since(last_step) > STALL_TIMEOUT {
             bail!("no progress for {STALL_TIMEOUT:?}; the nodes' logs are in {}", cluster.logs().display());
         }
+
         let done = progress.fraction(expected);
         if let Some(last) = &mut interruption {
             moves.extend(last.take_move(&watch, now).inspect(|moved| bars.note(&moved.what)));
@@ -170,6 +174,7 @@ fn stream(cluster: &mut LocalCluster, expected: &Expected, kills: &mut Vec<Plann
             gaps.record_interruption(started.what.clone(), started.at);
             interruption = Some(started);
         }
+
         pause(now);
     }
 }
@@ -270,7 +275,9 @@ impl Bars {
     }
 
     fn finish(&self) {
-        self.bars.iter().for_each(ProgressBar::abandon);
+        for bar in &self.bars {
+            bar.abandon();
+        }
     }
 }
 

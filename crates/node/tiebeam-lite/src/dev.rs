@@ -105,6 +105,7 @@ enum DevCommand {
 
 pub(crate) fn run(args: &DevArgs) -> Result<()> {
     let Some(command) = &args.command else { return start(args) };
+
     let allows = !args.allow_program.is_empty() || !args.allow_image.is_empty();
     let has_models = args.onnx_runtime.is_some() || args.model_memory.is_some();
     let has_shape = args.cores.is_some() || args.edges.is_some() || args.free_ports;
@@ -114,6 +115,7 @@ pub(crate) fn run(args: &DevArgs) -> Result<()> {
              --model-memory and --watch are for tiebeam dev without a command, which starts the cluster"
         );
     }
+
     let nodes = match command {
         DevCommand::Status => control::send_request(&args.dir, &Request::Status)?,
         DevCommand::Start { node } => {
@@ -126,6 +128,7 @@ pub(crate) fn run(args: &DevArgs) -> Result<()> {
             wait_until_stopped(&args.dir, node, nodes)?
         }
     };
+
     print(&nodes);
     Ok(())
 }
@@ -193,15 +196,17 @@ fn note(text: &str) {
 }
 
 fn start(args: &DevArgs) -> Result<()> {
-    let found = local::laid_out(&args.dir).unwrap_or(DEFAULT_NODE_COUNTS);
-    let cores = args.cores.unwrap_or(found.0);
-    let edges = args.edges.unwrap_or(found.1);
+    let (found_cores, found_edges) = local::laid_out(&args.dir).unwrap_or(DEFAULT_NODE_COUNTS);
+    let cores = args.cores.unwrap_or(found_cores);
+    let edges = args.edges.unwrap_or(found_edges);
     let ports = if args.free_ports { Ports::Free } else { Ports::Default };
     let services = services::section(&args.allow_program, &args.allow_image, edges)?
         + &services::models(args.onnx_runtime.as_deref(), args.model_memory.as_deref())?;
     let watches = args.watch.iter().map(|path| Watch::new(path)).collect::<Result<_>>()?;
+
     std::fs::create_dir_all(&args.dir).with_context(|| format!("directory {} can't be made", args.dir.display()))?;
     let control = Control::claim(&args.dir)?;
+
     let chaos = if args.chaos { "[chaos]\nallowed = true\n\n" } else { "" };
     let services = |name: &str| if edges == 0 || name.starts_with("edge") { services.as_str() } else { "" };
     let chosen = OnceCell::new();
@@ -210,11 +215,14 @@ fn start(args: &DevArgs) -> Result<()> {
         1 => kafka_section(node) + chaos + &services::with_listener(services(&node.name), listener_address(node)),
         _ => kafka_section(node) + chaos + services(&node.name),
     };
+
     let nodes = local::lay_out_with(&args.dir, cores, edges, ports, sections)?;
     let services_address = listener_address(&nodes[0]);
+
     let program = std::env::current_exe().context("own executable can't be found")?;
     let cluster = LocalCluster::new(&args.dir, nodes, program)?;
     let states = cluster.nodes().iter().map(|_| State::Stopped).collect();
+
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(Dev { cluster, states, dir: args.dir.clone(), services_address }.run(&control, watches))
 }
@@ -245,7 +253,7 @@ enum State {
     Failed(ExitStatus),
 }
 
-/// The running cluster.
+/// The nodes that `tiebeam dev` runs as child processes, and what has become of each.
 struct Dev {
     cluster: LocalCluster,
     /// In the order of the cluster's nodes.
@@ -279,6 +287,7 @@ impl Dev {
         self.wait_for_ports().await?;
         // Registered before the first node starts, so that no exit is missed.
         let mut signals = Signals::new()?;
+
         let listener = control.listen().and_then(UnixListener::from_std);
         if let Err(error) = &listener {
             note(&format!(
@@ -287,9 +296,11 @@ impl Dev {
             ));
         }
         let listener = listener.ok();
+
         for index in 0..self.states.len() {
             self.start(index)?;
         }
+
         let mut unready = std::pin::pin!(readiness::wait(self.cluster.nodes().to_vec()));
         let mut is_starting = true;
         loop {
@@ -309,6 +320,7 @@ impl Dev {
                 _ = signals.hang_up.recv() => break,
             }
         }
+
         self.stop_all(&mut signals).await
     }
 
@@ -360,12 +372,14 @@ impl Dev {
         for ended in self.cluster.take_ended()? {
             let name = &self.cluster.nodes()[ended.index].name;
             let again = format!("start it again with: tiebeam dev start {name}{}", self.dir_option());
+
             let state = &mut self.states[ended.index];
             if *state == State::Stopping {
                 *state = State::Stopped;
                 note(&format!("{name} has stopped; {again}"));
                 continue;
             }
+
             *state = State::Failed(ended.status);
             note(&format!("{name} ended by itself ({}); {again}", ended.status));
             // A node that was killed has logged no reason.
@@ -393,6 +407,7 @@ impl Dev {
 
     fn handle_request(&mut self, request: &Request) -> Result<()> {
         self.report_ended()?;
+
         match request {
             Request::Status => {}
             Request::Start { node } => {
@@ -478,7 +493,9 @@ impl Dev {
         for role in [Role::Edge, Role::Core] {
             let of_role = |index: &usize| self.cluster.nodes()[*index].role == role;
             let nodes: Vec<usize> = (0..self.states.len()).filter(of_role).collect();
-            nodes.iter().for_each(|index| self.cluster.stop(*index));
+            for index in &nodes {
+                self.cluster.stop(*index);
+            }
             while nodes.iter().any(|index| self.cluster.pid(*index).is_some()) {
                 child.recv().await;
                 self.cluster.take_ended()?;

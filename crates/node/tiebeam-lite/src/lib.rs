@@ -177,21 +177,25 @@ impl Command {
 /// Runs the command that the arguments of the process name, and returns its exit status.
 pub fn main() -> ExitCode {
     tiebeam_node::collect_metrics();
+
     let mut root = help::grouped(ConnectionArgs::add_to(Cli::command()));
     let matches = root.get_matches_mut();
     if let Some(option) = GlobalArgs::unused(&root, &matches) {
         root.error(ErrorKind::ArgumentConflict, format!("this command has no option --{option}")).exit();
     }
     let Cli { command, .. } = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+
     let connection = ConnectionArgs::read(&matches);
     if let Some(reason) = connection.conflict(command.asks_node()) {
         root.error(ErrorKind::ArgumentConflict, reason).exit();
     }
     let connection = if command.asks_node() { connection.or_current_context() } else { Ok(connection) };
+
     let result = match connection.and_then(ConnectionArgs::apply) {
         Ok(()) => run(command),
         Err(error) => http::exit_code(Err(error)),
     };
+
     match result {
         Ok(code) => code,
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
@@ -229,6 +233,7 @@ fn run(command: Command) -> Result<ExitCode> {
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut ConnectionArgs::add_to(Cli::command()), "tiebeam", &mut script);
+
             std::io::stdout().write_all(&script)?;
         }
         Command::Config(args) => return config::run(args),
@@ -260,5 +265,6 @@ fn run(command: Command) -> Result<ExitCode> {
         Command::Ca(command) => ca::run(command)?,
         Command::Storage(command) => storage::run(&command)?,
     }
+
     Ok(ExitCode::SUCCESS)
 }

@@ -60,14 +60,17 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         Some(Secret(cookie)) if !cookie.is_empty() => Cookie::new(cookie.as_bytes())?,
         _ => Cookie::new(remote::cookie(&args.dir)?)?,
     };
+
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let proxy = Proxy::new(AdminConnector::new(credentials, cookie, address::resolve(&args.to).await?)?);
         // Connects first, so that a refusal is reported here and not in the browser.
         let node = proxy.connect().await?.identity().to_string();
+
         let listener =
             TcpListener::bind(args.listen).await.with_context(|| format!("{} can't be used", args.listen))?;
         writeln!(std::io::stdout(), "http://{}/ is {node}; Ctrl-C ends it", listener.local_addr()?)?;
+
         let drain = proxy.drain();
         tokio::select! {
             served = proxy.serve(listener) => served?,

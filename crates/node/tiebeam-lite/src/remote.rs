@@ -93,6 +93,7 @@ impl ConnectionArgs {
         let needs_http = self.has_address || self.option_for_http().is_some();
         let Self { context, has_address, to, mut identity, mut http } = self;
         let mut to = Vec::from_iter(to);
+
         if let Some(name) = context {
             let context = context::named(&name)?;
             if let Some(certificate) = context.identity() {
@@ -115,6 +116,7 @@ impl ConnectionArgs {
                 }
             }
         }
+
         http::use_connection(if to.is_empty() {
             Connection::Http(HttpOptions { token: http.token.or_else(token_of_environment), ..http })
         } else {

@@ -98,6 +98,7 @@ fn open(dir: &Path) -> Result<(Wal, Recovered, SnapshotStore)> {
 
 fn check(dir: &Path, topics_dirs: &[PathBuf]) -> Result<String> {
     let (wal, recovered, snapshots) = open(dir)?;
+
     let mut table = Table::new();
     table.load_preset(presets::ASCII_MARKDOWN).set_header(["group", "first entry", "last entry", "snapshot bytes"]);
     for group in wal.groups() {
@@ -111,18 +112,21 @@ fn check(dir: &Path, topics_dirs: &[PathBuf]) -> Result<String> {
         }
         table.add_row([group.0.to_string(), log.first_index().to_string(), log.last_index().to_string(), snapshot]);
     }
+
     let torn = recovered.torn.map_or_else(String::new, |torn| {
         let path = torn.path.display();
         let offset = torn.offset;
         let bytes = torn.bytes;
         format!("\n{path} ends with {bytes} unacknowledged bytes from offset {offset}: the node will truncate them")
     });
+
     let Recovered { segments, records, .. } = recovered;
     let mut topics = check_topics(&dir.join(TOPICS_DIR))?;
     for dir in topics_dirs {
         ensure!(dir.is_dir(), "--topics-dir {} is no directory", dir.display());
         topics += &check_topics(dir)?;
     }
+
     Ok(format!("{table}\n{topics}{records} records in {segments} segments, all intact{torn}"))
 }
 
@@ -145,10 +149,12 @@ fn dump(dir: &Path, group: GroupId, from: Option<u64>, count: u64) -> Result<()>
     if !wal.groups().contains(&group) {
         bail!("group {} has no log in {}; hint: tiebeam storage check lists those that have", group.0, dir.display());
     }
+
     let log = wal.group(group);
     let mut next = from.unwrap_or_else(|| log.first_index());
     let end = next.saturating_add(count).min(log.last_index() + 1);
     let mut out = std::io::stdout().lock();
+
     while next < end {
         for entry in log.read(next..end, READ_BYTES)? {
             let payload = hex::encode(&entry.payload);

@@ -43,6 +43,7 @@ fn row(line: &TreeLine<'_>) -> [String; 10] {
     let of_actor = |text: fn(&ActorView) -> String| actor.map(text).unwrap_or_default();
     let of_child = |text: fn(&SupervisedView) -> String| child.map(text).unwrap_or_default();
     let indent = "  ".repeat(depth);
+
     [
         format!("{indent}{}", actor.map_or("-", |actor| &actor.pid)),
         format!("{indent}{}", line.names().join(" ")),

@@ -44,10 +44,12 @@ fn make_one(node: &Node, application: &mut Application, change: &PlannedChange) 
         }
         other => bail!("this command doesn't know the action {other}"),
     };
+
     let resource = application.resources.get_mut(id).context("no file declares it")?;
     if let Some(uploads) = resource.uploads.take() {
         uploads.send(node, &id.name)?;
     }
+
     let request = ApplyResource::new(&id.kind, &id.name, resource.spec.clone()).owner(owner);
     let send = || retry(BUSY_OR_DOWN, || node.try_send(request.clone()));
     let mut applied = send()?;
@@ -57,7 +59,10 @@ fn make_one(node: &Node, application: &mut Application, change: &PlannedChange) 
         spinner.enable_steady_tick(Duration::from_millis(100));
         applied = send()?;
     }
-    applied.warnings.iter().for_each(|warning| warn(&format!("{id}: {warning}")));
+
+    for warning in &applied.warnings {
+        warn(&format!("{id}: {warning}"));
+    }
     Ok(())
 }
 

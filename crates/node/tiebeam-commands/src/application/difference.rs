@@ -55,6 +55,7 @@ pub(super) fn of(change: &PlannedChange) -> Vec<Difference> {
 pub(super) fn print(change: &PlannedChange, differences: &[Difference], output: Output) -> Result<()> {
     let PlannedChange { id, action, deletes_data, .. } = change;
     let mut out = stdout();
+
     if output == Output::Json {
         let mut line = json!({ "action": action, "kind": id.kind, "name": id.name, "deletes_data": deletes_data });
         if !differences.is_empty() {
@@ -62,6 +63,7 @@ pub(super) fn print(change: &PlannedChange, differences: &[Difference], output: 
         }
         return Ok(writeln!(out, "{line}")?);
     }
+
     let note = match action {
         ChangeAction::Delete if *deletes_data => ", with its data",
         _ if *deletes_data => ", which destroys data",

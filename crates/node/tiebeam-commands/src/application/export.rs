@@ -28,8 +28,10 @@ pub(super) fn write(
 ) -> Result<()> {
     let is_used = fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_some());
     ensure!(!is_used, "{} isn't empty; hint: name a new directory", directory.display());
+
     let all = read(node, application, kinds)?;
     create(&directory.join(SCHEMA_FILE), format!("{:#}\n", node.send(GetFileSchema::new())?).as_bytes())?;
+
     let mut rows = Vec::new();
     for (kind, mut specs) in all {
         for (name, spec) in &mut specs {
@@ -40,15 +42,19 @@ pub(super) fn write(
                     .with_context(|| format!("deployment {name} can't be exported"))?;
             }
         }
+
         let (extension, text) = encode(&json!({ &kind: specs }));
         let file = format!("{kind}.tiebeam.{extension}");
         create(&directory.join(&file), text.as_bytes())?;
         rows.push(json!({ "file": file, "resources": specs.len() }));
     }
+
     // This comes last, so that an incomplete export can't prune.
     if let Some(application) = application {
-        create(&directory.join("tiebeam.toml"), encode(&json!({ "application": application })).1.as_bytes())?;
+        let (_, text) = encode(&json!({ "application": application }));
+        create(&directory.join("tiebeam.toml"), text.as_bytes())?;
     }
+
     show(output, &["file", "resources"], &rows, |row| {
         [row["file"].as_str().unwrap_or_default().to_owned(), row["resources"].to_string()]
     })
@@ -68,6 +74,7 @@ fn read(
             unreadable.error.unwrap_or_default()
         );
     }
+
     let mut all = BTreeMap::new();
     for kind in kinds {
         check_name(&kind).with_context(|| format!("{kind:?} is not a kind"))?;
@@ -77,6 +84,7 @@ fn read(
             all.insert(kind, specs);
         }
     }
+
     ensure!(!all.is_empty(), "there are no such resources, so nothing is exported");
     Ok(all)
 }
@@ -112,6 +120,7 @@ fn extract_source(directory: &Path, kind: &str, name: &str, spec: &mut Value) ->
 /// Fetches the module and the files of a deployment, since another cluster doesn't know their hashes.
 fn download(node: &Node, directory: &Path, name: &str, spec: &mut Value) -> Result<()> {
     check_name(name)?;
+
     if let Some(sha256) = spec["module"]["sha256"].as_str() {
         let file = format!("deployments/{name}.wasm");
         let mut module = Vec::new();
@@ -119,6 +128,7 @@ fn download(node: &Node, directory: &Path, name: &str, spec: &mut Value) -> Resu
         create(&directory.join(&file), &module)?;
         replace_key(&mut spec["module"], "sha256", "file", file);
     }
+
     if let Some(sha256) = spec["files"]["sha256"].as_str() {
         let path = format!("deployments/{name}{UPLOAD_SUFFIX}");
         let mut archive = tempfile::tempfile_in(directory)?;

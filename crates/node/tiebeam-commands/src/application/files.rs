@@ -53,6 +53,7 @@ impl Application {
                 Err(error) => errors.push(format!("{error:#}")),
             }
         }
+
         let mut variables = Variables::new(defaults(&documents, &mut errors), args)?;
         let mut application = Self::default();
         for document in &documents {
@@ -61,6 +62,7 @@ impl Application {
             }
             application.read_resources(document, &mut variables, &mut errors);
         }
+
         report(errors)?;
         report(variables.unknown.iter().map(|name| format!("no file declares or uses the variable {name}")).collect())?;
         ensure!(application.name.is_some() || !application.resources.is_empty(), "the files declare no resource");
@@ -102,11 +104,13 @@ impl Application {
                 errors.push(format!("{}: {kind}: expected tables [KIND.NAME]; hint: {hint}", document.position(kind)));
                 continue;
             };
+
             for (name, spec) in tables {
                 let document = Rc::clone(document);
                 let mut resource =
                     Resource { spec: spec.clone(), uploads: None, document, table: join(kind, name), included: None };
                 let mut id = ResourceId::new(kind, name);
+
                 if let Err(error) = resource.complete(&mut id, variables) {
                     errors.push(resource.locate(&id, &format!("{error:#}")));
                 } else if let Some(first) = self.resources.get(&id) {

@@ -66,6 +66,7 @@ impl Lines {
         let mut path = String::new();
         let mut last_string = String::new();
         let mut line = 1;
+
         while let Some(first) = rest.chars().next() {
             let mut length = first.len_utf8();
             match (first, open.last_mut()) {
@@ -95,6 +96,7 @@ impl Lines {
                 ('}' | ']', _) => drop(open.pop()),
                 _ => {}
             }
+
             rest = &rest[length..];
         }
     }

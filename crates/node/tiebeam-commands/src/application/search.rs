@@ -36,15 +36,18 @@ fn walk(directory: &Path, visited: &mut BTreeSet<PathBuf>, files: &mut Vec<PathB
     if !visited.insert(directory.canonicalize().with_context(unreadable)?) {
         return Ok(());
     }
+
     let mut paths = BTreeSet::new();
     for entry in fs::read_dir(directory).with_context(unreadable)? {
         paths.insert(entry.with_context(unreadable)?.path());
     }
+
     for path in paths {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         if name.starts_with('.') || name.ends_with(UPLOAD_SUFFIX) || name == "target" || name == "node_modules" {
             continue;
         }
+
         if path.is_dir() {
             walk(&path, visited, files)?;
         } else if [".tiebeam.toml", ".tiebeam.json"].iter().any(|ending| format!(".{name}").ends_with(ending)) {

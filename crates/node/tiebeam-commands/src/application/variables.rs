@@ -56,6 +56,7 @@ impl Variables {
                     Some(name) if !takes_only_text(key) => self.get(name).cloned(),
                     _ => self.fill_text(text).map(Value::from),
                 };
+
                 filled.with_context(|| if key.is_empty() { "value" } else { key }.to_owned())
             }
             Value::Array(items) => {
@@ -69,6 +70,7 @@ impl Variables {
                     let former = filled.insert(name, self.fill(&key, value)?);
                     ensure!(former.is_none(), "{key}: this key is given twice");
                 }
+
                 Ok(filled.into())
             }
             other => Ok(other.clone()),

@@ -188,6 +188,7 @@ impl Run {
             self.in_flight.borrow_mut().insert(caller, due);
             let answer = request(caller).await;
             self.in_flight.borrow_mut().remove(&caller);
+
             let waited = tiebeam_world::now().since(due);
             match answer {
                 Ok(None) => return,

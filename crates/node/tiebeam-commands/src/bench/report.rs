@@ -41,7 +41,9 @@ impl Row {
     fn new(measured: &Measured) -> Self {
         let Measured { operation, took, moved, ref latencies, succeeded, failed, unsent, .. } = *measured;
         let seconds = took.as_secs_f64();
-        let [p50_ms, p90_ms, p99_ms, p999_ms, max_ms] = [500, 900, 990, 999, 1_000].map(|of| latencies.within_ms(of));
+        let [p50_ms, p90_ms, p99_ms, p999_ms, max_ms] =
+            [500, 900, 990, 999, 1_000].map(|per_mille| latencies.within_ms(per_mille));
+
         Self {
             operation,
             seconds,

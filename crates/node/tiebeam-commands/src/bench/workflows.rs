@@ -38,10 +38,13 @@ pub(super) async fn measure(node: &Node, name: &str, args: &Args, load: &mut Loa
         node.ask(DeployDefinition::new(BUILT_IN, five_states())).await?;
         start = start.definition(BUILT_IN);
     }
+
     let started = Cell::new(0_u64);
     let run = async |_| {
         let mut start = start.clone().wait_ms(WAIT_MS);
-        start.id = format!("{name}-{}", started.replace(started.get() + 1));
+        start.id = format!("{name}-{}", started.get());
+        started.set(started.get() + 1);
+
         let size = start.input.len();
         let ended = node.ask(start).await?;
         if ended.status != "completed" {
@@ -49,6 +52,7 @@ pub(super) async fn measure(node: &Node, name: &str, args: &Args, load: &mut Loa
         }
         Ok(Some(Moved::new(1, size)))
     };
+
     // A workflow that can't succeed is started only once.
     run(0).await?;
     load.measure("run", run).await;

@@ -205,6 +205,7 @@ impl<'a> NewCluster<'a> {
         let has_ipv6 = self.args.cores.iter().any(|node| node.at.to_string().starts_with('['));
         let any = if has_ipv6 { "[::]" } else { "0.0.0.0" };
         let cores = self.args.cores.iter().map(|node| format!("{} = \"{}\"", node.id, node.at));
+
         format!(
             "# Written by tiebeam cluster init; configs/core.toml explains every key.\n\
              [node]\nid = {}\nname = \"{name}\"\nrole = \"{role}\"\ndir = {}\n\n\

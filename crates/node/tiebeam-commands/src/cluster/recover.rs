@@ -28,6 +28,7 @@ pub(super) fn run(node: &Node, output: Output, args: &Args) -> Result<()> {
     request.lost = args.lost.clone();
     request.confirm = args.confirm;
     request.accept_empty = args.accept_empty;
+
     let mut view = node.send(RecoverCluster::new(request.clone()))?;
     let mut left = view.group_count;
     while let Some(waits_for) = view.waits_for.take() {
@@ -36,13 +37,16 @@ pub(super) fn run(node: &Node, output: Output, args: &Args) -> Result<()> {
         if let Some(waits_for) = next.waits_for.as_ref().filter(|_| next.group_count >= left) {
             bail!("recovery is incomplete: {waits_for}; hint: run the same command again, which continues it");
         }
+
         left = next.group_count;
         view.is_complete = next.is_complete;
         view.waits_for = next.waits_for;
     }
+
     if output == Output::Json {
         return Ok(writeln!(stdout(), "{}", serde_json::to_string(&view)?)?);
     }
+
     if !view.groups.is_empty() {
         show(output, &["holds", "voters", "continues from", "may lose"], &view.groups, |group| row(group, args))?;
         writeln!(stdout())?;
@@ -71,6 +75,7 @@ fn summary(view: &RecoveryView, args: &Args) -> Vec<String> {
     if view.group_count > view.groups.len() as u64 {
         lines.push(format!("Only {} of {} groups without a majority are listed.", view.groups.len(), view.group_count));
     }
+
     let (with, without): (Vec<_>, Vec<_>) = view.groups.iter().partition(|group| group.source.is_some());
     if !with.is_empty() {
         lines.push(format!("The latest writes may be lost in: {}.", by_topic(&with)));
@@ -83,6 +88,7 @@ fn summary(view: &RecoveryView, args: &Args) -> Vec<String> {
         };
         lines.push(format!("No replica has survived of: {}. {outcome}", by_topic(&without)));
     }
+
     lines.push(if view.is_complete && view.lost.is_empty() {
         "The recovery is complete.".to_owned()
     } else if view.is_complete {

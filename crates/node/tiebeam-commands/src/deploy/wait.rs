@@ -76,6 +76,7 @@ impl Node {
         let began = tiebeam_world::now();
         let mut had_failed = None;
         let mut time_left = TimeLeft::new(timeout, began);
+
         poll(Duration::MAX, || {
             let view = self.try_send(GetDeployment::new(name)).map(|details| details.deployment);
             time_left.count(tiebeam_world::now(), view.as_ref().ok());
@@ -89,6 +90,7 @@ impl Node {
                 }
                 Err(error) => while_unavailable(error)?,
             };
+
             if let Continue(line) = &flow {
                 time_left.check(line)?;
             }
@@ -118,16 +120,19 @@ impl Node {
             };
             let Some(host) = host else { return Ok(Break(())) };
             ensure!(host.draining || host.instances.is_empty(), "draining node {id} was cancelled");
+
             if last_instances.as_ref() != Some(&host.instances) {
                 last_instances = Some(host.instances.clone());
                 changed_at = tiebeam_world::now();
             }
             let unchanged_for = tiebeam_world::now().since(changed_at);
+
             let mut left = Vec::new();
             for (name, count) in &host.instances {
                 let details = self.try_send(GetDeployment::new(name));
                 left.extend(remaining(format!("{count} of {name}"), details, &host, unchanged_for)?);
             }
+
             if left.is_empty() {
                 if !host.up {
                     let note = "doesn't report; if it still runs instances, they stop when it returns";
@@ -184,6 +189,7 @@ fn progress(view: DeploymentView, version: u64) -> Result<ControlFlow<Deployment
     if view.version == version && view.state == DeploymentState::Running {
         return Ok(Break(view));
     }
+
     // A first version stays after it has failed, and may recover.
     let recovers = view.version == version && view.state == DeploymentState::Updating;
     if let Some(failed) = view.rolled_back.as_ref().filter(|failed| failed.version == version && !recovers) {
@@ -199,6 +205,7 @@ fn progress(view: DeploymentView, version: u64) -> Result<ControlFlow<Deployment
         };
         bail!("version {version} of {name} {outcome}: {}{hint}", failed.reason);
     }
+
     ensure!(view.state != DeploymentState::Deleting, "{name} was deleted meanwhile");
     ensure!(view.version == version, "version {version} of {name} was replaced by version {} meanwhile", view.version);
     Ok(Continue(format!("{name}: {up_to_date} of {desired} instances run version {version}; waiting: {waiting_for}")))
@@ -215,11 +222,13 @@ pub(crate) fn poll<T>(timeout: Duration, mut ask: impl FnMut() -> Result<Control
     let began = tiebeam_world::now();
     let mut printed = String::new();
     let mut due = began;
+
     loop {
         let line = match ask()? {
             Break(result) => return Ok(result),
             Continue(line) => line,
         };
+
         let now = tiebeam_world::now();
         check_time(now.since(began), timeout, &line)?;
         if line != printed && now >= due {

@@ -107,6 +107,7 @@ impl Watch {
         let module = file::module_of(&self.file).ok().filter(|_| !self.is_rust());
         let mut files = Files::new();
         let mut open = Vec::from_iter(module.into_iter().chain([self.dir.clone()]));
+
         while let Some(path) = open.pop().filter(|_| files.len() < FILES_MAX) {
             let Ok(metadata) = path.metadata() else { continue };
             if metadata.is_file() {
@@ -118,6 +119,7 @@ impl Watch {
                         && !name.ends_with(".log")
                         && !matches!(name, "target" | "Cargo.lock")
                 };
+
                 let entries = std::fs::read_dir(&path).into_iter().flatten().flatten();
                 open.extend(
                     entries.filter(|entry| is_source(&entry.file_name().to_string_lossy())).map(|entry| entry.path()),

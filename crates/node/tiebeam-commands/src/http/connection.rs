@@ -70,6 +70,7 @@ impl HttpOptions {
     /// Returns a client of exactly this address, and whether it uses a proxy of the environment.
     pub(crate) fn single_client(&self, node: NodeAddress) -> Result<(Client, bool)> {
         let proxy = forward_proxy::of_environment(&node);
+
         let mut builder = Client::builder(node);
         if let Some(proxy) = &proxy {
             builder = builder.proxy(proxy);
@@ -86,6 +87,7 @@ impl HttpOptions {
         if let Some(name) = &self.tls_server_name {
             builder = builder.tls_server_name(name);
         }
+
         let client = builder.build().map_err(|error| match error {
             BuildError::TokenWithoutTls { .. } => {
                 anyhow!("{error}; hint: use an https:// address, or --token-without-tls in a network that you trust")

@@ -61,6 +61,7 @@ fn note_missing_secrets() {
 /// Restores the keys of a backup.
 pub(super) fn restore(node: &Node, file: &Path, replace: bool) -> Result<String> {
     let (own, pairs): (Vec<_>, Vec<_>) = read_backup(file)?.pairs.into_iter().partition(is_reserved);
+
     let mut batch = Batch::default();
     let mut done = 0;
     let all = pairs.len();
@@ -69,6 +70,7 @@ pub(super) fn restore(node: &Node, file: &Path, replace: bool) -> Result<String>
             (!replace).then(|| TransactionCondition { key: key.clone(), revision: Some(0), ..Default::default() });
         let put =
             TransactionOperation { put: Some(key), value: value.filter(|_| hex.is_none()), hex, ..Default::default() };
+
         let bytes = serde_json::to_vec(&(&absent, &put))?.len();
         if !batch.has_room(bytes) {
             done += std::mem::take(&mut batch).put(node, done, all)?;
@@ -78,6 +80,7 @@ pub(super) fn restore(node: &Node, file: &Path, replace: bool) -> Result<String>
         batch.transaction.then.push(put);
     }
     batch.put(node, done, all)?;
+
     let left_out =
         if own.is_empty() { String::new() } else { format!(", {} of the cluster's own left out", own.len()) };
     Ok(format!("{all} keys restored{left_out}"))

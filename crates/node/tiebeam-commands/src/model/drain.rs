@@ -27,10 +27,12 @@ impl Node {
                 Err((ErrorKind::NotFound, _)) => return Ok(Break(())),
                 Err(error) => return while_unavailable(error),
             };
+
             let models = remaining(&list, name)?;
             if models.iter().flat_map(|model| &model.replicas).any(|replica| replica.state != Ready) {
                 moved_at = now();
             }
+
             let line = if !models.is_empty() {
                 let names: Vec<_> = models.iter().map(|model| model.name.as_str()).collect();
                 format!("models still on {name}: {}", names.join(", "))
@@ -39,6 +41,7 @@ impl Node {
             } else {
                 return Ok(Break(()));
             };
+
             let hint = "check that the drain wasn't cancelled, or use tiebeam model unload";
             ensure!(
                 now().since(moved_at) < STALL_TIMEOUT,

@@ -25,6 +25,7 @@ pub(super) fn keys(node: &Node) -> Result<Finding> {
         let what = "not checked: a viewer may not write keys";
         return Ok(Finding::new(Severity::Warning, what, "use the token of an operator"));
     }
+
     let began = tiebeam_world::now();
     let lease = node.send(GrantLease::new(10_000))?.lease;
     let key = format!("tiebeam-qa/{lease}");
@@ -32,6 +33,7 @@ pub(super) fn keys(node: &Node) -> Result<Finding> {
     let read = node.send(GetKey::new(key))?;
     node.send(RevokeLease::new(lease))?;
     let took = tiebeam_world::now().since(began);
+
     Ok(if read.value.as_deref() != Some("qa") {
         Finding::new(Severity::Problem, "a key was written, and read with another value", "report this as a bug")
     } else if took > KEYS_TIME_MAX {

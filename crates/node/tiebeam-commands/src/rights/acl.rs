@@ -118,6 +118,7 @@ impl Rule {
         let effect = if self.deny { Effect::Deny } else { Effect::Allow };
         let pattern = if self.prefix { Pattern::Prefix } else { Pattern::Literal };
         let host = self.host;
+
         match (&self.actions, self.resource) {
             (Actions::Others(actions), Resource::Other(resource)) => {
                 for &action in actions {

@@ -67,6 +67,7 @@ impl QuotaCommand {
             }
             Self::Delete(Subject { user, client }) => {
                 node.send(DeleteQuota::new().user(user.clone()).client(client.clone()))?;
+
                 let subject = QuotaSubject { user, client };
                 Ok(match output {
                     Output::Json => writeln!(stdout(), "{}", json!({ "deleted": subject })),

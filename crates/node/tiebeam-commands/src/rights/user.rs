@@ -91,6 +91,7 @@ impl UserCommand {
                 (json!({ "deleted": name }), format!("deleted user {name}"))
             }
         };
+
         Ok(writeln!(stdout(), "{}", if output == Output::Json { object.to_string() } else { line })?)
     }
 }

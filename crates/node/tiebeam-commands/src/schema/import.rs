@@ -69,12 +69,14 @@ pub(super) fn run(registry: &Registry<'_>, args: &ImportArgs) -> Result<Imported
     let mode: Value = registry.get("/mode")?;
     let subjects: Vec<String> = source.get("/subjects?deleted=true")?;
     let mut contents = read(&source, &subjects)?;
+
     if args.drop_metadata {
         for version in contents.versions.values_mut() {
             version.metadata = None;
             version.rule_set = None;
         }
     }
+
     // In this mode, no serializer can take an id that is about to be copied.
     registry.call(Method::PUT, "/mode?force=true", Some(&json!({ "mode": "IMPORT" })))?;
     // After a failure the mode stays, since the id of a missing version must not go to another schema.
@@ -101,6 +103,7 @@ fn read(source: &Source, subjects: &[String]) -> Result<Contents> {
         }
         level_paths.push(format!("/config/{}", segment(subject)));
     }
+
     let mut levels = BTreeMap::new();
     for path in level_paths {
         let config = source.find::<Value>(&path)?.unwrap_or_default();
@@ -117,6 +120,7 @@ fn write(registry: &Registry<'_>, contents: &Contents) -> Result<()> {
     let mut copied = BTreeSet::<VersionName>::new();
     let mut refused = Vec::new();
     let mut waiting: Vec<(&VersionName, &Version)> = contents.versions.iter().collect();
+
     loop {
         let (ready, later): (Vec<_>, Vec<_>) = waiting.into_iter().partition(|(_, version)| {
             version.references.iter().flatten().all(|to| copied.contains(&(to.subject.clone(), to.version)))
@@ -125,6 +129,7 @@ fn write(registry: &Registry<'_>, contents: &Contents) -> Result<()> {
         if ready.is_empty() {
             break;
         }
+
         for ((subject, number), version) in ready {
             match registry.call(Method::POST, &versions_path(subject), Some(&json!(version))) {
                 Ok(_) => {
@@ -135,9 +140,11 @@ fn write(registry: &Registry<'_>, contents: &Contents) -> Result<()> {
             }
         }
     }
+
     for ((subject, number), _) in waiting {
         refused.push(format!("version {number} of {subject:?}: it refers to a version that wasn't imported"));
     }
+
     for (path, level) in &contents.levels {
         match registry.call(Method::PUT, path, Some(level)) {
             Ok(_) => {}
@@ -145,6 +152,7 @@ fn write(registry: &Registry<'_>, contents: &Contents) -> Result<()> {
             Err(error) => refused.push(format!("the level of compatibility at {path}: {error}")),
         }
     }
+
     ensure!(
         refused.is_empty(),
         "{} of {} versions were imported, but not these:\n  {}",

@@ -19,12 +19,14 @@ impl Registry<'_> {
         let request = Request::builder().method(method).uri(format!("/schema-registry{path}"));
         let body = Bytes::from(body.map(Value::to_string).unwrap_or_default());
         let answer = self.0.request(request.header(CONTENT_TYPE, "application/json").body(body)?)?;
+
         let node = self.0.name();
         let status = answer.status();
         let json = serde_json::from_slice::<Value>(answer.body());
         if status.is_success() {
             return json.with_context(|| format!("the server at {node} doesn't answer as a schema registry"));
         }
+
         let error = json.unwrap_or_default();
         if status == StatusCode::NOT_FOUND && error["error_code"].is_null() {
             bail!("node {node} has no schema registry; hint: ask a node with the feature schemas");

@@ -43,15 +43,20 @@ impl Node {
     pub(super) fn call_service(self, args: &Args) -> Result<()> {
         let node = self.timeout(args.timeout + TIMEOUT_MARGIN);
         let (head, body) = node.request(request(args)?)?.into_parts();
+
         if head.status.is_client_error() || head.status.is_server_error() {
             let problem: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
-            if let (Some(detail), true) = (problem["detail"].as_str(), head.headers.contains_key("tiebeam-error")) {
+            if head.headers.contains_key("tiebeam-error")
+                && let Some(detail) = problem["detail"].as_str()
+            {
                 bail!("{}", printable(detail));
             }
+
             let text = problem["detail"].as_str().map_or_else(|| String::from_utf8_lossy(&body), Into::into);
             let text: String = text.trim().chars().take(ERROR_CHARS_MAX).collect();
             bail!("the call of {} was answered with {}: {}", args.service, head.status, printable(&text));
         }
+
         let mut out = stdout();
         out.write_all(&body)?;
         let answers_json = head.headers.get(header::CONTENT_TYPE).is_some_and(|kind| kind == "application/json");

@@ -59,6 +59,7 @@ impl Node {
         if replaces_retention {
             self.confirm_removals(&args)?;
         }
+
         let Args { topic, partitions, replicas, wait, limits, keep_limits, settings, reset, .. } = args;
         // Nodes of the first release have only this route.
         if replicas.is_none() && !has_settings && !keep_limits {
@@ -66,6 +67,7 @@ impl Node {
             let change = TopicChange { partitions, max_bytes, max_age_ms, compact };
             return show_topics(output, &[self.send(AlterTopic::new(topic, change))?]);
         }
+
         let mut update = TopicUpdate::default();
         update.partitions = partitions;
         update.replicas = replicas;
@@ -79,6 +81,7 @@ impl Node {
         } else {
             update.limits = limits.view();
         }
+
         let altered = self.send(UpdateTopic::new(&topic, update))?;
         note_replicas(&altered, replicas)?;
         if has_settings {
@@ -89,6 +92,7 @@ impl Node {
         } else {
             show_topics(output, &[altered])?;
         }
+
         if wait { self.wait_for_replicas(Goal::Topic(&topic)).map(drop) } else { Ok(()) }
     }
 
@@ -114,13 +118,15 @@ impl Node {
 
 /// Describes the limits and the compaction that are in force under `settings`, and that `new` removes.
 fn removals(settings: &[TopicSettingView], new: RetentionView) -> Vec<String> {
-    let value = |name: &str| settings.iter().find(|of| of.name == name).map_or("", |of| of.value.as_str());
+    let value =
+        |name: &str| settings.iter().find(|setting| setting.name == name).map_or("", |setting| setting.value.as_str());
     let policy = value("cleanup.policy");
     // -1 means no limit.
     let in_force = |name: &str| value(name).parse::<u64>().ok().filter(|_| policy.contains("delete"));
     let keeps_size_limit = value("storage") == "memory" || value("when.full") == "halt";
     let size = RetentionView { max_bytes: in_force("retention.bytes"), ..RetentionView::default() };
     let age = RetentionView { max_age_ms: in_force("retention.ms"), ..RetentionView::default() };
+
     let mut removed = Vec::new();
     if size.max_bytes.is_some() && new.max_bytes.is_none() && !keeps_size_limit {
         removed.push(format!("the size limit of {}", limit::text(&size)));

@@ -42,17 +42,19 @@ pub(super) struct Args {
 
 impl Node {
     pub(super) fn consume(&self, args: &Args, output: Output) -> Result<()> {
-        let mut missing = Vec::new();
-        let mut has_warned = false;
-        let end = match (!args.follow).then(|| self.page(args, "end", 0, 0)) {
-            None => None,
-            Some(Ok(page)) => Some(offsets(&page.next)?),
-            Some(Err(error)) => {
-                let ends;
-                (ends, missing) = self.partial_ends(args).ok_or(error)?;
-                Some(ends)
+        // Without --follow the command reads up to the present end, of those partitions that answer.
+        let (end, missing) = if args.follow {
+            (None, Vec::new())
+        } else {
+            match self.page(args, "end", 0, 0) {
+                Ok(page) => (Some(offsets(&page.next)?), Vec::new()),
+                Err(error) => {
+                    let (ends, missing) = self.partial_ends(args).ok_or(error)?;
+                    (Some(ends), missing)
+                }
             }
         };
+
         let mut out = std::io::BufWriter::new(stdout());
         let mut left = args.count.unwrap_or(u64::MAX);
         let mut next = self.page(args, &args.from, 0, 0)?.next;
@@ -60,22 +62,27 @@ impl Node {
         let decodes = !args.raw && self.send(request(args, &next, 0, 0).decode(true)).is_ok();
         // The beginning is wherever the first page finds it.
         let mut has_position = args.from != "beginning";
+
+        let mut has_warned = false;
         while left > 0 && end.as_ref().is_none_or(|end| is_before(&next, end)) {
             let limit = if args.filter.is_some() { PAGE } else { PAGE.min(left) };
             let read = request(args, &next, limit, if args.follow { WAIT_MS } else { 0 });
             let page = match self.send(read.decode(decodes.then_some(true))) {
                 Err(error) if args.follow && self.partial_ends(args).is_some() => {
-                    if !std::mem::replace(&mut has_warned, true) {
+                    if !has_warned {
+                        has_warned = true;
                         writeln!(std::io::stderr(), "warning: {}", printable(&format!("{error:#}")))?;
                     }
                     continue;
                 }
                 page => page?,
             };
+
             if has_position && let Err(error) = self.warn_of_losses(&args.topic, &next, &page) {
                 warn(&format!("records from {next} on may have been deleted unread: {error:#}"));
             }
             has_position = true;
+
             for record in &page.records {
                 let is_wanted =
                     end.as_ref().is_none_or(|end| end.get(&record.partition).is_none_or(|end| record.offset < *end));
@@ -84,10 +91,12 @@ impl Node {
                     left -= 1;
                 }
             }
+
             // The reader of a pipe must get each record at once.
             out.flush()?;
             next = page.next;
         }
+
         if left > 0 {
             self.note_open_transaction(args)?;
         }
@@ -108,14 +117,15 @@ impl Node {
         if firsts == from {
             return Ok(());
         }
+
         // Compaction, transactions and the filter leave gaps too, but only behind the start of a partition.
-        for at in self.send(GetTopic::new(topic))?.partitions {
-            let Some((&from, &first)) = from.get(&at.partition).zip(firsts.get(&at.partition)) else { continue };
-            let deleted = from..first.min(at.start_offset.unwrap_or_default());
+        for view in self.send(GetTopic::new(topic))?.partitions {
+            let Some((&from, &first)) = from.get(&view.partition).zip(firsts.get(&view.partition)) else { continue };
+            let deleted = from..first.min(view.start_offset.unwrap_or_default());
             if !deleted.is_empty() {
                 let mut lost = LossView::default();
                 topic.clone_into(&mut lost.topic);
-                lost.partition = at.partition;
+                lost.partition = view.partition;
                 lost.records = deleted.end - deleted.start;
                 lost.offsets.push(deleted.into());
                 warn(&loss::line(&lost));

@@ -112,6 +112,7 @@ impl<'a> GroupWithLosses<'a> {
 pub(super) fn run(args: Args) -> Result<()> {
     let Args { node, output, command } = args;
     let node = node.node()?;
+
     match command {
         GroupCommand::List { topic } => {
             let groups = match topic {
@@ -131,6 +132,7 @@ pub(super) fn run(args: Args) -> Result<()> {
             let mut request = RedriveGroup::new(&topic, &group);
             request.dead_letter_topic = dead_letter_topic;
             let count = node.send(request)?;
+
             Ok(match output {
                 Output::Json => writeln!(stdout(), "{}", serde_json::to_string(&count)?),
                 Output::Table => writeln!(
@@ -170,6 +172,7 @@ fn losses(node: &Node, groups: &[GroupView]) -> Losses {
         Ok(visible) => topics.extend(visible.into_iter().map(|view| view.topic).filter(|name| letters.contains(name))),
         Err(error) => warn(&format!("lost dead letters are unknown: {error:#}")),
     }
+
     let mut losses = Losses::default();
     for topic in topics {
         match node.try_send(ListLosses::new(&topic)) {

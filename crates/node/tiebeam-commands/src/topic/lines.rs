@@ -19,6 +19,7 @@ pub(super) fn read_lines<'a>(mut input: impl BufRead + 'a, format: Format) -> Li
     if format == Format::Raw {
         return Box::new(input.split(b'\n'));
     }
+
     let mut first = Vec::new();
     if let Err(error) = input.read_until(b'\n', &mut first) {
         return Box::new(std::iter::once(Err(error)));
@@ -26,6 +27,7 @@ pub(super) fn read_lines<'a>(mut input: impl BufRead + 'a, format: Format) -> Li
     if let Some(text) = with_line_feeds(&first) {
         return without_empty_end(Cursor::new(text).split(b'\n'));
     }
+
     let from = |start: &[u8]| Cursor::new(start.to_vec()).chain(input);
     let lines: Lines<'a> = match &first[..] {
         // Another read would wait for a second end of input on a terminal.
@@ -34,6 +36,7 @@ pub(super) fn read_lines<'a>(mut input: impl BufRead + 'a, format: Format) -> Li
         [0xfe, 0xff, rest @ ..] => utf16_lines(from(rest), u16::from_be_bytes),
         [0xef, 0xbb, 0xbf, rest @ ..] | rest => Box::new(from(rest).split(b'\n')),
     };
+
     without_empty_end(lines.map(|line| {
         let mut line = line?;
         line.pop_if(|last| *last == b'\r');

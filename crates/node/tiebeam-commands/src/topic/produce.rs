@@ -49,10 +49,12 @@ impl Node {
         if args.key_separator.as_deref() == Some("") {
             bail!("key separator is empty; hint: --key-separator :");
         }
+
         let lines = lines(if args.raw { Format::Raw } else { Format::Text });
         let mut written = 0;
         let mut left = None;
         let mut out = std::io::stdout().lock();
+
         loop {
             let (records, error) = next_batch(&lines, &mut left, args, written);
             if !records.is_empty() {
@@ -67,10 +69,12 @@ impl Node {
             } else if error.is_none() {
                 break;
             }
+
             if let Some(error) = error {
                 return Err(error);
             }
         }
+
         if output == Output::Table {
             let done = if args.delay.is_some() { "scheduled for" } else { "written to" };
             writeln!(out, "{written} records {done} {}", args.topic)?;
@@ -126,6 +130,7 @@ fn next_batch(
             Ok(line) => line,
             Err(error) => return (records, Some(error)),
         };
+
         bytes += line.len();
         let Some(record) = args.record(&line) else {
             let separator = args.key_separator.as_deref().unwrap_or_default();
@@ -135,6 +140,7 @@ fn next_batch(
             );
             return (records, Some(error));
         };
+
         if bytes > BYTES_MAX && !records.is_empty() {
             *left = Some(record);
             break;

@@ -141,6 +141,7 @@ pub(super) fn run(args: Args) -> Result<()> {
     let Args { node, output, command } = args;
     let node = node.node()?;
     let counted = |count: RecordCount, label: &str| print(output, &count, &format!("{label}: {}", count.records));
+
     match command {
         QueueCommand::Create { topic, queue, lease, max_deliveries, from_end } => {
             let mut change = QueueChange::default();
@@ -215,12 +216,13 @@ fn describe(output: Output, queue: &QueueView) -> Result<()> {
     if output == Output::Json {
         return Ok(());
     }
+
     let head = ["partition", "ready", "leased", "delayed", "failed", "oldest job", "error"];
-    show(output, &head, &queue.partitions, |of: &QueuePartitionView| {
-        let name = if of.topic == queue.topic { of.partition.to_string() } else { "sent again".to_owned() };
-        let counts = of.jobs.map(|jobs| [jobs.ready, jobs.leased, jobs.delayed, jobs.failed].map(|n| n.to_string()));
+    show(output, &head, &queue.partitions, |view: &QueuePartitionView| {
+        let name = if view.topic == queue.topic { view.partition.to_string() } else { "sent again".to_owned() };
+        let counts = view.jobs.map(|jobs| [jobs.ready, jobs.leased, jobs.delayed, jobs.failed].map(|n| n.to_string()));
         let [ready, leased, delayed, failed] = counts.unwrap_or_default();
-        [name, ready, leased, delayed, failed, age(of.oldest_age_ms), of.error.clone()]
+        [name, ready, leased, delayed, failed, age(view.oldest_age_ms), view.error.clone()]
     })
 }
 

@@ -87,20 +87,27 @@ pub(super) fn deploy(
         Some(name) => name,
         None => name_of(file).with_context(|| format!("{shown} has no name for the definition; hint: use --name"))?,
     };
+
     let source = input::text(&read_file(file)?).with_context(|| format!("{shown} can't be read"))?;
     let source = substitute(&source, &set.values());
     let mut bindings = if uses_bindings(&source) { bindings_of(node)? } else { Bindings::default() };
     let filled = substitute(&source, &bindings.substitutions);
     bindings.substitutions.extend(set.values());
+
     if let Err(problems) = check_definition(&filled, &bindings) {
         let lines: Vec<String> = problems.iter().map(|problem| format!("  {shown}:{problem}")).collect();
         bail!("definition {name:?} is refused{}:\n{}", application_hint(file), lines.join("\n"));
     }
+
     let source = resolve_references(&filled, &bindings.substitutions).unwrap_or(source);
     let deployed = node.send(DeployDefinition::new(name, source))?;
-    placeholder_warnings(&filled).iter().for_each(|warning| warn(&format!("{shown}:{warning}")));
-    show(output, &["definition", "version", "new"], &[deployed], |of| {
-        [of.name.clone(), of.version.to_string(), if of.is_new { "yes" } else { "no, the text is the same" }.to_owned()]
+    for warning in placeholder_warnings(&filled) {
+        warn(&format!("{shown}:{warning}"));
+    }
+
+    show(output, &["definition", "version", "new"], &[deployed], |deployed| {
+        let is_new = if deployed.is_new { "yes" } else { "no, the text is the same" };
+        [deployed.name.clone(), deployed.version.to_string(), is_new.to_owned()]
     })
 }
 

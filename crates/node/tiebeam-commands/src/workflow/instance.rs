@@ -295,10 +295,12 @@ pub(super) fn dry_run(node: &Node, output: Output, args: &DryRunArgs) -> Result<
         Some(error) => request.error(error).cause(cause),
         None => request.result(text_or_file(result)?),
     })?;
+
     let mut out = stdout();
     if output == Output::Json {
         return Ok(writeln!(out, "{}", serde_json::to_string(&run)?)?);
     }
+
     show_events(output, &run.history[usize::try_from(run.recorded)?.min(run.history.len())..])?;
     writeln!(out, "{id} would be {}", run.status)?;
     if !run.unknown.is_empty() {

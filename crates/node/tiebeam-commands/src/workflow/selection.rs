@@ -65,6 +65,7 @@ impl Selection {
                 Action::Resolve { note } => node.send(ResolveWorkflow::new(id).note(note)),
             };
         }
+
         let mut done = 0;
         let mut refused = Vec::new();
         let mut after = None;
@@ -83,13 +84,15 @@ impl Selection {
                 break;
             }
         }
+
         if !self.dry_run {
             writeln!(std::io::stdout(), "{done}")?;
         }
         if refused.is_empty() {
             return Ok(());
         }
-        let lines: Vec<String> = refused.iter().map(|of| format!("  {}: {}", of.id, of.error)).collect();
+
+        let lines: Vec<String> = refused.iter().map(|refusal| format!("  {}: {}", refusal.id, refusal.error)).collect();
         bail!("{} workflows were left as they are:\n{}", refused.len(), lines.join("\n"))
     }
 

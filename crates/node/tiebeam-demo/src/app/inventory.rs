@@ -181,9 +181,11 @@ impl Inventory {
         if self.writing.is_some() || self.next.is_empty() {
             return;
         }
+
         let writing = std::mem::take(&mut self.next);
         let records: Vec<Record> = writing.iter().map(|waiting| record(&waiting.change())).collect();
         self.writing = Some(writing);
+
         let journal = self.journal.clone();
         let addr = ctx.addr();
         ctx.spawn_task(async move {

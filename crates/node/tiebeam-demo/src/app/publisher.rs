@@ -93,6 +93,7 @@ async fn publish(args: &Args) -> Result<(), AppError> {
     let mut rows = Resumed::open(&args.handle, FLIGHTS_TOPIC).await?;
     let mut dead = Resumed::open(&args.handle, DEAD_TOPIC).await?;
     let partitions = rows.producer.partitions();
+
     for row in flights::reader(&args.file)? {
         let (line, raw) = row?;
         match flights::parse(&raw) {
@@ -108,6 +109,7 @@ async fn publish(args: &Args) -> Result<(), AppError> {
             }
         }
     }
+
     rows.producer.flush().await?;
     dead.producer.flush().await?;
     args.reports.set_published();

@@ -68,6 +68,7 @@ impl DeadLetters {
             self.reader = topic.partitions.first().map(|p| handle.reader(p));
         }
         let Some(reader) = &mut self.reader else { return Ok(()) };
+
         loop {
             let batches = reader.fetch(self.at, Duration::ZERO).await?;
             if batches.is_empty() {
@@ -93,6 +94,7 @@ async fn build_report(args: &Args, inventory: &inventory::Client, dead: &mut Dea
     // Read first, since the numbers that are read after it can only be higher.
     let published = reports.is_published();
     let mut report = Report { requests_again: handle.client().retries(), ..Report::default() };
+
     let mut behind = 0;
     for partition in &topic(handle, FLIGHTS_TOPIC).await?.partitions {
         let ask = async |query: Query| {
@@ -102,6 +104,7 @@ async fn build_report(args: &Args, inventory: &inventory::Client, dead: &mut Dea
         let QueryReply::Status(status) = ask(Query::Status).await? else { return Err("no status".into()) };
         let consumer = Query::Consumer { consumer: CONSUMER.to_owned() };
         let QueryReply::Consumer(consumer) = ask(consumer).await? else { return Err("no consumer".into()) };
+
         let offset = consumer.as_ref().map_or(0, |c| c.offset.get());
         behind += status.end.get().saturating_sub(offset);
         report.batches_repeated += status.counters.duplicates;
@@ -109,14 +112,18 @@ async fn build_report(args: &Args, inventory: &inventory::Client, dead: &mut Dea
             report.totals.merge(&Totals::from_state(&consumer.state)?);
         }
     }
+
     dead.read_new_records(handle).await?;
     report.dead.clone_from(&dead.reasons);
+
     let counts = handle.workflows().counts().await?;
     report.workflows = tiebeam_node::api_counts(counts);
+
     let seats = inventory.call(GetCount).await?;
     report.seats_held = seats.held;
     report.seats_reserved = seats.reserved;
     report.calls_repeated = seats.repeated;
+
     let all_started = report.workflows.started >= report.totals.cancelled();
     report.done = published && behind == 0 && all_started && report.workflows.running == 0;
     Ok(report)

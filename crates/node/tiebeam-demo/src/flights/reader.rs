@@ -14,7 +14,6 @@ pub(crate) enum ReadError {
     /// The file is missing, unreadable, or not a complete zstd stream.
     #[error("cannot read {} after row {row}", path.display())]
     Io {
-        /// The file.
         path: PathBuf,
         /// The last row that was read; 0 if none was.
         row: u64,
@@ -23,10 +22,7 @@ pub(crate) enum ReadError {
     },
     /// The first line does not name the columns of the flights.
     #[error("{} does not begin with the {} columns of the flights", path.display(), COLUMNS.len())]
-    Header {
-        /// The file.
-        path: PathBuf,
-    },
+    Header { path: PathBuf },
 }
 
 /// Opens the CSV file at `path`, plain or compressed with zstd, and checks its header.

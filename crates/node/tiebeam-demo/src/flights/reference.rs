@@ -23,7 +23,7 @@ pub(crate) struct Reference {
 /// The flights of one carrier.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Carrier {
-    /// Its flights.
+    /// The number of its flights, cancelled ones too.
     pub(crate) rows: u64,
     /// Those without a departure time.
     pub(crate) cancelled: u64,
@@ -118,6 +118,7 @@ pub(crate) mod tests {
     fn file_matches_the_totals_in_its_readme() {
         let found = compute_reference(&data("flights.csv.zst")).unwrap();
         assert_eq!(found.bad_rows(), 0);
+
         let described = described();
         let facts = [
             ("rows", found.rows.to_string()),
@@ -131,6 +132,7 @@ pub(crate) mod tests {
         for (fact, value) in facts {
             assert!(described.contains(&vec![fact.to_owned(), value.clone()]), "{fact}: {value}");
         }
+
         let carriers: Vec<&Vec<String>> =
             described.iter().filter(|row| row.len() == 6 && row[0].len() == 2 && row[0] != "--").collect();
         assert_eq!(carriers.len(), 16);
@@ -140,6 +142,7 @@ pub(crate) mod tests {
             let numbers = [rows.to_string(), cancelled.to_string(), delay_rows.to_string(), delay_sum.to_string()];
             assert_eq!(row[2..], numbers, "{}", row[0]);
         }
+
         assert_eq!(found.rows, 336_776);
         assert_eq!(found.delay_rows(), 336_776 - 8_255);
         assert_eq!(found.origins.values().sum::<u64>(), found.rows);
@@ -159,10 +162,12 @@ pub(crate) mod tests {
             &good.replace("1400", "99999999999999999999").into_bytes(),
             &good.replace("EWR", "").into_bytes(),
         ];
+
         for row in broken {
             found.add(good.as_bytes());
             found.add(row);
         }
+
         let mut expected = Reference { rows: 7, distance_sum: 9_800, ..Reference::default() };
         expected.bad.extend([("wrong column count", 2), ("not UTF-8", 1), ("too long", 1), ("not a number", 1)]);
         expected.bad.extend([("number out of range", 1), ("value missing", 1)]);

@@ -103,6 +103,7 @@ pub(crate) fn parse(raw: &[u8]) -> Result<Flight<'_>, BadRow> {
     }
     let text = std::str::from_utf8(raw).map_err(|e| BadRow::NotUtf8 { valid: e.valid_up_to() })?;
     let fields = split(text)?;
+
     number(&fields, 0, 1..=9_999)?;
     let month = narrow(number(&fields, 1, 1..=12)?);
     let day = narrow(number(&fields, 2, 1..=31)?);
@@ -112,16 +113,19 @@ pub(crate) fn parse(raw: &[u8]) -> Result<Flight<'_>, BadRow> {
     optional(&fields, 6, TIME_OF_DAY)?;
     number(&fields, 7, TIME_OF_DAY)?;
     optional(&fields, 8, DELAY_MIN)?;
+
     let carrier = word(&fields, 9)?;
     let flight = narrow(number(&fields, 10, 0..=9_999)?);
     let tailnum = known(fields[11]);
     let origin = word(&fields, 12)?;
     let dest = word(&fields, 13)?;
+
     optional(&fields, 14, 0..=10_080)?;
     let distance = narrow(number(&fields, 15, 0..=25_000)?);
     number(&fields, 16, 0..=24)?;
     number(&fields, 17, 0..=59)?;
     let time_hour = word(&fields, 18)?;
+
     let cancelled = dep_time.is_none();
     Ok(Flight { month, day, dep_delay, carrier, flight, tailnum, origin, dest, distance, time_hour, cancelled })
 }

@@ -132,11 +132,13 @@ impl PlannedInterruption {
                 inventory_on: None,
             }));
         }
+
         let victims = match self.victim {
             Victim::All => (0..cluster.nodes().len()).collect(),
             _ => self.find(cluster, watch).into_iter().collect::<Vec<_>>(),
         };
         let Some(first) = victims.first() else { return Ok(None) };
+
         let name = &cluster.nodes()[*first].name;
         let who = match self.victim {
             Victim::All => "all five nodes".to_owned(),
@@ -146,6 +148,7 @@ impl PlannedInterruption {
         };
         let what = format!("killed {who} with SIGKILL");
         let inventory_on = (self.victim == Victim::Inventory).then(|| name.clone());
+
         cluster.kill(&victims)?;
         Ok(Some(Interruption { what, at, victims, downtime: Duration::from_millis(self.downtime_ms), inventory_on }))
     }

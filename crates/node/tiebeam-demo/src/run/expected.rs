@@ -5,7 +5,7 @@ use anyhow::Result;
 use crate::app;
 use crate::flights::{self, Reference};
 
-/// The expected results.
+/// The numbers that the cluster must report, computed from the file without a cluster.
 #[derive(Debug)]
 pub(super) struct Expected {
     pub(super) reference: Reference,

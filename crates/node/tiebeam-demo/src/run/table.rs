@@ -82,6 +82,7 @@ fn comparisons(report: &Report, expected: &Expected) -> Vec<Comparison> {
         ("seats ever reserved", report.seats_reserved, expected.workflows),
         ("broken rows", report.dead.values().sum(), reference.bad_rows()),
     ];
+
     let signed = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
     let mut comparisons: Vec<Comparison> = counts
         .into_iter()
@@ -91,12 +92,14 @@ fn comparisons(report: &Report, expected: &Expected) -> Vec<Comparison> {
             expected: signed(expected),
         })
         .collect();
+
     let delay = Comparison {
         name: "sum of dep_delay, minutes".to_owned(),
         found: report.totals.delay_sum(),
         expected: reference.delay_sum(),
     };
     comparisons.insert(2, delay);
+
     let reasons: std::collections::BTreeSet<&str> =
         reference.bad.keys().copied().chain(report.dead.keys().map(String::as_str)).collect();
     comparisons.extend(reasons.into_iter().map(|reason| Comparison {
@@ -111,6 +114,7 @@ fn carriers(report: &Report, expected: &Expected) -> (Table, bool) {
     let heads = ["carrier", "rows", "plainly", "cancelled", "plainly", "dep_delay, min", "plainly", ""];
     let mut table = new_table(&heads);
     let mut all = true;
+
     let names: std::collections::BTreeSet<&String> =
         expected.reference.carriers.keys().chain(report.totals.carriers.keys()).collect();
     for name in names {
@@ -119,6 +123,7 @@ fn carriers(report: &Report, expected: &Expected) -> (Table, bool) {
         let reference =
             CarrierTotals { rows: reference.rows, cancelled: reference.cancelled, delay_sum: reference.delay_sum };
         all &= found == reference;
+
         let cells = [
             name.clone(),
             found.rows.to_string(),

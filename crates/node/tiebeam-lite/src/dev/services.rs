@@ -26,10 +26,12 @@ pub(super) fn section(programs: &[String], images: &[String], edges: usize) -> R
     section.allow_nodes = true;
     section.allow_programs = EXAMPLE_PROGRAMS.map(str::to_owned).iter().chain(programs).cloned().collect();
     section.allow_images = EXAMPLE_IMAGES.iter().map(ToString::to_string).chain(images.iter().cloned()).collect();
+
     section.check().map_err(|error| {
         let option = if error.key.ends_with("images") { "--allow-image" } else { "--allow-program" };
         anyhow!("{option} {:?} can't be used: {}", error.value, error.reason)
     })?;
+
     let mut table = Table::try_from(section)?;
     // Its default depends on the program, and a user's program may take the place of an edge.
     table.remove("allow_modules");
