@@ -23,6 +23,12 @@ pub(crate) fn duration_up_to_hours<const HOURS: u64>(text: &str) -> Result<Durat
     Ok(parsed)
 }
 
+/// Parses `NAME=VALUE`. The value may contain further equals signs.
+pub(crate) fn name_and_value(text: &str) -> Result<(String, String)> {
+    let (name, value) = text.split_once('=').with_context(|| format!("{text:?} is not of the form NAME=VALUE"))?;
+    Ok((name.to_owned(), value.to_owned()))
+}
+
 /// Reads a file, or standard input if it is named `-`.
 pub fn read_file(path: &Path) -> Result<Vec<u8>> {
     if path != Path::new("-") {

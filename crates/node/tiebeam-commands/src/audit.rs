@@ -130,12 +130,12 @@ pub fn run(args: &Args) -> anyhow::Result<ExitCode> {
 }
 
 /// The text of a definition, or why the file is no text.
-type Text = Result<String, String>;
+type Text = Result<String, input::TextError>;
 
 /// Returns the definitions with the values of `--set`, and the bindings of `--bindings`.
 fn read_files(args: &Args) -> anyhow::Result<(Vec<Text>, Bindings)> {
     let values = args.substitutions.values();
-    let text = |bytes: Vec<u8>| input::text(&bytes).map(|text| substitute(&text, &values)).map_err(|of| of.to_string());
+    let text = |bytes: Vec<u8>| input::text(&bytes).map(|text| substitute(&text, &values));
     let files = args.files.iter().map(|path| read_file(path).map(text)).collect::<anyhow::Result<_>>()?;
     Ok((files, args.bindings.as_deref().map(binding::read).transpose()?.unwrap_or_default()))
 }
@@ -146,7 +146,12 @@ fn deployment_findings(source: &str, bindings: &Bindings) -> impl Iterator<Item 
         Ok(_) => ("placeholder", Severity::Warning, placeholder_warnings(source)),
         Err(problems) => ("resource", Severity::Error, problems),
     };
-    problems.into_iter().map(move |of| Finding { rule, severity, location: of.location, message: of.message })
+    problems.into_iter().map(move |problem| Finding {
+        rule,
+        severity,
+        location: problem.location,
+        message: problem.message,
+    })
 }
 
 fn report(path: &Path, text: Text, bindings: &Bindings, strictness: Strictness) -> Report {
@@ -164,7 +169,7 @@ fn report(path: &Path, text: Text, bindings: &Bindings, strictness: Strictness) 
             findings.into_iter().map(|finding| (Some(document.position(&finding.location)), finding)).collect()
         }
         Ok((Err(error), _)) => unreadable(error.position, error.message),
-        Err(error) => unreadable(None, error),
+        Err(error) => unreadable(None, error.to_string()),
     };
     Report { file, findings }
 }

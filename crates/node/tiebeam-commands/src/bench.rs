@@ -12,18 +12,16 @@ use std::num::NonZeroU32;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use clap::{Args, Subcommand, value_parser};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use self::load::{Load, Plan};
+use crate::arguments::duration_up_to_hours;
 use crate::exit::{USAGE, print_error};
+use crate::http;
 use crate::output::{Output, warn};
-use crate::{arguments, http};
-
-/// The longest measurement of one operation.
-const DURATION_MAX: Duration = Duration::from_hours(1);
 
 /// The arguments of `tiebeam bench`.
 #[derive(Debug, Args)]
@@ -37,7 +35,7 @@ pub struct BenchArgs {
     #[arg(long, global = true, display_order = 10, default_value_t = 16, value_parser = value_parser!(u32).range(1..=512))]
     callers: u32,
     /// How long each operation is measured: from 1s to 1h.
-    #[arg(long, global = true, display_order = 11, default_value = "10s", value_parser = duration)]
+    #[arg(long, global = true, display_order = 11, default_value = "10s", value_parser = duration_up_to_hours::<1>)]
     duration: Duration,
     /// Requests a second, of all callers together. Without it, each sends its next request when it has an answer.
     /// For topics it is the rate of publishing.
@@ -115,12 +113,6 @@ async fn handle_signals(interrupt: &watch::Sender<bool>) -> Result<()> {
     }
 }
 
-fn rate(text: &str) -> Result<NonZeroU32, String> {
-    text.parse().map_err(|_| format!("{text:?} is not a rate; expected a whole number from 1 on"))
-}
-
-fn duration(text: &str) -> Result<Duration, String> {
-    let duration = arguments::duration(text).map_err(|error| error.to_string())?;
-    let is_allowed = (Duration::from_secs(1)..=DURATION_MAX).contains(&duration);
-    if is_allowed { Ok(duration) } else { Err(format!("{text} is not between 1s and 1h")) }
+fn rate(text: &str) -> Result<NonZeroU32> {
+    text.parse().map_err(|_| anyhow!("{text:?} is not a rate; expected a whole number from 1 on"))
 }

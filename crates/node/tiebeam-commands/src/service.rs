@@ -15,7 +15,7 @@ use tiebeam_api::operations::{
 };
 use tiebeam_api::{NewInstance, ServiceView};
 
-use crate::arguments::{duration_up_to_hours, milliseconds};
+use crate::arguments::{duration_up_to_hours, milliseconds, name_and_value};
 use crate::exit::print_error;
 use crate::http::{self, Node};
 use crate::output::{Output, show, stdout};
@@ -72,7 +72,7 @@ struct Instance {
     #[arg(long, default_value_t = 1)]
     weight: u32,
     /// Metadata of the instance, NAME=VALUE.
-    #[arg(long, value_parser = pair)]
+    #[arg(long, value_parser = name_and_value)]
     metadata: Vec<(String, String)>,
     /// How soon it is gone when this command is killed: a number with ms, s, m or h.
     #[arg(long, default_value = "15s", value_parser = duration_up_to_hours::<24>)]
@@ -160,7 +160,3 @@ impl Node {
     }
 }
 
-fn pair(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once('=').ok_or_else(|| format!("{text:?} is not of the form NAME=VALUE"))?;
-    Ok((name.to_owned(), value.to_owned()))
-}

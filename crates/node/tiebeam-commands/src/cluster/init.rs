@@ -65,12 +65,13 @@ struct NodeAddress {
 }
 
 impl FromStr for NodeAddress {
-    type Err = String;
+    type Err = anyhow::Error;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self> {
         let parts = text.split_once('=').and_then(|(id, at)| Some((id.trim().parse().ok()?, at)));
-        let (id, at) = parts.filter(|(id, _)| *id > 0).ok_or("expected ID=NAME or ID=NAME:PORT, with an ID from 1")?;
-        Ok(Self { id, at: HostPort::parse(at, Some(NODE_PORT)).map_err(|error| error.to_string())? })
+        let (id, at) =
+            parts.filter(|(id, _)| *id > 0).context("expected ID=NAME or ID=NAME:PORT, with an ID from 1")?;
+        Ok(Self { id, at: HostPort::parse(at, Some(NODE_PORT))? })
     }
 }
 

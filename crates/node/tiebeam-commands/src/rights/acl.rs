@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use tiebeam_admin_client::ErrorKind;
@@ -163,19 +163,19 @@ impl From<CallAcl> for Row {
     }
 }
 
-fn parse_actions(text: &str) -> Result<Actions, String> {
+fn parse_actions(text: &str) -> Result<Actions> {
     if text == "call" {
         return Ok(Actions::Call);
     }
-    let actions: Result<Vec<Action>, String> = text.split(',').map(str::parse).collect();
-    actions.map(Actions::Others).map_err(|expected| format!("{expected}, or call alone"))
+    let actions: Result<Vec<Action>, _> = text.split(',').map(str::parse).collect();
+    actions.map(Actions::Others).map_err(|expected| anyhow!("{expected}, or call alone"))
 }
 
-fn parse_resource(text: &str) -> Result<Resource, String> {
+fn parse_resource(text: &str) -> Result<Resource> {
     if let Ok(callee) = text.parse() {
         return Ok(Resource::Called(callee));
     }
-    text.parse::<ResourceType>().map(Resource::Other).map_err(|expected| format!("{expected}, service, model"))
+    text.parse::<ResourceType>().map(Resource::Other).map_err(|expected| anyhow!("{expected}, service, model"))
 }
 
 fn list(node: &Node, user: Option<String>) -> Result<Vec<Row>> {

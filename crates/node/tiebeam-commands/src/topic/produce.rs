@@ -8,6 +8,7 @@ use tiebeam_api::operations::{PublishDelayedRecords, PublishRecords};
 use tiebeam_api::{Data, DelayedRecords, HeaderView, NewRecord, NewRecords};
 
 use super::lines::{Format, read_lines};
+use crate::arguments::name_and_value;
 use crate::http::Node;
 use crate::output::{Output, warn};
 
@@ -30,7 +31,7 @@ pub(super) struct Args {
     #[arg(long)]
     key_separator: Option<String>,
     /// A header of all records, NAME=VALUE; may be repeated.
-    #[arg(long = "header", value_parser = header)]
+    #[arg(long = "header", value_parser = name_and_value)]
     headers: Vec<(String, String)>,
     /// The partition that gets all records; without it that of their key, or without a key each in turn.
     #[arg(long)]
@@ -169,7 +170,3 @@ impl Args {
     }
 }
 
-fn header(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once('=').ok_or_else(|| format!("{text:?} is not of the form NAME=VALUE"))?;
-    Ok((name.to_owned(), value.to_owned()))
-}

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use serde_json::Value;
 use tiebeam_api::{TopicPreset, TopicSettingView};
 
@@ -37,8 +37,8 @@ impl Settings {
     }
 }
 
-fn assignment(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE, such as segment.ms=1h")?;
+fn assignment(text: &str) -> Result<(String, String)> {
+    let (name, value) = text.split_once('=').context("expected NAME=VALUE, such as segment.ms=1h")?;
     let number = limit::without_unit(name, value);
     Ok((name.to_owned(), number.map_or_else(|| value.to_owned(), |number| number.to_string())))
 }

@@ -73,10 +73,10 @@ impl Substitutions {
     }
 }
 
-fn substitution(text: &str) -> Result<(String, String), String> {
+fn substitution(text: &str) -> Result<(String, String)> {
     let pair = text.split_once('=').filter(|(name, _)| is_placeholder_name(name));
-    pair.map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .ok_or_else(|| "expected NAME=VALUE for ${NAME}".into())
+    let (name, value) = pair.ok_or_else(|| anyhow!("expected NAME=VALUE for ${{NAME}}"))?;
+    Ok((name.to_owned(), value.to_owned()))
 }
 
 /// Reads a file of bindings, in TOML or JSON.

@@ -136,7 +136,7 @@ pub(super) struct Inventory {
 }
 
 /// The result of a write to the journal.
-struct Written(Result<(), String>);
+struct Written(Result<(), AppError>);
 
 impl Actor for Inventory {
     type Args = Handle;
@@ -195,7 +195,7 @@ impl Inventory {
                 }
                 Ok::<_, AppError>(journal.flush().await?)
             };
-            let written = written.await.map_err(|e| e.to_string());
+            let written = written.await;
             addr.cast(Written(written)).await;
         });
     }
@@ -244,9 +244,9 @@ impl Handler<Written> for Inventory {
     type Reply = ();
 
     async fn handle(&mut self, Written(result): Written, ctx: &mut Ctx<Self>) {
-        if let Err(reason) = result {
+        if let Err(error) = result {
             // The journal may have part of the write, so the inventory must restart and read it again.
-            return ctx.stop(ExitReason::Other(reason));
+            return ctx.stop(ExitReason::Other(error.to_string()));
         }
         for waiting in self.writing.take().into_iter().flatten() {
             self.seats.apply(&waiting.change());

@@ -30,7 +30,7 @@ pub(super) struct Args {
 pub(super) struct Publisher;
 
 /// The outcome of publishing the file.
-struct Ended(Result<(), String>);
+struct Ended(Result<(), AppError>);
 
 impl Actor for Publisher {
     type Args = Args;
@@ -38,7 +38,7 @@ impl Actor for Publisher {
     async fn init(args: Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         let addr = ctx.addr();
         ctx.spawn_task(async move {
-            let ended = publish(&args).await.map_err(|e| e.to_string());
+            let ended = publish(&args).await;
             addr.cast(Ended(ended)).await;
         });
         Ok(Self)
@@ -51,7 +51,7 @@ impl Handler<Ended> for Publisher {
     async fn handle(&mut self, Ended(result): Ended, ctx: &mut Ctx<Self>) {
         match result {
             Ok(()) => tracing::info!("file is published"),
-            Err(reason) => ctx.stop(ExitReason::Other(reason)),
+            Err(error) => ctx.stop(ExitReason::Other(error.to_string())),
         }
     }
 }
