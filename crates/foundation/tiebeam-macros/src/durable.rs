@@ -46,12 +46,8 @@ pub(crate) fn expand(options: TokenStream, item: TokenStream) -> TokenStream {
 
 fn generate(options: TokenStream, block: &mut ItemImpl) -> Result<TokenStream> {
     let methods = Methods::read(block);
-    if block.trait_.is_some() || !block.generics.params.is_empty() {
-        return Err(Error::new_spanned(
-            &block.self_ty,
-            "`#[durable]` belongs on an inherent `impl` block without generics",
-        ));
-    }
+    check_block(block)?;
+
     let actor = &*block.self_ty;
     let name = name_of(&block.self_ty)?;
     let Options { kind, version, events, vis } = Options::read(options, &name)?;
@@ -59,20 +55,19 @@ fn generate(options: TokenStream, block: &mut ItemImpl) -> Result<TokenStream> {
     if let Some(topic) = events.as_ref().filter(|_| methods.fold.is_none()) {
         return Err(Error::new_spanned(topic, "only an actor that has a method with `#[fold]` has events"));
     }
+
     let handle = format_ident!("{name}Ref");
     let sender = format_ident!("{name}Sender");
     let public = quote!(::tiebeam::durable);
     let private = quote!(::tiebeam::durable::__private);
-    let optional = |value: Option<TokenStream>| match value {
-        Some(value) => quote!(::core::option::Option::Some(#value)),
-        None => quote!(::core::option::Option::None),
-    };
+
     let event = methods.fold.as_ref().map_or_else(|| quote!(#public::NoEvent), |(_, event)| quote!(#event));
     let fold = optional(methods.fold.as_ref().map(|(name, _)| quote!(Self::#name)));
     let topic = optional(events.map(|topic| quote!(#topic)));
     let migrate = optional(methods.migrate.as_ref().map(|name| {
         quote_spanned!(name.span()=> |version, state| Self::#name(version, state).map_err(|error| ::std::format!("{error:#}")))
     }));
+
     let each = |generate: fn(&Call) -> TokenStream| methods.calls.iter().map(generate).collect::<TokenStream>();
     let entries = each(Call::entry);
     let arms = each(Call::arm);
@@ -82,6 +77,7 @@ fn generate(options: TokenStream, block: &mut ItemImpl) -> Result<TokenStream> {
     let lint_allowances = lint_allowances();
     let variables = call::variables();
     let [tx, method, arguments] = &variables;
+
     Ok(quote! {
         #handles
 
@@ -119,6 +115,22 @@ fn generate(options: TokenStream, block: &mut ItemImpl) -> Result<TokenStream> {
             }
         }
     })
+}
+
+fn check_block(block: &ItemImpl) -> Result<()> {
+    if block.trait_.is_some() || !block.generics.params.is_empty() {
+        let message = "`#[durable]` belongs on an inherent `impl` block without generics";
+        return Err(Error::new_spanned(&block.self_ty, message));
+    }
+    Ok(())
+}
+
+/// Generates the expression of an `Option`.
+fn optional(value: Option<TokenStream>) -> TokenStream {
+    match value {
+        Some(value) => quote!(::core::option::Option::Some(#value)),
+        None => quote!(::core::option::Option::None),
+    }
 }
 
 /// Generates the types through which the methods are called and sent.
