@@ -52,7 +52,7 @@ async fn forward(gateway: &Gateway, request: Request) -> Result<Response, Error>
     let mut request = request.map(|body| Body::new(LingeringBody(body)));
     let (service, target) = split(request.uri());
     let invalid = |reason: String| Error::Invalid { service: service.clone(), reason };
-    let timeout = timeout(request.headers()).map_err(invalid)?;
+    let timeout = timeout(request.headers()).map_err(|error| invalid(error.to_string()))?;
     *request.uri_mut() = target.parse().map_err(|error| invalid(format!("its path is invalid: {error}")))?;
 
     let headers = request.headers_mut();
@@ -88,11 +88,16 @@ fn split(uri: &Uri) -> (String, String) {
     (service.to_owned(), format!("/{path}{query}"))
 }
 
-fn timeout(headers: &HeaderMap) -> Result<Duration, String> {
+/// The value of a header that names no allowed timeout.
+#[derive(Debug, thiserror::Error)]
+#[error("header {TIMEOUT_HEADER} is {0:?}, expected 1 to {TIMEOUT_MS_MAX}")]
+struct InvalidTimeout(HeaderValue);
+
+fn timeout(headers: &HeaderMap) -> Result<Duration, InvalidTimeout> {
     let Some(value) = headers.get(TIMEOUT_HEADER) else { return Ok(CALL_TIMEOUT) };
     match value.to_str().ok().and_then(|text| text.parse().ok()) {
         Some(ms @ 1..=TIMEOUT_MS_MAX) => Ok(Duration::from_millis(ms)),
-        _ => Err(format!("header {TIMEOUT_HEADER} is {value:?}, expected 1 to {TIMEOUT_MS_MAX}")),
+        _ => Err(InvalidTimeout(value.clone())),
     }
 }
 

@@ -7,11 +7,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tiebeam_resilience::Backoff;
-use tiebeam_topics::batch::{BatchBuilder, EncodedBatch, ProducerStamp, Record, RecordBatch, SEQUENCE_MODULUS};
+use tiebeam_topics::batch::{
+    BatchBuilder, EncodedBatch, ProducerStamp, PushError, Record, RecordBatch, SEQUENCE_MODULUS,
+};
 use tiebeam_topics::catalog::PartitionMeta;
 use tiebeam_topics::partition::{AppendReply, Full, OpenReply, Opened, TEMPORARY_PREFIX};
 
-use crate::topics::{EventTopics, Source};
+use crate::topics::{EventTopics, LookUpError, Source};
 
 /// The most bytes of events in one proposal.
 pub(crate) const PROPOSAL_BYTES_MAX: usize = 1024 * 1024;
@@ -26,6 +28,23 @@ pub(crate) const RETRY_PAUSE: Backoff = Backoff { first: Duration::from_millis(5
 
 /// The number of failed attempts in a row after which a warning is logged.
 const ATTEMPTS_UNTIL_WARNING: u32 = 10;
+
+/// Why events aren't stored, or possibly not.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AppendError {
+    #[error(transparent)]
+    LookUp(#[from] LookUpError),
+    #[error(transparent)]
+    Batch(#[from] PushError),
+    /// The partition hasn't answered, and may have stored them.
+    #[error("{reason}")]
+    NoAnswer { reason: String },
+    /// The partition has no room for them, or for their producer.
+    #[error("{reason}")]
+    Refused { reason: String },
+    #[error("partition answered {0:?}")]
+    Unexpected(AppendReply),
+}
 
 /// Writes to the topic of one source.
 #[derive(Debug)]
@@ -67,7 +86,7 @@ impl Appender {
             if failures == ATTEMPTS_UNTIL_WARNING {
                 tracing::warn!(
                     topic = self.source.topic(),
-                    error,
+                    error = error.to_string(),
                     "events can't be stored yet, they wait on this node"
                 );
             }
@@ -78,7 +97,7 @@ impl Appender {
         }
     }
 
-    async fn attempt(&mut self, first: u64, events: &[Bytes]) -> Result<Option<u64>, String> {
+    async fn attempt(&mut self, first: u64, events: &[Bytes]) -> Result<Option<u64>, AppendError> {
         let partition = self.topics.partition(self.source).await?;
         let mut producer = match self.producer {
             Some(producer) => producer,
@@ -91,13 +110,16 @@ impl Appender {
         let Some(missing) = events.get(stored..).filter(|missing| !missing.is_empty()) else { return Ok(None) };
 
         let batches = batches(&producer, producer.appended, missing)?;
-        let offset = match self.topics.client().append_all(&partition, &batches, ATTEMPT_TIMEOUT).await? {
+        let reply = self.topics.client().append_all(&partition, &batches, ATTEMPT_TIMEOUT).await;
+        let offset = match reply.map_err(|reason| AppendError::NoAnswer { reason })? {
             AppendReply::Appended { base_offset } => Some(base_offset),
             AppendReply::Duplicate { base_offset } => base_offset,
-            AppendReply::Invalid { reason } if Full::of(&reason).is_some() => return Err(reason),
+            AppendReply::Invalid { reason } if Full::of(&reason).is_some() => {
+                return Err(AppendError::Refused { reason });
+            }
             refusal => {
                 self.producer = None;
-                return Err(format!("partition answered {refusal:?}"));
+                return Err(AppendError::Unexpected(refusal));
             }
         };
 
@@ -107,21 +129,22 @@ impl Appender {
     }
 
     /// Opens the producer. This fences all attempts that are still under way, so its count is final.
-    async fn open(&self, partition: &PartitionMeta) -> Result<Opened, String> {
+    async fn open(&self, partition: &PartitionMeta) -> Result<Opened, AppendError> {
         let name = format!("{TEMPORARY_PREFIX}events/{:016x}", self.stream);
-        match self.topics.client().open_producer(partition, name, tiebeam_world::random(), ATTEMPT_TIMEOUT).await? {
+        let reply = self.topics.client().open_producer(partition, name, tiebeam_world::random(), ATTEMPT_TIMEOUT).await;
+        match reply.map_err(|reason| AppendError::NoAnswer { reason })? {
             OpenReply::Opened(producer) => Ok(producer),
-            OpenReply::Refused { reason } => Err(reason),
+            OpenReply::Refused { reason } => Err(AppendError::Refused { reason }),
         }
     }
 }
 
 /// Packs `events` into the batches of `producer`, which has appended `sequence` records before them.
-pub(crate) fn batches(producer: &Opened, mut sequence: u64, events: &[Bytes]) -> Result<Vec<EncodedBatch>, String> {
+pub(crate) fn batches(producer: &Opened, mut sequence: u64, events: &[Bytes]) -> Result<Vec<EncodedBatch>, PushError> {
     let mut batches = Vec::new();
     let mut builder = BatchBuilder::default();
     for (number, event) in (1..).zip(events) {
-        builder.push(&Record::new(event.clone())).map_err(|error| error.to_string())?;
+        builder.push(&Record::new(event.clone()))?;
         if builder.size() >= BATCH_BYTES || number == events.len() {
             let base_sequence = (sequence % SEQUENCE_MODULUS) as i32;
             sequence += u64::from(builder.records_count());

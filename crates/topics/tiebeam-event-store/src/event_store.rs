@@ -66,7 +66,7 @@ impl EventStore {
                 }
 
                 let search = codec::decode(VERSION, &body).map_err(|error| error.to_string())?;
-                let found = replicas.search(search).await?;
+                let found = replicas.search(search).await.map_err(|error| error.to_string())?;
                 Ok(codec::encode(VERSION, &found).into())
             }
             .boxed()
@@ -104,7 +104,7 @@ impl EventStore {
 async fn create(topics: &EventTopics, source: Source) {
     let mut attempt = 0_u32;
     while let Err(error) = topics.partition(source).await {
-        tracing::debug!(topic = source.topic(), error, "topic of events can't be found or created yet");
+        tracing::debug!(topic = source.topic(), %error, "topic of events can't be found or created yet");
         tiebeam_world::sleep(RETRY_PAUSE.delay(attempt, tiebeam_world::random())).await;
         attempt = attempt.saturating_add(1);
     }

@@ -100,7 +100,8 @@ impl Filter {
         if let Some((since, until)) = self.since_ms.zip(self.until_ms).filter(|(since, until)| since > until) {
             return invalid(format!("since_ms {since} is after until_ms {until}"));
         }
-        let trace = self.trace.as_deref().map(parse_trace).transpose().map_err(QueryError::Invalid)?;
+        let trace = self.trace.as_deref().map(parse_trace).transpose();
+        let trace = trace.map_err(|error| QueryError::Invalid(error.to_string()))?;
         self.trace = trace.map(|trace| format!("{trace:032x}"));
         Ok(self)
     }
@@ -140,10 +141,17 @@ fn take_text<'a>(json: &mut &'a str, opening: &str) -> Option<&'a str> {
     Some(text)
 }
 
-pub(crate) fn parse_trace(text: &str) -> Result<u128, String> {
+/// A text that is no trace id.
+#[derive(Debug, thiserror::Error)]
+#[error("trace id {text:?} is invalid, expected 32 hexadecimal digits")]
+pub(crate) struct InvalidTrace {
+    text: String,
+}
+
+pub(crate) fn parse_trace(text: &str) -> Result<u128, InvalidTrace> {
     let is_valid = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     let trace = u128::from_str_radix(text, 16).ok().filter(|_| is_valid);
-    trace.ok_or_else(|| format!("trace id {text:?} is invalid, expected 32 hexadecimal digits"))
+    trace.ok_or_else(|| InvalidTrace { text: text.to_owned() })
 }
 
 #[cfg(test)]

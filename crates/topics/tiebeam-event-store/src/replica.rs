@@ -1,6 +1,7 @@
 //! Indexes and searches this node's replicas of the topics of events.
 
 use std::collections::VecDeque;
+use std::io;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
@@ -12,9 +13,9 @@ use tiebeam_log::Group;
 use tiebeam_storage::disk::Disk;
 use tiebeam_topics::Offset;
 use tiebeam_topics::batch::RecordBatch;
-use tiebeam_topics::fetch::{FETCH_WAIT_MAX, read_batches, wait_past};
+use tiebeam_topics::fetch::{FETCH_WAIT_MAX, FetchError, read_batches, wait_past};
 use tiebeam_topics::partition::Partition;
-use tiebeam_world::error_chain;
+use tiebeam_world::{TaskError, error_chain};
 use tokio::sync::Semaphore;
 
 use crate::filter::{Fields, Filter};
@@ -51,6 +52,23 @@ pub(crate) struct Replicas {
     find: LocalReplica,
     indexes: [Arc<Index>; 2],
     searches: Semaphore,
+}
+
+/// Why this node can't search or index a topic of events.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReplicaError {
+    #[error("node holds no replica")]
+    Absent,
+    #[error("replica has no record {0}")]
+    MissingRecord(Offset),
+    #[error("{}", error_chain(.0))]
+    Fetch(#[from] FetchError),
+    #[error("index can't be read: {0}")]
+    ReadIndex(io::Error),
+    #[error(transparent)]
+    WriteIndex(io::Error),
+    #[error(transparent)]
+    Task(#[from] TaskError),
 }
 
 /// The matches of a search so far.
@@ -91,7 +109,11 @@ impl Replicas {
             let result = index_next(&group, index).await;
             if let Err(error) = &result {
                 if !is_failing {
-                    tracing::warn!(topic = source.topic(), error, "events can't be indexed now, so queries are slower");
+                    tracing::warn!(
+                        topic = source.topic(),
+                        error = error.to_string(),
+                        "events can't be indexed now, so queries are slower"
+                    );
                 }
                 tiebeam_world::sleep(ABSENT_PAUSE).await;
             }
@@ -99,9 +121,9 @@ impl Replicas {
         }
     }
 
-    pub(crate) async fn search(&self, search: Search) -> Result<Found, String> {
+    pub(crate) async fn search(&self, search: Search) -> Result<Found, ReplicaError> {
         let Search { source, filter, offsets, order, limit, awaited_end, wait_ms } = search;
-        let group = (self.find)(source.topic()).ok_or("node holds no replica")?;
+        let group = (self.find)(source.topic()).ok_or(ReplicaError::Absent)?;
         if let Some(last) = awaited_end.checked_sub(1).and_then(Offset::new) {
             wait_past(&group, last, Duration::from_millis(wait_ms)).await;
         }
@@ -125,7 +147,7 @@ impl Replicas {
             } else {
                 Ok(Candidates::unindexed(offsets, order))
             };
-            let Candidates { ranges, rest: later } = found.map_err(|error| format!("index can't be read: {error}"))?;
+            let Candidates { ranges, rest: later } = found.map_err(ReplicaError::ReadIndex)?;
 
             for range in ranges {
                 let scanned = matches.scan(&group, range).await?;
@@ -150,7 +172,7 @@ impl Matches<'_> {
     }
 
     /// Adds the matching events of `range` while there is room. Returns the part of it that needs no further search.
-    async fn scan(&mut self, group: &Group<Partition>, mut range: Range<u64>) -> Result<Range<u64>, String> {
+    async fn scan(&mut self, group: &Group<Partition>, mut range: Range<u64>) -> Result<Range<u64>, ReplicaError> {
         let mut found = VecDeque::<(u64, Bytes)>::new();
         let mut bytes = 0;
         let mut next = range.start;
@@ -198,13 +220,13 @@ impl Matches<'_> {
 }
 
 /// Adds the next events of `group` to its index, or waits for some.
-async fn index_next(group: &Group<Partition>, index: &Arc<Index>) -> Result<(), String> {
+async fn index_next(group: &Group<Partition>, index: &Arc<Index>) -> Result<(), ReplicaError> {
     // A replica that still applies its log has a lower end than its index.
     let is_complete = group.has_caught_up();
     let extent = readable(group).await;
     let retained = extent.start..if is_complete { extent.end } else { u64::MAX };
     let shared = Arc::clone(index);
-    let next = tiebeam_world::blocking(move || shared.retain(retained)).await.map_err(|error| error.to_string())?;
+    let next = tiebeam_world::blocking(move || shared.retain(retained)).await?;
 
     if next >= extent.end {
         wait_past(group, Offset::ZERO.advance(extent.end), FETCH_WAIT_MAX).await;
@@ -218,15 +240,15 @@ async fn index_next(group: &Group<Partition>, index: &Arc<Index>) -> Result<(), 
     let batches = read(group, next, INDEX_READ_BYTES).await?;
     let index = Arc::clone(index);
     let add = move || index.add(next, batches.iter().flat_map(RecordBatch::records));
-    tiebeam_world::blocking_io(add).await.map_err(|error| error.to_string())
+    tiebeam_world::blocking_io(add).await.map_err(ReplicaError::WriteIndex)
 }
 
 /// Returns whether `index` is known to describe the events of `group`, and clears it if it describes other ones.
 ///
 /// A topic that is recovered or created again has other events at the same offsets.
-async fn verify(group: &Group<Partition>, index: &Arc<Index>) -> Result<bool, String> {
+async fn verify(group: &Group<Partition>, index: &Arc<Index>) -> Result<bool, ReplicaError> {
     let shared = Arc::clone(index);
-    let newest = tiebeam_world::blocking(move || shared.newest()).await.map_err(|error| error.to_string())?;
+    let newest = tiebeam_world::blocking(move || shared.newest()).await?;
     let Some(newest) = newest else { return Ok(true) };
     if newest.offset >= readable(group).await.end {
         return Ok(false);
@@ -241,7 +263,7 @@ async fn verify(group: &Group<Partition>, index: &Arc<Index>) -> Result<bool, St
 
     tracing::info!(offset = newest.offset, "index of events describes other events than its topic, building it again");
     let shared = Arc::clone(index);
-    tiebeam_world::blocking(move || shared.retain(0..0)).await.map_err(|error| error.to_string())?;
+    tiebeam_world::blocking(move || shared.retain(0..0)).await?;
     Ok(false)
 }
 
@@ -255,14 +277,14 @@ async fn readable(group: &Group<Partition>) -> Range<u64> {
 }
 
 /// Reads batches from `offset` on. Skips records that retention deletes meanwhile, and returns none only then.
-async fn read(group: &Group<Partition>, offset: u64, bytes_max: usize) -> Result<Vec<RecordBatch>, String> {
+async fn read(group: &Group<Partition>, offset: u64, bytes_max: usize) -> Result<Vec<RecordBatch>, ReplicaError> {
     loop {
         let from = group.read(Partition::start).max(Offset::ZERO.advance(offset));
         match read_batches(group, from, bytes_max).await {
             Ok(batches) if !batches.is_empty() || from.get() > offset => return Ok(batches),
             _ if group.read(Partition::start) > from => {}
-            Ok(_) => return Err(format!("replica has no record {from}")),
-            Err(error) => return Err(error_chain(&error)),
+            Ok(_) => return Err(ReplicaError::MissingRecord(from)),
+            Err(error) => return Err(error.into()),
         }
     }
 }

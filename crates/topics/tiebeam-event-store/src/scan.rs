@@ -63,7 +63,10 @@ impl Scan {
         (order, position): (EventOrder, Option<u64>),
         limit: usize,
     ) -> Result<Self, QueryError> {
-        let ask_leader = async { topics.client().extent(&topics.partition(source).await?).await };
+        let ask_leader = async {
+            let partition = topics.partition(source).await.map_err(|error| error.to_string())?;
+            topics.client().extent(&partition).await
+        };
         let end = tiebeam_world::timeout(LEADER_TIMEOUT, Box::pin(ask_leader)).await.ok().and_then(Result::ok);
         let end = end.map(|extent| extent.end.get());
         if let Some((position, end)) = position.zip(end).filter(|(position, end)| position > end) {

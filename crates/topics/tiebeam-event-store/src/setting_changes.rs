@@ -11,13 +11,13 @@ use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tiebeam_api::SECRETS_PREFIX;
-use tiebeam_events::Event;
+use tiebeam_events::{Event, InvalidEvent};
 use tiebeam_kv_client::settings::{Setting, SettingHistory};
-use tiebeam_kv_client::{KEY_BYTES_MAX, Kv, Revision, Txn, TxnReply};
+use tiebeam_kv_client::{KEY_BYTES_MAX, Kv, KvError, Revision, Txn, TxnReply};
 use tiebeam_topics::partition::{AppendReply, OpenReply};
 use tiebeam_world::error_chain;
 
-use crate::appender::{RETRY_PAUSE, batches};
+use crate::appender::{AppendError, RETRY_PAUSE, batches};
 use crate::events::Events;
 use crate::topics::Source;
 
@@ -41,6 +41,21 @@ struct Progress {
     appended: u64,
 }
 
+/// Why this node has stopped storing events about settings, until its next attempt.
+#[derive(Debug, thiserror::Error)]
+enum FollowError {
+    #[error("{}", error_chain(.0))]
+    Keys(#[from] KvError),
+    #[error(transparent)]
+    Event(#[from] InvalidEvent),
+    #[error(transparent)]
+    Progress(#[from] serde_json::Error),
+    #[error(transparent)]
+    Append(#[from] AppendError),
+    #[error("another node has stored events about settings")]
+    Superseded,
+}
+
 impl Events {
     /// Stores the events `setting.changed`, from cluster version 3 on. Never returns. Run it on one node at a time; two
     /// only slow each other down.
@@ -51,27 +66,27 @@ impl Events {
             let mut failures = 0_u32;
             loop {
                 let Err(error) = self.follow_settings(kv, &mut failures).await;
-                tracing::debug!(error, "events about settings can't be stored yet; trying again");
+                tracing::debug!(%error, "events about settings can't be stored yet; trying again");
                 tiebeam_world::sleep(RETRY_PAUSE.delay(failures, tiebeam_world::random())).await;
                 failures = failures.saturating_add(1);
             }
         })
     }
 
-    async fn follow_settings(&self, kv: &Kv, failures: &mut u32) -> Result<Infallible, String> {
+    async fn follow_settings(&self, kv: &Kv, failures: &mut u32) -> Result<Infallible, FollowError> {
         // The key is read before the producer is opened, so that its comparison fails if another node came between.
-        let pair = kv.get(PROGRESS_KEY).await.map_err(|error| error_chain(&error))?;
+        let pair = kv.get(PROGRESS_KEY).await?;
         let mut noted_at = pair.as_ref().map_or(Revision(0), |pair| pair.revision);
         let last: Progress = pair.and_then(|pair| serde_json::from_slice(&pair.value).ok()).unwrap_or_default();
         let mut history = SettingHistory::new(kv.clone(), last.after);
-        let mut versions = history.next(BATCH_EVENTS).await.map_err(|error| error_chain(&error))?;
+        let mut versions = history.next(BATCH_EVENTS).await?;
 
         let client = self.topics.client();
-        let partition = self.topics.look_up(Source::Cluster).await?;
+        let partition = self.topics.look_up(Source::Cluster).await.map_err(AppendError::from)?;
         let opened = client.open_producer(&partition, PRODUCER.to_owned(), tiebeam_world::random(), ATTEMPT_TIMEOUT);
-        let producer = match opened.await? {
+        let producer = match opened.await.map_err(|reason| AppendError::NoAnswer { reason })? {
             OpenReply::Opened(producer) => producer,
-            OpenReply::Refused { reason } => return Err(reason),
+            OpenReply::Refused { reason } => return Err(AppendError::Refused { reason }.into()),
         };
 
         let mut appended = producer.appended;
@@ -82,27 +97,28 @@ impl Events {
                 noted_at = note(kv, noted_at, &Progress { after, upto, appended }).await?;
                 let encode = |(revision, setting): &(_, _)| self.recorder.encode_system(event(*revision, setting));
                 let events = versions.iter().map(encode).collect::<Result<Vec<_>, _>>();
-                let batches = batches(&producer, appended, &events.map_err(|error| error.to_string())?)?;
-                match client.append_all(&partition, &batches, ATTEMPT_TIMEOUT).await? {
+                let batches = batches(&producer, appended, &events?).map_err(AppendError::from)?;
+                let reply = client.append_all(&partition, &batches, ATTEMPT_TIMEOUT).await;
+                match reply.map_err(|reason| AppendError::NoAnswer { reason })? {
                     AppendReply::Appended { .. } | AppendReply::Duplicate { .. } => {}
-                    refusal => return Err(format!("partition answered {refusal:?}")),
+                    refusal => return Err(AppendError::Unexpected(refusal).into()),
                 }
 
                 after = upto;
                 appended += versions.len() as u64;
                 *failures = 0;
             }
-            versions = history.next(BATCH_EVENTS).await.map_err(|error| error_chain(&error))?;
+            versions = history.next(BATCH_EVENTS).await?;
         }
     }
 }
 
 /// Replaces the progress that was stored at `before`, and returns the new revision.
-async fn note(kv: &Kv, before: Revision, progress: &Progress) -> Result<Revision, String> {
-    let json = serde_json::to_vec(progress).map_err(|error| error.to_string())?;
-    match kv.txn(&Txn::put_if(PROGRESS_KEY, before, json)).await.map_err(|error| error_chain(&error))? {
+async fn note(kv: &Kv, before: Revision, progress: &Progress) -> Result<Revision, FollowError> {
+    let json = serde_json::to_vec(progress)?;
+    match kv.txn(&Txn::put_if(PROGRESS_KEY, before, json)).await? {
         TxnReply::Done(revision) => Ok(revision),
-        _ => Err("another node has stored events about settings".to_owned()),
+        _ => Err(FollowError::Superseded),
     }
 }
 

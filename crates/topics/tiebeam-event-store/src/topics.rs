@@ -62,6 +62,15 @@ impl Source {
     }
 }
 
+/// Why the partition of a source is unknown.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LookUpError {
+    #[error("{}", error_chain(.0))]
+    Catalog(#[from] TopicError),
+    #[error("topic has no partition")]
+    NoPartition,
+}
+
 /// The topics of events. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct EventTopics {
@@ -104,7 +113,7 @@ impl EventTopics {
     }
 
     /// Returns the partition of `source`. Waits for cluster version 3, and creates the topic if necessary.
-    pub(crate) async fn partition(&self, source: Source) -> Result<PartitionMeta, String> {
+    pub(crate) async fn partition(&self, source: Source) -> Result<PartitionMeta, LookUpError> {
         match self.known(source) {
             Some(partition) => Ok(partition),
             None => self.look_up(source).await,
@@ -112,19 +121,19 @@ impl EventTopics {
     }
 
     /// As [`Self::partition`], but asks the catalog again. A recovery of the key store may have lost the topic.
-    pub(crate) async fn look_up(&self, source: Source) -> Result<PartitionMeta, String> {
+    pub(crate) async fn look_up(&self, source: Source) -> Result<PartitionMeta, LookUpError> {
         self.wait_until_enabled().await;
         let mut found = self.client.find(source.topic()).await;
         if let Err(TopicError::NotFound(name)) = found {
             let topic = NewTopic { name, partitions: 1, replicas: None, retention: source.default_retention() };
             // With the cluster's time, a node whose clock is wrong has no influence on retention.
             let settings = SettingChanges::new().set("message.timestamp.type", "LogAppendTime");
-            self.client.admin().create_internal(topic, settings).await.map_err(|error| error_chain(&error))?;
+            self.client.admin().create_internal(topic, settings).await?;
             found = self.client.find(source.topic()).await;
         }
 
-        let first = found.map_err(|error| error_chain(&error))?.partitions.into_iter().next();
-        let partition = first.ok_or("topic has no partition")?;
+        let first = found?.partitions.into_iter().next();
+        let partition = first.ok_or(LookUpError::NoPartition)?;
         lock(&self.known)[source as usize] = Some(partition.clone());
         Ok(partition)
     }

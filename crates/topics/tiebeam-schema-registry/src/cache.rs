@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use tiebeam_api::SCHEMAS_PREFIX;
 use tiebeam_kv::{Epoch, Keys, Kv};
-use tiebeam_schemas::{InvalidSchema, Schema, Source, schema_id};
+use tiebeam_schemas::{InvalidSchema, Mismatch, Schema, Source, schema_id};
 use tiebeam_topics::schema::{SchemaError, SchemaSource};
 use tiebeam_wire::Instant;
 use tiebeam_world::{error_chain, lock, now};
@@ -169,9 +169,9 @@ impl SchemaCache {
     }
 
     /// The inner error says why `json` doesn't match the latest version.
-    async fn encode_latest(&self, subject: &str, json: Bytes) -> Result<Result<Bytes, String>, Error> {
+    async fn encode_latest(&self, subject: &str, json: Bytes) -> Result<Result<Bytes, Rejection>, Error> {
         let Some(id) = self.find_version(subject, Wanted::Latest).await? else {
-            return Ok(Err("the subject has no version; hint: register one with tiebeam schema apply".to_owned()));
+            return Ok(Err(Rejection::NoVersion));
         };
         let encoded = self.encode_with(id, json.clone()).await?;
         // The JSON may be meant for a version that was registered a moment ago.
@@ -183,20 +183,20 @@ impl SchemaCache {
         Ok(encoded)
     }
 
-    async fn encode_with(&self, id: u32, json: Bytes) -> Result<Result<Bytes, String>, Error> {
+    async fn encode_with(&self, id: u32, json: Bytes) -> Result<Result<Bytes, Rejection>, Error> {
         let parsed = self.get(id).await?;
         let is_small = json.len() <= INLINE_BYTES_MAX;
         let encode = move || parsed.schema.encode(id, &json);
         let encoded = if is_small { encode() } else { blocking(encode).await? };
-        Ok(encoded.map(Bytes::from).map_err(|mismatch| format!("schema {id}: {mismatch}")))
+        Ok(encoded.map(Bytes::from).map_err(|cause| Rejection::Mismatch { id, cause }))
     }
 
     /// The inner error says why `data` doesn't match.
-    async fn validate(&self, subject: &str, data: &[u8]) -> Result<Result<(), String>, Error> {
+    async fn validate(&self, subject: &str, data: &[u8]) -> Result<Result<(), Rejection>, Error> {
         let id = match schema_id(data) {
             Ok(id) if self.has_version(subject, id).await? => id,
-            Ok(id) => return Ok(Err(format!("schema {id} is not one of its versions"))),
-            Err(mismatch) => return Ok(Err(mismatch.to_string())),
+            Ok(id) => return Ok(Err(Rejection::OtherSchema { id })),
+            Err(mismatch) => return Ok(Err(Rejection::NoSchemaId(mismatch))),
         };
 
         let parsed = self.get(id).await?;
@@ -206,7 +206,7 @@ impl SchemaCache {
             let data = data.to_vec();
             blocking(move || parsed.schema.validate(&data)).await?
         };
-        Ok(validated.map_err(|mismatch| format!("schema {id}: {mismatch}")))
+        Ok(validated.map_err(|cause| Rejection::Mismatch { id, cause }))
     }
 
     /// Returns the keys from that of the missing `id` to the next one that exists. The key of the last id follows all ids.
@@ -252,11 +252,25 @@ impl SchemaCache {
     }
 }
 
+/// Why a subject doesn't take a record.
+#[derive(Debug, thiserror::Error)]
+enum Rejection {
+    #[error("the subject has no version; hint: register one with tiebeam schema apply")]
+    NoVersion,
+    /// The record doesn't begin with the id of a schema.
+    #[error(transparent)]
+    NoSchemaId(Mismatch),
+    #[error("schema {id} is not one of its versions")]
+    OtherSchema { id: u32 },
+    #[error("schema {id}: {cause}")]
+    Mismatch { id: u32, cause: Mismatch },
+}
+
 impl SchemaSource for SchemaCache {
     fn check<'a>(&'a self, subject: &'a str, data: &'a [u8]) -> BoxFuture<'a, Result<(), SchemaError>> {
         Box::pin(async move {
             let validated = self.validate(subject, data).await.map_err(|why| SchemaError::Unavailable(why.to_string()));
-            validated?.map_err(|reason| SchemaError::Mismatch { subject: subject.to_owned(), reason })
+            validated?.map_err(|why| SchemaError::Mismatch { subject: subject.to_owned(), reason: why.to_string() })
         })
     }
 
@@ -264,7 +278,7 @@ impl SchemaSource for SchemaCache {
         Box::pin(async move {
             let encoded =
                 self.encode_latest(subject, json).await.map_err(|why| SchemaError::Unavailable(why.to_string()));
-            encoded?.map_err(|reason| SchemaError::Mismatch { subject: subject.to_owned(), reason })
+            encoded?.map_err(|why| SchemaError::Mismatch { subject: subject.to_owned(), reason: why.to_string() })
         })
     }
 

@@ -6,6 +6,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::json;
 use tiebeam_admin::{Problem, SubjectRefused};
 use tiebeam_kv::KvError;
+use tiebeam_schemas::UnknownCompatibility;
 use tiebeam_world::error_chain;
 
 #[derive(Debug, thiserror::Error)]
@@ -31,7 +32,7 @@ pub(crate) enum Error {
     #[error("a version is a number from 1, or latest")]
     InvalidVersion,
     #[error("{0}")]
-    InvalidCompatibility(String),
+    InvalidCompatibility(UnknownCompatibility),
     #[error("there is no mode {0:?}, expected READWRITE, READONLY or IMPORT")]
     InvalidMode(String),
     #[error("{0}")]

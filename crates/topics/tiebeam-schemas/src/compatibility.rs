@@ -59,12 +59,18 @@ impl fmt::Display for Compatibility {
     }
 }
 
-/// Reads a name of Confluent's API, in any case. The error lists the names.
-impl FromStr for Compatibility {
-    type Err = String;
+/// A text names no level of [`Compatibility`]. The message lists the names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("compatibility must be one of {}", NAMES.map(|(_, name)| name).join(", "))]
+#[non_exhaustive]
+pub struct UnknownCompatibility;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+/// Reads a name of Confluent's API, in any case.
+impl FromStr for Compatibility {
+    type Err = UnknownCompatibility;
+
+    fn from_str(text: &str) -> Result<Self, UnknownCompatibility> {
         let found = NAMES.iter().find(|(_, name)| name.eq_ignore_ascii_case(text)).map(|(level, _)| *level);
-        found.ok_or_else(|| format!("compatibility must be one of {}", NAMES.map(|(_, name)| name).join(", ")))
+        found.ok_or(UnknownCompatibility)
     }
 }

@@ -15,7 +15,7 @@ mod protobuf;
 mod schema;
 mod source;
 
-pub use compatibility::Compatibility;
+pub use compatibility::{Compatibility, UnknownCompatibility};
 pub use error::{InvalidSchema, Mismatch};
 pub use schema::{Schema, schema_id};
 pub use source::{Format, Source};

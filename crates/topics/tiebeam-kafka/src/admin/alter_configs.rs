@@ -211,7 +211,10 @@ fn change_for_group(settings: &mut GroupSettings, config: &AlterableConfig) -> R
     let refused = |reason| (ResponseError::InvalidConfig, reason);
     let setting = GroupSetting::ALL.into_iter().find(|setting| setting.name() == name);
     match (config.config_operation, setting, config.value.as_deref()) {
-        (SET, Some(setting), Some(value)) => _ = settings.0.insert(setting, setting.parse(value).map_err(refused)?),
+        (SET, Some(setting), Some(value)) => {
+            let value = setting.parse(value).map_err(|error| refused(error.to_string()))?;
+            settings.0.insert(setting, value);
+        }
         (DELETE, Some(setting), _) | (SET, Some(setting), None) => _ = settings.0.remove(&setting),
         (APPEND | SUBTRACT, Some(_), _) => return Err(refused(format!("{name} is no list"))),
         (SET | DELETE | APPEND | SUBTRACT, None, _) => {

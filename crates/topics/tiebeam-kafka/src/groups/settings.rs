@@ -27,6 +27,16 @@ pub(crate) enum GroupSetting {
     HeartbeatInterval,
 }
 
+/// A client has sent a value that a setting can't have.
+#[derive(Debug, thiserror::Error)]
+#[error("{name} is {text:?}: expected {min} to {max}")]
+pub(crate) struct InvalidGroupSetting {
+    name: &'static str,
+    text: String,
+    min: u32,
+    max: u32,
+}
+
 impl GroupSetting {
     pub(crate) const ALL: [Self; 2] = [Self::HeartbeatInterval, Self::SessionTimeout];
 
@@ -52,12 +62,12 @@ impl GroupSetting {
         }
     }
 
-    /// Reads a value. The error is a message for the client.
-    pub(crate) fn parse(self, text: &str) -> Result<u32, String> {
+    /// Reads a value in milliseconds.
+    pub(crate) fn parse(self, text: &str) -> Result<u32, InvalidGroupSetting> {
         let name = self.name();
         let range = self.range();
         let value = text.trim().parse().ok().filter(|value| range.contains(value));
-        value.ok_or_else(|| format!("{name} is {text:?}: expected {} to {}", range.start(), range.end()))
+        value.ok_or_else(|| InvalidGroupSetting { name, text: text.to_owned(), min: *range.start(), max: *range.end() })
     }
 }
 

@@ -10,14 +10,14 @@ use crate::error::Mismatch;
 const DEPTH_MAX: usize = 100;
 
 pub(super) fn message(descriptor: &MessageDescriptor, mut bytes: &[u8]) -> Result<(), Mismatch> {
-    fields(descriptor, &mut bytes, None, 0).map_err(Mismatch::new)
+    fields(descriptor, &mut bytes, None, 0)
 }
 
 /// Reads fields up to the end of `bytes`, or to that of the `group` with this number.
-fn fields(message: &MessageDescriptor, bytes: &mut &[u8], group: Option<u32>, depth: usize) -> Result<(), String> {
+fn fields(message: &MessageDescriptor, bytes: &mut &[u8], group: Option<u32>, depth: usize) -> Result<(), Mismatch> {
     let name = message.full_name();
     if depth > DEPTH_MAX {
-        return Err(format!("message {name} is nested more than {DEPTH_MAX} deep"));
+        return Err(Mismatch::new(format!("message {name} is nested more than {DEPTH_MAX} deep")));
     }
 
     let mut missing = Vec::new();
@@ -26,7 +26,7 @@ fn fields(message: &MessageDescriptor, bytes: &mut &[u8], group: Option<u32>, de
     }
 
     while !bytes.is_empty() || group.is_some() {
-        let (number, wire_type) = decode_key(bytes).map_err(|_| format!("message {name} is damaged"))?;
+        let (number, wire_type) = decode_key(bytes).map_err(|_| Mismatch::new(format!("message {name} is damaged")))?;
         if wire_type == WireType::EndGroup && group == Some(number) {
             break;
         }
@@ -36,10 +36,13 @@ fn fields(message: &MessageDescriptor, bytes: &mut &[u8], group: Option<u32>, de
         let extension = || message.get_extension(number);
         let declared = field.as_ref().map(|field| (field.kind(), field.is_list(), field.is_group()));
         let declared = declared.or_else(|| extension().map(|field| (field.kind(), field.is_list(), field.is_group())));
-        let (kind, is_list, is_group) = declared.ok_or_else(|| format!("message {name} has no field {number}"))?;
+        let (kind, is_list, is_group) =
+            declared.ok_or_else(|| Mismatch::new(format!("message {name} has no field {number}")))?;
 
-        let wrong =
-            || format!("field {name}.{} has no valid {kind:?}", field.as_ref().map_or("?", |field| field.name()));
+        let wrong = || {
+            let field_name = field.as_ref().map_or("?", |field| field.name());
+            Mismatch::new(format!("field {name}.{field_name} has no valid {kind:?}"))
+        };
         match (&kind, wire_type) {
             (Kind::Message(child), WireType::StartGroup) if is_group => fields(child, bytes, Some(number), depth + 1)?,
             (Kind::Message(child), WireType::LengthDelimited) if !is_group => {
@@ -49,7 +52,10 @@ fn fields(message: &MessageDescriptor, bytes: &mut &[u8], group: Option<u32>, de
         }
     }
 
-    missing.first().map_or(Ok(()), |field| Err(format!("required field {} is missing", field.full_name())))
+    match missing.first() {
+        Some(field) => Err(Mismatch::new(format!("required field {} is missing", field.full_name()))),
+        None => Ok(()),
+    }
 }
 
 /// Skips a value that is no message, or the packed values of a list.
