@@ -33,6 +33,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tower::ServiceExt as _;
+use tracing::Instrument as _;
 
 use crate::drain::{DRAIN_TIME_MAX, Drain, STOPPING};
 use crate::problem::refused;
@@ -184,16 +185,20 @@ impl Connections {
         let _ = stream.set_nodelay(true);
 
         if self.drain().has_begun() {
+            tracing::debug!(%from, "HTTP connection refused: the node is stopping");
             return self.turn_away(stream, from, STOPPING.to_owned());
         }
         if let Some(slot) = self.acquire_slot() {
-            drop(tiebeam_world::spawn("admin.connection", serve(stream, from, router.clone(), slot)));
+            let span = tracing::debug_span!("connection", address = %from);
+            drop(tiebeam_world::spawn("admin.connection", serve(stream, from, router.clone(), slot).instrument(span)));
             return;
         }
 
         let max = self.0.limit.max();
         if self.0.refused.fetch_add(1, Ordering::Relaxed) == 0 {
             tracing::warn!(max, "HTTP connection refused: all others are busy with requests");
+        } else {
+            tracing::debug!(%from, max, "another HTTP connection refused: all others are busy with requests");
         }
         let reason = format!("all {max} HTTP connections of this node are busy; hint: close some, or try again later");
         self.turn_away(stream, from, reason);
@@ -252,6 +257,7 @@ impl Eviction for LongestIdle {
     }
 
     fn close(connection: Connection) {
+        tracing::debug!("closing the HTTP connection that was idle for longest, to make room for a new one");
         connection.close.notify_one();
     }
 }
@@ -350,6 +356,7 @@ fn answer_requests(
                 } else if active_request.admit(&mut request) {
                     router.oneshot(request).await
                 } else {
+                    tracing::debug!(%from, "call of a service refused: such calls have their share of the connections");
                     let reason = "calls of services have three quarters of this address's connections, their limit; \
                                   hint: use the listener for services";
                     Ok(last_answer(StatusCode::SERVICE_UNAVAILABLE, reason))
@@ -368,7 +375,7 @@ fn answer_requests(
                 let stream = Pin::into_inner(connection).into_parts().map(|parts| parts.io.into_inner());
                 match stream {
                     Some(stream) if ended.is_ok() => linger(stream, &slot).await,
-                    Some(_) => {}
+                    Some(_) => tracing::debug!(%from, ?ended, "HTTP connection broke, was silent, or sent invalid HTTP"),
                     None => hold_while_upgraded(&slot, &upgrades).await,
                 }
                 return;
@@ -379,7 +386,9 @@ fn answer_requests(
         };
 
         connection.as_mut().graceful_shutdown();
-        let _ = tiebeam_world::timeout(time_left, connection).await;
+        if tiebeam_world::timeout(time_left, connection).await.is_err() {
+            tracing::debug!(%from, waited = ?time_left, "closing HTTP connection is cut: its request hasn't ended");
+        }
     })
 }
 

@@ -78,6 +78,7 @@ impl Endpoint {
             Some(actor) => self.services.register(spec, &self.system.addr::<Supervisor>(actor)).map(|()| None)?,
             None => Some(self.services.register_guarded(spec)?),
         };
+        tracing::debug!(deployment = service, instance = id, version, "instance is registered, and gets calls");
         let name = (service.to_owned(), id.to_owned());
         endpoints.insert(name.clone(), Arc::clone(&self.instance));
         self.registered = Some((name, guard));
@@ -90,8 +91,9 @@ impl Endpoint {
             && let Some(actor) = self.instance.backend.actor
         {
             let spec = self.spec(service, id, version);
-            // After an error it stays registered as before.
-            let _ = self.services.register(spec, &self.system.addr::<Supervisor>(actor));
+            if let Err(error) = self.services.register(spec, &self.system.addr::<Supervisor>(actor)) {
+                tracing::debug!(deployment = service, instance = id, %error, "instance stays registered with its old version");
+            }
         }
     }
 
@@ -103,6 +105,7 @@ impl Endpoint {
         if endpoints.get(&name).is_some_and(|instance| Arc::ptr_eq(instance, &self.instance)) {
             endpoints.remove(&name);
             let (service, id) = &name;
+            tracing::debug!(deployment = service, instance = id, "instance is deregistered, and gets no further calls");
             self.services.deregister(service, id);
         }
     }

@@ -100,6 +100,7 @@ impl ServiceListener {
 
     /// Sends clients to other nodes, but still serves them: its health fails, and its addresses are withdrawn.
     pub fn begin_stop(&self) {
+        tracing::debug!("node is about to stop, so the listener for services sends its clients elsewhere");
         self.state.phase.send_replace(Phase::Leaving);
     }
 
@@ -108,6 +109,10 @@ impl ServiceListener {
     pub fn finish_answers(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let connections = &self.state.connections;
+            tracing::debug!(
+                open = connections.count(),
+                "closing the ports for services, and waiting for their connections"
+            );
             lock(&self.sockets).clear();
             self.state.phase.send_replace(Phase::Closed);
             connections.end_keep_alive();

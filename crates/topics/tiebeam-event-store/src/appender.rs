@@ -81,7 +81,9 @@ impl Appender {
                 Err(error) => error,
             };
 
-            tiebeam_world::sleep(RETRY_PAUSE.delay(failures, tiebeam_world::random())).await;
+            let pause = RETRY_PAUSE.delay(failures, tiebeam_world::random());
+            tracing::debug!(topic = self.source.topic(), failures, ?pause, %error, "events aren't stored, retrying");
+            tiebeam_world::sleep(pause).await;
             failures = failures.saturating_add(1);
             if failures == ATTEMPTS_UNTIL_WARNING {
                 tracing::warn!(
@@ -92,7 +94,9 @@ impl Appender {
             }
             if failures.is_multiple_of(ATTEMPTS_UNTIL_WARNING) {
                 // After an error the next attempt uses the known partition.
-                let _ = self.topics.look_up(self.source).await;
+                if let Err(error) = self.topics.look_up(self.source).await {
+                    tracing::debug!(topic = self.source.topic(), %error, "topic of events can't be looked up again");
+                }
             }
         }
     }
@@ -133,7 +137,10 @@ impl Appender {
         let name = format!("{TEMPORARY_PREFIX}events/{:016x}", self.stream);
         let reply = self.topics.client().open_producer(partition, name, tiebeam_world::random(), ATTEMPT_TIMEOUT).await;
         match reply.map_err(|reason| AppendError::NoAnswer { reason })? {
-            OpenReply::Opened(producer) => Ok(producer),
+            OpenReply::Opened(producer) => {
+                tracing::debug!(topic = self.source.topic(), stored = producer.appended, "producer of events is open");
+                Ok(producer)
+            }
             OpenReply::Refused { reason } => Err(AppendError::Refused { reason }),
         }
     }

@@ -98,6 +98,7 @@ impl Replicas {
             let Some(group) = (self.find)(source.topic()) else {
                 absences = absences.saturating_add(1);
                 if absences == ABSENCES_MAX {
+                    tracing::debug!(topic = source.topic(), "removing the index of events: this node holds no replica");
                     let index = Arc::clone(index);
                     let _ = tiebeam_world::blocking(move || index.retain(0..0)).await;
                 }

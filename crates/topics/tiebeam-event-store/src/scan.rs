@@ -69,6 +69,12 @@ impl Scan {
         };
         let end = tiebeam_world::timeout(LEADER_TIMEOUT, Box::pin(ask_leader)).await.ok().and_then(Result::ok);
         let end = end.map(|extent| extent.end.get());
+        if end.is_none() {
+            tracing::debug!(
+                topic = source.topic(),
+                "no leader names the end of the events, reading any replica as it is"
+            );
+        }
         if let Some((position, end)) = position.zip(end).filter(|(position, end)| position > end) {
             return Err(QueryError::Invalid(format!(
                 "cursor is at offset {position} of {}, which ends at {end}; hint: it may be from another cluster",
@@ -177,6 +183,7 @@ impl Scan {
                     Ok(_) => reason = format!("the replica on node {node} is behind"),
                     Err(error) => reason = error,
                 }
+                tracing::debug!(topic = self.source.topic(), %node, attempt, reason, "replica gives no events, trying the next one");
             }
 
             let now = tiebeam_world::now();

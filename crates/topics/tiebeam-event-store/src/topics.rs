@@ -125,6 +125,7 @@ impl EventTopics {
         self.wait_until_enabled().await;
         let mut found = self.client.find(source.topic()).await;
         if let Err(TopicError::NotFound(name)) = found {
+            tracing::debug!(topic = name, "topic of events doesn't exist, creating it");
             let topic = NewTopic { name, partitions: 1, replicas: None, retention: source.default_retention() };
             // With the cluster's time, a node whose clock is wrong has no influence on retention.
             let settings = SettingChanges::new().set("message.timestamp.type", "LogAppendTime");

@@ -67,6 +67,9 @@ impl Writer {
             {
                 tracing::warn!(%error, "spool of events can't be written: a crash would lose waiting events");
             }
+            if is_failing && saved.is_ok() {
+                tracing::debug!("spool of events can be written again");
+            }
             is_failing = saved.is_err();
 
             let arrived = self.recorder.cluster_buffer().wait();
@@ -156,6 +159,10 @@ impl Writer {
             );
             let writing = Box::pin(join3(self.spool(), self.write_cluster_events(), self.write_user_events()));
             tokio::select! { biased; _ = flushed => {}, _ = writing => {} }
+        } else {
+            tracing::debug!(
+                "stopping without storing the waiting events: the cluster has no majority, or no events yet"
+            );
         }
 
         let counts = users.counts();

@@ -276,6 +276,7 @@ impl ClassicGroup {
             return Err(ResponseError::UnknownMemberId);
         }
 
+        tracing::debug!(member = id, "member leaves its group");
         self.remove(now, &id);
         Ok(())
     }
@@ -323,6 +324,10 @@ impl ClassicGroup {
             let late = self.members.iter().filter(|(_, member)| member.syncing.is_none());
             let late: Vec<String> = late.map(|(id, _)| id.clone()).collect();
             for id in &late {
+                tracing::debug!(
+                    member = id,
+                    "member removed from its group: it hasn't asked for its assignment in time"
+                );
                 self.remove(now, id);
             }
             // All remaining members wait for an assignment, so the leader must be among the removed ones.

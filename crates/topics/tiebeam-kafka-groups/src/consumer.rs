@@ -211,6 +211,11 @@ impl ConsumerGroup {
         for (member, target) in members.into_iter().zip(targets) {
             member.target = target;
         }
+        tracing::debug!(
+            epoch = self.epoch,
+            assignor = assignor.name(),
+            "members or topics have changed, so partitions are assigned anew"
+        );
 
         self.assignment_epoch = self.epoch;
         self.is_changed = true;

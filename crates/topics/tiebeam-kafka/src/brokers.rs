@@ -96,6 +96,7 @@ impl Brokers {
     pub(crate) fn register(&self) {
         let mut offer = lock(&self.offer);
         if matches!(*offer, Offer::Withdrawn { .. }) {
+            tracing::debug!(address = %self.me, "offering this node as a broker");
             let spec = InstanceSpec::new(SERVICE, self.me().to_string()).metadata(ADVERTISED, self.me.to_string());
             let registration = self.cluster.services().register_guarded(spec).inspect_err(|error| {
                 tracing::warn!(%error, "broker can't be registered, so other nodes don't advertise it");
@@ -106,7 +107,10 @@ impl Brokers {
 
     /// Stops offering this node, unless its clients have nowhere else to go.
     pub(crate) fn withdraw(&self) {
-        if !lock(&self.known).is_empty() {
+        if lock(&self.known).is_empty() {
+            tracing::debug!("this broker doesn't withdraw: it knows no other one for its clients");
+        } else {
+            tracing::debug!("withdrawing this broker from the metadata of the others");
             *lock(&self.offer) = Offer::Withdrawn { since: now() };
         }
     }

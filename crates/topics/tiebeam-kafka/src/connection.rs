@@ -182,6 +182,7 @@ async fn run(
             connection.exchange_bare_messages(&mut writer, &mut session, broker).await?;
         }
         if !pause.is_zero() {
+            tracing::debug!(%from, ?pause, "pausing a Kafka client: it exceeds its quota");
             broker.counters.count_throttled(pause);
             tiebeam_world::sleep(pause).await;
         }
@@ -222,6 +223,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         self.frames.set_bytes_max(if session.identity().is_some() { REQUEST_BYTES_MAX } else { SIGN_IN_BYTES_MAX });
         let time_left = self.closes_at.map_or(IDLE_TIMEOUT, |at| at.since(tiebeam_world::now()));
         if time_left.is_zero() {
+            tracing::debug!("closing a Kafka connection: its client was referred to other brokers");
             return Ok(None);
         }
         if let Some(frame) = self.queue.pop_front() {
@@ -233,7 +235,10 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         tokio::select! {
             biased;
             () = stopped(&mut self.is_stopping) => Ok(None),
-            read = tiebeam_world::timeout(time_left, self.frames.next()) => read.unwrap_or(Ok(None)),
+            read = tiebeam_world::timeout(time_left, self.frames.next()) => read.unwrap_or_else(|_| {
+                tracing::debug!(waited = ?time_left, "closing a Kafka connection: no request has come");
+                Ok(None)
+            }),
         }
     }
 

@@ -203,6 +203,7 @@ impl Broker {
             ResponseError::NotLeaderOrFollower
         })?;
         if reader.trimmed().is_some() {
+            tracing::debug!(group = %partition.group, offset, "fetch refused: the records at its offset were deleted");
             return Err(ResponseError::OffsetOutOfRange);
         }
 
@@ -211,6 +212,7 @@ impl Broker {
             // The replica may only lag behind, so the offset can still be valid.
             let extent = self.topics.extent(partition).await.map_err(|_| ResponseError::NotLeaderOrFollower)?;
             if from > extent.end {
+                tracing::debug!(group = %partition.group, offset, end = %extent.end, "fetch refused: its offset is beyond the end");
                 return Err(ResponseError::OffsetOutOfRange);
             }
         }

@@ -87,6 +87,7 @@ impl Broker {
         permissions: &Permissions,
     ) -> JoinGroupResponse {
         let member = request.member_id.clone();
+        let group = request.group_id.clone();
         let joined = async {
             let refusal = |code| (code, String::new());
             check_group_not_internal(&request.group_id).map_err(refusal)?;
@@ -101,6 +102,7 @@ impl Broker {
             Ok(joined) => joined_answer(joined),
             Err((code, id)) => {
                 let member = if id.is_empty() { member } else { StrBytes::from_string(id) };
+                tracing::debug!(group = &**group, member = &*member, ?code, "join of a Kafka client refused");
                 let answer = JoinGroupResponse::default().with_error_code(code.code()).with_member_id(member);
                 // Before version 7, the name can't be null.
                 let empty_name = (version < 7).then(StrBytes::default);
@@ -162,6 +164,7 @@ impl Broker {
         if (SESSION_TIMEOUT_MIN..=SESSION_TIMEOUT_MAX).contains(&session) {
             Ok(())
         } else {
+            tracing::debug!(group, ?session, "member refused: its session timeout is out of range");
             Err(ResponseError::InvalidSessionTimeout)
         }
     }
@@ -195,7 +198,10 @@ impl Broker {
                 let answer = answer.with_protocol_type(Some(StrBytes::from_string(synced.protocol_type)));
                 answer.with_protocol_name(Some(StrBytes::from_string(synced.protocol)))
             }
-            Err(code) => answer.with_error_code(code.code()),
+            Err(code) => {
+                tracing::debug!(group, member = caller.member, ?code, "member of a group gets no assignment");
+                answer.with_error_code(code.code())
+            }
         }
     }
 
@@ -222,7 +228,17 @@ impl Broker {
             self.before_answer(&hosted, withheld.as_ref().err()).await?;
             self.check_still_offline(&withheld?).await
         };
-        HeartbeatResponse::default().with_error_code(code(result.await))
+
+        let result = result.await;
+        if let Err(code) = result {
+            tracing::debug!(
+                group = &**request.group_id,
+                member = caller.member,
+                ?code,
+                "heartbeat of a Kafka client refused"
+            );
+        }
+        HeartbeatResponse::default().with_error_code(code(result))
     }
 
     pub(crate) async fn leave_group(&self, request: LeaveGroupRequest, version: i16) -> LeaveGroupResponse {

@@ -265,6 +265,7 @@ impl Broker {
 
             let node = self.coordinator_of(key);
             let Some(Advertised { host, port }) = brokers.get(&node).cloned() else {
+                tracing::debug!(key = &**key, %node, "no coordinator is named: its broker can't be reached");
                 let code = ResponseError::CoordinatorNotAvailable.code();
                 return coordinator.with_error_code(code).with_node_id(BrokerId(-1)).with_port(-1);
             };

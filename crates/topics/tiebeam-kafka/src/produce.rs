@@ -196,6 +196,8 @@ impl Broker {
                 .with_log_append_time_ms(stored.append_time_ms.unwrap_or(-1))
                 .with_log_start_offset(stored.start.map_or(-1, |start| start.get() as i64)),
             Err(Failure { code, reason, rejected }) => {
+                tracing::debug!(topic, partition, ?code, "records of a Kafka client are not acknowledged");
+
                 // A client that repeats an invalid batch without end must not flood the log.
                 if let Some(reason) = &reason
                     && self.counters.count_refused_batch().is_multiple_of(1_000)
@@ -260,11 +262,15 @@ impl Broker {
     ) -> Result<WritablePartition<'a>, ResponseError> {
         let (meta, settings) = self.partition_and_settings(name.topic, name.index).await?;
         if self.topics.is_offline(&meta).await {
+            tracing::debug!(topic = name.topic, partition = name.index, "records refused: the partition is offline");
             return Err(ResponseError::NotLeaderOrFollower);
         }
 
         // Append times and the limits of timestamps need the time of the cores.
-        self.clock.timestamp_ms(timeout).await.ok_or(ResponseError::RequestTimedOut)?;
+        if self.clock.timestamp_ms(timeout).await.is_none() {
+            tracing::debug!(topic = name.topic, partition = name.index, "records refused: the cores' time is unknown");
+            return Err(ResponseError::RequestTimedOut);
+        }
         Ok(WritablePartition { name, meta, settings })
     }
 
@@ -310,6 +316,10 @@ impl Broker {
         // The coordinator was asked about the first one only. Nobody would end the transaction of another producer.
         let has_other_producer = |batch: &EncodedBatch| batch.producer().map(producer_of) != first_producer;
         if kind == Kind::Transaction && batches.iter().any(has_other_producer) {
+            tracing::debug!(
+                topic = partition.name.topic,
+                "records of a transaction refused: they have several producers"
+            );
             return Err(ResponseError::InvalidRecord.into());
         }
 
@@ -375,7 +385,10 @@ impl Broker {
             match Box::pin(self.forward_with_others(turn, writable, produce, batch.clone(), timeout)).await {
                 Forwarded::Answered(reply) => return produce_result(reply, batch.append_time_ms()),
                 // The leader can't deduplicate it. Only the producer may retry.
-                Forwarded::Unknown if batch.producer().is_none() => return Err(ResponseError::RequestTimedOut.into()),
+                Forwarded::Unknown if batch.producer().is_none() => {
+                    tracing::debug!(group = %partition.group, "outcome of a forwarded batch is unknown, and it can't be repeated");
+                    return Err(ResponseError::RequestTimedOut.into());
+                }
                 Forwarded::Unknown | Forwarded::NotAppended => turn.wait_for_outcome().await,
             }
 
@@ -404,6 +417,7 @@ impl Broker {
                 Some(reply) => return produce_result(reply, batch.append_time_ms()),
                 // The next leader may have the batch, and can't deduplicate it. Only the producer may retry.
                 None if is_appended && batch.producer().is_none() => {
+                    tracing::debug!(group = %partition.group, "leadership was lost after an append that can't be repeated");
                     // Wait up to 5 s for that leader. A deleted topic gets none, and the caller notices that meanwhile.
                     drop(tiebeam_world::timeout(left(), Box::pin(self.topics.extent(partition))).await);
                     return Err(ResponseError::RequestTimedOut.into());
@@ -544,6 +558,7 @@ impl Broker {
             match self.append_at_once(partition, first, command, timeout).await {
                 // An attempt before the cluster's upgrade may have stored some of them.
                 Err(failure) if failure.code == ResponseError::OutOfOrderSequenceNumber && first.len() > 1 => {
+                    tracing::debug!(group = %partition.group, "batches are out of order, appending them one by one");
                     count_max = 1;
                 }
                 stored => {
@@ -592,6 +607,7 @@ impl Broker {
             match reply.map_err(no_answer)? {
                 // The partition may have forgotten an idle producer when it reached its limit.
                 AppendReply::Fenced { .. } if !has_reopened => {
+                    tracing::debug!(group = %partition.group, producer = client.id, "producer is fenced, opening it again");
                     has_reopened = true;
                     self.producers.forget(partition, client);
                 }

@@ -18,6 +18,7 @@ use tiebeam_topics::kafka::ReplicaAdmin;
 use tiebeam_world::TaskGuard;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
+use tracing::Instrument as _;
 
 use crate::broker::Broker;
 use crate::brokers::Advertised;
@@ -170,6 +171,7 @@ impl Server {
     /// Reads no further request, and waits up to 5 s until those that were read are answered. A connection whose client
     /// only waits for records or for its group is closed at once.
     pub async fn finish_answers(&self) {
+        tracing::debug!("Kafka's listener stops, and finishes the answers that it has begun");
         let is_stopping = &self.broker.is_stopping;
         is_stopping.send_replace(true);
         self.broker.brokers.withdraw();
@@ -218,13 +220,15 @@ fn serve(stream: TcpStream, from: SocketAddr, broker: Arc<Broker>, slot: Slot, m
     // Answers are written whole, so Nagle's algorithm would only delay them.
     let _ = stream.set_nodelay(true);
     let mut disconnects = broker.disconnects.subscribe();
-    drop(tiebeam_world::spawn("kafka.connection", async move {
+    let serving = async move {
         let _slot = slot;
         tokio::select! {
             () = connection::serve(stream, from, broker) => {}
-            // The listener was dropped.
-            _ = closed.changed() => {}
-            _ = disconnects.changed() => {}
+            _ = closed.changed() => tracing::debug!(%from, "closing a Kafka connection: the listener has ended"),
+            _ = disconnects.changed() => tracing::debug!(%from, "closing a Kafka connection: the broker has withdrawn"),
         }
-    }));
+    };
+
+    let span = tracing::debug_span!("connection", address = %from);
+    drop(tiebeam_world::spawn("kafka.connection", serving.instrument(span)));
 }

@@ -111,7 +111,10 @@ impl Tls {
             let is_new = known.as_ref() != Some(&contents);
             known = Some(contents);
             match loaded {
-                Ok(acceptor) if is_new => *lock(&self.acceptor) = acceptor,
+                Ok(acceptor) if is_new => {
+                    tracing::debug!("Kafka's listener has read its certificates, and uses them for new connections");
+                    *lock(&self.acceptor) = acceptor;
+                }
                 Err(error) if is_new => {
                     tracing::error!(error = error_chain(&error), "Kafka's listener keeps its old certificates");
                 }

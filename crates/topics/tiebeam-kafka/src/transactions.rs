@@ -57,6 +57,7 @@ impl Broker {
         version: i16,
     ) -> InitProducerIdResponse {
         let begun = self.begin_epoch(id, request).await;
+        tracing::debug!(id, result = ?begun, "transactional producer has asked for a new epoch");
         let ProducerEpoch { id, epoch } = begun.unwrap_or(ProducerEpoch { id: -1, epoch: -1 });
         let answer = InitProducerIdResponse::default().with_producer_id(ProducerId(id)).with_producer_epoch(epoch);
         answer.with_error_code(code_since(begun.map(drop), version, INIT_KNOWS_FENCED))

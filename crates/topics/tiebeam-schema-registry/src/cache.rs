@@ -152,6 +152,7 @@ impl SchemaCache {
                 Ok(Ok((stored, _))) => stored,
                 // Producers must continue while the key store has no majority.
                 _ => {
+                    tracing::debug!(subject, id, "key store doesn't answer, so the cached versions stay in use");
                     if let Some(known) = self.known().subjects.get_mut(subject) {
                         known.read_at = now();
                     }
@@ -232,6 +233,7 @@ impl SchemaCache {
                 let parsed = match self.get(id).await {
                     // A recovery or a restore has lost or skipped this id, and perhaps millions after it.
                     Err(Error::NoSchema) => {
+                        tracing::debug!(id, "schema is missing, so its records stay unconverted");
                         gap = self.gap_from(id).await?;
                         continue;
                     }

@@ -92,8 +92,10 @@ pub(crate) async fn import(
         }
 
         if registry.commit(&txn).await? {
+            tracing::debug!(subject, version = added.version, id, "schema is imported");
             return Ok(added);
         }
+        tracing::debug!(subject, "another change came before the import of a schema, trying again");
     }
     Err(Error::contended())
 }

@@ -170,6 +170,11 @@ impl Registry {
             check_room(subject, &versions)?;
             let conflicts = self.conflicts(subject, draft, &versions).await?;
             if !conflicts.is_empty() {
+                tracing::debug!(
+                    subject,
+                    conflicts = conflicts.len(),
+                    "schema refused: it is incompatible with earlier versions"
+                );
                 return Err(Error::Incompatible(conflicts));
             }
 
@@ -199,8 +204,10 @@ impl Registry {
             }
 
             if self.commit(&txn).await? {
+                tracing::debug!(subject, version = added.version, id, "schema is registered");
                 return Ok(added);
             }
+            tracing::debug!(subject, "another change came before the registration of a schema, trying again");
         }
         Err(Error::contended())
     }
@@ -269,6 +276,7 @@ impl Registry {
         }
 
         if self.commit(&Txn { compare: vec![Compare::changed(key.path(), revision)], ..Txn::of(then) }).await? {
+            tracing::debug!(subject, versions = meant.len(), is_permanent, "versions of a subject are deleted");
             Ok(meant.iter().map(|version| version.version).collect())
         } else {
             Err(Error::Unavailable("the subject was changed at the same time; hint: try again".to_owned()))

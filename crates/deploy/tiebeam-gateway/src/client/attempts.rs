@@ -61,7 +61,10 @@ impl<'a> Attempts<'a> {
             self.tried.clear();
             let until = *self.wait_deadline.get_or_insert_with(|| begun + self.client.wait_timeout);
             let waited = Box::pin(self.client.wait(until.min(self.deadline), self.refusal.clone())).await;
-            waited.map_err(|error| self.give_up(error))?;
+            if let Err(error) = waited {
+                tracing::debug!(deployment = self.client.route.service, %error, "call has found no instance");
+                return Err(self.give_up(error));
+            }
         }
     }
 
@@ -69,14 +72,22 @@ impl<'a> Attempts<'a> {
     pub(crate) fn fail(&mut self, attempt: Attempt, failure: Failure) -> Result<(), Error> {
         let Attempt { instance, selected, begun } = attempt;
         selected.report(outcome(&instance, &failure, tiebeam_world::now().since(begun)));
+
+        let deployment = &self.client.route.service;
         match failure {
             Failure::Busy(why) | Failure::Unreachable(why) => {
+                tracing::debug!(deployment, instance = %instance.id, node = %instance.node, why, "instance doesn't take the call, trying another");
                 self.refusal = Some(format!("instance {} on node {}: {why}", instance.id, instance.node.0));
             }
             failure @ Failure::Lost(_) if self.is_idempotent && self.losses.len() + 1 < LOSSES_MAX as usize => {
+                tracing::debug!(deployment, instance = %instance.id, node = %instance.node, %failure, "instance was lost during an idempotent call, repeating it");
                 self.losses.push(self.client.error(&instance, failure));
             }
-            failure => return Err(self.give_up(self.client.error(&instance, failure))),
+            failure => {
+                // Not the failure's text, which an instance may have made of the request.
+                tracing::debug!(deployment, instance = %instance.id, node = %instance.node, is_timeout = failure == Failure::Timeout, is_lost = matches!(failure, Failure::Lost(_)), "call has failed, and isn't repeated");
+                return Err(self.give_up(self.client.error(&instance, failure)));
+            }
         }
         self.tried.push(instance);
         Ok(())

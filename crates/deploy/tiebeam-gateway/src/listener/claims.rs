@@ -55,6 +55,7 @@ async fn read_and_follow(state: &State) -> Result<Infallible, KvError> {
     }
     loop {
         if state.table().is_none_or(|table| table.claims != all) {
+            tracing::debug!(deployments = all.len(), revision = ?seen, "claims have changed, routing by the new ones");
             state.set_claims(all.clone());
         }
         let batches = state.context.kv.wait_for_changes(&records, &mut seen).await?;

@@ -131,6 +131,7 @@ impl Connections {
         let own = of_service.fetch_add(1, Relaxed);
         let call = Call { all: Arc::clone(self), of_service: Arc::clone(of_service), is_endless: false };
         if own >= free.saturating_mul(OWN_PER_FREE_MAX) {
+            tracing::debug!(own, free, "call refused: its service has its share of the listener's limit");
             self.count_refusal();
             return None;
         }
@@ -187,6 +188,7 @@ impl Connections {
         for (id, entry) in open.connections_mut() {
             entry.advance();
             if entry.unused >= keep_alive + GRACE || entry.silent >= self.silence_max + GRACE {
+                tracing::debug!(?id, unused = ?entry.unused, silent = ?entry.silent, "cutting a connection: it has timed out");
                 entry.connection.cut();
             } else if entry.unused >= keep_alive {
                 entry.connection.close();
@@ -228,6 +230,7 @@ impl Eviction for LongestUnused {
     }
 
     fn close(entry: Entry) {
+        tracing::debug!(unused = ?entry.unused, "cutting an unused connection to make room for a new one");
         entry.connection.cut();
     }
 }
@@ -270,6 +273,7 @@ impl Connection {
         let watch = async move {
             revoked.await;
             if let Some(connection) = connection.upgrade() {
+                tracing::debug!("cutting a connection: its client has lost the right to the service");
                 connection.cut();
             }
         };

@@ -14,6 +14,7 @@ use tiebeam_actor::{Actor, Addr, Ctx, ExitReason};
 use tiebeam_wire::Instant;
 use tiebeam_world::{TaskGuard, lock};
 use tokio::net::{TcpListener, TcpStream};
+use tracing::Instrument as _;
 
 use super::addresses::{addresses, advertised, topic, url};
 use super::connections::Slot;
@@ -93,11 +94,15 @@ impl OpenPorts {
             let address = SocketAddr::new(host, port);
             match sockets::bind(address) {
                 Ok(listener) => {
+                    tracing::debug!(%address, deployment = %service.name, "port of a TCP service is open");
                     let task = tiebeam_world::spawn("listener.port", accept(Arc::clone(&self.state), port, listener));
                     self.accepting.insert(port, task.into_guard());
                 }
                 Err(_) if addresses(cluster, &service.name).contains(&advertised(cluster, address).to_string()) => {}
                 Err(error) => {
+                    if !failed_before.contains_key(&port) {
+                        tracing::debug!(%address, deployment = %service.name, %error, "port can't be opened, trying again");
+                    }
                     let since = failed_before.get(&port).copied().unwrap_or(now);
                     self.failing_since.insert(port, since);
                     if now.since(since) >= ANNOUNCEMENT_TIMEOUT {
@@ -132,11 +137,13 @@ impl OpenPorts {
     fn announce(&mut self, offered: BTreeSet<(String, String)>) {
         let presence = self.state.context.cluster.presence();
         for (deployment, address) in offered.difference(&self.announced) {
+            tracing::debug!(%deployment, %address, "announcing the address of a service");
             if let Err(error) = presence.topic(topic(deployment)).track(address, &self.owner, &()) {
                 tracing::warn!(%deployment, %address, %error, "address is served, but can't be looked up");
             }
         }
         for (deployment, address) in self.announced.difference(&offered) {
+            tracing::debug!(%deployment, %address, "withdrawing the address of a service");
             // A node that drains has withdrawn it already.
             let _ = presence.topic(topic(deployment)).untrack(address, &self.owner);
         }
@@ -145,13 +152,24 @@ impl OpenPorts {
 }
 
 async fn accept(state: Arc<State>, port: u16, listener: TcpListener) {
-    while let Some((client, _)) = sockets::accept(&state, &listener).await {
+    while let Some((client, from)) = sockets::accept(&state, &listener).await {
         // TCP has no other refusal than to close the connection.
-        let Some(service) = state.table().and_then(|table| table.ports.get(&port).cloned()) else { continue };
-        let Some(call) = state.connections.begin_call(&service.calls) else { continue };
-        let Some(slot) = state.connections.admit() else { continue };
+        let Some(service) = state.table().and_then(|table| table.ports.get(&port).cloned()) else {
+            tracing::debug!(%from, port, "TCP connection refused: no deployment claims the port");
+            continue;
+        };
+        let Some(call) = state.connections.begin_call(&service.calls) else {
+            tracing::debug!(%from, deployment = %service.name, "TCP connection refused: its service has too many calls");
+            continue;
+        };
+        let Some(slot) = state.connections.admit() else {
+            tracing::debug!(%from, deployment = %service.name, "TCP connection refused: all others are in use");
+            continue;
+        };
+
         slot.connection.become_tunnel(call);
-        drop(tiebeam_world::spawn("listener.tcp", relay_until_cut(service, client, slot)));
+        let span = tracing::debug_span!("connection", address = %from);
+        drop(tiebeam_world::spawn("listener.tcp", relay_until_cut(service, client, slot).instrument(span)));
     }
 }
 
@@ -167,7 +185,9 @@ async fn relay(service: &Service, client: TcpStream) {
         Ok(instance) => {
             service.tcp_connected.fetch_add(1, Ordering::Relaxed);
             // The relay passes an error on to the other side.
-            let _ = instance.relay(client).await;
+            if let Err(error) = instance.relay(client).await {
+                tracing::debug!(deployment = %service.name, %error, "TCP connection broke");
+            }
         }
         Err(error) => {
             service.tcp_failed.fetch_add(1, Ordering::Relaxed);

@@ -99,12 +99,14 @@ impl Session {
 
         let host = host(&request).ok_or_else(|| Problem::invalid("the request needs one valid header Host"))?;
         let Some(route) = table.find(host.to_str().unwrap_or_default(), request.uri().path()) else {
+            tracing::debug!(?host, "request refused: no deployment exposes its host and path");
             self.state.unrouted.fetch_add(1, Ordering::Relaxed);
             let path = request.uri().path();
             return Err(Problem::not_found(format!("no deployment exposes the path {path:?} at the host {host:?}")));
         };
 
         let Some(mut call) = self.state.connections.begin_call(&route.service.calls) else {
+            tracing::debug!(deployment = %route.service.name, "request refused: its service has too many calls");
             route.service.count_response(StatusCode::SERVICE_UNAVAILABLE);
             return Ok(overloaded(self.state.config.connections_max));
         };

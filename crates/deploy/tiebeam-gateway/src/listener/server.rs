@@ -18,6 +18,7 @@ use nix::sys::socket::{setsockopt, sockopt};
 use tiebeam_admin::{Accepted, Tls};
 use tiebeam_listener::Refusals;
 use tokio::net::TcpStream;
+use tracing::Instrument as _;
 
 use super::connections::Slot;
 use super::forwarded::{Peer, Transport};
@@ -67,8 +68,13 @@ pub(super) async fn serve(state: Arc<State>, socket: HttpSocket) {
     while let Some((stream, from)) = sockets::accept(&server.state, &socket.listener).await {
         let server = Arc::clone(&server);
         if let Some(slot) = server.state.connections.admit() {
-            drop(tiebeam_world::spawn("listener.connection", server.serve(stream, from, slot).boxed()));
+            let span = tracing::debug_span!("connection", address = %from);
+            drop(tiebeam_world::spawn(
+                "listener.connection",
+                server.serve(stream, from, slot).instrument(span).boxed(),
+            ));
         } else {
+            tracing::debug!(%from, "connection to services refused: all others are in use");
             refusals.spawn("listener.refusal", async move {
                 let _ = tiebeam_world::timeout(REFUSAL_TIMEOUT, server.refuse(stream).boxed()).await;
             });
@@ -98,7 +104,12 @@ impl Server {
         // An error means that the client has disconnected or sent invalid HTTP, or that an answer was cut.
         tokio::select! {
             biased;
-            _ = serving.as_mut() => return,
+            ended = serving.as_mut() => {
+                if let Err(error) = ended {
+                    tracing::debug!(%from, %error, "connection to services broke");
+                }
+                return;
+            }
             () = poll_fn(|cx| connection.poll_closing(cx)) => {}
         }
 
@@ -106,7 +117,7 @@ impl Server {
         tokio::select! {
             biased;
             _ = serving.as_mut() => {}
-            () = poll_fn(|cx| connection.poll_cut(cx)) => {}
+            () = poll_fn(|cx| connection.poll_cut(cx)) => tracing::debug!(%from, "connection to services is cut"),
         }
     }
 

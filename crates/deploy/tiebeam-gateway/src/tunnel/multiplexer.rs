@@ -163,8 +163,10 @@ impl Multiplexer {
         // Unlike `select!`, this polls only the future that was woken. Polling the connection takes its lock.
         let parts: [BoxFuture<'_, ()>; 2] = [Box::pin(flush), Box::pin(self.peer.drained())];
         FuturesUnordered::from_iter(parts).next().await;
-        let open = lock(&self.open).take();
-        for shared in open.unwrap_or_default().into_values() {
+
+        let open = lock(&self.open).take().unwrap_or_default();
+        tracing::debug!(tunnels = open.len(), "connection to a node has ended, and its tunnels with it");
+        for shared in open.into_values() {
             shared.end(TunnelError::Lost);
         }
     }

@@ -58,6 +58,7 @@ impl ClassicGroup {
             _ => {}
         }
 
+        tracing::debug!(member = id, is_new = !is_member, is_leader, "member joins, so its group rebalances");
         self.protocol_type.clone_from(&join.protocol_type);
         self.upsert_member(now, ticket, id, join);
         self.rebalance(now);
@@ -107,6 +108,7 @@ impl ClassicGroup {
         }
 
         let unchanged = self.wants_the_same(&member, &join);
+        tracing::debug!(old, new = id, unchanged, "static member has restarted, and its old id is fenced");
         self.members.insert(id.clone(), member);
         self.is_changed = true;
         let was_leader = self.leader == old;
@@ -202,6 +204,10 @@ impl ClassicGroup {
             return;
         }
 
+        if !self.all_joined() {
+            tracing::debug!("rebalance has timed out, and goes on without the members that haven't joined");
+        }
+
         // Static members stay until their session ends.
         self.members.retain(|_, member| member.joining.is_some() || member.instance.is_some());
         if self.members.values().all(|member| member.joining.is_none()) {
@@ -223,6 +229,12 @@ impl ClassicGroup {
         self.protocol = self.elect_protocol();
         let timeout = self.members.values().map(|member| member.rebalance_timeout).max().unwrap_or_default();
         self.state = State::Syncing { until: now + timeout };
+        tracing::debug!(
+            generation = self.generation,
+            leader = self.leader,
+            members = self.members.len(),
+            "new generation waits for the assignment of its leader"
+        );
 
         let joined: Vec<(String, Ticket)> =
             self.members.iter_mut().filter_map(|(id, member)| Some((id.clone(), member.joining.take()?))).collect();

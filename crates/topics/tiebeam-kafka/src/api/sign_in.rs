@@ -26,10 +26,12 @@ impl Request {
     pub(crate) fn answer_handshake(&self, session: &mut Session) -> Result<Option<Bytes>, ApiError> {
         let asked: SaslHandshakeRequest = self.decode()?;
         let code = if session.is_done() {
+            tracing::debug!("SASL handshake refused: the client has signed in already");
             ResponseError::IllegalSaslState.code()
         } else if session.choose(&asked.mechanism) {
             0
         } else {
+            tracing::debug!(supported = ?MECHANISMS, "SASL handshake refused: the client asks for another mechanism");
             ResponseError::UnsupportedSaslMechanism.code()
         };
         let mechanisms = MECHANISMS.into_iter().map(StrBytes::from_static_str).collect();

@@ -80,6 +80,7 @@ impl Drop for Waiting<'_> {
         if state.waiting.remove(&self.ticket).is_some()
             && let Ok(group) = state.group.classic()
         {
+            tracing::debug!(group = self.hosted.name, "client has disconnected while it waited for its group");
             group.cancel_request(now(), self.ticket);
             self.hosted.after_change(&mut state);
         }
@@ -99,6 +100,11 @@ impl HostedGroup {
 
     pub(crate) fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Returns the span that names the group in the lines of its state machine, which doesn't know that name.
+    fn span(&self) -> tracing::Span {
+        tracing::debug_span!("consumer_group", group = self.name)
     }
 
     fn state(&self) -> Result<MutexGuard<'_, State>, ResponseError> {
@@ -129,13 +135,19 @@ impl HostedGroup {
         change: impl FnOnce(&mut Group) -> Result<T, ResponseError>,
     ) -> Result<T, ResponseError> {
         let mut state = self.state()?;
-        let result = change(&mut state.group);
+        let result = self.span().in_scope(|| change(&mut state.group));
         self.after_change(&mut state);
         result
     }
 
     fn after_change(&self, state: &mut State) {
         if state.group.take_change() {
+            tracing::debug!(
+                group = self.name,
+                protocol = state.group.type_name(),
+                state = state.group.state_name(),
+                "group of Kafka's clients has changed"
+            );
             state.changes += 1;
             state.idle = None;
             self.shared.changed.notify_one();
@@ -169,7 +181,7 @@ impl HostedGroup {
     pub(super) fn tick(&self, now: Instant) -> Option<Instant> {
         let mut state = self.state().ok()?;
         if state.group.next_deadline()? <= now {
-            state.group.tick(now);
+            self.span().in_scope(|| state.group.tick(now));
             self.after_change(&mut state);
         }
         state.group.next_deadline()
@@ -238,7 +250,7 @@ impl HostedGroup {
             let mut state = self.state()?;
             state.last_ticket += 1;
             let ticket = Ticket(state.last_ticket);
-            request(&mut state.group, ticket)?;
+            self.span().in_scope(|| request(&mut state.group, ticket))?;
             state.waiting.insert(ticket, sender);
             self.after_change(&mut state);
             Waiting { hosted: self, ticket }
@@ -258,6 +270,11 @@ impl HostedGroup {
         let mut state = self.state()?;
         state.is_loaded = true;
         let Some((group, idle)) = found else { return Ok(()) };
+        tracing::debug!(
+            group = self.name,
+            state = group.state_name(),
+            "group of Kafka's clients is loaded from its keys"
+        );
         // Members are written back at once. That fences the last coordinator, which would let their sessions expire.
         state.changes = 1;
         state.stored_changes = u64::from(!group.has_members());

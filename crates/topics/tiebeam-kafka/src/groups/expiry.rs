@@ -136,6 +136,7 @@ impl Broker {
     async fn mark_idle(&self, name: &str, before: Option<Idle>, idle: Idle) -> Result<(), ResponseError> {
         let hosted = self.load_group(name).await?;
         if hosted.exists() && hosted.idle() == before && hosted.view(Group::is_unused)? {
+            tracing::debug!(group = name, since_ms = idle.since_ms, "group has no members, and is marked as idle");
             hosted.set_idle(Some(idle));
         }
         self.store_group(&hosted).await

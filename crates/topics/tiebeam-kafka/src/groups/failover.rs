@@ -32,7 +32,10 @@ pub(crate) async fn maintain_groups(broker: Arc<Broker>) {
         let are_stored = broker.stores_groups();
         let maintain = async |hosted: Arc<HostedGroup>| match broker.check_coordinator(hosted.name()) {
             Err(_) if broker.has_just_withdrawn() => {}
-            Err(_) if are_stored => hosted.close(),
+            Err(_) if are_stored => {
+                tracing::debug!(group = hosted.name(), "dropping a group from memory: another broker coordinates it");
+                hosted.close();
+            }
             // After an error, the next round tries again.
             _ => _ = broker.store_group(&hosted).await,
         };
@@ -160,7 +163,10 @@ impl Broker {
 }
 
 async fn in_time(work: impl Future<Output = Result<(), ResponseError>>) -> Result<(), ResponseError> {
-    tiebeam_world::timeout(STORE_TIMEOUT, Box::pin(work)).await.unwrap_or(Err(ResponseError::CoordinatorNotAvailable))
+    tiebeam_world::timeout(STORE_TIMEOUT, Box::pin(work)).await.unwrap_or_else(|_| {
+tracing::debug!(waited = ?STORE_TIMEOUT, "keys of a group don't answer, so its client looks for the coordinator again");
+Err(ResponseError::CoordinatorNotAvailable)
+})
 }
 
 /// Handles an error of the keys, and returns the code for the client.

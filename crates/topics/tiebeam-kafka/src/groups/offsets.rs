@@ -75,8 +75,9 @@ impl Broker {
         check_group_not_internal(group)?;
         let hosted = self.load_group(group).await?;
         let allowed = hosted.change(|group| group.check_commit(now(), caller, kind));
-        if allowed.is_ok() {
-            hosted.set_idle(None);
+        match allowed {
+            Ok(()) => hosted.set_idle(None),
+            Err(code) => tracing::debug!(group, member = caller.member, ?code, "commit of offsets refused"),
         }
         // A broker that has lost the group would accept the offsets of a member that was replaced.
         self.confirm_group(&hosted).await.and(allowed)

@@ -49,7 +49,9 @@ impl Broker {
         let mut replies = match tiebeam_world::timeout(timeout, forward).await {
             Ok(Ok(replies)) => replies.into_iter(),
             Ok(Err(reason)) => return tracing::debug!(reason, "partition doesn't answer a Kafka client"),
-            Err(_) => return,
+            Err(_) => {
+                return tracing::debug!(group = %partition.meta.group, ?timeout, "forwarded batches got no answer in time");
+            }
         };
 
         for waiting in batches {

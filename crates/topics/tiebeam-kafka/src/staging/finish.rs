@@ -88,6 +88,7 @@ impl Broker {
         }
 
         if !postponed.is_empty() {
+            tracing::debug!(id, ?postponed, "commit of a transaction is postponed: partitions don't take its parts");
             return Err(ResponseError::CoordinatorNotAvailable);
         }
         if is_commit && out_of_order.values().any(|waiting| !waiting.is_empty()) {
@@ -193,6 +194,11 @@ impl Broker {
                 }
                 // The partition has forgotten an idle producer when it reached its limit.
                 Err(failure) if failure.code() == ResponseError::UnknownProducerId && base_sequence > 0 => {
+                    tracing::debug!(
+                        topic,
+                        partition,
+                        "partition has forgotten the producer, beginning its sequence again"
+                    );
                     progress.committed = 0;
                 }
                 Err(failure) => {
@@ -226,7 +232,10 @@ pub(crate) async fn end_abandoned(broker: Arc<Broker>) {
         tiebeam_world::tick(if has_staged { SCAN_INTERVAL } else { UPGRADED_SCAN_INTERVAL }).await;
 
         let is_upgraded = broker.is_upgraded(APPEND_TIMEOUT).await == Ok(true);
-        let Ok(entries) = entry::list(&broker.kv).await else { continue };
+        let Ok(entries) = entry::list(&broker.kv).await else {
+            tracing::debug!("staged transactions can't be listed, trying again later");
+            continue;
+        };
         broker.has_staged.store(!is_upgraded || !entries.is_empty(), Ordering::Relaxed);
 
         for (id, entry) in entries.into_iter().filter(|(id, _)| broker.check_coordinator(id).is_ok()) {
