@@ -290,7 +290,9 @@ impl Client {
                 match codec::decode::<GroupReply>(WIRE_VERSION, &answer) {
                     Ok(GroupReply::Done(reply)) => return Ok(reply),
                     // The leader has changed since the probe, and has appended nothing.
-                    Ok(GroupReply::NotLeader(_) | GroupReply::Nothing) => {}
+                    Ok(GroupReply::NotLeader(_) | GroupReply::Nothing) => {
+                        tracing::debug!(group = %route.group, node = %leader, "node no longer leads, probing again");
+                    }
                     Ok(GroupReply::Unavailable(reason)) => break AttemptError::Unavailable { node: leader, reason },
                     Err(cause) => break AttemptError::Unreadable { node: leader, cause },
                 }
@@ -298,6 +300,7 @@ impl Client {
                 tiebeam_world::sleep(RETRY_BACKOFF.first).await;
             };
 
+            tracing::debug!(group = %route.group, %failure, "command has no outcome, and must not be sent again");
             Err(ClientError { group: route.group, waited: waited(), last: failure.to_string() })
         })
     }
@@ -354,11 +357,14 @@ impl Client {
                     // This replica may be disconnected from the leader, so the next one is asked.
                     Attempt::Nothing => to = next_replica(&self.replicas(route), to),
                     Attempt::Redirected(_) | Attempt::Failed(_) if waited >= timeout => {
+                        tracing::debug!(group = %route.group, ?waited, "no replica answered a stale read, giving up");
                         let last = "no replica answered".to_owned();
                         return Err(ClientError { group: route.group, waited, last });
                     }
-                    Attempt::Redirected(_) | Attempt::Failed(_) => {
-                        to = self.back_off_to_next(route, to, &mut round).await
+                    Attempt::Redirected(_) => to = self.back_off_to_next(route, to, &mut round).await,
+                    Attempt::Failed(failure) => {
+                        tracing::debug!(group = %route.group, node = ?to, %failure, "stale read failed, retrying");
+                        to = self.back_off_to_next(route, to, &mut round).await;
                     }
                 }
             }
@@ -404,9 +410,8 @@ impl Client {
         lock(&self.leaders).get(&group).copied()
     }
 
-    /// Sends a request to the leader: follows redirects, and tries the replicas in turn until `timeout`.
-    ///
-    /// The future is boxed, so that it is compiled here and not in each crate that awaits a request.
+    /// Sends a request to the leader, and retries until `timeout`. The future is boxed, so that it is compiled here and
+    /// not in each crate that awaits a request.
     pub(crate) fn request_leader<'a>(
         &'a self,
         route: &'a Route,
@@ -414,61 +419,75 @@ impl Client {
         body: &'a [u8],
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Answer, ClientError>> {
-        async move {
-            tiebeam_world::consume_budget().await;
-            check_size(route, body)?;
+        self.retry_until_answered(route, kind, body, timeout).boxed()
+    }
 
-            let start = tiebeam_world::now();
-            let request = envelope(route.group, kind, body);
-            let attempt_timeout = ATTEMPT_TIMEOUT + transfer_time(&request);
+    /// Follows redirects, and tries the replicas in turn, until the leader answers or `timeout` is over.
+    async fn retry_until_answered(
+        &self,
+        route: &Route,
+        kind: Kind,
+        body: &[u8],
+        timeout: Duration,
+    ) -> Result<Answer, ClientError> {
+        tiebeam_world::consume_budget().await;
+        check_size(route, body)?;
 
-            let mut to = self.leader_hint(route.group).or_else(|| self.replicas(route).first().copied());
-            let mut round = 0_u32;
-            let mut was_tried_before = false;
-            let mut previous_failure = None;
-            loop {
-                self.check_exclusions(route.group, kind, timeout).await?;
+        let group = route.group;
+        let start = tiebeam_world::now();
+        let request = envelope(group, kind, body);
+        let attempt_timeout = ATTEMPT_TIMEOUT + transfer_time(&request);
 
-                let left = timeout.saturating_sub(tiebeam_world::now().since(start));
-                let attempt = match to {
-                    Some(node) if !left.is_zero() => self.attempt(node, &request, left.min(attempt_timeout)).await,
-                    Some(_) => Attempt::Failed(AttemptError::NoTimeLeft),
-                    None => Attempt::Failed(AttemptError::NoReplicas),
-                };
+        let mut to = self.leader_hint(group).or_else(|| self.replicas(route).first().copied());
+        let mut round = 0_u32;
+        let mut was_tried_before = false;
+        let mut previous_failure = None;
+        loop {
+            self.check_exclusions(group, kind, timeout).await?;
 
-                match attempt {
-                    Attempt::Done(bytes) => {
-                        self.remember_leader(route.group, to);
-                        return Ok(Answer { reply: bytes, was_tried_before });
-                    }
-                    Attempt::Redirected(leader) if Some(leader) != to => to = Some(leader),
-                    // The replica names itself while it doesn't lead yet, or has no answer. It has done nothing.
-                    Attempt::Redirected(_) | Attempt::Nothing => {
-                        to = self.back_off_to_next(route, to, &mut round).await
-                    }
-                    Attempt::Failed(failure) => {
+            let left = timeout.saturating_sub(tiebeam_world::now().since(start));
+            let attempt = match to {
+                Some(node) if !left.is_zero() => self.attempt(node, &request, left.min(attempt_timeout)).await,
+                Some(_) => Attempt::Failed(AttemptError::NoTimeLeft),
+                None => Attempt::Failed(AttemptError::NoReplicas),
+            };
+
+            match attempt {
+                Attempt::Done(bytes) => {
+                    self.remember_leader(group, to);
+                    return Ok(Answer { reply: bytes, was_tried_before });
+                }
+                Attempt::Redirected(leader) if Some(leader) != to => {
+                    tracing::debug!(%group, node = ?to, %leader, ?kind, "request is redirected to the leader");
+                    to = Some(leader);
+                }
+                // The replica names itself while it doesn't lead yet, or has no answer. It has done nothing.
+                Attempt::Redirected(_) | Attempt::Nothing => {
+                    tracing::debug!(%group, node = ?to, ?kind, "replica names no other leader, asking the next");
+                    to = self.back_off_to_next(route, to, &mut round).await;
+                }
+                Attempt::Failed(failure) => {
                     let waited = tiebeam_world::now().since(start);
                     if lacks_feature(&failure) {
-                    return Err(ClientError { group: route.group, waited, last: failure.to_string() });
+                        return Err(ClientError { group, waited, last: failure.to_string() });
                     }
                     if waited >= timeout {
-                    // If the last attempt was cut short, the previous failure says more.
-                    let was_cut_short = left < attempt_timeout;
-                    let failure = previous_failure.filter(|_| was_cut_short).unwrap_or(failure);
-                    return Err(ClientError { group: route.group, waited, last: failure.to_string() });
+                        // If the last attempt was cut short, the previous failure says more.
+                        let was_cut_short = left < attempt_timeout;
+                        let failure = previous_failure.filter(|_| was_cut_short).unwrap_or(failure);
+                        tracing::debug!(%group, ?kind, ?waited, %failure, "group gave no answer in time, giving up");
+                        return Err(ClientError { group, waited, last: failure.to_string() });
                     }
 
-                    tracing::debug!(group = %route.group, node = ?to, ?kind, %failure, "group gave no answer, retrying");
+                    tracing::debug!(%group, node = ?to, ?kind, %failure, "group gave no answer, retrying");
                     previous_failure = Some(failure);
-                        self.retries.fetch_add(1, Ordering::Relaxed);
-                        was_tried_before = true;
-                        self.remember_leader(route.group, None);
-                        to = self.back_off_to_next(route, to, &mut round).await;
-                    }
+                    self.retries.fetch_add(1, Ordering::Relaxed);
+                    was_tried_before = true;
+                    self.remember_leader(group, None);
+                    to = self.back_off_to_next(route, to, &mut round).await;
                 }
             }
         }
-        .boxed()
     }
 
     /// Forwards the request of a program that isn't a node, once; `addressed` is the replica that it addressed. Returns
@@ -486,11 +505,13 @@ impl Client {
                 Attempt::Nothing => GroupReply::Nothing,
                 // That replica has not acted on the request.
                 Attempt::Redirected(leader) if leader != to => {
+                    tracing::debug!(%group, node = %to, %leader, "forwarded request is redirected to the leader");
                     to = leader;
                     continue;
                 }
                 Attempt::Redirected(_) => break,
                 Attempt::Failed(failure) => {
+                    tracing::debug!(%group, node = %to, ?kind, %failure, "forwarded request has no outcome");
                     self.remember_leader(group, None);
                     return Err(failure.into());
                 }
@@ -501,6 +522,7 @@ impl Client {
             }
             return Ok(codec::encode(WIRE_VERSION, &reply).into());
         }
+        tracing::debug!(%group, ?kind, "redirects of a forwarded request lead to no leader, giving up");
         Err(ForwardError::NoLeader)
     }
 
@@ -512,6 +534,7 @@ impl Client {
         };
         let Err(exclusion) = checked else { return Ok(()) };
 
+        tracing::debug!(%group, ?kind, %exclusion, "request isn't sent, because this node is out of its cluster");
         let waited = timeout.min(EXCLUDED_PAUSE);
         tiebeam_world::sleep(waited).await;
         Err(ClientError { group, waited, last: format!("{EXCLUDED}: {exclusion}") })

@@ -272,10 +272,12 @@ impl Groups {
                     behind += 1;
                 }
                 Err(ChangeError::NotYet(reason)) => tracing::debug!(%group, reason, "members can't change yet"),
-                // This node no longer leads.
-                Err(ChangeError::Propose(_)) => {}
+                Err(ChangeError::Propose(error)) => {
+                    tracing::debug!(%group, %error, "members don't change, because this replica no longer leads");
+                }
             }
             if behind == BEHIND_MAX {
+                tracing::debug!(behind, "further groups move later, because enough new replicas are catching up");
                 break;
             }
         }
@@ -475,6 +477,7 @@ impl Inner {
 
         let replica = read_lock(&self.open).get(&group).cloned();
         let Some(replica) = replica else {
+            tracing::debug!(%group, ?kind, from = %asker.node, "request refused, because the group isn't open here");
             return futures::future::ready(Err(format!("group {group} is not open on node {}", self.node))).boxed();
         };
         let refuse = move |refusal: Refusal| report_refusal(group, kind, asker.node, &refusal);
@@ -496,6 +499,7 @@ impl Inner {
     /// Refuses a core of another cluster. Raft would take the different entries of two logs for the same ones, and a
     /// core that read this cluster's keys would remove the replicas that they don't name.
     fn refuse_foreign(&self, asker: Asker) -> ResponseFuture {
+        tracing::debug!(from = %asker.node, "request refused, because its sender has the data of another cluster");
         let lone_meta = self.lone_meta_asked_by(asker);
         async move {
             if let Some(meta) = lone_meta {

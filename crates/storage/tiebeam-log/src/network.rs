@@ -72,6 +72,7 @@ impl RaftNetworkFactory<RaftTypes> for NetworkFactory {
             batch_wait: self.batch_wait,
             is_peeked: self.is_peeked,
             is_heartbeat: false,
+            is_failing: false,
         }
     }
 }
@@ -87,6 +88,8 @@ pub(crate) struct ReplicaClient {
     is_peeked: IsPeeked,
     /// Whether the append in flight is a heartbeat.
     is_heartbeat: bool,
+    /// Whether the last append got no answer. Only a change is logged, because heartbeats repeat.
+    is_failing: bool,
 }
 
 type RemoteError = RaftError<RaftTypes>;
@@ -120,6 +123,42 @@ impl ReplicaClient {
         answer.map_err(|e| RPCError::Unreachable(Unreachable::new(&e)))
     }
 
+    /// Asks for a vote or a pre-vote, as `kind` says.
+    async fn ask_for_vote(
+        &self,
+        kind: Kind,
+        candidacy: Candidacy,
+        option: &RPCOption,
+    ) -> Result<VoteResponse<RaftTypes>, RpcError> {
+        let answer: Result<VoteResponse<RaftTypes>, RpcError> = self.ask(kind, &candidacy, option).await;
+        match &answer {
+            Ok(response) => candidacy.log_answer(self.group, kind, self.target, response),
+            Err(error) => {
+                tracing::debug!(group = %self.group, ?kind, voter = %self.target, %error, "voter gave no answer")
+            }
+        }
+        answer
+    }
+
+    /// Logs when the follower stops or begins to answer appends, and why it refuses one.
+    fn log_append(&mut self, answer: &Result<AppendAnswer, RpcError>) {
+        let group = self.group;
+        let follower = self.target;
+        let was_failing = std::mem::replace(&mut self.is_failing, answer.is_err());
+
+        match answer {
+            Err(error) if !was_failing => tracing::debug!(%group, %follower, %error, "follower takes no appends"),
+            Ok(AppendAnswer::Conflict) => {
+                tracing::debug!(%group, %follower, "follower lacks the previous entry, so earlier ones are sent");
+            }
+            Ok(AppendAnswer::HigherVote(vote)) => {
+                tracing::debug!(%group, %follower, %vote, "follower knows a later term, so this leader steps down");
+            }
+            Ok(_) if was_failing => tracing::debug!(%group, %follower, "follower takes appends again"),
+            Ok(_) | Err(_) => {}
+        }
+    }
+
     /// Sends the newest snapshot on the disk part by part, so that its size takes no memory.
     async fn send_snapshot(
         &self,
@@ -138,6 +177,14 @@ impl ReplicaClient {
         // The snapshot on the disk may be newer than the one that openraft knows.
         let meta: Meta = from_disk(reader.meta()).map_err(|error| unreadable_snapshot_error(&error))?;
         let bytes_total = reader.len();
+        tracing::debug!(
+        group = %self.group,
+        follower = %self.target,
+        entries = meta.applied(),
+        bytes = bytes_total,
+        "sending a snapshot, because the follower needs entries that are purged"
+        );
+
         let mut offset = 0;
 
         loop {
@@ -204,8 +251,10 @@ impl RaftNetworkV2<RaftTypes> for ReplicaClient {
         rpc: AppendEntriesRequest<RaftTypes>,
         option: RPCOption,
     ) -> Result<AppendResult<RaftTypes>, RpcError> {
-        let answer: AppendAnswer = self.ask(Kind::Append, &rpc, &option).await?;
-        let Some(result) = answer.into_result(&rpc) else {
+        let answer: Result<AppendAnswer, RpcError> = self.ask(Kind::Append, &rpc, &option).await;
+        self.log_append(&answer);
+
+        let Some(result) = answer?.into_result(&rpc) else {
             let error = io::Error::other("follower reports a conflict before the first entry");
             return Err(RPCError::Network(NetworkError::new(&error)));
         };
@@ -236,7 +285,7 @@ impl RaftNetworkV2<RaftTypes> for ReplicaClient {
         rpc: VoteRequest<RaftTypes>,
         option: RPCOption,
     ) -> Result<VoteResponse<RaftTypes>, RPCError<RaftTypes>> {
-        self.ask(Kind::Vote, &Candidacy::from(rpc), &option).await
+        self.ask_for_vote(Kind::Vote, Candidacy::from(rpc), &option).await
     }
 
     // openraft's default implementation grants every pre-vote without a request.
@@ -245,7 +294,7 @@ impl RaftNetworkV2<RaftTypes> for ReplicaClient {
         rpc: VoteRequest<RaftTypes>,
         option: RPCOption,
     ) -> Result<VoteResponse<RaftTypes>, RPCError<RaftTypes>> {
-        self.ask(Kind::PreVote, &Candidacy::from(rpc), &option).await
+        self.ask_for_vote(Kind::PreVote, Candidacy::from(rpc), &option).await
     }
 
     async fn full_snapshot(
@@ -258,7 +307,9 @@ impl RaftNetworkV2<RaftTypes> for ReplicaClient {
         let send = self.send_snapshot(vote, snapshot, &option);
         futures::pin_mut!(send, cancel);
         match futures::future::select(send, cancel).await {
-            futures::future::Either::Left((result, _)) => result,
+            futures::future::Either::Left((result, _)) => result.inspect_err(|error| {
+                tracing::debug!(group = %self.group, follower = %self.target, %error, "snapshot wasn't delivered");
+            }),
             futures::future::Either::Right((closed, _)) => Err(StreamingError::Closed(closed)),
         }
     }

@@ -64,7 +64,8 @@ fn with_filter<T>(work: impl FnOnce() -> T) -> T {
     dispatcher::with_default(&FILTER, work)
 }
 
-/// Forwards the events of other crates, such as those of state machines, to [`OUTER`]. Drops all spans.
+/// Forwards the events of other crates, such as those of state machines, to [`OUTER`]. Drops all spans that are made
+/// meanwhile. One that was entered before, such as `group`, stays with [`OUTER`] and encloses the forwarded events.
 struct Filter;
 
 impl Filter {

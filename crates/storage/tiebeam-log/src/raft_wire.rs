@@ -2,9 +2,11 @@
 //!
 //! Nodes of all releases exchange these, so the order of fields and variants is the format.
 
-use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
 use serde::{Deserialize, Serialize};
+use tiebeam_wire::{GroupId, NodeId};
 
+use crate::message::Kind;
 use crate::type_config::{LogId, RaftTypes, Vote};
 
 /// A request for a vote or a pre-vote.
@@ -27,6 +29,40 @@ impl Candidacy {
             vote: self.vote,
             last_log_id: self.last_log_id,
             leadership_transfer_from: own_vote.filter(is_predecessor),
+        }
+    }
+
+    /// Logs the answer of `voter` to this request for a vote or pre-vote. Both the candidate and the voter do so.
+    pub(crate) fn log_answer(&self, group: GroupId, kind: Kind, voter: NodeId, response: &VoteResponse<RaftTypes>) {
+        let candidate = NodeId(self.vote.leader_id().node_id);
+        let term = self.vote.leader_id().term;
+        if response.vote_granted {
+            tracing::debug!(%group, ?kind, %candidate, term, %voter, "vote granted");
+            return;
+        }
+
+        tracing::debug!(
+        %group,
+        ?kind,
+        %candidate,
+        term,
+        %voter,
+        reason = self.reason_of_refusal(response),
+        voters_vote = %response.vote,
+        candidates_last_index = self.last_log_id.map(|id| id.index()),
+        voters_last_index = response.last_log_id.map(|id| id.index()),
+        "vote refused"
+        );
+    }
+
+    /// openraft's answer names no reason. It has three, and the answer shows two of them.
+    fn reason_of_refusal(&self, response: &VoteResponse<RaftTypes>) -> &'static str {
+        if self.last_log_id < response.last_log_id {
+            "the candidate's log is behind the voter's"
+        } else if self.vote.leader_id() <= response.vote.leader_id() {
+            "the voter has voted for a later term or candidate"
+        } else {
+            "the lease of the voter's leader hasn't expired"
         }
     }
 }

@@ -198,6 +198,7 @@ impl Starts {
         let Announcement { start } = codec::decode(WIRE_VERSION, body).map_err(AnnouncementError::Undecodable)?;
         let known = self.record.lock().await.others.get(&from).copied();
         if let Some(start) = start.filter(|start| known.is_none_or(|known| known < *start)) {
+            tracing::debug!(node = %from, start, ?known, "peer announces a new start");
             let remember = self.change(|record| {
                 record.others.insert(from, start);
             });
@@ -227,8 +228,8 @@ impl Starts {
             let uninformed: Vec<NodeId> = peers.difference(&informed).copied().collect();
             let answers = announce(&*transport, &uninformed, Some(self.start)).await;
             informed.extend(answers.into_keys());
-            if !informed.is_empty() {
-                self.is_verified.send_replace(true);
+            if !informed.is_empty() && !self.is_verified.send_replace(true) {
+                tracing::debug!(start = self.start, ?informed, "disk is verified, and peers know of this start");
             }
             tiebeam_world::tick(if informed.is_empty() { ASK_PAUSE } else { ANNOUNCE_PAUSE }).await;
         }
@@ -255,6 +256,10 @@ impl Starts {
                 }
             }
 
+            if answers.is_empty() && !silent.is_empty() {
+                tracing::debug!(?silent, round, "disk can't be verified yet, because no peer answers");
+            }
+
             // A node without peers has no other node to ask.
             let rounds_max = if peers.is_empty() { 100 } else { 10 };
             tiebeam_world::sleep(ASK_PAUSE * round.min(rounds_max)).await;
@@ -267,6 +272,7 @@ impl Starts {
     async fn record_start(&self, latest: u64, held: &[GroupId]) -> io::Result<()> {
         let last = self.record.lock().await.start;
         let is_outdated = latest > last && !held.is_empty();
+        tracing::debug!(on_disk = last, known_to_peers = latest, is_outdated, "last start of this node is compared");
         if is_outdated {
             // Without a last start, the record may only have been damaged.
             self.is_restored.store(last > 0, Ordering::Release);

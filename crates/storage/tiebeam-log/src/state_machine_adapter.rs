@@ -70,6 +70,7 @@ impl StateMachineAdapter {
                 machine.shared.restore(&meta, &data)?;
                 machine.set_position(meta);
                 machine.record_snapshot(data.len() as u64);
+                tracing::debug!(%group, entries = machine.meta().applied(), bytes = data.len(), "snapshot restored");
             }
             machine.restore_checkpoint()?;
             Ok(machine)
@@ -87,6 +88,9 @@ impl StateMachineAdapter {
             self.shared.restore(&newest, &state)?;
             self.set_position(newest);
             self.shared.snapshots.restore(states);
+            tracing::debug!(group = %self.log.id(), %last, "checkpoint restored");
+        } else {
+            tracing::debug!(group = %self.log.id(), %last, "checkpoint ignored: it is old, or the log lacks its entry");
         }
         Ok(())
     }
@@ -271,9 +275,18 @@ impl RaftSnapshotBuilder<RaftTypes> for SnapshotBuilder {
         let frozen = self.frozen.get_mut().unwrap_or_else(PoisonError::into_inner).take();
         let frozen = frozen.ok_or_else(|| io::Error::other("this snapshot is written already"))?;
         match self.save(frozen).await {
-            Ok(Some(saved)) => self.progress.record_saved(&saved.meta, saved.applied_bytes, saved.state.len() as u64),
-            // The log before this state is still needed, or the leader has sent a newer one meanwhile.
-            Ok(None) => self.progress.record_unneeded(),
+            Ok(Some(saved)) => {
+                let bytes = saved.state.len() as u64;
+                tracing::debug!(group = %self.stored.group, entries = saved.meta.applied(), bytes, "snapshot written");
+                self.progress.record_saved(&saved.meta, saved.applied_bytes, bytes);
+            }
+            Ok(None) => {
+                tracing::debug!(
+                group = %self.stored.group,
+                "snapshot skipped: the log before it is still needed, or the leader has sent a newer one"
+                );
+                self.progress.record_unneeded();
+            }
             Err(error) => {
                 let group = self.stored.group;
                 tracing::error!(

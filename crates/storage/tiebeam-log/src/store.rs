@@ -329,6 +329,8 @@ impl RaftLogStorage<RaftTypes> for Store {
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {
         let keep = last_log_id.map_or(0, |id| storage_index(id.index()));
+        tracing::debug!(group = %self.log.id(), entries = self.count(), keep, "removing entries that the leader lacks");
+
         let (tx, rx) = oneshot::channel();
         self.log.truncate_after(keep, move |r| drop(tx.send(r))).map_err(io::Error::other)?;
         Self::wait_for_write(rx).await

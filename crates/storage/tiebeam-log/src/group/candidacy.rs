@@ -40,6 +40,7 @@ impl Replica {
         let last_log_id = self.last_entry();
         let candidacy = Candidacy { vote: Vote::new(term + 1, self.parts.node.0), last_log_id, is_transfer: false };
         if !self.wins_pre_vote(&candidacy).await {
+            tracing::debug!(group = %self.id, "no majority would vote for this replica, so its term stays");
             return false;
         }
 
@@ -70,11 +71,17 @@ impl Replica {
     async fn grants_pre_vote(&self, voter: NodeId, candidacy: &Candidacy) -> bool {
         let request = encode_request(self.id, Kind::PreVote, candidacy);
         let timeout = self.parts.config.election_timeout.0;
-        let Ok(answer) = self.parts.transport.request(voter, Channel::Raft, request, timeout).await else {
-            return false;
+        let answer = match self.parts.transport.request(voter, Channel::Raft, request, timeout).await {
+            Ok(answer) => answer,
+            Err(error) => {
+                tracing::debug!(group = %self.id, %voter, %error, "voter gave no answer to a pre-vote");
+                return false;
+            }
         };
 
         let answer = codec::decode::<Result<VoteResponse<RaftTypes>, RaftError<RaftTypes>>>(WIRE_VERSION, &answer);
-        matches!(answer, Ok(Ok(response)) if response.vote_granted)
+        let Ok(Ok(response)) = answer else { return false };
+        candidacy.log_answer(self.id, Kind::PreVote, voter, &response);
+        response.vote_granted
     }
 }

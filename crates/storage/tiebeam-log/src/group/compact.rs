@@ -37,11 +37,14 @@ impl Replica {
                 self.shared.snapshot_due.notified().await;
             }
 
+            tracing::debug!(group = %self.id, applied = *self.shared.applied().borrow(), "a snapshot is due");
             if self.attempt_snapshot().await {
                 failures = 0;
                 self.purge(0).await;
             } else {
-                tiebeam_world::sleep(RETRY_PAUSE.delay(failures, tiebeam_world::random())).await;
+                let pause = RETRY_PAUSE.delay(failures, tiebeam_world::random());
+                tracing::debug!(group = %self.id, failures, ?pause, "snapshot has failed or takes long, retrying");
+                tiebeam_world::sleep(pause).await;
                 failures += 1;
             }
         }
@@ -96,6 +99,8 @@ impl Replica {
         if purgeable_count <= store.first() {
             return;
         }
+
+        tracing::debug!(group = %self.id, first = store.first(), new_first = purgeable_count, "purging the log");
 
         // The purge goes on without the record, because it may be what frees a full disk.
         let starts = TermStarts { group: self.id, snapshots: self.parts.snapshots.clone() };

@@ -29,6 +29,7 @@ impl Replica {
             }
 
             // An empty replica joins as a new member anyway. One that takes part already was forced to by a recovery.
+            tracing::debug!(group = %self.id, "replica of a copied directory waits for its admission");
             let mut attempt = 0;
             while self.store().takes_part() && !self.takes_part() && !self.seek_admission(admission).await {
                 tiebeam_world::sleep(ATTEMPT_BACKOFF.delay(attempt, tiebeam_world::random())).await;
@@ -60,6 +61,7 @@ impl Replica {
 
         let reached = progress.iter().map(|(_, node)| *node).filter(|node| others.contains(node)).collect();
         if !is_majority_of_each(&reached, &voter_sets) {
+            tracing::debug!(group = %self.id, ?others, ?reached, "too few voters answer to admit the copy");
             admission.note_missing(self.id, &others - &reached);
             return false;
         }

@@ -137,7 +137,7 @@ impl Replica {
     }
 
     async fn append_membership(&self, order: ForceVoter) -> Result<(), ProposeError> {
-        self.wake_alone();
+        self.wake_alone("a recovery forces this replica to vote alone");
         let joined_in = self.store().join_point().map_or(0, |join_point| LogPosition::of(join_point).term);
         let vote = Vote::new_committed(self.leadership().term.max(joined_in) + TERM_GAP, NO_NODE);
         // The later term comes first. From then on no other leader changes the log, so its end stays where it is.

@@ -148,12 +148,14 @@ impl Replica {
                 && (now.leader == Some(self.parts.node) || self.parts.wal.is_hung())
                 && (now.term, now.leader) < (term, Some(leader))
             {
+                tracing::debug!(group = %self.id, term, %leader, "a later leader was heard before the core knows it");
                 now.term = term;
                 now.leader = Some(leader);
             }
 
             // The core reports after each append.
             if self.last_membership.borrow().log_id() != membership.log_id() {
+                tracing::debug!(group = %self.id, %membership, "replica has a new membership");
                 let before = self.last_membership.send_replace(membership);
                 if before.log_id().is_none() {
                     self.was_only_voter.store(self.is_only_voter(), Ordering::Release);
@@ -162,7 +164,7 @@ impl Replica {
             // A quiesced replica relies on the leader that it agreed with.
             if self.publish(now) {
                 self.election_timer.restart_after(Duration::ZERO);
-                self.wake_alone();
+                self.wake_alone("the leadership has changed");
             }
 
             let has_ended = tokio::select! {
@@ -207,7 +209,10 @@ impl Replica {
         drop(raft);
         let machine = machine.await.map_err(|error| failed(error.to_string()))?;
 
+        tracing::debug!(group = %self.id, term = state.term, "replica hibernates, because nothing has used its core");
         self.slot.until_wanted().await;
+        tracing::debug!(group = %self.id, "hibernation ends, because the raft core is needed");
+
         let core = Box::pin(Started::with(self.id, &self.parts, &self.shared, machine)).await?;
         // A new core reports no members and no leader at first.
         let mut metrics = core.raft.server_metrics();
@@ -222,7 +227,7 @@ impl Replica {
             // The requests that have waited for the core need its term.
             let (now, _) = reported_by(&metrics.borrow_watched());
             self.publish(now);
-            self.wake();
+            self.wake("the leader's hibernation has ended");
         } else {
             // The core refuses all elections during the lease with which it begins.
             let (timeout_min, lease) = self.parts.config.election_timeout;
@@ -236,7 +241,7 @@ impl Replica {
         self.publish(Leadership { leader: None, ..self.leadership() });
         self.shared.replace((self.parts.new_state)());
         let core = Started::from_disk(self.id, &self.parts, &self.shared).await?;
-        self.wake();
+        self.wake("the raft core was restarted");
         Ok(core)
     }
 }

@@ -108,6 +108,7 @@ pub enum Rejoining {
 }
 
 /// The answers of the other replicas about their logs.
+#[derive(Debug)]
 struct OtherLogs {
     /// How many replicas have an empty log.
     empty: usize,
@@ -153,6 +154,7 @@ impl Replica {
             }
         }
 
+        tracing::debug!(group = %self.id, is_outdated, is_empty = self.store().is_blank(), "replica isn't a voter yet");
         self.found_or_rejoin(is_outdated).await;
         self.complete_founding().await;
 
@@ -173,6 +175,7 @@ impl Replica {
         if self.store().takes_part() {
             self.check_disk().await;
             self.takes_part.store(true, Ordering::Release);
+            tracing::debug!(group = %self.id, "replica takes part with the log on its disk");
         }
         self.allow_elections();
 
@@ -202,6 +205,7 @@ impl Replica {
                 return;
             }
             is_outdated &= !self.takes_part();
+            tracing::debug!(group = %self.id, round, ?others, "replica waits for the founding or for a leader");
 
             if round == 20 {
                 let awaited = others.awaited(self.parts.config.founding);
@@ -221,8 +225,11 @@ impl Replica {
             match tiebeam_world::timeout(VERIFICATION_TIMEOUT, starts.is_outdated(self.id)).await {
                 Ok(is_outdated) => return is_outdated,
                 // The configuration may still name founders that are gone for good.
-                Err(_) if self.is_only_voter() => return false,
-                Err(_) => {}
+                Err(_) if self.is_only_voter() => {
+                    tracing::debug!(group = %self.id, "no node has verified the disk; the only voter trusts it");
+                    return false;
+                }
+                Err(_) => tracing::debug!(group = %self.id, "replica waits for another node to verify its disk"),
             }
         }
     }
@@ -349,6 +356,7 @@ impl Replica {
         self.note_founding();
         // Once this replica has an entry, one that has missed the founding votes only after a leader has let it in.
         if !self.announce_founding().await {
+            tracing::debug!(group = %self.id, "group isn't founded yet: too few founders would vote");
             return false;
         }
 
@@ -358,8 +366,10 @@ impl Replica {
         let Ok(raft) = self.raft().await else { return false };
         match filtered(raft.initialize(nodes)).await {
             Ok(()) => log_lifecycle!(self, ?members, "group founded"),
-            // Another replica has founded it.
-            Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
+
+            Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {
+                tracing::debug!(group = %self.id, "another replica has founded the group");
+            }
             Err(error) => {
                 tracing::warn!(group = %self.id, %error, "group not founded");
                 return false;
@@ -410,6 +420,7 @@ impl Replica {
         let store = self.store();
         if store.is_blank() && !self.takes_part() {
             store.save_first_vote(self.parts.node).await?;
+            tracing::debug!(group = %self.id, "empty replica takes part, because its group is new");
             self.takes_part.store(true, Ordering::Release);
         }
         Ok(self.takes_part())
@@ -439,6 +450,7 @@ impl Replica {
         if let Some(starts) = &self.parts.starts {
             starts.rejoined(self.id).await?;
         }
+        tracing::debug!(group = %self.id, join_point = ?store.join_point(), "replica takes part as a new member");
         self.takes_part.store(true, Ordering::Release);
         Ok(())
     }
@@ -505,6 +517,7 @@ impl Replica {
             Some(_) => Change::RemoveNodes(ids),
         };
 
+        tracing::debug!(group = %self.id, %node, "member asks for its removal, to rejoin as a new one");
         self.change(change, None).await?;
         self.offer_join_point()
     }
@@ -532,6 +545,7 @@ impl Replica {
     /// if this replica leads and other nodes hold the group.
     pub(crate) fn set_holders(&self, holders: Option<Holders>) -> Option<LogId> {
         if holders.is_some() && *lock(&self.holders) != holders {
+            tracing::debug!(group = %self.id, ?holders, "intended holders of the group have changed");
             *lock(&self.holders) = holders;
             // A task that waits for this replica to vote must learn that it is no longer to.
             self.last_membership.send_modify(|_| {});
@@ -679,7 +693,7 @@ impl Replica {
 
     /// Waits a moment until `node` has the entries that exist now. Under constant writes it may never have all.
     async fn wait_until_caught_up(&self, node: NodeId) -> Result<(), ChangeError> {
-        self.wake();
+        self.wake("a new member must catch up");
         let raft = self.raft().await?;
         let mut metrics = raft.metrics();
         let last = self.progress(node).leader;
@@ -762,7 +776,11 @@ impl Replica {
         let Progress { follower: has, leader: last } = self.progress(node);
         let has_entries =
             if self.is_quiesced() { !self.is_absent(node) } else { has.is_some_and(|has| has + LAG_MAX >= last) };
-        has_entries && self.confirms_availability(node, crate::message::TO_LEAD).await
+        let could_lead = has_entries && self.confirms_availability(node, crate::message::TO_LEAD).await;
+        if !could_lead {
+            tracing::debug!(group = %self.id, %node, has_entries, "voter can't take over: it lags or isn't available");
+        }
+        could_lead
     }
 
     /// Returns whether the replica on `node` can take entries. One whose disk has failed or is empty still answers.
@@ -782,8 +800,9 @@ impl Replica {
         if self.leadership().leader != Some(self.parts.node) {
             return;
         }
-        if let Some(to) = self.successor().await {
-            self.transfer_leadership_to(to).await;
+        match self.successor().await {
+            Some(to) => self.transfer_leadership_to(to).await,
+            None => tracing::debug!(group = %self.id, "leadership stays, because no other voter is available"),
         }
     }
 
@@ -811,7 +830,7 @@ impl Replica {
             return;
         }
 
-        self.wake();
+        self.wake("the leadership is transferred");
         log_lifecycle!(self, %to, "leadership is transferred");
         let Ok(raft) = self.raft().await else { return };
         // Only now, because the end of a hibernation begins a term.
@@ -823,7 +842,9 @@ impl Replica {
             let _ = raft.trigger().transfer_leader(to.0).await;
             let _ = leadership.wait_for(|now| now.leader != me).await;
         };
-        let _ = tiebeam_world::timeout(TRANSFER_TIMEOUT, transfer).await;
+        if tiebeam_world::timeout(TRANSFER_TIMEOUT, transfer).await.is_err() {
+            tracing::debug!(group = %self.id, %to, "successor hasn't taken over in time");
+        }
     }
 
     pub(super) fn propose_error(&self, error: RaftError<RaftTypes, ClientWriteError<RaftTypes>>) -> ProposeError {

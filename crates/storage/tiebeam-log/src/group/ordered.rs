@@ -96,7 +96,10 @@ impl Replica {
                 // The core handles its requests in order, so after this one it has appended the entry or refused it.
                 raft.with_raft_state(|_| ()).await.ok().map(|()| (raft, term))
             };
-            let (raft, term) = tiebeam_world::timeout(STALL_MAX, submit).await.ok().flatten().ok_or(Stalled)?;
+            let Ok(Some((raft, term))) = tiebeam_world::timeout(STALL_MAX, submit).await else {
+                tracing::debug!(group = %self.id, "core hasn't accepted a command: it has stalled or stopped");
+                return Err(Stalled);
+            };
 
             // A task that has used up its cooperative budget would not see a refusal.
             let early = tokio::task::unconstrained(&mut outcome).now_or_never();

@@ -52,7 +52,11 @@ impl Replica {
 
     /// Returns whether this replica may vote for itself.
     pub(super) async fn may_lead(&self) -> bool {
-        !self.may_have_old_membership() && self.check_candidate(self.parts.node, self.last_entry()).await.is_ok()
+        if self.may_have_old_membership() {
+            tracing::debug!(group = %self.id, "replica doesn't campaign, because its membership may be an old one");
+            return false;
+        }
+        self.check_candidate(self.parts.node, self.last_entry()).await.is_ok()
     }
 
     /// Returns the most that `node` has acknowledged to this replica as its follower.
@@ -102,9 +106,14 @@ impl Replica {
                 tracing::debug!(group = %self.id, %peer, reason, "peer doesn't describe its log");
                 return None;
             }
-            Err(TransportError::Timeout(_)) => return Some(peer),
+            Err(TransportError::Timeout(_)) => {
+                tracing::debug!(group = %self.id, %peer, "peer hasn't described its log in time");
+                return Some(peer);
+            }
             Err(TransportError::Unreachable(_)) => {
-                return lock(&self.disk_check).is_connecting(tiebeam_world::now()).then_some(peer);
+                let may_be_up = lock(&self.disk_check).is_connecting(tiebeam_world::now());
+                tracing::debug!(group = %self.id, %peer, may_be_up, "peer can't be asked for its log");
+                return may_be_up.then_some(peer);
             }
         };
 
@@ -118,6 +127,15 @@ impl Replica {
         // Earlier acknowledgements are those of a replica that this node has given up.
         answer.acknowledged = answer.acknowledged.filter(|known| Some(known.entry) >= store.join_point());
 
+        tracing::debug!(
+        group = %self.id,
+        %peer,
+        own_last = own.last.map(|id| id.index()),
+        peers_last = answer.last.map(|id| id.index()),
+        peers_committed = answer.committed.map(|id| id.index()),
+        acknowledged = answer.acknowledged.map(|known| known.entry.index()),
+        "disk is compared with the log of a peer"
+        );
         if let Some(lost) = lock(&self.disk_check).on_answer(peer, &answer, own) {
             tracing::warn!(
                 group = %self.id,

@@ -6,8 +6,8 @@
 //! that has applied all entries agrees and stops its timers. When none refuses, the leader stops its own. It keeps
 //! asking those that gave no answer, and resumes when one of them is back and lacks entries.
 //!
-//! A quiesced replica resumes when it leads and gets a request, or when its leader's node is lost, and wakes the others. Its election
-//! timeout begins anew then, because the leader needs time for a heartbeat.
+//! A quiesced replica resumes when it leads and gets a request, or when its leader's node is lost, and wakes the
+//! others. Its election timeout begins anew then, because the leader needs time for a heartbeat.
 //!
 //! Raft's safety doesn't depend on timers, so quiescing can't break it.
 
@@ -85,9 +85,9 @@ impl Replica {
         }
     }
 
-    /// Resumes if this replica is quiesced, and wakes the others.
-    pub(crate) fn wake(&self) {
-        self.change_activity(Activity::is_quiesced, Activity::Waking);
+    /// Resumes if this replica is quiesced, and wakes the others. `reason` is for the log.
+    pub(crate) fn wake(&self, reason: &'static str) {
+        self.change_activity(Activity::is_quiesced, Activity::Waking, reason);
     }
 
     /// Waits until a leader has resumed. A quiesced follower names its leader instead.
@@ -99,12 +99,12 @@ impl Replica {
         if let Some(leader) = self.leadership().leader.filter(|leader| *leader != self.parts.node) {
             // If it resumed in any case, it would start an election while the leader waits for its turn.
             if self.ask(leader, Kind::IsAvailable, &[]).await != Some(true) {
-                self.wake();
+                self.wake("a request has arrived, and the leader isn't available");
             }
             return Err(self.not_leader(Some(leader.0)));
         }
 
-        self.wake();
+        self.wake("a request has arrived");
         let mut activity = self.activity.subscribe();
         let mut leadership = self.watch_leadership();
         // The core of a replica that has stopped refuses the request.
@@ -117,8 +117,8 @@ impl Replica {
     }
 
     /// Resumes if this replica is quiesced, because the leader is active.
-    pub(super) fn wake_alone(&self) {
-        self.change_activity(|now| *now != Activity::Active, Activity::Active);
+    pub(super) fn wake_alone(&self, reason: &'static str) {
+        self.change_activity(|now| *now != Activity::Active, Activity::Active, reason);
     }
 
     pub(crate) fn is_quiesced(&self) -> bool {
@@ -142,7 +142,7 @@ impl Replica {
         }
 
         if self.leadership().leader == Some(node) {
-            self.wake();
+            self.wake("the connection to the leader is lost");
         }
     }
 
@@ -151,7 +151,10 @@ impl Replica {
     pub(super) fn agree_to_quiesce(&self, leader: IdleState) -> bool {
         let agrees = self.parts.config.rest_after.is_some() && self.idle_state() == Some(leader);
         if agrees {
-            self.change_activity(|now| !now.is_quiesced(), Activity::Quiesced { absent: Vec::new() });
+            let quiesced = Activity::Quiesced { absent: Vec::new() };
+            self.change_activity(|now| !now.is_quiesced(), quiesced, "the leader says that the group is idle");
+        } else {
+            tracing::debug!(group = %self.id, ?leader, own = ?self.idle_state(), "replica refuses to quiesce");
         }
         agrees
     }
@@ -164,10 +167,12 @@ impl Replica {
         leader.filter(|_| is_applied).map(|leader| IdleState { term, leader, entries })
     }
 
-    fn change_activity(&self, from: impl FnOnce(&Activity) -> bool, to: Activity) {
+    /// Sets the activity to `to` if `from` accepts the present one.
+    fn change_activity(&self, from: impl FnOnce(&Activity) -> bool, to: Activity, reason: &'static str) {
         self.activity.send_if_modified(|activity| {
             let is_changed = from(activity);
-            if is_changed {
+            if is_changed && *activity != to {
+                tracing::debug!(group = %self.id, from = ?*activity, ?to, reason, "activity changed");
                 *activity = to;
             }
             is_changed
@@ -188,11 +193,11 @@ impl Replica {
         loop {
             let state = self.until_idle(after).await;
             let Some(absent) = self.ask_to_quiesce(self.other_members(), state).await else { continue };
-            self.change_activity(|_| true, Activity::Quiesced { absent });
+            self.change_activity(|_| true, Activity::Quiesced { absent }, "the group is idle, and no follower objects");
 
             // A request in between didn't wake this replica, because it wasn't quiesced yet.
             if self.idle_state() != Some(state) {
-                self.wake();
+                self.wake("a request arrived while the group quiesced");
             }
             return;
         }
@@ -225,10 +230,13 @@ impl Replica {
     /// Asks the `absent` members again after `pause`, and resumes if one refuses.
     async fn ask_absent(&self, absent: Vec<NodeId>, pause: Duration) {
         tiebeam_world::sleep(pause).await;
-        let Some(state) = self.idle_state() else { return self.wake() };
+        let Some(state) = self.idle_state() else { return self.wake("the log or the leadership has changed") };
         match self.ask_to_quiesce(absent, state).await {
-            Some(absent) => self.change_activity(Activity::is_quiesced, Activity::Quiesced { absent }),
-            None => self.wake(),
+            Some(absent) => {
+                let quiesced = Activity::Quiesced { absent };
+                self.change_activity(Activity::is_quiesced, quiesced, "an absent member is back, and has all entries");
+            }
+            None => self.wake("an absent member is back, and refuses to quiesce"),
         }
     }
 
@@ -238,6 +246,7 @@ impl Replica {
         let answers = futures::future::join_all(nodes.iter().map(|node| self.ask(*node, Kind::Quiesce, &body))).await;
 
         if answers.contains(&Some(false)) {
+            tracing::debug!(group = %self.id, ?nodes, ?answers, "group stays active: a follower refuses to quiesce");
             return None;
         }
 
@@ -263,7 +272,8 @@ impl Replica {
             let _ = tiebeam_world::timeout(ASK_TIMEOUT, raft.ensure_linearizable(ReadPolicy::ReadIndex)).await;
         }
 
-        self.change_activity(|now| *now == Activity::Waking, Activity::Active);
+        let reason = if is_reached { "the others are woken" } else { "no other replica answers" };
+        self.change_activity(|now| *now == Activity::Waking, Activity::Active, reason);
     }
 
     /// Sends a request to all other members, and returns at the first answer. Returns false if all requests have failed.

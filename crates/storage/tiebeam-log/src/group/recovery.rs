@@ -117,6 +117,7 @@ impl Replica {
             let release = async {
                 if pending.is_of_start && self.id != GroupId::META {
                     self.until_without_majority(has_log).await;
+                    tracing::debug!(group = %self.id, "group has no majority, so the node's start doesn't wait for it");
                     pending.release_start();
                 }
                 std::future::pending::<()>().await;
@@ -142,6 +143,7 @@ impl Replica {
         if !has_log {
             self.until_led().await;
         } else if tiebeam_world::timeout(LEADER_TIMEOUT, self.until_led()).await.is_err() {
+            tracing::debug!(group = %self.id, "no leader is heard, so the replica has nothing to catch up with");
             return;
         }
 
@@ -151,6 +153,7 @@ impl Replica {
         loop {
             let asked = self.leadership();
             let target = self.recovery_target().await;
+            tracing::debug!(group = %self.id, applied = *applied.borrow(), needed = target, "replica catches up");
             let is_later =
                 |now: &Leadership| now.leader.is_some() && (now.term, now.leader) > (asked.term, asked.leader);
             tokio::select! {
@@ -163,6 +166,7 @@ impl Replica {
 
         let mut memberships = self.last_membership.subscribe();
         while !self.is_voter() && self.is_holder() && memberships.changed().await.is_ok() {}
+        tracing::debug!(group = %self.id, "replica has caught up");
         if has_log {
             *lock(&recovery.took) = tiebeam_world::now().since(self.parts.wal.opened_at());
         }
@@ -225,7 +229,9 @@ impl Replica {
                 return counts.max().unwrap_or(0);
             }
 
-            tiebeam_world::sleep(SLOW_LEADER.delay(attempt, tiebeam_world::random())).await;
+            let pause = SLOW_LEADER.delay(attempt, tiebeam_world::random());
+            tracing::debug!(group = %self.id, ?leader, ?pause, "leader hasn't said how far it is, retrying");
+            tiebeam_world::sleep(pause).await;
             attempt = attempt.saturating_add(1);
         }
     }

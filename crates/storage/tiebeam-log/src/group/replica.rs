@@ -24,6 +24,7 @@ use tiebeam_storage::{Blocked, SnapshotStore, Wal};
 use tiebeam_wire::{GroupId, Instant, NodeId};
 use tiebeam_world::{TaskGuard, lock};
 use tokio::sync::{OwnedSemaphorePermit, watch};
+use tracing::{Instrument as _, Span};
 
 use crate::active_replicas::{ActiveReplicas, STARTING_TIME_MAX, log_lifecycle};
 use crate::config::{GroupConfig, Snapshots};
@@ -146,6 +147,13 @@ pub(crate) struct Replica {
     pub(super) commit_history: Mutex<CommitHistory>,
 }
 
+/// Returns the span of a replica's tasks. It has no parent, because they outlive whatever has opened the replica.
+///
+/// Spans that are made within [`filtered`] are dropped, so this must be called outside of it.
+fn group_span(group: GroupId) -> Span {
+    tracing::debug_span!(parent: None, "group", %group)
+}
+
 /// What the disk said about a replica before its core started.
 #[derive(Clone, Copy)]
 struct LogAtStart {
@@ -170,7 +178,10 @@ impl Replica {
         let has_led = store.has_led(parts.node);
         let has_log = store.count() > 0;
 
-        let core = Started::from_disk(id, &parts, &shared).await?;
+        tracing::debug!(group = %id, first = store.first(), entries = store.count(), has_led, "opening a replica");
+
+        // The core's task inherits this span, unless openraft's lines are `filtered`.
+        let core = Started::from_disk(id, &parts, &shared).instrument(group_span(id)).await?;
         // The first leader of a new group is no change, nor is a leader that continues after its restart.
         let last_leader = (has_led || !has_log).then_some(parts.node);
         let replica = Arc::new(Self::new(id, parts, shared, core.raft.clone(), last_leader));
@@ -241,7 +252,7 @@ impl Replica {
     }
 
     fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) -> TaskGuard {
-        tiebeam_world::spawn(name, task).into_guard()
+        tiebeam_world::spawn(name, task.instrument(group_span(self.id))).into_guard()
     }
 
     /// Lets the node's next replica start once this one has a leader, or has waited for [`STARTING_TIME_MAX`].
@@ -253,6 +264,7 @@ impl Replica {
     /// Stops the replica; its log stays on disk. Its tasks end first, because they would take the stop for a fault.
     pub(crate) fn stop(&self) -> BoxFuture<'_, ()> {
         async move {
+            tracing::debug!(group = %self.id, "stopping a replica");
             let tasks = std::mem::take(&mut *lock(&self.tasks));
             futures::future::join_all(tasks.into_iter().map(TaskGuard::stop)).await;
 
@@ -300,7 +312,10 @@ impl Replica {
             if command.len() > COMMAND_BYTES_MAX {
                 return Err(ProposeError::TooLarge { group: self.id, size: command.len() });
             }
-            self.check_writes().map_err(|reason| self.stopped(&reason))?;
+            if let Err(reason) = self.check_writes() {
+                tracing::debug!(group = %self.id, %reason, "command refused");
+                return Err(self.stopped(&reason));
+            }
             if let Some(blocked) = self.parts.wal.blocked() {
                 return Err(self.refuse_while_blocked(&blocked).await);
             }
@@ -319,6 +334,7 @@ impl Replica {
                     Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))
                         if to.reason == ForwardReason::LeaseExpired =>
                     {
+                        tracing::debug!(group = %self.id, "command waits until a majority renews the leader's lease");
                         self.linearize(ReadPolicy::ReadIndex).await?;
                     }
                     Err(error) => return Err(self.propose_error(error)),
@@ -331,6 +347,7 @@ impl Replica {
     /// Passes the leadership on, because the disk of another node may work. Returns the error for the proposer, which
     /// names the new leader if there is one.
     async fn refuse_while_blocked(&self, blocked: &Blocked) -> ProposeError {
+        tracing::debug!(group = %self.id, %blocked, "command refused, because the disk takes no writes");
         self.transfer_leadership().await;
 
         match self.leadership().leader {
@@ -342,7 +359,7 @@ impl Replica {
     /// Notes that a command which was proposed at `begun` is committed.
     pub(super) fn record_commit(&self, begun: Instant) {
         // The group may have quiesced before the entry reached the log.
-        self.wake();
+        self.wake("a command was committed");
         self.parts.committed.record(tiebeam_world::now().since(begun).as_secs_f64());
     }
 
@@ -355,7 +372,10 @@ impl Replica {
             }
             match tiebeam_world::timeout(LINEARIZE_TIMEOUT, self.confirm_leadership(policy)).await {
                 Ok(confirmed) => confirmed,
-                Err(_) => Err(self.not_leader(None)),
+                Err(_) => {
+                    tracing::debug!(group = %self.id, "no majority has confirmed the leader in time");
+                    Err(self.not_leader(None))
+                }
             }
         }
         .boxed()
@@ -366,6 +386,7 @@ impl Replica {
     async fn confirm_leadership(&self, policy: ReadPolicy) -> Result<(), ProposeError> {
         self.parts.recovery.check_serving().map_err(|reason| self.stopped(&reason))?;
         if self.is_hung_follower() {
+            tracing::debug!(group = %self.id, "read refused, because this follower's disk hangs");
             return Err(self.not_leader(self.leadership().leader.map(|leader| leader.0)));
         }
 
@@ -376,7 +397,9 @@ impl Replica {
             match self.raft().await?.ensure_linearizable(policy.clone()).await {
                 Ok(_) => return Ok(()),
                 // No majority answered within one lease. Some followers may only be slow.
-                Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {}
+                Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(error))) => {
+                    tracing::debug!(group = %self.id, %error, "read waits for a majority to confirm the leader");
+                }
                 Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => {
                     return Err(self.not_leader(to.leader_id));
                 }
@@ -487,6 +510,7 @@ impl Replica {
             let Leadership { leader: None, stopped: None, .. } = self.leadership() else { return };
             if self.may_lead().await {
                 let Ok(raft) = self.raft().await else { return };
+                tracing::debug!(group = %self.id, "replica campaigns at once, because it led before its start");
                 self.stand_for_election(&raft).await;
             }
             tiebeam_world::sleep(CANDIDACY_PAUSE).await;

@@ -68,39 +68,50 @@ impl Replica {
             Kind::Wake => {
                 let is_from_leader = self.leadership().leader == Some(from);
                 if is_from_leader {
-                    self.wake_alone();
+                    self.wake_alone("the leader has resumed");
                     // The leader's turn includes the start of this core, which its heartbeats have no time for.
                     self.raft().await?;
                 } else {
-                    self.wake();
+                    self.wake("another replica has resumed");
                 }
                 Ok(codec::encode(WIRE_VERSION, &is_from_leader).into())
             }
             Kind::Append => self.serve_append(decode_request(body)?, from).await,
             _ if self.parts.wal.is_hung() => Err(Refusal::DiskHangs),
-            Kind::Vote => {
-                let request = self.admit_candidate(decode_request(body)?).await?;
-                encode_answer(filtered(self.raft().await?.vote(request)).await)
-            }
+            Kind::Vote => self.serve_candidate(kind, decode_request(body)?).await,
             // A quiesced replica got no heartbeats, so it can't tell whether there is a leader. If there is one, it
             // sends a heartbeat before the candidate asks again.
             Kind::PreVote if self.is_quiesced() => {
-                self.wake();
+                self.wake("a candidate asks for a pre-vote");
                 Err(Refusal::WasQuiesced)
             }
-            Kind::PreVote => {
-                let request = self.admit_candidate(decode_request(body)?).await?;
-                encode_answer(filtered(self.raft().await?.pre_vote(request)).await)
-            }
+            Kind::PreVote => self.serve_candidate(kind, decode_request(body)?).await,
             Kind::SnapshotChunk => encode_answer(Box::pin(self.receive_chunk(decode_request(body)?)).await?),
             Kind::StoreFile => self.serve_store_file(decode_request(body)?).await,
             Kind::TransferLeader => {
                 let raft = self.raft().await?;
+                tracing::debug!(group = %self.id, %from, "leader announces a transfer of its leadership");
                 let transfer = filtered(raft.handle_transfer_leader(decode_request(body)?));
                 encode_answer(transfer.await.map_err(RaftError::Fatal))
             }
             _ => Err(Refusal::NotForRaft),
         }
+    }
+
+    /// Answers a request for a vote or, if `kind` says so, for a pre-vote.
+    async fn serve_candidate(&self, kind: Kind, candidacy: Candidacy) -> Result<Bytes, Refusal> {
+        let request = self.admit_candidate(candidacy.clone()).await?;
+
+        let raft = self.raft().await?;
+        let answer = match kind {
+            Kind::PreVote => filtered(raft.pre_vote(request)).await,
+            _ => filtered(raft.vote(request)).await,
+        };
+
+        if let Ok(response) = &answer {
+            candidacy.log_answer(self.id, kind, self.parts.node, response);
+        }
+        encode_answer(answer)
     }
 
     /// Returns the request for the core, unless this replica knows a reason against the candidate that the core doesn't.
@@ -120,6 +131,7 @@ impl Replica {
 
     async fn serve_append(&self, append: AppendEntriesRequest<RaftTypes>, from: NodeId) -> Result<Bytes, Refusal> {
         if let Some(later) = self.later_vote_than(&append.vote) {
+            tracing::debug!(group = %self.id, %from, "append refused: its leader is older than the join point");
             return encode_answer(Ok(AppendAnswer::HigherVote(later)));
         }
 
@@ -141,7 +153,7 @@ impl Replica {
             if let Some(blocked) = self.parts.wal.blocked() {
                 return Err(Refusal::DiskBlocked(blocked));
             }
-            self.wake_alone();
+            self.wake_alone("the leader sends entries");
         }
 
         let raft = self.raft().await?;
@@ -167,7 +179,10 @@ impl Replica {
                 let linear = self.read_rounds.confirm(round);
                 match tiebeam_world::timeout(LINEARIZE_TIMEOUT, linear).await {
                     Ok(result) => reply_of(result.map(|()| self.shared.read().query(&body))),
-                    Err(_) => GroupReply::Unavailable("no quorum in time".to_owned()),
+                    Err(_) => {
+                        tracing::debug!(group = %self.id, from = %asker.node, "read fails: no majority in time");
+                        GroupReply::Unavailable("no quorum in time".to_owned())
+                    }
                 }
             }
             Kind::Peek if self.is_hung_follower() => GroupReply::Unavailable(Refusal::DiskHangs.to_string()),
@@ -191,7 +206,9 @@ impl Replica {
 
     fn not_committed_in_time(&self) -> GroupReply {
         let blocked = self.parts.wal.blocked().map(|blocked| blocked.to_string());
-        GroupReply::Unavailable(blocked.unwrap_or_else(|| "no quorum in time".to_owned()))
+        let reason = blocked.unwrap_or_else(|| "no quorum in time".to_owned());
+        tracing::debug!(group = %self.id, reason, "command wasn't committed in time, but still may be");
+        GroupReply::Unavailable(reason)
     }
 
     async fn propose_all(&self, commands: Vec<Bytes>) -> GroupReply {
@@ -263,6 +280,13 @@ impl Replica {
         }
         if chunk.offset == 0 {
             self.check_snapshot(&chunk.vote, chunk.meta.last_log_id).await?;
+            tracing::debug!(
+            group = %self.id,
+            leader = %chunk.vote,
+            entries = chunk.meta.applied(),
+            bytes = chunk.bytes_total,
+            "receiving a snapshot"
+            );
         }
 
         let mut incoming = self.incoming.lock().await;

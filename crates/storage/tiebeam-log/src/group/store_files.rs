@@ -58,6 +58,7 @@ impl Replica {
 
             let is_large = merge.bytes() >= LARGE_MERGE_BYTES;
             let _turn = if is_large { Some(self.parts.active.turn_for_large_merge().await) } else { None };
+            tracing::debug!(group = %self.id, bytes = merge.bytes(), "merging files of the state store");
             let merged = self.merge(merge, &files.files).await?;
             self.shared.adopt(&merged);
 

@@ -109,6 +109,7 @@ impl Replica {
 
             let is_transferring = self.transferred_term.load(Ordering::Relaxed) == self.leadership().term;
             if is_transferring && !self.parts.wal.is_hung() {
+                tracing::debug!(group = %self.id, "transfer of the leadership is pending; it ends if it has expired");
                 end_expired_transfer(&raft).await;
             }
         }
@@ -126,20 +127,42 @@ impl Replica {
             return;
         }
 
-        if self.may_campaign.load(Ordering::Acquire) && self.leadership().stopped.is_none() && !self.parts.wal.is_hung()
-        {
-            // `meta` doesn't wait for thousands of partitions.
-            let _turn = match self.parts.config.rest_after {
-                Some(_) => Some(self.parts.active.turn_to_campaign().await),
-                None => None,
-            };
-            // A replica that can't win must not keep others waiting.
-            if timer.start() == start && self.reaches_another(Kind::IsAvailable).await && timer.start() == start {
-                self.campaign_once().await;
-            }
+        match self.obstacle_to_campaign() {
+            None => self.campaign_in_turn(start).await,
+            Some(reason) => tracing::debug!(group = %self.id, reason, "no leader is heard, but replica can't campaign"),
+        }
+        timer.restart_after(Duration::ZERO);
+    }
+
+    fn obstacle_to_campaign(&self) -> Option<&'static str> {
+        if !self.may_campaign.load(Ordering::Acquire) {
+            Some("its disk isn't verified, or it isn't a voter yet")
+        } else if self.leadership().stopped.is_some() {
+            Some("it has stopped")
+        } else if self.parts.wal.is_hung() {
+            Some("its disk hangs")
+        } else {
+            None
+        }
+    }
+
+    /// Campaigns in this replica's turn, unless the election timer that began at `start` is restarted before that.
+    async fn campaign_in_turn(&self, start: Instant) {
+        // `meta` doesn't wait for thousands of partitions.
+        let _turn = match self.parts.config.rest_after {
+            Some(_) => Some(self.parts.active.turn_to_campaign().await),
+            None => None,
+        };
+        if self.election_timer.start() != start {
+            return;
         }
 
-        timer.restart_after(Duration::ZERO);
+        // A replica that can't win must not keep others waiting.
+        if !self.reaches_another(Kind::IsAvailable).await {
+            tracing::debug!(group = %self.id, "no leader is heard, but no other replica answers either");
+        } else if self.election_timer.start() == start {
+            self.campaign_once().await;
+        }
     }
 
     /// Becomes a candidate, and waits a moment for the outcome.
@@ -151,10 +174,13 @@ impl Replica {
         let mut leadership = self.watch_leadership();
         let term = self.leadership().term;
         let Ok(raft) = self.raft().await else { return };
+        tracing::debug!(group = %self.id, term, "replica campaigns, because it has heard no leader in time");
         self.stand_for_election(&raft).await;
 
         let is_decided = leadership.wait_for(|now| now.term > term && now.leader.is_some());
-        let _ = tiebeam_world::timeout(self.parts.config.heartbeat_interval, is_decided).await;
+        if tiebeam_world::timeout(self.parts.config.heartbeat_interval, is_decided).await.is_err() {
+            tracing::debug!(group = %self.id, term, "election has no winner yet");
+        }
     }
 }
 
