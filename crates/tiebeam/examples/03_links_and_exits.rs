@@ -35,6 +35,7 @@ impl Worker {
 #[derive(Default)]
 struct Manager {
     exits: Vec<ExitReason>,
+    /// The caller of `exits`, with the number of exits that it waits for.
     waiting: Option<(usize, ReplyTo<Vec<ExitReason>>)>,
 }
 
@@ -81,6 +82,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let one = system.spawn::<Worker>(()).await?;
     let two = system.spawn::<Worker>(()).await?;
     one.link(two.pid()).await?;
+
     // Start waiting before the crash. The exit reason of a process that has already ended is not kept.
     let ended = system.wait(two.pid());
     one.crash().await;
@@ -96,8 +98,10 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
 
     // The manager traps exits, so it receives them as notifications, in the order in which they happened.
     let manager = system.spawn::<Manager>(()).await?;
+    // The first `?` is for the call, the second for the start of the worker.
     let one = manager.start_worker().await??;
     let two = manager.start_worker().await??;
+
     one.crash().await;
     println!("manager has seen {:?}", manager.exits(1).await?);
     two.finish().await;

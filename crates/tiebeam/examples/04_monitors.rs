@@ -1,7 +1,7 @@
 //! Monitors: an actor is notified once when another one ends.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use std::error::Error;
 
 use tiebeam::{Addr, Ctx, ExitReason, Info, Pid, Ref, ReplyTo, System};
@@ -9,9 +9,15 @@ use tiebeam::{Addr, Ctx, ExitReason, Info, Pid, Ref, ReplyTo, System};
 /// A lock that one process can hold at a time. If the holder ends, the lock is free again.
 #[derive(Default)]
 struct Lock {
-    holder: Option<(Pid, Ref)>,
-    queue: BTreeMap<u64, (Pid, ReplyTo<()>)>,
-    tickets: u64,
+    holder: Option<Holder>,
+    /// The clients that wait for the lock, the earliest first.
+    queue: VecDeque<(Pid, ReplyTo<()>)>,
+}
+
+struct Holder {
+    pid: Pid,
+    /// Reports the end of the holder to the lock.
+    monitor: Ref,
 }
 
 #[tiebeam::actor]
@@ -23,16 +29,15 @@ impl Lock {
     /// Replies when the caller has the lock.
     #[call(deferred)]
     fn acquire(&mut self, client: Pid, reply_to: ReplyTo<()>, ctx: &mut Ctx<Self>) {
-        self.tickets += 1;
-        self.queue.insert(self.tickets, (client, reply_to));
+        self.queue.push_back((client, reply_to));
         self.grant_next(ctx);
     }
 
     #[cast]
     fn release(&mut self, client: Pid, ctx: &mut Ctx<Self>) {
-        if let Some((_, monitor)) = self.holder.take_if(|(holder, _)| *holder == client) {
+        if let Some(holder) = self.holder.take_if(|holder| holder.pid == client) {
             // From now on this monitor delivers no `Down`, not even one that already waits in the mailbox.
-            ctx.demonitor(monitor);
+            ctx.demonitor(holder.monitor);
             self.grant_next(ctx);
         }
     }
@@ -41,7 +46,7 @@ impl Lock {
     #[info]
     fn on_info(&mut self, info: Info, ctx: &mut Ctx<Self>) {
         if let Info::Down { monitor, pid, reason } = info
-            && self.holder == Some((pid, monitor))
+            && self.holder.as_ref().is_some_and(|holder| holder.monitor == monitor)
         {
             println!("lock: holder {pid} is gone ({reason})");
             self.holder = None;
@@ -49,14 +54,17 @@ impl Lock {
         }
     }
 
+    /// Gives the lock to the next client, if it is free.
     fn grant_next(&mut self, ctx: &mut Ctx<Self>) {
-        if self.holder.is_none()
-            && let Some((_, (client, reply_to))) = self.queue.pop_first()
-        {
-            println!("lock: {client} has it");
-            self.holder = Some((client, ctx.monitor(client)));
-            reply_to.send(());
+        if self.holder.is_some() {
+            return;
         }
+        let Some((client, reply_to)) = self.queue.pop_front() else { return };
+
+        println!("lock: {client} has it");
+        let monitor = ctx.monitor(client);
+        self.holder = Some(Holder { pid: client, monitor });
+        reply_to.send(());
     }
 }
 
@@ -70,6 +78,7 @@ impl User {
         Self { lock }
     }
 
+    /// Takes the lock and keeps it. Returns whether it got the lock.
     #[call]
     async fn work(&self, ctx: &mut Ctx<Self>) -> bool {
         self.lock.acquire(ctx.pid()).await.is_ok()
@@ -83,8 +92,8 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let one = system.spawn::<User>(lock.clone()).await?;
     let two = system.spawn::<User>(lock.clone()).await?;
 
-    assert!(one.work().await?);
     // The first user ends without releasing the lock. The second one gets it anyway.
+    assert!(one.work().await?);
     one.stop(ExitReason::Other("power cut".into())).await?;
     assert!(two.work().await?);
 
@@ -92,6 +101,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     lock.release(two.pid()).await;
     lock.acquire(one.pid()).await?;
     assert!(two.work().await?);
-    println!("two works again; monitors of the lock: {:?}", system.process_info(lock.pid()).map(|info| info.monitors));
+    let monitors = system.process_info(lock.pid()).map(|info| info.monitors);
+    println!("two works again; monitors of the lock: {monitors:?}");
     Ok(())
 }

@@ -17,6 +17,8 @@ impl Divider {
         Self { divisions: 0 }
     }
 
+    /// Returns the quotient, and how many divisions this process has made.
+    ///
     /// Doesn't check for division by zero. The supervisor restarts the actor after the panic.
     #[call]
     fn divide(&mut self, a: u64, b: u64) -> (u64, u64) {
@@ -38,10 +40,13 @@ async fn divide(divider: &NamedAddr<Divider>, a: u64, b: u64) -> Result<(u64, u6
 #[tokio::main]
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let system = System::local();
+
+    // A child spec says how to start a child and how long it has to stop. This one registers the child's name.
     let named = |name: &'static str| {
         ChildSpec::new(name, move |starter| starter.named(name).spawn::<Divider>(name))
             .shutdown(Shutdown::Timeout(Duration::from_secs(1)))
     };
+
     // The supervisor tolerates two restarts within a minute. After a third crash it gives up, because restarts don't
     // help.
     let spec = SupervisorSpec::one_for_one()
@@ -53,9 +58,12 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
 
     println!("6 / 3 = {:?}", divide(&left, 6, 3).await?);
     println!("7 / 2 = {:?}", divide(&left, 7, 2).await?);
+
+    // The caller gets the panic as an error.
     let crashed = divide(&left, 1, 0).await;
     println!("1 / 0: {crashed:?}");
     assert!(matches!(crashed, Err(CallError::Exit(ExitReason::Panic(_)))));
+
     // The name leads to the restarted actor, whose state is new: it counts from 1 again.
     println!("8 / 2 = {:?}", divide(&left, 8, 2).await?);
 

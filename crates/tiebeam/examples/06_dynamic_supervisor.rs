@@ -35,6 +35,8 @@ impl Session {
 #[tokio::main]
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let system = System::local();
+
+    // A transient child is restarted after a crash, but not after a normal end.
     let spec = DynamicSpec {
         children_max: 100,
         restart: Restart::Transient,
@@ -58,6 +60,8 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     joe.crash().await;
     println!("joe: {}", ended.await);
     println!("{}", mike.click().await?);
+
+    // The supervisor restarts the child in the background, so wait for that.
     while sessions.count_children().await?.active < 2 {
         tokio::task::yield_now().await;
     }

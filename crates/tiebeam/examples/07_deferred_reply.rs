@@ -24,6 +24,7 @@ impl Clerk {
 
 struct Office {
     clerk: Addr<Clerk>,
+    /// The callers of `meet` so far, with their names.
     meeting: Vec<(String, ReplyTo<Vec<String>>)>,
 }
 

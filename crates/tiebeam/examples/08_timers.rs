@@ -1,6 +1,7 @@
 //! Timers: an actor notifies itself after some time.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::time::Duration;
 
@@ -8,12 +9,20 @@ use tiebeam::{Ctx, ExitReason, Info, ReplyTo, System, TimerId};
 
 /// Removes each value after a while, and prints periodically how many are left.
 struct Cache {
-    entries: Vec<(u64, String, TimerId)>,
+    entries: BTreeMap<u64, Entry>,
     last_key: u64,
     ticks: u64,
+    /// The caller of `wait_until_empty`.
     waiting: Option<ReplyTo<u64>>,
 }
 
+struct Entry {
+    value: String,
+    /// Removes the entry when it fires. Its tag is the entry's key.
+    timer: TimerId,
+}
+
+/// How long an entry stays.
 const TTL: Duration = Duration::from_millis(30);
 const TICK: Duration = Duration::from_millis(10);
 /// The tag of the periodic timer. Other tags are the keys of entries.
@@ -23,24 +32,26 @@ const TICK_TAG: u64 = 0;
 impl Cache {
     fn init(ctx: &mut Ctx<Self>) -> Self {
         ctx.send_after(TICK, TICK_TAG);
-        Self { entries: Vec::new(), last_key: 0, ticks: 0, waiting: None }
+        Self { entries: BTreeMap::new(), last_key: 0, ticks: 0, waiting: None }
     }
 
+    /// Stores a value, and returns its key.
     #[call]
     fn put(&mut self, value: String, ctx: &mut Ctx<Self>) -> u64 {
         self.last_key += 1;
         let timer = ctx.send_after(TTL, self.last_key);
-        self.entries.push((self.last_key, value, timer));
+        self.entries.insert(self.last_key, Entry { value, timer });
         self.last_key
     }
 
     #[call]
     fn take(&mut self, key: u64, ctx: &mut Ctx<Self>) -> Option<String> {
-        let at = self.entries.iter().position(|(entry, ..)| *entry == key)?;
-        let (_, value, timer) = self.entries.swap_remove(at);
+        let entry = self.entries.remove(&key)?;
+
         // A cancelled timer is not delivered, even if it has already fired and waits in the mailbox.
-        println!("cancelled in time: {}", ctx.cancel_timer(timer));
-        Some(value)
+        let was_pending = ctx.cancel_timer(entry.timer);
+        println!("cancelled in time: {was_pending}");
+        Some(entry.value)
     }
 
     /// Replies when the cache is empty, with the number of ticks until then.
@@ -60,10 +71,11 @@ impl Cache {
             }
             Info::Timer(key) => {
                 println!("entry {key} has expired");
-                self.entries.retain(|(entry, ..)| *entry != key);
+                self.entries.remove(&key);
             }
             _ => {}
         }
+
         if self.entries.is_empty()
             && let Some(reply_to) = self.waiting.take()
         {
@@ -76,12 +88,16 @@ impl Cache {
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let system = System::local();
     let cache = system.spawn::<Cache>(()).await?;
+
     let apple = cache.put("apple".into()).await?;
     let pear = cache.put("pear".into()).await?;
     println!("entries {apple} and {pear}");
+
+    // The apple is taken in time. The pear expires.
     println!("took {:?}", cache.take(apple).await?);
     let ticks = cache.wait_until_empty().await?;
     println!("empty after {ticks} ticks, {pear} is gone: {:?}", cache.take(pear).await?);
+
     // The actor's timers end with it.
     cache.stop(ExitReason::Normal).await?;
     Ok(())

@@ -39,15 +39,18 @@ impl Printer {
 #[tokio::main]
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let system = System::local();
+
     // The default limit is `SystemConfig::mailbox_messages_max`, 1,024 messages.
     let printer = system.starter().mailbox_messages_max(2).spawn::<Printer>(()).await?;
 
     // The printer is out of paper: it handles this message, and its mailbox has room for two more.
     let (paper, wait) = oneshot::channel();
     printer.wait_for_paper(wait).await;
+    // Wait until the printer has taken that message out of its mailbox.
     while system.process_info(printer.pid()).is_some_and(|info| info.queue_len > 0) {
         tokio::task::yield_now().await;
     }
+
     printer.print("one".into()).await;
     printer.print("two".into()).await;
 
@@ -64,7 +67,9 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
 
     // A cast waits for room as long as necessary. This is backpressure: the sender becomes as slow as the printer.
     let mut third = Box::pin(printer.print("three".into()));
+    // `now_or_never` polls the cast once, and returns `None` if it has to wait.
     println!("cast is sent: {}", third.as_mut().now_or_never().is_some());
+
     let _ = paper.send(());
     third.await;
     println!("lines printed: {}", printer.lines().await?);

@@ -12,6 +12,7 @@ use tiebeam::{CallError, Ctx, ExitReason, ReplyTo, System};
 #[derive(Default)]
 struct Fetcher {
     pages: BTreeMap<String, String>,
+    /// For each page that is being fetched, the callers that wait for it.
     waiting: BTreeMap<String, Vec<ReplyTo<String>>>,
 }
 
@@ -26,6 +27,8 @@ impl Fetcher {
         if let Some(page) = self.pages.get(&url) {
             return reply_to.send(page.clone());
         }
+
+        // Only the first caller starts a task. The others wait for its result.
         let waiting = self.waiting.entry(url.clone()).or_default();
         waiting.push(reply_to);
         if waiting.len() == 1 {

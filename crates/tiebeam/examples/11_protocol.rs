@@ -57,9 +57,14 @@ impl Station {
 
 #[tiebeam::protocol]
 impl Weather for Station {
+    /// Returns the latest report for the city, or 20 degrees if there is none.
     #[call]
     fn temperature(&self, city: String) -> i32 {
-        self.reports.iter().rfind(|(of, _)| *of == city).map_or(20, |(_, temperature)| *temperature)
+        let latest = self.reports.iter().rfind(|(reported_city, _)| *reported_city == city);
+        match latest {
+            Some((_, temperature)) => *temperature,
+            None => 20,
+        }
     }
 
     #[cast]
@@ -91,6 +96,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let weather = AddrOf::<dyn Weather>::from(station.clone());
     let wardrobe = system.spawn::<Wardrobe>(weather.clone()).await?;
     println!("a coat in Stockholm: {}", wardrobe.needs_coat("Stockholm".into()).await??);
+
     weather.report("Stockholm".into(), -3).await;
     println!("reports: {}", station.reports().await?);
     println!("a coat in Stockholm now: {}", wardrobe.needs_coat("Stockholm".into()).await??);

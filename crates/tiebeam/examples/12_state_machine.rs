@@ -84,6 +84,8 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
 
     // A state machine is an actor: it is spawned, called, cast to and supervised like any other.
     let line = system.spawn::<Machine<Line>>(Duration::from_secs(5)).await?;
+
+    // The other side answers once both messages wait for the line.
     let answer = async {
         // `status` is not an event, so it doesn't cancel a timeout.
         while line.status().await?.postponed < 2 {
@@ -93,12 +95,14 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
         line.cast(Message::Answered).await;
         Ok::<_, Box<dyn Error>>(())
     };
+
     let (hello, world, answered) = futures::join!(
         line.call(Message::Transmit("hello")).into_future(),
         line.call(Message::Transmit("world")).into_future(),
         answer,
     );
     answered?;
+
     let replies = (hello??, world??);
     println!("both waited for the line, and kept their order: {replies:?}");
     assert_eq!(replies, ("hello (1)".to_owned(), "world (2)".to_owned()));

@@ -50,11 +50,45 @@ async fn price(article: u32) -> u32 {
     article * 100
 }
 
+/// Runs one task per item, at most two at the same time. By default the results have the order of the items.
+async fn run_stream(tasks: &Addr<TaskSupervisor>) {
+    // The tasks count themselves, to show the limit.
+    let running = Arc::new(AtomicU32::new(0));
+    let running_max = Arc::new(AtomicU32::new(0));
+    let peak = Arc::clone(&running_max);
+
+    let config = StreamConfig { concurrency_max: 2, ..StreamConfig::default() };
+    let mut prices = tasks.async_stream(10..16, config, move |article| {
+        let running = Arc::clone(&running);
+        let running_max = Arc::clone(&running_max);
+        async move {
+            let running_now = running.fetch_add(1, Ordering::SeqCst) + 1;
+            running_max.fetch_max(running_now, Ordering::SeqCst);
+            network_delay().await;
+            running.fetch_sub(1, Ordering::SeqCst);
+
+            price(article).await
+        }
+    });
+
+    // If one of the tasks panics, its result is an error.
+    let mut results = Vec::new();
+    while let Some(result) = prices.next().await {
+        results.push(result.ok());
+    }
+
+    let peak = peak.load(Ordering::SeqCst);
+    println!("prices {results:?}, at most {peak} at a time");
+    assert_eq!(results, [Some(1000), Some(1100), Some(1200), None, Some(1400), Some(1500)]);
+    assert!(peak <= 2, "{peak} tasks ran at the same time");
+}
+
 #[tokio::main]
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let system = System::local();
     let tasks = system.spawn::<TaskSupervisor>(DynamicSpec::default()).await?;
 
+    // The task for article 13 panics. The buyer gets an error, and keeps running.
     let buyer = system.spawn::<Buyer>(tasks.clone()).await?;
     println!("article 7: {:?}", buyer.price(7).await?);
     let failed = buyer.price(13).await?;
@@ -80,30 +114,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     tasks.start(async { sender.send("sent").expect("the receiver is waiting") }).await?;
     println!("in the background: {}", receiver.await?);
 
-    // Runs one task per item, at most two at the same time. By default the results have the order of the items.
-    let running = Arc::new(AtomicU32::new(0));
-    let running_max = Arc::new(AtomicU32::new(0));
-    let peak = Arc::clone(&running_max);
-    let config = StreamConfig { concurrency_max: 2, ..StreamConfig::default() };
-    let mut prices = tasks.async_stream(10..16, config, move |article| {
-        let running = Arc::clone(&running);
-        let running_max = Arc::clone(&running_max);
-        async move {
-            running_max.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
-            network_delay().await;
-            running.fetch_sub(1, Ordering::SeqCst);
-            // If one of the tasks panics, its result is an error.
-            price(article).await
-        }
-    });
-    let mut results = Vec::new();
-    while let Some(result) = prices.next().await {
-        results.push(result.ok());
-    }
-    let peak = peak.load(Ordering::SeqCst);
-    println!("prices {results:?}, at most {peak} at a time");
-    assert_eq!(results, [Some(1000), Some(1100), Some(1200), None, Some(1400), Some(1500)]);
-    assert!(peak <= 2, "{peak} tasks ran at the same time");
+    run_stream(&tasks).await;
 
     // A supervisor limits the number of its tasks. Beyond the limit a start fails at once.
     let limited = system.spawn::<TaskSupervisor>(DynamicSpec { children_max: 1, ..DynamicSpec::default() }).await?;
@@ -111,6 +122,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let refused = limited.start(pending()).await;
     println!("one too many: {refused:?}");
     assert_eq!(refused, Err(ChildError::TooMany { limit: 1 }));
+
     // When the supervisor ends, its tasks end too.
     limited.stop(ExitReason::Shutdown).await?;
     Ok(())

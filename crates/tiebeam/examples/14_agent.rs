@@ -8,6 +8,7 @@ use std::future::IntoFuture;
 use tiebeam::agent::Apply;
 use tiebeam::{Agent, CallError, ChildSpec, ExitReason, Supervisor, SupervisorSpec, System, multi_call};
 
+/// The number of hits of each page.
 type Hits = BTreeMap<String, u64>;
 
 #[tokio::main]
@@ -50,11 +51,12 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let first = system.whereis("clicks").ok_or("clicks is not running")?;
     let clicks = system.addr::<Agent<u64>>(first);
     clicks.update(|clicks| *clicks += 1).await?;
-    // A closure that panics ends the agent, not the caller.
+    // A closure that panics ends the agent, not the caller. This one divides by zero.
     let ended = clicks.update(|clicks| *clicks /= clicks.saturating_sub(101)).await;
     println!("a bad closure: {ended:?}");
     assert!(matches!(ended, Err(CallError::Exit(ExitReason::Panic(_)))));
-    // `NamedAddr` has no method `get`, but accepts the message that `get` sends.
+    // Try again until the supervisor has restarted the agent. `NamedAddr` has no method `get`, but accepts the message
+    // that `get` sends.
     let clicks = system.named::<Agent<u64>>(system.node(), "clicks");
     let again = loop {
         match clicks.call(Apply::new(|clicks: &mut u64| *clicks)).await {
@@ -70,6 +72,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let a = system.spawn::<Agent<u64>>(1).await?;
     let b = system.spawn::<Agent<u64>>(2).await?;
     b.stop(ExitReason::Normal).await?;
+
     let calls = [("a", a.get(|n| *n)), ("b", b.get(|n| *n))];
     let answers = multi_call(calls, tiebeam::CALL_TIMEOUT).await;
     println!("{answers:?}");

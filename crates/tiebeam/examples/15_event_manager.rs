@@ -60,6 +60,7 @@ impl EventHandler<Alarm> for Naive {
 
 /// Owns a handler and is notified when the handler is removed.
 struct Owner {
+    /// Passes the notification on to `main`.
     exit_sender: Option<oneshot::Sender<HandlerExit>>,
 }
 
@@ -67,8 +68,8 @@ struct Owner {
 impl Owner {
     async fn init(args: (Alarms, oneshot::Sender<HandlerExit>), ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         let (alarms, exit_sender) = args;
-        let added = alarms.add_sup_handler(&ctx.addr(), "naive", Naive).await;
-        added.map(|()| Self { exit_sender: Some(exit_sender) }).map_err(|error| ExitReason::Other(error.to_string()))
+        alarms.add_sup_handler(&ctx.addr(), "naive", Naive).await.map_err(ExitReason::other)?;
+        Ok(Self { exit_sender: Some(exit_sender) })
     }
 }
 
@@ -87,10 +88,13 @@ impl Handler<HandlerExit> for Owner {
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let system = System::local();
     let alarms: Alarms = system.spawn::<EventManager<Alarm>>(()).await?;
+
     alarms.add_handler("highest", Highest(i32::MIN)).await?;
     alarms.add_handler("printer", Printer { lines_left: 2 }).await?;
+    // The owner adds a third handler.
     let (exit_sender, exit_receiver) = oneshot::channel();
     system.spawn::<Owner>((alarms.clone(), exit_sender)).await?;
+
     // The handler that was added last is called first.
     println!("handlers: {:?}", alarms.which_handlers().await?);
 
@@ -103,6 +107,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     // `sync_notify` waits until all handlers have run. One of them panics and is removed. Another one removes itself.
     alarms.sync_notify(Alarm { location: "cellar", degrees: -4 }).await?;
     println!("handlers: {:?}", alarms.which_handlers().await?);
+
     let exit = exit_receiver.await?;
     println!("owner lost {:?}: {:?}", exit.id, exit.reason);
     assert!(matches!(exit.reason, Removal::Crashed(ExitReason::Panic(_))));

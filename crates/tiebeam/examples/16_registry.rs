@@ -25,8 +25,8 @@ impl Reader {
     /// disappears.
     async fn init(args: (Topics, &'static str, Filter), ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         let (topics, topic, filter) = args;
-        let registered = topics.register(ctx.pid(), topic.to_owned(), filter).await;
-        registered.map(|()| Self { read: Vec::new() }).map_err(|error| ExitReason::Other(error.to_string()))
+        topics.register(ctx.pid(), topic.to_owned(), filter).await.map_err(ExitReason::other)?;
+        Ok(Self { read: Vec::new() })
     }
 
     #[cast]
@@ -40,12 +40,14 @@ impl Reader {
     }
 }
 
+/// Sends the text to the readers of a topic that want it, and returns how many got it.
 fn publish(system: &System, topics: &Topics, topic: &str, text: &str, is_urgent: bool) -> u64 {
     let mut notified = 0;
     // `dispatch` runs the closure here, for each process under the key. It sends no message to the registry's process.
     topics.dispatch(topic, |pid, filter| {
         let reader: Addr<Reader> = system.addr(pid);
-        if (filter == Filter::All || is_urgent) && reader.try_news(text.to_owned()).is_ok() {
+        let is_wanted = filter == Filter::All || is_urgent;
+        if is_wanted && reader.try_news(text.to_owned()).is_ok() {
             notified += 1;
         }
     });
@@ -62,9 +64,11 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let spec = SupervisorSpec::rest_for_one().child(topics.child_spec("topics")).child(rooms.child_spec("rooms"));
     let root = system.spawn::<Supervisor>(spec).await?;
 
+    // Both readers follow the weather, but Mike wants only urgent news.
     let joe = system.spawn::<Reader>((topics.clone(), "weather", Filter::All)).await?;
     let mike = system.spawn::<Reader>((topics.clone(), "weather", Filter::OnlyUrgent)).await?;
     println!("weather is followed by {:?}", topics.lookup("weather"));
+
     println!("notified of rain: {}", publish(&system, &topics, "weather", "rain", false));
     println!("notified of a storm: {}", publish(&system, &topics, "weather", "storm", true));
     let read = (joe.read().await?, mike.read().await?);
@@ -82,16 +86,20 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     println!("notified of sun: {notified}");
     assert_eq!(notified, 1);
 
-    // A unique key has at most one process. `Via` looks up the key for each message, as `NamedAddr` does.
+    // A unique key has at most one process.
     rooms.register(mike.pid(), (7, "lobby"), ()).await?;
     let duplicate = rooms.register(root.pid(), (7, "lobby"), ()).await;
     println!("a second one in the lobby: {duplicate:?}");
     assert_eq!(duplicate, Err(RegistryError::Taken { holder: mike.pid() }));
+
+    // `Via` looks up the key for each message, as `NamedAddr` does. It takes the message types that the macro
+    // generates: `ReaderNews` for `Reader::news`, and `ReaderRead` for `Reader::read`.
     let lobby = rooms.via::<Reader>((7, "lobby"));
     lobby.cast(ReaderNews("you have a visitor".into())).await;
     println!("in the lobby: {:?}", lobby.call(ReaderRead).await?);
     // `addr` returns the address of the process that has the key now. It has the actor's methods.
     println!("the same: {:?}", lobby.addr().read().await?.last());
+
     mike.stop(ExitReason::Normal).await?;
     let empty = lobby.call(ReaderRead).await;
     println!("an empty lobby: {empty:?}");

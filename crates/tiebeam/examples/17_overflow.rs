@@ -47,16 +47,19 @@ struct Outcome {
     seen: Vec<u64>,
 }
 
+/// Sends more samples than fit to a gauge with this policy, and reports what became of them.
 async fn flood(system: &System, overflow: Overflow) -> Result<Outcome, Box<dyn Error>> {
     let gauge = suspended_gauge(system, overflow).await?;
     let results: Vec<_> = (1..=SENT).map(|value| gauge.try_sample(value)).collect();
     let overloaded = results.iter().filter(|results| **results == Err(CallError::Overloaded)).count();
+
     system.resume(gauge.pid()).await?;
     // Wait until the mailbox is empty. An earlier call would displace a sample, or be refused.
     while system.process_info(gauge.pid()).is_some_and(|info| info.queue_len > 0) {
         tokio::task::yield_now().await;
     }
     let seen = gauge.seen().await?;
+
     let info = system.process_info(gauge.pid()).ok_or("the gauge is not running")?;
     let outcome = Outcome { overloaded, refused: info.refused, dropped: info.dropped, seen };
     println!("{overflow:?}: {outcome:?}");
@@ -79,6 +82,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     for value in 1..=SENT {
         gauge.sample(value).await;
     }
+
     let refused = gauge.seen().await;
     println!("a call to a full mailbox that fails: {refused:?}");
     assert_eq!(refused, Err(CallError::Overloaded));

@@ -72,11 +72,13 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     till.call(Pay(2)).await?;
     till.stop(ExitReason::Normal).await?;
     let mut kinds = Vec::new();
+
     // The trace ends with the process.
     while let Some(event) = trace.next().await {
         println!("trace of {}: {:?}", event.pid, event.kind);
         kinds.push(event.kind);
     }
+
     assert!(matches!(kinds.first(), Some(TraceKind::Handles(message)) if message.ends_with("Pay")));
     assert_eq!(kinds.last(), Some(&TraceKind::Ended(ExitReason::Normal)));
     assert_eq!(trace.lost(), 0);

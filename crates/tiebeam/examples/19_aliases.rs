@@ -10,6 +10,7 @@ use tiebeam::{Alias, CallError, Ctx, ReplyTo, System};
 #[derive(Default)]
 struct Broker {
     bids: Vec<String>,
+    /// While an auction runs: its address for bids, and the caller that waits for the first one.
     auction: Option<(Alias<Self>, ReplyTo<String>)>,
 }
 
@@ -25,6 +26,7 @@ impl Broker {
         ctx.alias()
     }
 
+    /// Replies with the first bid that arrives, and then deactivates `alias`.
     #[call(deferred)]
     fn first(&mut self, alias: Alias<Self>, reply_to: ReplyTo<String>) {
         self.auction = Some((alias, reply_to));
@@ -60,13 +62,18 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
 
     // The first bid wins. The other bids already wait in the mailbox and are dropped there.
     let bids = broker.open().await?;
-    let (first, sent) = futures::join!(broker.first(bids.clone()).into_future(), async {
+    let send_bids = async {
         // The broker is suspended, so that all three bids wait when it resumes.
         system.suspend(broker.pid()).await?;
-        ["Joe", "Mike", "Robert"].into_iter().try_for_each(|bidder| bids.try_cast(BrokerBid(bidder.into())))?;
+        for bidder in ["Joe", "Mike", "Robert"] {
+            // An alias takes the message type that the macro generates for `Broker::bid`.
+            bids.try_cast(BrokerBid(bidder.into()))?;
+        }
         system.resume(broker.pid()).await
-    });
+    };
+    let (first, sent) = futures::join!(broker.first(bids.clone()).into_future(), send_bids);
     sent?;
+
     println!("first: {}", first?);
     let handled = broker.bids().await?;
     println!("handled: {handled:?}, dropped: {:?}", system.process_info(broker.pid()).map(|info| info.dropped));
@@ -76,6 +83,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let late = bids.try_cast(BrokerBid("Bjarne".into()));
     println!("late: {late:?}, active: {}", bids.is_active());
     assert_eq!(late, Err(CallError::NoProc));
+
     // The actor itself still runs and has its usual address.
     broker.bid("Ada".into()).await;
     assert_eq!(broker.bids().await?, ["Joe", "Ada"]);
@@ -88,6 +96,8 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     broker.try_bid("patient too".into())?;
     hotline.try_cast(BrokerBid("flood".into()))?;
     system.resume(broker.pid()).await?;
+
+    // The first two bids are those from above.
     let order = broker.bids().await?.split_off(2);
     println!("in this order: {order:?}");
     assert_eq!(order, ["fire", "flood", "patient", "patient too"]);

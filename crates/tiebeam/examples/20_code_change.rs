@@ -36,9 +36,13 @@ mod old {
         /// Accepts only its own version. It can't know the format of later ones.
         async fn import(exported: ExportedState, (): (), _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
             let ExportedState { version, state } = exported;
-            let yes = String::from_utf8(state).ok().filter(|_| version == Self::VERSION);
-            let yes = yes.and_then(|yes| yes.parse().ok());
-            Ok(Self { yes: yes.ok_or_else(|| ExitReason::Other(format!("version {version} can't be read")))? })
+            let unreadable = || ExitReason::Other(format!("version {version} can't be read"));
+            if version != Self::VERSION {
+                return Err(unreadable());
+            }
+
+            let yes = String::from_utf8_lossy(&state).parse().map_err(|_| unreadable())?;
+            Ok(Self { yes })
         }
     }
 }
@@ -58,9 +62,14 @@ mod new {
             Self { yes: 0, no: 0 }
         }
 
+        /// Returns the votes for and against.
         #[call]
         fn vote(&mut self, is_for: bool) -> (u64, u64) {
-            *(if is_for { &mut self.yes } else { &mut self.no }) += 1;
+            if is_for {
+                self.yes += 1;
+            } else {
+                self.no += 1;
+            }
             (self.yes, self.no)
         }
     }
@@ -75,6 +84,7 @@ mod new {
         async fn import(exported: ExportedState, (): (), _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
             let text = String::from_utf8_lossy(&exported.state);
             let counts: Option<Vec<u64>> = text.split(' ').map(|count| count.parse().ok()).collect();
+
             match (exported.version, counts.as_deref()) {
                 // Version 1 had no votes against.
                 (1, Some(&[yes])) => Ok(Self { yes, no: 0 }),
@@ -87,6 +97,7 @@ mod new {
 
 #[tokio::main]
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+    // The macro generates a client trait for each actor. It gives the actor's addresses their methods.
     use new::PollClient as _;
     use old::PollClient as _;
 
@@ -107,6 +118,8 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let ended = system.wait(before.pid());
     system.exit(before.pid(), ExitReason::Shutdown);
     println!("the old version ended: {}", ended.await);
+
+    // The new actor takes over the name, and has the votes of the old one.
     system.register("poll", after.pid())?;
     let poll = system.named::<new::Poll>(system.node(), "poll");
     let counts = poll.vote(false).await?;

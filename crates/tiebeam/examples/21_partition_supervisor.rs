@@ -77,6 +77,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let twice = clicks.addr("user 1").click("user 1".into()).await?;
     println!("clicks of user 1: {twice}");
     assert_eq!(twice, 2);
+
     let serving: BTreeSet<_> = users.iter().map(|user| clicks.addr(user).pid()).collect();
     println!("{} users, served by {} of {} partitions", users.len(), serving.len(), clicks.count());
 
@@ -85,6 +86,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let lost = victim.users().await?;
     let crashed = victim.crash().await;
     assert!(matches!(crashed, Err(CallError::Exit(ExitReason::Panic(_)))));
+
     let again = loop {
         // The restarted child has a new address, so get the address for each call.
         match clicks.addr("user 1").click("user 1".into()).await {
@@ -94,6 +96,8 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     };
     println!("clicks of user 1 after the crash: {again}");
     assert_eq!(again, 1);
+
+    // Only the users of that partition are forgotten, and user 1 has clicked again.
     let mut left = 0;
     for number in 0..clicks.count() {
         left += clicks.partition(number).ok_or("no such partition")?.users().await?;

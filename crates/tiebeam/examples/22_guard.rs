@@ -25,6 +25,7 @@ impl Bank {
         if self.is_open { Ok(cents) } else { Err("closed".to_owned()) }
     }
 
+    /// Opens the bank, and returns how many charges have reached it.
     #[call]
     fn open(&mut self) -> u32 {
         self.is_open = true;
@@ -58,6 +59,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
             Ok(_) => return Err("nobody can pay at a closed bank".into()),
         }
     }
+
     // The guarded future can be a call to an actor.
     let charges = Guard::new("keys").call(|| bank.open()).await?;
     println!("the bank received {charges} charges");
@@ -73,11 +75,12 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     println!("the bank is open again");
 
     // Idempotent calls can be retried. A budget limits the number of retries, so that they can't overload the service.
-    let mut fails = 2;
     let reports = Guard::new("reports").retry(Retry::default());
+    let mut attempts = 0;
     let report = reports.call(|| {
-        fails -= 1;
-        std::future::ready(if fails > 0 { Err("not yet") } else { Ok("report is ready") })
+        attempts += 1;
+        let result = if attempts == 1 { Err("not yet") } else { Ok("report is ready") };
+        std::future::ready(result)
     });
     println!("second try: {}", report.await?);
     Ok(())

@@ -46,7 +46,7 @@ impl Connection {
 
 #[tokio::main]
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
-    let second = Duration::from_secs(1);
+    let timeout = Duration::from_secs(1);
     let system = System::local();
 
     // A handle to the pool. Its supervisor is started once, as a child of yours.
@@ -55,28 +55,30 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let root = system.spawn::<Supervisor>(SupervisorSpec::one_for_one().child(pool.child_spec())).await?;
 
     // For a single message, `call` uses any free worker. While callers wait, the pool starts more workers, up to three.
-    let ask = |number| pool.call(ConnectionQuery(format!("question {number}")), second);
+    // `ConnectionQuery` is the message type that the macro generates for `Connection::query`.
+    let ask = |number| pool.call(ConnectionQuery(format!("question {number}")), timeout);
     let answers = join_all((0..30).map(ask)).await;
     println!("{} answers from {} connections", answers.len(), pool.workers());
     assert!(answers.iter().all(Result::is_ok) && pool.workers() <= 3);
 
     // For several messages, check out a worker. Nobody else uses it until `connection` is dropped.
-    let connection = pool.check_out(second).await?;
+    let connection = pool.check_out(timeout).await?;
     connection.begin().await?;
     println!("{}", connection.query("what is left".to_owned()).await?);
     connection.commit().await?;
     drop(connection);
 
     // A worker that crashes is replaced.
-    let crashed = pool.call(ConnectionCrash, second).await;
+    let crashed = pool.call(ConnectionCrash, timeout).await;
     println!("crashed: {}", matches!(crashed, Err(PoolError::Call(_))));
-    println!("{}", pool.call(ConnectionQuery("are you back".to_owned()), second).await?);
+    println!("{}", pool.call(ConnectionQuery("are you back".to_owned()), timeout).await?);
 
     // Idle workers are stopped after a while.
     while pool.workers() > 1 {
         tokio::task::yield_now().await;
     }
     println!("connections when idle: {}", pool.workers());
+
     root.stop(tiebeam::ExitReason::Normal).await?;
     Ok(())
 }

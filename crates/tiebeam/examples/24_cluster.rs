@@ -35,15 +35,17 @@ impl Cart {
 /// Starts a cart on another node and remembers how it ended.
 struct Shopper {
     cart: Addr<Cart>,
+    /// How the cart ended, until somebody asks.
     ended: Option<String>,
+    /// The caller of `until_it_ends`, while the cart runs.
     waiting: Option<ReplyTo<String>>,
 }
 
 #[tiebeam::actor]
 impl Shopper {
-    async fn init(on: NodeId, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
-        let (cart, _) =
-            ctx.spawn_monitor_on(on, &CART, 3).await.map_err(|error| ExitReason::Other(error.to_string()))?;
+    async fn init(node: NodeId, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+        let items = 3;
+        let (cart, _monitor) = ctx.spawn_monitor_on(node, &CART, items).await.map_err(ExitReason::other)?;
         Ok(Self { cart, ended: None, waiting: None })
     }
 
@@ -61,7 +63,7 @@ impl Shopper {
     }
 
     #[info]
-    fn hear(&mut self, info: Info, _ctx: &mut Ctx<Self>) {
+    fn on_info(&mut self, info: Info) {
         let Info::Down { pid, reason, .. } = info else { return };
         let ended = format!("{pid} ended: {reason}");
         match self.waiting.take() {
@@ -74,6 +76,7 @@ impl Shopper {
 /// Names the actor that nodes start for each other.
 const CART: Offer<Cart, u64> = Offer::new("cart");
 
+/// Waits until `node` is a member of the cluster and is up.
 async fn until_up(cluster: &Cluster, node: NodeId) {
     let mut events = cluster.subscribe();
     while let Some(event) = events.next().await {
@@ -86,11 +89,15 @@ async fn until_up(cluster: &Cluster, node: NodeId) {
 #[tokio::main]
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     // Creates a certificate authority, and a certificate and a configuration for each node.
-    let dir = std::env::temp_dir().join(format!("tiebeam-cluster-example-{}", std::process::id()));
+    let dir = std::env::temp_dir().join(format!("tiebeam-example-cluster-{}", std::process::id()));
+    let layouts = local::lay_out(&dir, 3, 0, Ports::Free, |_| String::new())?;
+
     let mut nodes = Vec::new();
-    for node in local::lay_out(&dir, 3, 0, Ports::Free, |_| String::new())? {
-        nodes.push(Node::start(Config::read(Some(&node.config))?, Vec::new()).await?);
+    for layout in layouts {
+        let config = Config::read(Some(&layout.config))?;
+        nodes.push(Node::start(config, Vec::new()).await?);
     }
+
     let first = nodes[0].handle().clone();
     let second = nodes[1].handle().clone();
     until_up(first.cluster(), NodeId(2)).await;

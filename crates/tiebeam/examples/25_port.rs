@@ -23,6 +23,8 @@ struct Counted {
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let timeout = Duration::from_secs(30);
     let system = System::local();
+
+    // The program gets one request at a time, as a line of JSON. The observer shows its status and its output.
     let observer = PortObserver::new();
     let worker = PortConfig::new("python3")
         .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/examples/worker.py"))

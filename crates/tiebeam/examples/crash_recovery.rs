@@ -23,6 +23,7 @@ async fn publish(dir: &Path) -> Result<(), Box<dyn Error>> {
     let node = Node::embedded(dir).await?;
     let topics = node.handle().topics();
     topics.create("orders", 1).await?;
+
     for number in 0_u64.. {
         topics.publish("orders", Record::new(format!("order {number}"))).await?;
         writeln!(std::io::stdout(), "confirmed order {number}")?;
@@ -36,9 +37,11 @@ fn crash(writer: &mut Command) -> Result<usize, Box<dyn Error>> {
     let lines = BufReader::new(writer.stdout.take().ok_or("the writer has no output")?).lines();
     let mut confirmations = lines.map_while(Result::ok).filter(|line| line.contains("confirmed"));
     confirmations.nth(KILL_AFTER - 1).ok_or("the writer has ended by itself")?;
+
     // SIGKILL: the node can't flush or close anything.
     writer.kill()?;
     writer.wait()?;
+    // The writer may have confirmed more orders before the signal reached it.
     Ok(KILL_AFTER + confirmations.count())
 }
 
@@ -47,12 +50,15 @@ fn crash(writer: &mut Command) -> Result<usize, Box<dyn Error>> {
 async fn recover(dir: &Path, confirmed: usize) -> Result<(), Box<dyn Error>> {
     let node = Node::embedded(dir).await?;
     let topics = node.handle().topics();
+
+    // Offsets count from 0, so that of the next record is the number of records before it.
     let next = topics.publish("orders", Record::new("order after the crash")).await?;
     let kept = usize::try_from(next.offset.get())?;
     println!("{confirmed} orders were confirmed before the crash, and {kept} are there after it");
     // The last order may have reached the disk without its confirmation.
     assert!(kept == confirmed || kept == confirmed + 1);
 
+    // All orders are there, in their order.
     let mut cursor = topics.cursor("orders", Start::Beginning, None).await?;
     let mut orders = Vec::new();
     while orders.len() < kept {
@@ -60,7 +66,9 @@ async fn recover(dir: &Path, confirmed: usize) -> Result<(), Box<dyn Error>> {
         orders.extend(page.records.into_iter().filter_map(|(_, record)| record.value));
         cursor = page.next;
     }
-    assert_eq!(orders[..kept], (0..kept).map(|number| format!("order {number}")).collect::<Vec<_>>());
+
+    let expected: Vec<_> = (0..kept).map(|number| format!("order {number}")).collect();
+    assert_eq!(orders[..kept], expected);
     node.stop().await;
     Ok(())
 }
@@ -70,7 +78,8 @@ pub(crate) fn run(this_program: &mut Command) -> Result<(), Box<dyn Error>> {
     if let Some(dir) = std::env::var_os(WRITER_DIR) {
         return publish(dir.as_ref());
     }
-    let dir = std::env::temp_dir().join(format!("tiebeam-crash-example-{}", std::process::id()));
+
+    let dir = std::env::temp_dir().join(format!("tiebeam-example-crash-{}", std::process::id()));
     let result = crash(this_program.env(WRITER_DIR, &dir)).and_then(|confirmed| recover(&dir, confirmed));
     std::fs::remove_dir_all(&dir)?;
     result

@@ -26,6 +26,8 @@ impl Cart {
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let node = Node::embedded_with("data", vec![Arc::new(Cart::APP)]).await?;
     let item = std::env::args().nth(1).ok_or("name an item")?;
+
+    // The call returns once the new state is on the disk.
     let items = node.handle().durable::<Cart>().get("ada").add(item).await?;
     println!("{items:?}");
     std::future::pending().await

@@ -19,7 +19,8 @@ const READINGS: usize = 100;
 async fn start(dir: &Path) -> Result<Node, Box<dyn Error>> {
     let section = format!("[topics.directories]\narchive = {:?}\n", dir.join("archive"));
     let nodes = local::lay_out(&dir.join("cluster"), 1, 0, Ports::Free, |_| section.clone())?;
-    Ok(Node::start(Config::read(Some(&nodes[0].config))?, Vec::new()).await?)
+    let config = Config::read(Some(&nodes[0].config))?;
+    Ok(Node::start(config, Vec::new()).await?)
 }
 
 /// Reads a topic until it has seen the record `last`, and returns how many came before it.
@@ -27,33 +28,47 @@ async fn count_before(topics: &Topics, topic: &str, last: &str) -> Result<usize,
     let mut cursor = topics.cursor(topic, Start::Beginning, None).await?;
     let mut count = 0;
     let options = ReadOptions { wait: Duration::from_secs(30), ..ReadOptions::default() };
+
     loop {
         let page = topics.read(topic, &cursor, &options).await?;
-        if let Some(at) = page.records.iter().position(|(_, record)| record.value.as_deref() == Some(last.as_bytes())) {
-            return Ok(count + at);
+        let is_last = |record: &Record| record.value.as_deref() == Some(last.as_bytes());
+        if let Some(index) = page.records.iter().position(|(_, record)| is_last(record)) {
+            return Ok(count + index);
         }
+
+        count += page.records.len();
         cursor = page.next;
-        count = count + page.records.len();
     }
 }
 
-async fn run(dir: &Path) -> Result<(), Box<dyn Error>> {
+/// Creates both topics and the flow between them, and publishes readings.
+async fn publish_readings(dir: &Path) -> Result<(), Box<dyn Error>> {
     let node = start(dir).await?;
     let topics = node.handle().topics();
-    for (name, setting, value) in [("hot", "storage", "memory"), ("cold", "directory", "archive")] {
-        let topic = NewTopic { name: name.to_owned(), partitions: 1, replicas: None, retention: Retention::default() };
-        topics.create_with_settings(topic, SettingChanges::new().set(setting, value)).await?;
-    }
-    node.handle().run_consumer(TopicFlow::read("hot", "archive").write_to(node.handle(), "cold")).await?;
+
+    let new_topic =
+        |name: &str| NewTopic { name: name.to_owned(), partitions: 1, replicas: None, retention: Retention::default() };
+    topics.create_with_settings(new_topic("hot"), SettingChanges::new().set("storage", "memory")).await?;
+    topics.create_with_settings(new_topic("cold"), SettingChanges::new().set("directory", "archive")).await?;
+
+    let flow = TopicFlow::read("hot", "archive").write_to(node.handle(), "cold");
+    node.handle().run_consumer(flow).await?;
 
     // Publishing waits for no disk. A reading survives a restart only once the flow has copied it.
     let readings = (0..=READINGS).map(|number| (None, Record::new(format!("reading {number}"))));
     topics.publish_all("hot", readings.collect()).await?;
-    assert_eq!(count_before(topics, "cold", &format!("reading {READINGS}")).await?, READINGS);
-    node.stop().await;
+    let copied = count_before(topics, "cold", &format!("reading {READINGS}")).await?;
+    assert_eq!(copied, READINGS);
 
+    node.stop().await;
+    Ok(())
+}
+
+/// Starts the node again. Only the cold topic still has the readings.
+async fn count_after_restart(dir: &Path) -> Result<(), Box<dyn Error>> {
     let node = start(dir).await?;
     let topics = node.handle().topics();
+
     for (topic, expected) in [("hot", 0), ("cold", READINGS + 1)] {
         // A topic in memory begins again shortly after the start. A record that was waiting for it isn't stored.
         while let Err(error) = topics.publish(topic, Record::new("restarted")).await {
@@ -61,17 +76,24 @@ async fn run(dir: &Path) -> Result<(), Box<dyn Error>> {
                 return Err(error.into());
             }
         }
+
         let kept = count_before(topics, topic, "restarted").await?;
         println!("{topic} has {kept} readings after the restart");
         assert_eq!(kept, expected);
     }
+
     node.stop().await;
     Ok(())
 }
 
+async fn run(dir: &Path) -> Result<(), Box<dyn Error>> {
+    publish_readings(dir).await?;
+    count_after_restart(dir).await
+}
+
 #[tokio::main]
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
-    let dir = std::env::temp_dir().join(format!("tiebeam-hot-and-cold-example-{}", std::process::id()));
+    let dir = std::env::temp_dir().join(format!("tiebeam-example-hot-and-cold-{}", std::process::id()));
     let result = run(&dir).await;
     std::fs::remove_dir_all(&dir)?;
     result

@@ -34,7 +34,12 @@ fn parse_error(record: Record) -> Option<ErrorLine> {
     let mut words = text.split(' ');
     let seconds = words.next()?.parse::<u64>().ok()?;
     let service = words.next()?.to_owned();
-    (words.next()? == "ERROR").then_some(ErrorLine { time_ms: seconds.checked_mul(1_000)?, service, text })
+    let level = words.next()?;
+    if level != "ERROR" {
+        return None;
+    }
+
+    Some(ErrorLine { time_ms: seconds.checked_mul(1_000)?, service, text })
 }
 
 /// Waits for the first `count` records of a topic, and prints them.
@@ -42,6 +47,7 @@ async fn read(topics: &Topics, topic: &str, count: usize) -> Result<Vec<String>,
     let mut cursor = topics.cursor(topic, Start::Beginning, None).await?;
     let mut lines = Vec::new();
     let options = ReadOptions { wait: Duration::from_secs(30), ..ReadOptions::default() };
+
     while lines.len() < count {
         let page = topics.read(topic, &cursor, &options).await?;
         for (_, record) in page.records {
@@ -58,10 +64,12 @@ async fn read(topics: &Topics, topic: &str, count: usize) -> Result<Vec<String>,
 pub(crate) async fn main() -> Result<(), BoxError> {
     let node = Node::in_memory().await?;
     let topics = node.handle().topics();
+
     for topic in ["logs", "errors-per-minute", "late-errors"] {
         topics.create(topic, 1).await?;
     }
-    topics.publish_all("logs", LOG.map(|line| (None, Record::new(line))).into()).await?;
+    let records = LOG.iter().map(|line| (None, Record::new(*line))).collect();
+    topics.publish_all("logs", records).await?;
 
     // A live log needs an idle time of more than a minute, or a short pause would close the present window.
     let minutes = Window::fixed(Duration::from_mins(1)).close_after_idle(Duration::from_millis(200));
@@ -81,6 +89,7 @@ pub(crate) async fn main() -> Result<(), BoxError> {
     // A line for a minute that is closed doesn't change its count, and isn't lost either.
     topics.publish("logs", Record::new("50 bank ERROR no answer")).await?;
     assert_eq!(read(topics, "late-errors", 1).await?, ["50 bank ERROR no answer"]);
+
     node.stop().await;
     Ok(())
 }

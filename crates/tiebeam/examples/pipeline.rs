@@ -64,11 +64,12 @@ impl Consumer for Total {
 /// Returns the number after an option such as `--rate`.
 fn option(name: &str, default: f64) -> Result<f64, Box<dyn Error>> {
     let mut args = std::env::args().skip_while(|arg| arg != name);
-    match (args.next(), args.next()) {
-        (None, _) => Ok(default),
-        (Some(_), Some(value)) => value.parse().map_err(|error| format!("{name} is {value:?}: {error}").into()),
-        (Some(_), None) => Err(format!("{name} needs a number").into()),
+    if args.next().is_none() {
+        return Ok(default);
     }
+
+    let value = args.next().ok_or_else(|| format!("{name} needs a number"))?;
+    value.parse().map_err(|error| format!("{name} is {value:?}: {error}").into())
 }
 
 #[tokio::main]
@@ -79,6 +80,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let system = System::local();
     let cores = std::thread::available_parallelism()?.get();
 
+    // Two producers share the rate. Workers on all cores drop the measurements of one broken sensor.
     let made = Arc::<AtomicU64>::default();
     let limit = (rate * seconds) as u64;
     let sensors = Stage::producer("sensors", move || Sensors { made: Arc::clone(&made), limit });
@@ -86,6 +88,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let valid = Flow::from_stage("events", sensors).workers(cores).filter(|measurement| measurement.sensor != 13);
     let (mut pipeline, valid) = valid.into_stage(Dispatcher::demand());
 
+    // The consumers add the values up. An attempt that fails is repeated after a pause.
     let total = Arc::<AtomicU64>::default();
     let sum = Arc::clone(&total);
     let fails_every = if failures > 0.0 { (1.0 / failures) as u64 } else { 0 };
@@ -93,15 +96,17 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let consumer = consumer.workers(cores).retry_pause(Duration::from_millis(1));
     pipeline.add(consumer.subscribe(&valid, Subscription::demand(100)));
 
+    // Print the stages once a second, until all events are handled.
     let pipeline = pipeline.start(&system).await?;
-    let mut second = tokio::time::interval(Duration::from_secs(1));
+    let mut every_second = tokio::time::interval(Duration::from_secs(1));
     let ended = pipeline.wait();
     tokio::pin!(ended);
     loop {
         tokio::select! {
             result = &mut ended => break result?,
-            _ = second.tick() => {}
+            _ = every_second.tick() => {}
         }
+
         for stage in pipeline.stages() {
             println!(
                 "{:<16} {:>10} events, {:>5} waiting",

@@ -29,8 +29,8 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     // Orders of one customer go to the same partition, and keep their order there.
     topics.create("orders", 3).await?;
     for (customer, order) in [("ada", "one pear"), ("bob", "ten apples"), ("ada", "two pears")] {
-        let at = topics.publish("orders", Record::new(order).with_key(customer)).await?;
-        println!("{order} is on the disk: partition {}, offset {}", at.partition, at.offset);
+        let position = topics.publish("orders", Record::new(order).with_key(customer)).await?;
+        println!("{order} is on the disk: partition {}, offset {}", position.partition, position.offset);
     }
 
     // One attempt is enough here. By default a failed record is retried after 100 ms, 1 s and 10 s.
@@ -42,17 +42,19 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     assert_eq!(orders.recv().await.as_deref(), Some("two pears"));
 
     // A failed record doesn't block the others. It moves to a dead-letter topic, together with the error.
-    let (letter, mut letters) = mpsc::channel(1);
     let dead_letters = dead_letter_topic("orders", "shop");
     while topics.find(&dead_letters).await.is_err() {
         tokio::task::yield_now().await;
     }
-    let auditor = topics
-        .consume(&dead_letters, "auditor", move |record| {
-            let letter = letter.clone();
-            async move { Ok(letter.send(record.record).await?) }
-        })
-        .await?;
+
+    // Dead letters are records like any other, so another consumer group can read them.
+    let (letter_sender, mut letters) = mpsc::channel(1);
+    let auditor = topics.consume(&dead_letters, "auditor", move |delivery| {
+        let letter_sender = letter_sender.clone();
+        async move { Ok(letter_sender.send(delivery.record).await?) }
+    });
+    let auditor = auditor.await?;
+
     let failed = letters.recv().await.ok_or("the auditor has stopped")?;
     println!("{:?} failed: {:?}", failed.value, failed.header("tiebeam-error"));
     assert_eq!(failed.header("tiebeam-error").map(|error| &error[..]), Some(&b"there is no ten apples"[..]));

@@ -1,7 +1,7 @@
 //! Programs written against release 51780a2 compile and run; see `testbed/releases/README.md`.
 //!
-//! The programs are the examples of that release. Those whose code has not changed since then run as today's examples,
-//! and are not compiled a second time.
+//! The programs are the examples of that release. Those whose code has not changed since then run as today's examples
+//! or as those of release f10d5a0, and are not compiled a second time.
 
 use crate::released_programs::{assert_same_function, changed, count_unchanged};
 
@@ -18,7 +18,7 @@ changed! {
 #[path = "../../../../testbed/releases/51780a2/programs/getting_started.rs"]
 mod getting_started;
 
-// Its `disk_bytes` fails if the node renames a file meanwhile. Today's example mends that, and runs in its place.
+// Its `disk_bytes` fails if the node renames a file meanwhile. Release f10d5a0 fixes that, and runs in its place.
 #[cfg(feature = "node")]
 #[allow(dead_code, deprecated, reason = "it isn't run, and a released name may have become an alias")]
 #[allow(clippy::all, clippy::pedantic, reason = "it was written under other lints")]

@@ -3,7 +3,43 @@
 //! The generated programs are only type-checked. The others are the examples of that release. Those whose code has not
 //! changed since then run as today's examples, and are not compiled a second time.
 
-use crate::released_programs::count_unchanged;
+use crate::released_programs::{changed, count_unchanged};
+
+changed! {
+    links_and_exits "../../../../testbed/releases/f10d5a0/programs/03_links_and_exits.rs"
+    monitors "../../../../testbed/releases/f10d5a0/programs/04_monitors.rs"
+    timers "../../../../testbed/releases/f10d5a0/programs/08_timers.rs"
+    protocol "../../../../testbed/releases/f10d5a0/programs/11_protocol.rs"
+    task_supervisor "../../../../testbed/releases/f10d5a0/programs/13_task_supervisor.rs"
+    agent "../../../../testbed/releases/f10d5a0/programs/14_agent.rs"
+    event_manager "../../../../testbed/releases/f10d5a0/programs/15_event_manager.rs"
+    registry "../../../../testbed/releases/f10d5a0/programs/16_registry.rs"
+    aliases "../../../../testbed/releases/f10d5a0/programs/19_aliases.rs"
+    code_change "../../../../testbed/releases/f10d5a0/programs/20_code_change.rs"
+    guard "../../../../testbed/releases/f10d5a0/programs/22_guard.rs"
+    pool "../../../../testbed/releases/f10d5a0/programs/23_pool.rs"
+    #[cfg(feature = "node")] cluster "../../../../testbed/releases/f10d5a0/programs/24_cluster.rs"
+    port "../../../../testbed/releases/f10d5a0/programs/25_port.rs"
+    #[cfg(feature = "node")] hot_and_cold "../../../../testbed/releases/f10d5a0/programs/hot_and_cold.rs"
+    #[cfg(feature = "node")] log_processor "../../../../testbed/releases/f10d5a0/programs/log_processor.rs"
+    #[cfg(feature = "node")] services "../../../../testbed/releases/f10d5a0/programs/services.rs"
+    #[cfg(feature = "node")] spill "../../../../testbed/releases/f10d5a0/programs/spill.rs"
+    #[cfg(feature = "node")] topics "../../../../testbed/releases/f10d5a0/programs/topics.rs"
+}
+
+#[cfg(feature = "node")]
+#[allow(dead_code, deprecated, reason = "its `main` isn't run, and a released name may have become an alias")]
+#[allow(clippy::all, clippy::pedantic, reason = "it was written under other lints")]
+#[rustfmt::skip]
+#[path = "../../../../testbed/releases/f10d5a0/programs/crash_recovery.rs"]
+mod crash_recovery;
+
+// It keeps all cores busy, so it is only compiled, as today's example is.
+#[allow(dead_code, deprecated, reason = "it isn't run, and a released name may have become an alias")]
+#[allow(clippy::all, clippy::pedantic, reason = "it was written under other lints")]
+#[rustfmt::skip]
+#[path = "../../../../testbed/releases/f10d5a0/programs/pipeline.rs"]
+mod pipeline;
 
 #[rustfmt::skip]
 #[path = "../../../../testbed/releases/f10d5a0/programs/literals.rs"]
@@ -22,5 +58,13 @@ mod public_names;
 /// Fails if somebody changes an example to fit a changed library, and older programs no longer compile.
 #[test]
 fn other_programs_are_examples_that_have_not_changed() {
-    assert_eq!(count_unchanged("f10d5a0", &[]), 35);
+    let changed = [CHANGED, &["crash_recovery.rs", "pipeline.rs"]].concat();
+    assert_eq!(count_unchanged("f10d5a0", &changed) + changed.len(), 35);
+}
+
+#[cfg(feature = "node")]
+#[test]
+fn crash_recovery() {
+    let mut this_test = std::process::Command::new(std::env::current_exe().unwrap());
+    crash_recovery::run(this_test.args(["--exact", "release_f10d5a0::crash_recovery"])).unwrap();
 }

@@ -1,6 +1,10 @@
-//! Runs the examples of a release, or checks that today's examples still have their code.
+//! Runs the examples of a release, or checks that the same code runs elsewhere: as today's example, or as the program
+//! of the latest release.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+/// Each program of this release is compiled, either itself or as today's example. Older releases rely on that.
+const LATEST_RELEASE: &str = "f10d5a0";
 
 /// The programs of a release that never were examples.
 const GENERATED: [&str; 3] = ["public_names.rs", "literals.rs", "guest_literals.rs"];
@@ -28,37 +32,44 @@ macro_rules! changed {
 
 pub(crate) use changed;
 
-/// Returns how many programs of a release are not in `changed`. Panics if one of them differs from today's example.
+/// Returns how many programs of a release are not in `changed`. Panics if one of them differs from today's example
+/// and from the program of the latest release.
 pub(crate) fn count_unchanged(release: &str, changed: &[&str]) -> usize {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let released = Path::new(env!("CARGO_WORKSPACE_DIR")).join("testbed/releases").join(release).join("programs");
     let mut unchanged = 0;
-    for program in released.read_dir().unwrap().map(|entry| entry.unwrap().path()) {
+    for program in programs_of(release).read_dir().unwrap().map(|entry| entry.unwrap().path()) {
         let name = program.file_name().unwrap().to_str().unwrap();
         if GENERATED.contains(&name) || changed.iter().any(|file| file.ends_with(name)) {
             continue;
         }
+
         let example = std::fs::read_to_string(here.join("examples").join(name)).unwrap_or_default();
+        let latest = std::fs::read_to_string(programs_of(LATEST_RELEASE).join(name)).unwrap_or_default();
         let original = std::fs::read_to_string(&program).unwrap();
+        let is_in_latest = release != LATEST_RELEASE && code(&latest).eq(code(&original));
+
         let hint = format!("name it in changed!{{}} of release_{release}.rs, so that the released program still runs");
-        assert!(code(&example).eq(code(&original)), "example {name} has changed: {hint}");
+        assert!(is_in_latest || code(&example).eq(code(&original)), "example {name} has changed: {hint}");
         unchanged += 1;
     }
     unchanged
 }
 
-/// Panics unless the function that begins with `head` is the same in a released program and in today's example.
+/// Panics unless the function that begins with `head` is the same in a program of `release` and of the latest one.
 pub(crate) fn assert_same_function(release: &str, name: &str, head: &str) {
-    let function = |folder: &str| -> Vec<String> {
-        let path = Path::new(env!("CARGO_WORKSPACE_DIR")).join(folder).join(name);
-        let program = std::fs::read_to_string(path).unwrap();
+    let function = |release: &str| -> Vec<String> {
+        let program = std::fs::read_to_string(programs_of(release).join(name)).unwrap();
         let (_, rest) = program.split_once(head).unwrap();
         code(rest).take_while(|line| *line != "}").map(str::to_owned).collect()
     };
-    assert_eq!(function("crates/tiebeam/examples"), function(&format!("testbed/releases/{release}/programs")));
+    assert_eq!(function(LATEST_RELEASE), function(release));
 }
 
-/// Returns the lines of a program without its comments.
+fn programs_of(release: &str) -> PathBuf {
+    Path::new(env!("CARGO_WORKSPACE_DIR")).join("testbed/releases").join(release).join("programs")
+}
+
+/// Returns the lines of a program without its comments and blank lines.
 pub(crate) fn code(program: &str) -> impl Iterator<Item = &str> {
-    program.lines().filter(|line| !line.trim_start().starts_with("//"))
+    program.lines().filter(|line| !line.is_empty() && !line.trim_start().starts_with("//"))
 }
