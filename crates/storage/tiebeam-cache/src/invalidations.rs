@@ -99,11 +99,13 @@ impl Invalidations {
             let asked_at = tiebeam_world::now();
             self.catch_up(&keys, applied).await?;
             self.tables.confirmation.set(asked_at);
+
             // Any replica answers these requests, so they deliver quickly but prove nothing.
             loop {
                 let mut seen = *applied;
                 let waited = tiebeam_world::now().since(asked_at);
                 let Some(rest) = CONFIRM_INTERVAL.checked_sub(waited) else { break };
+
                 let changes = tiebeam_world::timeout(rest, self.kv.wait_for_changes(&keys, &mut seen)).await;
                 let Ok(Ok(changes)) = changes else {
                     *applied = seen;
@@ -125,6 +127,7 @@ impl Invalidations {
             }
             *applied = newest;
         }
+
         while *applied < newest {
             // A node that has just opened its first cache has no use for the history.
             let history =

@@ -65,17 +65,20 @@ impl Limits {
         if self.bytes_max < ENTRY_OVERHEAD_BYTES {
             return Err(format!("bytes_max is {}, but an entry takes at least {ENTRY_OVERHEAD_BYTES}", self.bytes_max));
         }
+
         let durations = [
             ("time_to_live", self.time_to_live, Duration::from_millis(1)),
             ("time_to_idle", self.time_to_idle, Duration::from_millis(1)),
             ("staleness_max", Some(self.staleness_max), STALENESS_MIN),
         ];
-        durations.into_iter().try_for_each(|(name, duration, min)| match duration {
-            Some(duration) if !(min..=DURATION_MAX).contains(&duration) => {
-                Err(format!("{name} is {duration:?}, expected {min:?} to ten years"))
+        for (name, duration, min) in durations {
+            if let Some(duration) = duration
+                && !(min..=DURATION_MAX).contains(&duration)
+            {
+                return Err(format!("{name} is {duration:?}, expected {min:?} to ten years"));
             }
-            _ => Ok(()),
-        })
+        }
+        Ok(())
     }
 }
 

@@ -105,8 +105,14 @@ impl<V: Clone + Send + Sync + 'static> Table<V> {
         if let Some(duration) = time_to_idle {
             entries = entries.time_to_idle(duration);
         }
-        let (loads, generation, counts) = Default::default();
-        Self { entries: entries.build(), loads, generation, options, confirmation, counts }
+        Self {
+            entries: entries.build(),
+            loads: Mutex::default(),
+            generation: AtomicU64::new(0),
+            options,
+            confirmation,
+            counts: Counts::default(),
+        }
     }
 
     pub(crate) const fn limits(&self) -> Limits {

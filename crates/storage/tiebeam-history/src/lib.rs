@@ -78,6 +78,7 @@ pub fn check<M: Model>(history: &[Timed<M::Operation>]) -> Result<(), Violation<
     let mut linearized = OperationSet::new(history.len());
     let mut path: Vec<(usize, M::State)> = Vec::new();
     let mut longest: Option<Violation<M::State>> = None;
+
     let mut next = order.first();
     while let Some(at) = next {
         match order.event(at) {
@@ -102,6 +103,7 @@ pub fn check<M: Model>(history: &[Timed<M::Operation>]) -> Result<(), Violation<
                     let explained = path.iter().map(|(at, _)| order.event(*at).operation()).collect();
                     longest = Some(Violation { explained, state: state.clone(), unexplained });
                 }
+
                 let Some((last, before)) = path.pop() else {
                     return Err(longest.expect("it is set above at the latest"));
                 };

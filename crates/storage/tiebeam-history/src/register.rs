@@ -16,7 +16,7 @@ pub enum RegisterOperation {
     Replace {
         /// The value that the register had to hold.
         expected: Option<u64>,
-        /// The new value.
+        /// The value that the register holds afterwards, if it was replaced.
         value: u64,
         /// Whether the value was replaced, or `None` if there was no answer.
         was_done: Option<bool>,

@@ -173,6 +173,7 @@ impl History {
     fn check_healthy_times(&self, verdict: &mut Verdict) {
         let starts = self.faults.iter().map(|fault| fault.time.end + STALE_NANOS_MAX);
         let ends = self.faults.iter().map(|fault| fault.time.start).chain([self.time.end]);
+
         for (start, end) in [self.time.start].into_iter().chain(starts).zip(ends) {
             let mut seen = BTreeSet::new();
             for Report { node, at, problems } in self.reports_in(start..end) {
@@ -182,6 +183,7 @@ impl History {
                     verdict.violations.push(format!("{node} listed {problem} at {at} s, without a fault: {text}"));
                 }
             }
+
             let has_reports = self.reports_in(start..end).next().is_some();
             if has_reports && start > self.time.start {
                 verdict.coverage.healings += 1;

@@ -18,7 +18,7 @@ pub struct Transfer {
 /// An event that a projection has read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Booking {
-    /// The account.
+    /// The account whose balance the event has changed.
     pub account: String,
     /// The number of the event in the account's history, from 1.
     pub number: u64,
@@ -41,6 +41,7 @@ pub fn check(
     if total != 0 {
         violations.push(format!("the total has changed by {total}"));
     }
+
     let mut projected: BTreeMap<&str, (u64, i64)> = BTreeMap::new();
     let mut booked: BTreeMap<u64, Vec<(i64, &str)>> = BTreeMap::new();
     for Booking { account, number, transfer, cents } in bookings {
@@ -49,19 +50,26 @@ pub fn check(
             violations.push(format!("event {number} of account {account} follows event {last}"));
         }
         *last = *number;
-        *sum = *sum + cents;
+        *sum += cents;
         booked.entry(*transfer).or_default().push((*cents, account));
     }
+
     for (id, Transfer { from, to, cents, is_done }) in transfers {
         let mut found = booked.remove(id).unwrap_or_default();
         found.sort_unstable();
         let is_whole = found == [(-cents, &**from), (*cents, &**to)];
         let is_absent = found.is_empty();
-        if !is_done.map_or(is_whole || is_absent, |is_done| if is_done { is_whole } else { is_absent }) {
+        let is_consistent = match is_done {
+            Some(true) => is_whole,
+            Some(false) => is_absent,
+            None => is_whole || is_absent,
+        };
+        if !is_consistent {
             violations.push(format!("transfer {id} with the answer {is_done:?} has the bookings {found:?}"));
         }
     }
     violations.extend(booked.keys().map(|id| format!("transfer {id} is booked, but nobody has asked for it")));
+
     for (account, change) in changes {
         let sum = projected.remove(&**account).map_or(0, |(_, sum)| sum);
         if sum != *change {

@@ -7,7 +7,7 @@ use crate::txn::Revision;
 /// A change of one key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
-    /// The key.
+    /// The whole key, including the prefix that a watch has selected.
     pub key: String,
     /// The new value, or none if the key was deleted.
     pub value: Option<Bytes>,
@@ -18,8 +18,8 @@ pub struct Change {
 /// All changes of one revision, in the order in which they were applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Changes {
-    /// The revision.
+    /// The revision that made these changes. A watch that continues after it gets the next ones.
     pub revision: Revision,
-    /// The changed keys.
+    /// One change for each write or deletion of a key. A watch gets only those of its keys.
     pub changes: Vec<Change>,
 }

@@ -1,3 +1,14 @@
+//! The client of the key store: [`Kv`].
+//!
+//! Each write is a transaction, and takes the way of [`Kv::txn`]:
+//!
+//! 1. The transaction gets an id: the client's session, and a sequence number (`client/session.rs`).
+//! 2. The log's [`Client`] proposes it to the leader of the store's group, and repeats it until there is an answer.
+//! 3. The store remembers the outcome under that id. So a repetition gets the same outcome, and changes nothing.
+//!
+//! Reads don't enter the log. The leader answers linearizable ones after a majority has confirmed that it leads, and
+//! any replica answers stale ones. The files in `client/` build leases, watches and locks on these operations.
+
 mod change_feed;
 mod epoch;
 mod lease;
@@ -100,7 +111,7 @@ impl KvError {
 /// Pairs as they were at one revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page {
-    /// The revision.
+    /// The store's revision at the time of the read. A watch after it misses no change.
     pub revision: Revision,
     /// The pairs, in order of key.
     pub pairs: Vec<Pair>,
@@ -109,9 +120,13 @@ pub struct Page {
 /// A client of the cluster's key store. Works on any node, and is cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Kv {
+    /// Finds the leader, and repeats requests.
     client: Client,
+    /// The group that holds the keys; in a cluster, that is `meta`.
     route: Route,
+    /// Gives out the ids of transactions. Clones share it.
     session: Arc<Session>,
+    /// One stream of all changes, which the watches of this value and its clones share.
     feed: Arc<ChangeFeed>,
     /// The last result of [`Kv::epoch`].
     known_epoch: Arc<Mutex<Option<Epoch>>>,
@@ -142,7 +157,9 @@ impl Kv {
     #[doc(hidden)]
     pub fn measure(&self, scrape: &mut Scrape) {
         scrape.gauge("tiebeam_kv_watches", "Watches that follow the shared change feed.", self.feed.subscriber_count());
-        self.live_settings.iter().for_each(|settings| settings.measure(scrape));
+        if let Some(settings) = &self.live_settings {
+            settings.measure(scrape);
+        }
     }
 
     /// Applies `txn` atomically and exactly once, even if it has to be sent several times.
@@ -156,16 +173,20 @@ impl Kv {
             tiebeam_world::consume_budget().await;
             txn.validate()?;
             reserved::check(txn, self.reserved)?;
+
             loop {
+                // The id stays pending until `request` is dropped, and the store keeps its outcome that long.
                 let request = self.begin_request().await?;
                 let command = encode(&Command::Txn { id: request.id, txn: Cow::Borrowed(txn) });
                 if command.len() > COMMAND_BYTES_MAX {
                     return Err(InvalidTxn::Bytes(command.len()).into());
                 }
+
                 let answer = self.client.propose_reporting_retries(&self.route, command, TIMEOUT).await?;
                 match decode(&answer.reply)? {
                     CommandReply::Txn(TxnReply::Invalid(reason)) => return Err(KvError::Refused(reason)),
                     CommandReply::Txn(reply) => return Ok(reply),
+                    // The earlier attempt may have been applied while the session still existed.
                     CommandReply::SessionExpired if answer.was_tried_before => return Err(KvError::Forgotten),
                     // The handle was idle until its session expired. Nothing was changed, so a new session can send the
                     // transaction.
@@ -190,11 +211,13 @@ impl Kv {
         }
     }
 
+    /// Opens a session, unless a concurrent caller has done so meanwhile.
     async fn open_session(&self) -> Result<(), KvError> {
         let _opening = self.session.opening.lock().await;
         if self.session.is_open() {
             return Ok(());
         }
+
         // If the command is applied twice, the extra session stays unused until it is evicted.
         match self.propose(&Command::OpenSession).await? {
             CommandReply::SessionOpened(id) => self.session.set_open(id),
@@ -206,7 +229,8 @@ impl Kv {
     /// Proposes a command that may be applied twice.
     fn propose<'a>(&'a self, command: &'a Command<'a>) -> BoxFuture<'a, Result<CommandReply, KvError>> {
         Box::pin(async move {
-            match decode(&self.client.propose(&self.route, encode(command), TIMEOUT).await?)? {
+            let answer = self.client.propose(&self.route, encode(command), TIMEOUT).await?;
+            match decode(&answer)? {
                 CommandReply::Refused(reason) => Err(KvError::Refused(reason)),
                 reply => Ok(reply),
             }
@@ -221,6 +245,7 @@ impl Kv {
         self.commit_op(Op::Delete(keys.into())).await
     }
 
+    /// Commits a transaction of one operation and no comparison.
     async fn commit_op(&self, op: Op) -> Result<Revision, KvError> {
         match self.txn(&Txn::of(vec![op])).await? {
             TxnReply::Done(revision) => Ok(revision),
@@ -256,8 +281,10 @@ impl Kv {
     }
 
     async fn get_stale_pair(&self, query: &Query) -> Result<Option<Pair>, KvError> {
-        let answer = self.client.query_stale(&self.route, &encode(query), TIMEOUT).await?.unwrap_or_default();
-        Ok(into_page(decode(&answer)?)?.pairs.pop())
+        let answer = self.client.query_stale(&self.route, &encode(query), TIMEOUT).await?;
+        // These queries never wait. Without an answer, the empty bytes fail to decode.
+        let reply = decode(&answer.unwrap_or_default())?;
+        Ok(into_page(reply)?.pairs.pop())
     }
 
     /// Returns all pairs whose keys begin with `prefix`, in order of key. The list is read in pages. A pair that
@@ -300,8 +327,10 @@ impl Kv {
         Box::pin(async move { into_page(self.query(query, TIMEOUT).await?) })
     }
 
+    /// Asks the leader. The answer reflects all writes that were acknowledged before the call.
     async fn query(&self, query: &Query, timeout: Duration) -> Result<QueryReply, KvError> {
-        Ok(decode(&self.client.query(&self.route, &encode(query), timeout).await?)?)
+        let answer = self.client.query(&self.route, &encode(query), timeout).await?;
+        Ok(decode(&answer)?)
     }
 }
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// The shortest TTL: a failover takes about as long.
 pub const LEASE_MIN: Duration = Duration::from_secs(1);
-/// The longest TTL.
+/// The longest TTL: one day. The store refuses to grant a longer one.
 pub const LEASE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// The largest number of leases in a store.
 pub const LEASES_MAX: usize = 500_000;

@@ -36,9 +36,9 @@ pub enum Command<'a> {
     OpenSession,
     /// Applies a transaction, unless it was already applied under this id.
     Txn {
-        /// The id.
+        /// The same in each repetition of this transaction, by which the store recognises it.
         id: RequestId,
-        /// The transaction.
+        /// Borrowed while the client encodes it, and owned after decoding.
         txn: Cow<'a, Txn>,
     },
     /// Grants a lease with this TTL.
@@ -87,7 +87,7 @@ pub enum Query {
     Changes {
         /// The keys whose changes are wanted, or none for all keys.
         keys: Option<Keys>,
-        /// The revision.
+        /// The last revision that the caller has seen. Its own changes aren't returned.
         after: Revision,
         /// Whether to wait until there is a change.
         waits: bool,
@@ -103,7 +103,7 @@ pub enum Query {
 pub enum QueryReply {
     /// Pairs as they were at one revision.
     Pairs {
-        /// The revision.
+        /// The store's revision at the time of the read.
         revision: Revision,
         /// The pairs, in order of key.
         pairs: Vec<Pair>,
@@ -112,7 +112,7 @@ pub enum QueryReply {
     Changes {
         /// The last revision whose changes are included.
         upto: Revision,
-        /// The changes.
+        /// The revisions that changed the selected keys, oldest first.
         changes: Vec<Changes>,
     },
     /// The requested changes were compacted.

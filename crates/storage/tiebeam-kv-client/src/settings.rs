@@ -43,7 +43,7 @@ pub const VERSIONS_KEPT: u64 = 100;
 /// One version of a setting.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Setting {
-    /// The path.
+    /// The setting's name, whose parts are separated by slashes, such as `limits/rate`.
     pub path: String,
     /// The name of the node to which the setting applies, or none if it applies to all nodes.
     pub node: Option<String>,
@@ -220,20 +220,23 @@ impl Settings {
             {
                 return Err(SettingsError::Check { path: path.to_owned(), value: value.clone(), reason, check });
             }
+
             let node = node.map(str::to_owned);
             let at_ms = tiebeam_world::wall_clock_ms();
-            let with = |value: &Option<Value>| {
+            let setting_with = |value: &Option<Value>| {
                 let path = path.to_owned();
                 let node = node.clone();
                 let by = by.to_owned();
                 Setting { path, node, version: 0, value: value.clone(), by, at_ms }
             };
-            let settings: Vec<Setting> = values.iter().map(with).collect();
+            let settings: Vec<Setting> = values.iter().map(setting_with).collect();
+
             let changed = self.kv.transaction_with_revision(|rows| {
                 let settings = settings.clone();
                 let live = self.kv.live_settings.clone();
                 Box::pin(async move { write_first_valid(rows, settings, live).await })
             });
+
             let (outcome, revision) = changed.await?;
             self.count_and_apply(node.as_deref(), path, &outcome, revision);
             outcome
@@ -316,6 +319,7 @@ impl Settings {
         Box::pin(async move {
             tiebeam_world::consume_budget().await;
             check_path(path)?;
+
             let schemas = self.kv.table::<Schema>();
             let before = schemas.read(path).await?;
             let Some(schema) = schema else {
@@ -323,9 +327,11 @@ impl Settings {
                 return Ok(());
             };
             schema::check_schema(&schema).map_err(|reason| SettingsError::Schema { path: path.to_owned(), reason })?;
+
             // The schema applies from here on, so a value that is set concurrently either satisfies it or is found
             // below.
             schemas.write(&Schema { path: path.to_owned(), schema }).await?;
+
             for setting in self.kv.table::<Setting>().list("").await? {
                 let Some(value) = &setting.value else { continue };
                 let checked = self.kv.transaction(|rows| {
@@ -445,6 +451,7 @@ async fn write_first_valid(
             }
             None => None,
         };
+
         match refused {
             Some(refused) => _ = first_refusal.get_or_insert(refused),
             None => {

@@ -77,9 +77,9 @@ pub enum TableError {
     /// The key's value is not a row of this table.
     #[error("value of key {key:?} is not a row of its table")]
     Row {
-        /// The key.
+        /// The key under which the row is stored.
         key: String,
-        /// The decoding error.
+        /// What JSON reports about the row. Its text may quote a value.
         #[source]
         source: serde_json::Error,
     },

@@ -68,9 +68,9 @@ impl Caller {
         match intent {
             Intent::Read => {
                 let pair = self.kv.get(key).await.ok()?;
-                let now = pair.map_or((None, Revision(0)), |pair| (number(&pair), pair.revision));
-                self.seen.insert(key.to_owned(), now);
-                Some((RegisterOperation::Read(now.0), true))
+                let (value, revision) = pair.map_or((None, Revision(0)), |pair| (number(&pair), pair.revision));
+                self.seen.insert(key.to_owned(), (value, revision));
+                Some((RegisterOperation::Read(value), true))
             }
             Intent::Write(value) => {
                 let written = self.kv.put(key, value.to_le_bytes().to_vec()).await;

@@ -20,9 +20,9 @@ pub struct Revision(pub u64);
 /// A key with its value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pair {
-    /// The key.
+    /// The whole key, of 1 to 1,024 bytes. Keys are ordered by their bytes.
     pub key: String,
-    /// The value.
+    /// At most 1 MiB, and possibly empty. The store doesn't interpret it.
     pub value: Bytes,
     /// The revision that last changed it.
     pub revision: Revision,
@@ -91,7 +91,7 @@ impl Keys {
 /// Compares a key with what a transaction expects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Compare {
-    /// The key.
+    /// The key that is tested. It needn't exist.
     pub key: String,
     /// The condition that must hold.
     pub test: Test,
@@ -121,9 +121,9 @@ impl Compare {
 pub enum Op {
     /// Sets a key, whether or not it exists.
     Put {
-        /// The key.
+        /// The key to set, of 1 to 1,024 bytes.
         key: String,
-        /// The new value.
+        /// Replaces the whole value. At most 1 MiB.
         value: Bytes,
         /// The lease that deletes the key when it ends. With none, the key stays until it is deleted.
         lease: Option<LeaseId>,
@@ -179,7 +179,7 @@ pub enum InvalidTxn {
     /// A value is too large.
     #[error("value of key {key:?} has {size} bytes, more than the limit of {VALUE_BYTES_MAX}")]
     Value {
-        /// The key.
+        /// The key of the first operation whose value is too large.
         key: String,
         /// The value's size in bytes.
         size: usize,
@@ -210,9 +210,11 @@ impl Txn {
         if ops > OPS_MAX {
             return Err(InvalidTxn::Ops(ops));
         }
+
         for size in self.compare.iter().map(|compare| compare.key.len()) {
             check_key_size(size)?;
         }
+
         for op in self.then.iter().chain(&self.or_else) {
             match op {
                 Op::Put { key, value, .. } => {

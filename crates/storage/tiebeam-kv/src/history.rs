@@ -52,6 +52,7 @@ impl History {
         if after >= now {
             return Ok((after, Vec::new()));
         }
+
         let start = self.recent.partition_point(|changes| changes.revision <= after);
         let first = self.recent.get(start).map_or(Revision(now.0 + 1), |next| next.revision);
         // Any other revision before a gap was compacted, was lost, or is that of an earlier cluster.
@@ -59,6 +60,7 @@ impl History {
         if after.0 + 1 < first.0 && !is_known {
             return Err(first);
         }
+
         let mut upto = after;
         let mut found = Vec::new();
         let mut bytes = 0;
@@ -72,6 +74,7 @@ impl History {
                 }
                 found.push(changes);
             }
+
             upto = changes.revision;
             if bytes >= ANSWER_BYTES_TARGET {
                 break;

@@ -87,7 +87,9 @@ impl Leases {
     pub(crate) fn start_timers(&self) -> LeaseTimers {
         let now = tiebeam_world::now();
         let mut deadlines = Deadlines::default();
-        self.granted.iter().for_each(|(id, granted)| deadlines.add(*id, now + granted.ttl));
+        for (id, granted) in self.granted.iter() {
+            deadlines.add(*id, now + granted.ttl);
+        }
         *self.timers.deadlines() = Some(deadlines);
         self.timers.clone()
     }
@@ -189,6 +191,7 @@ impl Deadlines {
             if at > now || expired.len() >= max {
                 return (expired, Some(at));
             }
+
             self.queue.pop();
             match self.expires_at.get(&id) {
                 // The lease was revoked in the meantime.

@@ -1,3 +1,15 @@
+//! The state machine of the key store. Each replica applies the same commands in the same order, so all reach the same
+//! state without talking to each other.
+//!
+//! A written key takes this way:
+//!
+//! 1. `try_apply` decodes the committed entry.
+//! 2. `commit_once` looks up the request's id in its session, because the client may have sent it twice.
+//! 3. `commit` evaluates the comparisons, and applies the operations of one branch at a new revision.
+//! 4. The changes enter the history, from which watches read them.
+//!
+//! Reads don't enter the log. `query` answers them on the leader, and `peek` on any replica.
+
 mod epoch;
 
 use std::ops::Bound;
@@ -44,13 +56,19 @@ pub const REVISION_GAP: u64 = 1 << 40;
 /// The state of a key store: a pure function of the commands applied to it. Clones share nearly all of their memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KvState {
+    /// Grows with each command that changes keys. All changes of one command share it.
     revision: Revision,
     keys: PagedMap<String, StoredValue>,
     /// The size of all keys and values with their overhead.
     bytes: u64,
+    /// The recent changes, by revision, for watches.
     history: History,
+    /// The leases that haven't ended, each with the keys that are deleted when it does.
     leases: Leases,
+    /// The outcomes of each client's recent transactions, by which repetitions are recognised.
     sessions: Sessions,
+    /// Changes when the cluster may have lost writes; `None` before cluster version 4. A snapshot has it before the
+    /// other fields.
     #[serde(skip)]
     epoch: Option<Epoch>,
     /// Whether this replica begins the first epoch when it leads. It isn't replicated.
@@ -61,8 +79,11 @@ pub struct KvState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct StoredValue {
     value: Bytes,
+    /// The revision that last changed the key.
     revision: Revision,
+    /// The revision that created the key. A new value keeps it; a deletion ends it.
     created: Revision,
+    /// The lease whose end deletes the key.
     lease: Option<LeaseId>,
 }
 
@@ -72,29 +93,37 @@ impl StoredValue {
         Pair { key: key.to_owned(), value, revision, created, lease }
     }
 
+    /// Returns how much the key counts towards [`STORE_BYTES_MAX`].
     const fn bytes(&self, key: &str) -> u64 {
         (KEY_OVERHEAD_BYTES + key.len() + self.value.len()) as u64
     }
 }
 
 impl KvState {
-    /// Applies `txn`, or returns why it can't.
+    /// Applies the operations `then` of `txn` if all its comparisons hold, and otherwise those of `or_else`. An invalid
+    /// transaction changes nothing.
     pub fn commit(&mut self, txn: &Txn) -> TxnReply {
         if let Err(error) = txn.validate() {
             return TxnReply::Invalid(error.to_string());
         }
-        let holds = txn.compare.iter().all(|compare| self.holds(compare));
-        let ops = if holds { &txn.then } else { &txn.or_else };
+        let all_hold = txn.compare.iter().all(|compare| self.holds(compare));
+        let ops = if all_hold { &txn.then } else { &txn.or_else };
         if let Err(reason) = self.check_ops(ops) {
             return TxnReply::Invalid(reason);
         }
-        let found = if holds { Vec::new() } else { self.compared_pairs(txn) };
-        if !ops.is_empty() {
+
+        if all_hold {
             self.apply_ops(ops);
+            return TxnReply::Done(self.revision);
         }
-        if holds { TxnReply::Done(self.revision) } else { TxnReply::Conflict(found) }
+
+        // The caller learns what the comparisons saw, not what `or_else` makes of it.
+        let compared = self.compared_pairs(txn);
+        self.apply_ops(ops);
+        TxnReply::Conflict(compared)
     }
 
+    /// Returns whether `compare` holds. A key that doesn't exist counts as changed and created at revision 0.
     fn holds(&self, compare: &Compare) -> bool {
         let stored = self.keys.get(&compare.key);
         match &compare.test {
@@ -116,6 +145,7 @@ impl KvState {
             }
             added_bytes += (KEY_OVERHEAD_BYTES + key.len() + value.len()) as u64;
         }
+
         // A value that is replaced still counts here, so a full store can't replace a value by a larger one.
         if added_bytes > 0 && self.bytes + added_bytes > STORE_BYTES_MAX {
             return Err(format!("store is full: {} of {STORE_BYTES_MAX} bytes are used; delete keys", self.bytes));
@@ -123,8 +153,13 @@ impl KvState {
         Ok(())
     }
 
+    /// Applies `ops` in order at the next revision, and records their changes. Without any, the revision stays.
     fn apply_ops(&mut self, ops: &[Op]) {
+        if ops.is_empty() {
+            return;
+        }
         self.revision.0 += 1;
+
         let mut changes = Vec::new();
         for op in ops {
             match op {
@@ -138,31 +173,38 @@ impl KvState {
                 }
             }
         }
+
         self.history.push(Changes { revision: self.revision, changes });
     }
 
+    /// Sets `key` at the current revision, and attaches it to `lease` in place of its earlier one.
     fn put(&mut self, key: &str, value: Bytes, lease: Option<LeaseId>) {
         let revision = self.revision;
         let mut stored = StoredValue { value, revision, created: revision, lease };
         self.bytes += stored.bytes(key);
-        let before = self.keys.get(key).map(|before| (before.created, before.lease, before.bytes(key)));
-        if let Some((created, old_lease, bytes)) = before {
-            stored.created = created;
-            self.bytes -= bytes;
-            if let Some(old_lease) = old_lease.filter(|old_lease| Some(*old_lease) != lease) {
+        if let Some(old) = self.keys.get(key) {
+            stored.created = old.created;
+            self.bytes -= old.bytes(key);
+            if let Some(old_lease) = old.lease
+                && Some(old_lease) != lease
+            {
                 self.leases.detach(old_lease, key);
             }
         }
+
         if let Some(lease) = lease {
             self.leases.attach(lease, key);
         }
         self.keys.insert(key.to_owned(), stored);
     }
 
+    /// Deletes `key`, and returns the change for the history.
     fn remove(&mut self, key: String) -> Change {
         if let Some(stored) = self.keys.remove(&key) {
             self.bytes -= stored.bytes(&key);
-            stored.lease.into_iter().for_each(|lease| self.leases.detach(lease, &key));
+            if let Some(lease) = stored.lease {
+                self.leases.detach(lease, &key);
+            }
         }
         Change { key, value: None, lease: None }
     }
@@ -177,7 +219,7 @@ impl KvState {
         }
     }
 
-    /// Applies `txn` unless that already happened. A repetition gets the original answer.
+    /// Applies `txn` unless that already happened. A repetition gets the original outcome. `index` is the entry's.
     fn commit_once(&mut self, index: u64, id: RequestId, txn: &Txn) -> CommandReply {
         let reply = match self.sessions.lookup(index, id) {
             RequestStatus::New => self.commit(txn),
@@ -192,6 +234,8 @@ impl KvState {
                 ))
             }
         };
+
+        // An invalid transaction has changed nothing, so its repetition may be judged anew.
         match reply {
             TxnReply::Done(revision) => self.sessions.record(id, Some(revision)),
             TxnReply::Conflict(_) => self.sessions.record(id, None),
@@ -207,7 +251,7 @@ impl KvState {
             bytes += pair.key.len() + pair.value.len();
             bytes <= CONFLICT_BYTES_MAX
         };
-        txn.compare.iter().filter_map(|c| self.get(&c.key)).take_while(fits).collect()
+        txn.compare.iter().filter_map(|compare| self.get(&compare.key)).take_while(fits).collect()
     }
 
     /// Returns the pair of `key`, if there is one.
@@ -263,6 +307,46 @@ impl KvState {
         &self.leases
     }
 
+    /// Applies a command. `index` names the session or lease that it creates.
+    fn apply_command(&mut self, index: u64, command: Command<'_>) -> CommandReply {
+        match command {
+            Command::Txn { id, txn } => self.commit_once(index, id, &txn),
+            Command::OpenSession => CommandReply::SessionOpened(self.sessions.open(index)),
+            Command::GrantLease(ttl) => match self.leases.grant(LeaseId(index), ttl) {
+                Ok(()) => CommandReply::LeaseGranted(LeaseId(index)),
+                Err(reason) => CommandReply::Refused(reason),
+            },
+            Command::RevokeLeases(leases) => {
+                self.revoke_leases(&leases);
+                CommandReply::Done
+            }
+            Command::Compact(revision) => {
+                self.history.compact(revision);
+                CommandReply::Done
+            }
+            Command::SkipRevisions => {
+                self.history.compact(self.revision);
+                self.revision.0 = (self.revision.0 + 1).next_multiple_of(REVISION_GAP);
+                CommandReply::Done
+            }
+        }
+    }
+
+    /// Returns a page of `keys` after the key `after`. It ends once it has [`LIST_BYTES_TARGET`].
+    fn list_page(&self, keys: &Keys, after: &str, limit: u32) -> Vec<Pair> {
+        let mut page = Vec::new();
+        let mut bytes = 0;
+        for (key, stored) in self.range(keys, after).take(limit.min(LIST_PAIRS_MAX) as usize) {
+            if bytes >= LIST_BYTES_TARGET {
+                break;
+            }
+            bytes += key.len() + stored.value.len();
+            page.push(stored.pair(key));
+        }
+        page
+    }
+
+    /// Returns `None` if the query waits for a change, and there is none yet.
     fn answer_query(&self, query: Query) -> Option<QueryReply> {
         let pairs = |pairs| QueryReply::Pairs { revision: self.revision, pairs };
         Some(match query {
@@ -271,16 +355,7 @@ impl KvState {
                 let changed = self.keys.get(&key).filter(|stored| stored.revision > after);
                 pairs(changed.map(|stored| stored.pair(&key)).into_iter().collect())
             }
-            Query::List { keys, after, limit } => {
-                let mut bytes = 0;
-                let fits = |(key, stored): &(&String, &StoredValue)| {
-                    let fits = bytes < LIST_BYTES_TARGET;
-                    bytes += key.len() + stored.value.len();
-                    fits
-                };
-                let found = self.range(&keys, &after).take(limit.min(LIST_PAIRS_MAX) as usize).take_while(fits);
-                pairs(found.map(|(key, stored)| stored.pair(key)).collect())
-            }
+            Query::List { keys, after, limit } => pairs(self.list_page(&keys, &after, limit)),
             Query::Changes { keys, after, waits } => {
                 match self.history.changes_after(after, self.revision, keys.as_ref()) {
                     Ok((upto, _)) if waits && upto == after => return None,
@@ -299,6 +374,7 @@ impl StateMachine for KvState {
     }
 
     fn try_apply(&mut self, index: u64, command: &Bytes) -> Result<Bytes, UnknownCommand> {
+        // An entry that begins an epoch may carry a command, which is applied in that epoch.
         let command: Command<'_> = match BeginEpoch::decode(command) {
             Some(begin) => {
                 let then = begin.then.as_deref().map(decode).transpose()?;
@@ -308,30 +384,11 @@ impl StateMachine for KvState {
             }
             None => decode(command)?,
         };
+
         // Sessions and leases are named after their entry. Lost entries had the same indexes as the ones that follow.
         let index = index + self.first_id();
-        let reply = match command {
-            Command::SkipRevisions => {
-                self.history.compact(self.revision);
-                self.revision.0 = (self.revision.0 + 1).next_multiple_of(REVISION_GAP);
-                CommandReply::Done
-            }
-            Command::OpenSession => CommandReply::SessionOpened(self.sessions.open(index)),
-            Command::Txn { id, txn } => self.commit_once(index, id, &txn),
-            Command::GrantLease(ttl) => match self.leases.grant(LeaseId(index), ttl) {
-                Ok(()) => CommandReply::LeaseGranted(LeaseId(index)),
-                Err(reason) => CommandReply::Refused(reason),
-            },
-            Command::RevokeLeases(leases) => {
-                self.revoke_leases(&leases);
-                CommandReply::Done
-            }
-            Command::Compact(revision) => {
-                self.history.compact(revision);
-                CommandReply::Done
-            }
-        };
-        Ok(encode(&reply))
+
+        Ok(encode(&self.apply_command(index, command)))
     }
 
     fn admit(&self, command: &Bytes, version: ClusterVersion) -> Result<(), Bytes> {
@@ -339,6 +396,7 @@ impl StateMachine for KvState {
         if BeginEpoch::decode(command).is_some_and(|begin| begin.is_admissible()) {
             return version.require(ClusterVersion::V4, "an epoch").or_else(|error| refuse(error.to_string()));
         }
+
         match decode::<Command<'_>>(command) {
             Ok(Command::SkipRevisions) => refuse("only `tiebeam cluster recover` skips revisions".to_owned()),
             Ok(_) => Ok(()),
@@ -346,6 +404,7 @@ impl StateMachine for KvState {
         }
     }
 
+    /// Runs before the command enters the log. The first write at cluster version 4 also begins the first epoch.
     fn prepare(&self, command: Bytes, version: ClusterVersion, clock: &ClusterClock) -> Result<Bytes, Bytes> {
         self.admit(&command, version)?;
         if self.needs_first_epoch(&command, version) {
@@ -394,6 +453,7 @@ impl StateMachine for KvState {
         } else {
             codec::decode_any_size(VERSION, snapshot)?
         };
+
         restored.begins_epoch = self.begins_epoch;
         // This replica keeps its own lease timers.
         self.leases.restore_grants(std::mem::take(&mut restored.leases));

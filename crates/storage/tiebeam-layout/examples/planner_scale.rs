@@ -41,11 +41,13 @@ fn main() -> ExitCode {
         "{:<25}{:<16}{:>12}{:>7}{:>7}{:>7}{:>7}",
         "change", "moves per plan", "slowest plan", "moves", "least", "ratio", "plans"
     );
+
     let mut code = ExitCode::SUCCESS;
     for (name, cluster) in SCENARIOS {
         for moves_max in [GROUPS, 500] {
             let Outcome { slowest, copies, least, plans, is_even } = cluster(GROUPS).settle(moves_max);
             let met = slowest < Duration::from_secs(1) && copies * 10 <= least * 12 && plans < PLANS_MAX && is_even;
+
             let ms = slowest.as_millis();
             let ratio = copies as f64 / least as f64;
             let limit = if moves_max == GROUPS { "all".to_owned() } else { moves_max.to_string() };
@@ -111,14 +113,16 @@ impl Cluster {
         let mut copies = 0;
         let mut plans = 0;
         let least = self.least_copies();
+
         while plans < PLANS_MAX {
             let start = Instant::now();
             let plan = plan(&self.cores, &self.groups);
             slowest = slowest.max(start.elapsed());
-            plans = plans + 1;
+            plans += 1;
             if plan.moves.is_empty() && plan.transfers.is_empty() {
                 break;
             }
+
             for change in plan.moves.into_iter().take(moves_max) {
                 let group = &mut self.groups[change.group.0 as usize];
                 group.leader = group.leader.filter(|node| !change.remove.contains(node)).or(Some(change.replicas[0]));
@@ -129,6 +133,7 @@ impl Cluster {
                 self.groups[transfer.group.0 as usize].leader = Some(transfer.to);
             }
         }
+
         Outcome { slowest, copies, least, plans, is_even: self.is_even() }
     }
 

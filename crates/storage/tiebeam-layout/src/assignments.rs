@@ -83,6 +83,7 @@ impl Assignments {
         {
             return false;
         }
+
         self.version = stored.version + 1;
         let shard = Arc::make_mut(self.loaded.entry(number).or_default());
         shard.version = self.version;
@@ -90,6 +91,7 @@ impl Assignments {
             Some(assignment) => shard.groups.insert(group.0, assignment),
             None => shard.groups.remove(&group.0),
         };
+
         if shard.groups.is_empty() {
             self.loaded.remove(&number);
             self.shards.remove(&number);

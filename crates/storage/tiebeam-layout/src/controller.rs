@@ -56,7 +56,10 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 const QUESTIONS_MAX: usize = 64;
 
 /// What a round has seen and decided.
-type Round = Arc<(Survey, Decision)>;
+struct Round {
+    survey: Survey,
+    decision: Decision,
+}
 
 /// Places the replicas and leaders of all groups while this core leads `meta`, and reports to the core that does. Cheap
 /// to clone.
@@ -70,8 +73,8 @@ struct Inner {
     groups: Groups,
     /// How long a core must be down until it counts as lost; `None` for ever.
     lost_after: Option<Duration>,
-    ask: mpsc::Sender<oneshot::Sender<Round>>,
-    questions: Mutex<mpsc::Receiver<oneshot::Sender<Round>>>,
+    ask: mpsc::Sender<oneshot::Sender<Arc<Round>>>,
+    questions: Mutex<mpsc::Receiver<oneshot::Sender<Arc<Round>>>>,
 }
 
 /// What a controller remembers between rounds. Its loss only delays decisions.
@@ -116,17 +119,20 @@ impl Controller {
             let Inner { manager, groups, questions, .. } = &*self.inner;
             let mut questions = questions.lock().await;
             let mut memory = Memory::default();
+
             loop {
                 let mut waiting: Vec<_> = std::iter::from_fn(|| questions.try_recv().ok()).collect();
                 if manager.has_controller() {
                     groups.leave_leaders_to_caller();
                 }
+
                 if !manager.has_controller() || meta.leader() != Some(manager.cluster().node()) {
                     memory = Memory::default();
                     waiting.clear();
                     tiebeam_world::tick(STANDBY_PAUSE).await;
                     continue;
                 }
+
                 let now = tiebeam_world::now();
                 let has_changed = memory.presence.observe(&manager.layout(), &manager.cores_up(), now);
                 let (revision, due) = memory.last_round;
@@ -136,6 +142,7 @@ impl Controller {
                         Err(error) => tracing::debug!(%error, "replicas can't be placed yet"),
                     }
                 }
+
                 tiebeam_world::tick(BUSY_PAUSE).await;
             }
         })
@@ -143,21 +150,25 @@ impl Controller {
 }
 
 impl Inner {
-    async fn round(&self, meta: &Group<KvState>, memory: &mut Memory) -> Result<Round, ChangeError> {
+    async fn round(&self, meta: &Group<KvState>, memory: &mut Memory) -> Result<Arc<Round>, ChangeError> {
         let (layout, revision) = self.manager.read_latest().await?;
         if revision == Revision(0) {
             return Err(ChangeError::Young);
         }
+
         // Only the leader gets past this, and then has all topics that the layout knows.
         meta.linearize().await.map_err(|error| ChangeError::Controller(error.to_string()))?;
+
         let sources = self.manager.sources();
         let assigned: Vec<GroupId> = layout.placement.assignments.iter().map(|(group, _)| group).collect();
         let (specs, deleted) = meta.read(|keys| {
             let specs: Vec<_> = sources.iter().flat_map(|source| source.groups(keys)).collect();
             (specs, sources.iter().flat_map(|source| source.deleted(keys, &assigned)).collect::<Vec<_>>())
         });
+
         memory.presence.observe(&layout, &self.manager.cores_up(), tiebeam_world::now());
         let reports = self.reports(&layout, memory.presence.up()).await;
+
         let presence = memory.presence.clone();
         let lost_after = self.lost_after;
         let mut leaders = memory.leaders.clone();
@@ -166,12 +177,14 @@ impl Inner {
         let decide = move || {
             let survey = Survey::new(layout, specs, reports, &presence, now);
             let decision = Decision::new(&survey, &deleted, lost_after, &mut leaders, stalls);
-            (Arc::new((survey, decision)), leaders)
+            (Arc::new(Round { survey, decision }), leaders)
         };
+
         let decided = tiebeam_world::blocking(decide).await;
         let (round, leaders) = decided.map_err(|error| ChangeError::Controller(error.to_string()))?;
-        let (survey, decision) = &*round;
+        let Round { survey, decision } = &*round;
         memory.leaders = leaders;
+
         if decision.next != *survey.layout {
             if !self.manager.store(&survey.layout, &decision.next, revision).await? {
                 return Err(ChangeError::Overtaken);
@@ -179,8 +192,10 @@ impl Inner {
             decision.log(survey);
             self.manager.read_latest().await?;
         }
+
         memory.stalls.clone_from(&decision.stalls);
         self.transfer(decision.due_transfers()).await;
+
         let count = survey.groups.len() as u32;
         let pause =
             if decision.is_busy() { BUSY_PAUSE_PER_GROUP * count } else { IDLE_PAUSE + IDLE_PAUSE_PER_GROUP * count };
@@ -221,7 +236,7 @@ impl Inner {
             }
             Request::Elect(_) if from == Role::Admin => return Err("only a node may ask for an election".to_owned()),
             Request::Elect(wanted) => {
-                let survey = &self.next_round().await?.0;
+                let survey = &self.next_round().await?.survey;
                 self.transfer(&leaders::requested(survey, &wanted)).await;
                 serde_json::to_vec(&wanted.iter().map(|(group, _)| survey.leader_of(*group)).collect::<Vec<_>>())
             }
@@ -230,19 +245,22 @@ impl Inner {
             Request::ProbeDisk => serde_json::to_vec(&self.groups.probe_disk(PROBE_TIMEOUT).await),
             Request::Status(topic) => {
                 let round = self.next_round().await?;
-                serde_json::to_vec(&view::describe(&round.0, &round.1, topic.as_deref()))
+                serde_json::to_vec(&view::describe(&round.survey, &round.decision, topic.as_deref()))
             }
-            Request::CheckRemoval(node) => serde_json::to_vec(&view::needs_return(&self.next_round().await?.0, node)),
+            Request::CheckRemoval(node) => {
+                serde_json::to_vec(&view::needs_return(&self.next_round().await?.survey, node))
+            }
             Request::CheckDrain(node) => {
-                let survey = &self.next_round().await?.0;
+                let survey = &self.next_round().await?.survey;
                 serde_json::to_vec(&view::lacks_cores(survey, node).or_else(|| view::needs_return(survey, node)))
             }
         };
+
         answer.map_err(|error| error.to_string())
     }
 
     /// Returns a round that begins after this call.
-    async fn next_round(&self) -> Result<Round, String> {
+    async fn next_round(&self) -> Result<Arc<Round>, String> {
         if self.groups.status_of(GroupId::META).and_then(|meta| meta.leader) != Some(self.manager.cluster().node()) {
             return Err("this node doesn't lead meta".to_owned());
         }

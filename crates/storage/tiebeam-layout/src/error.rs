@@ -29,7 +29,7 @@ pub enum InvalidChange {
     /// A set of voters on the way would have no majority, and the cluster could not recover.
     #[error("group {group} would lose its majority: of its voters {voters:?} only {up:?} are up")]
     Lost {
-        /// The group.
+        /// The group's name for the message, such as `meta`.
         group: &'static str,
         /// The voters at that step.
         voters: Vec<u64>,

@@ -42,7 +42,7 @@ pub trait GroupSource: Send + Sync + 'static {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupSpec {
-    /// The group.
+    /// The Raft group whose replicas are placed.
     pub id: GroupId,
     /// The topic of which it is a partition; `None` for a partition of workflows.
     pub topic: Option<Arc<str>>,

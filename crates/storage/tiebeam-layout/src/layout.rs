@@ -59,7 +59,7 @@ pub enum Change {
     /// A core was removed. Its replicas move to its replacement. If there is none, or it has a replica already, they
     /// move to another core.
     Went {
-        /// The removed core.
+        /// The core whose replicas move away. Its id is never used again.
         node: NodeId,
         /// The core that replaces it, if any.
         heir: Option<NodeId>,
@@ -71,7 +71,7 @@ pub enum Change {
 /// Whether a core node votes, and whether that is about to change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VoterStatus {
-    /// The node votes.
+    /// The node is a voter of `meta`, and is to stay one.
     Votes,
     /// The node is about to become a voter.
     Joins,
@@ -302,9 +302,11 @@ impl Layout {
         if let Some(assignment) = self.placement.assignments.get(group) {
             return (assignment.nodes.clone(), assignment.before());
         }
+
         let mut before = Vec::new();
         let mut holders = self.founders_of(group, founders);
         let full = if group < FIRST_TOPIC_GROUP { WORKFLOW_REPLICAS_MAX } else { holders.len() };
+
         for change in &self.changes {
             match change {
                 Change::Came(node) if holders.len() < full && !holders.contains(node) => holders.push(*node),
@@ -314,6 +316,7 @@ impl Layout {
                     if self.leaving.contains(node) {
                         before.push(*node);
                     }
+
                     let others = rotated(others, group.0).take(others.len());
                     match heir.iter().copied().chain(others).find(|next| !holders.contains(next)) {
                         Some(next) => holders[at] = next,

@@ -268,7 +268,9 @@ impl LayoutManager {
         let mut txn = Txn::put_if(LAYOUT_KEY, revision, serde_json::to_vec(next)?);
         txn.then.extend(next.placement.assignments.writes(&stored.placement.assignments)?);
         let is_done = matches!(self.kv.txn(&txn).await?, TxnReply::Done(_));
-        let nodes = |of: &Layout| [&of.cores, &of.voters, &of.leaving, &of.placement.draining].map(BTreeSet::clone);
+        let nodes = |layout: &Layout| {
+            [&layout.cores, &layout.voters, &layout.leaving, &layout.placement.draining].map(BTreeSet::clone)
+        };
         if is_done && nodes(next) != nodes(stored) {
             let Layout { cores, voters, leaving, removed, placement, .. } = next;
             tracing::info!(?cores, ?voters, ?leaving, ?removed, draining = ?placement.draining, "layout changed");
@@ -311,6 +313,7 @@ impl LayoutManager {
                     read = self.kv.get_stale_if_newer(LAYOUT_KEY, self.revision()) => read,
                     never = self.look_beyond_founders() => match never {},
                 };
+
                 match read {
                     Ok(Some(pair)) => match self.apply(&pair).await {
                         Ok(()) => {}
@@ -327,6 +330,7 @@ impl LayoutManager {
                         self.ask_all_cores();
                     }
                 }
+
                 let earliest = tiebeam_world::now() + POLL_PAUSE_MIN;
                 let interval = self.current.borrow().poll_interval();
                 tokio::select! {
@@ -362,10 +366,12 @@ impl LayoutManager {
         if pair.revision <= self.revision() {
             return Ok(());
         }
+
         let mut layout: Layout = serde_json::from_slice(&pair.value)?;
         let before = self.layout();
         self.cluster.set_voters(Voters { version: layout.version, nodes: layout.voters.clone() });
         layout.placement.assignments.load(&self.kv, pair.revision, &before.placement.assignments).await?;
+
         for gone in layout.removed.difference(&self.layout().removed) {
             if *gone == self.cluster.node() {
                 self.cluster.set_removed();
@@ -373,6 +379,7 @@ impl LayoutManager {
                 tracing::error!(node = %gone, %error, "removed node can't be added to the deny list");
             }
         }
+
         let has_moves = layout.placement.assignments.iter().any(|(_, assignment)| assignment.is_moving());
         let next =
             CurrentLayout { layout: Arc::new(layout), revision: pair.revision, has_moves, fallback_nodes: Vec::new() };
@@ -399,8 +406,7 @@ impl LayoutManager {
         Box::pin(async move {
             let mut down_since = BTreeMap::new();
             let mut departures = Departures::default();
-            // The layout's revision, the number of replicas and the time when all were last found in place.
-            let mut in_place: Option<(Revision, usize, Instant)> = None;
+            let mut in_place: Option<InPlace> = None;
             loop {
                 let known = self.current.borrow().clone();
                 let interval = known.poll_interval();
@@ -408,20 +414,26 @@ impl LayoutManager {
                 if revision > Revision(0) {
                     departures.observe(&current.leaving, &self.cores_up(), tiebeam_world::now());
                 }
+
                 let count = groups.count();
                 let now = tiebeam_world::now();
                 let pause = if has_moves { interval } else { POLL_INTERVAL } * (count / REPLICAS_PER_POLL) as u32;
                 let mut misplaced = Vec::new();
-                if in_place.is_none_or(|last| (last.0, last.1) != (revision, count) || now.since(last.2) >= pause) {
+                let is_check_due = in_place.is_none_or(|last| {
+                    last.revision != revision || last.replicas != count || now.since(last.checked_at) >= pause
+                });
+                if is_check_due {
                     groups.set_learners(GroupId::META, current.learners());
                     misplaced = groups.set_holders(|group, founders| Some(target_holders(&current, group, founders)));
-                    in_place = misplaced.is_empty().then_some((revision, count, now));
+                    in_place = misplaced.is_empty().then_some(InPlace { revision, replicas: count, checked_at: now });
                 }
+
                 let has_changed =
                     if misplaced.is_empty() { false } else { self.move_replicas(&groups, misplaced).await };
                 if !has_changed {
                     tiebeam_world::tick(interval).await;
                 }
+
                 if meta.leader() != Some(self.cluster.node()) {
                     down_since.clear();
                     continue;
@@ -444,12 +456,14 @@ impl LayoutManager {
         let now = tiebeam_world::now();
         down_since.retain(|node, _| layout.cores.contains(node) && !up.contains(node));
         layout.cores.difference(&up).for_each(|node| _ = down_since.entry(*node).or_insert(now));
+
         let lost = down_since.iter().find(|(_, since)| now.since(**since) >= replace_after).map(|(node, _)| *node);
         let (Some(lost), Some(spare)) = (lost, layout.spare(&up)) else { return };
         // Replace one core at a time, since the others may only be cut off together with it.
         if layout.voters != layout.intended_voters() {
             return;
         }
+
         tracing::warn!(%lost, %spare, ?replace_after, "replacing a lost core by a spare one");
         let replaced = self.change(|layout, up| {
             if layout.cores.contains(&lost) && !up.contains(&lost) {
@@ -472,12 +486,14 @@ impl LayoutManager {
                 let should_leave = |current: &CurrentLayout| current.layout.with_departed(|node| *node == me).is_some();
                 // The sender lives as long as this future, so this can't fail.
                 let _ = current.wait_for(should_leave).await;
+
                 // The controller has found that no other group needs this node.
                 let is_needed = if self.layout().placement.is_controlled {
                     groups.is_needed_by(GroupId::META).await
                 } else {
                     groups.is_needed().await
                 };
+
                 let depart = |layout: &Layout, _: &BTreeSet<NodeId>| {
                     Ok(layout.with_departed(|node| *node == me).unwrap_or_else(|| layout.clone()))
                 };
@@ -495,7 +511,7 @@ impl LayoutManager {
         let Ok((latest, revision)) = self.read_latest().await else { return false };
         let latest = (revision > Revision(0)).then_some(latest);
         let voters = |group, founders: &[NodeId]| Some(target_holders(latest.as_ref()?, group, founders).voters);
-        let is_move = |of: &Misplaced| latest.as_ref().is_some_and(|layout| layout.is_moving(of.group()));
+        let is_move = |misplaced: &Misplaced| latest.as_ref().is_some_and(|layout| layout.is_moving(misplaced.group()));
         let steps =
             independent_batches(misplaced, is_move).into_iter().map(|batch| groups.move_replicas(batch, voters));
         join_all(steps).await.contains(&true)
@@ -507,10 +523,12 @@ impl LayoutManager {
         let Some(pair) = self.kv.get(LAYOUT_KEY).await? else {
             return self.store_first().await;
         };
+
         let layout: Layout = serde_json::from_slice(&pair.value)?;
         if current_voters(groups, GroupId::META) != layout.voters {
             return Ok(());
         }
+
         let next = match layout.next_voters(&self.cores_up()) {
             Some(voters)
                 if self.cluster.voters().version == layout.version && self.cluster.majority_knows_voters().await =>
@@ -525,11 +543,22 @@ impl LayoutManager {
                 layout.with_departed(|node| !up.contains(node) && !may_have_replicas(*node))
             }
         };
+
         if let Some(next) = next {
             self.store(&layout, &next, pair.revision).await?;
         }
         Ok(())
     }
+}
+
+/// The last check that found all replicas of this node in place.
+#[derive(Clone, Copy)]
+struct InPlace {
+    /// The revision of the layout that was checked.
+    revision: Revision,
+    /// How many replicas the node had then.
+    replicas: usize,
+    checked_at: Instant,
 }
 
 /// Reads the stored layout with its assignments, for a program that isn't a node. Returns `None` while the cluster is

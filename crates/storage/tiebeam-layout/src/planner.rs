@@ -124,9 +124,9 @@ pub struct Move {
 pub struct Transfer {
     /// The group whose leader changes.
     pub group: GroupId,
-    /// The current leader.
+    /// The core that leads now, and is asked to transfer the leadership.
     pub from: NodeId,
-    /// The next leader.
+    /// The core that takes over. It is up, and has a replica of the group.
     pub to: NodeId,
 }
 

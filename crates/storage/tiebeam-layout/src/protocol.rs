@@ -54,7 +54,7 @@ pub(crate) struct Report {
 /// How much a replica has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Extent {
-    /// The applied entries.
+    /// How many entries it has applied, counted from the start of the group's log.
     pub(crate) entries: u64,
     /// The size of its data, including what it has copied for a snapshot that isn't installed yet.
     pub(crate) bytes: u64,

@@ -18,7 +18,7 @@ pub struct Manifest(pub Vec<FileInfo>);
 pub struct FileInfo {
     /// A random number. A file keeps it when another replica copies it.
     pub id: u64,
-    /// Its size.
+    /// The length of the whole file. A copy is complete when it has that many bytes.
     pub bytes: u64,
     /// The CRC-32C of all its bytes.
     pub checksum: u32,

@@ -71,8 +71,9 @@ impl Merge {
                     writer.finish(if self.keeps_deletions { garbage_bytes(&self.inputs) } else { 0 })?.map(Arc::new);
                 return Ok(ControlFlow::Break(Rewrite { buffers: Vec::new(), runs: self.inputs, run }));
             };
-            bytes += row.0.len() + row.1.as_ref().map_or(0, |value| value.len());
-            if row.1.is_some() || self.keeps_deletions {
+            let (key, value) = &row;
+            bytes += key.len() + value.as_ref().map_or(0, |value| value.len());
+            if value.is_some() || self.keeps_deletions {
                 writer.add(&row)?;
             }
         }

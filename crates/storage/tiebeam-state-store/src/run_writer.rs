@@ -29,9 +29,16 @@ pub(crate) struct RunWriter {
 
 impl RunWriter {
     pub(crate) fn new(files: &Files) -> io::Result<Self> {
-        let (rows, last_key, unwritten, last_keys, blocks, hashes, row_bytes) = Default::default();
-        let draft = files.create(tiebeam_world::random())?;
-        Ok(Self { draft, rows, last_key, unwritten, last_keys, blocks, hashes, row_bytes })
+        Ok(Self {
+            draft: files.create(tiebeam_world::random())?,
+            rows: Vec::new(),
+            last_key: Vec::new(),
+            unwritten: Vec::new(),
+            last_keys: Vec::new(),
+            blocks: Vec::new(),
+            hashes: Vec::new(),
+            row_bytes: 0,
+        })
     }
 
     /// Adds a row whose key follows those of all earlier ones.

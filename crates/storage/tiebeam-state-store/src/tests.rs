@@ -94,8 +94,10 @@ proptest! {
     #[test]
     fn store_behaves_as_a_map(actions in prop::collection::vec(any_action(), 1..250), key in any_key()) {
         let files = files(&MemDisk::new());
-        let (mut store, mut model) = (Store::default(), BTreeMap::new());
-        let (mut flushed, mut merged) = (None, None);
+        let mut store = Store::default();
+        let mut model = BTreeMap::new();
+        let mut flushed = None;
+        let mut merged = None;
         for (number, action) in actions.into_iter().enumerate() {
             match action {
                 Action::Put(key, bytes) => {
@@ -180,11 +182,13 @@ fn flipped_bit_fails_the_store_and_names_the_file() {
     let info = manifest.0[0];
     let name = names(&disk).remove(0);
     let file = disk.open(&Path::new(DIR).join(&name)).unwrap();
+
     for offset in (0..8).map(|part| (info.bytes - 1) * part / 7) {
         let mut byte = [0];
         file.read_at(&mut byte, offset).unwrap();
         file.write_at(&[byte[0] ^ 1], offset).unwrap();
         assert!(files.verify(info).unwrap_err().to_string().contains(&name));
+
         let reads: [fn(&Store) -> usize; 2] = [
             |store| store.scan(&[]).count(),
             |store| (0..1_000_u32).filter_map(|number| store.get(&number.to_be_bytes())).count(),
@@ -196,6 +200,7 @@ fn flipped_bit_fails_the_store_and_names_the_file() {
             });
             assert!(failure.unwrap_or_else(|error| error.to_string()).contains(&format!("{name} is corrupt")));
         }
+
         file.write_at(&byte, offset).unwrap();
     }
     files.verify(info).unwrap();

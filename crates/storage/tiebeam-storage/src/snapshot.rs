@@ -49,7 +49,7 @@ pub enum SnapshotError {
     /// The operating system returned an error. After a failed save, the previous snapshot is still the newest.
     #[error("{operation} failed for {}", path.display())]
     Io {
-        /// The failed operation.
+        /// The call that failed, as a verb such as `create` or `sync`.
         operation: &'static str,
         /// The file or directory.
         path: PathBuf,
@@ -63,15 +63,15 @@ pub enum SnapshotError {
         path.display()
     )]
     Corrupt {
-        /// The group.
+        /// The group whose replica can't start from this snapshot.
         group: GroupId,
-        /// The file.
+        /// The damaged snapshot, which stays on the disk.
         path: PathBuf,
     },
     /// The file was written by another version of this program.
     #[error("snapshot {} has format version {found}, this program reads version {supported}", path.display())]
     Version {
-        /// The file.
+        /// The snapshot that this program can't read.
         path: PathBuf,
         /// The format version of the file.
         found: u32,

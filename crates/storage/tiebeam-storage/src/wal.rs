@@ -1,4 +1,14 @@
 //! The write-ahead log that all groups of a node share.
+//!
+//! An entry takes this way:
+//!
+//! 1. [`GroupLog::append`] keeps it in its group's memory, where readers find it at once, and puts the write into the
+//!    queue of the node (`wal/queue.rs`).
+//! 2. The writer thread takes all waiting writes as one batch, appends them to the current segment, and syncs once
+//!    (`wal/writer.rs`).
+//! 3. Only then does it run the callback of each write. That is the acknowledgement on which Raft relies.
+//!
+//! [`Wal::open`] rebuilds the groups from the segments (`wal/recovery.rs`). `wal.md` describes the files.
 
 mod blob;
 mod checkpoint;
@@ -18,6 +28,8 @@ mod state_slot;
 mod writer;
 
 use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -46,6 +58,9 @@ use writer::Writer;
 /// The lock file in the data directory.
 pub const LOCK_FILE: &str = "lock";
 
+/// The directory of the segments and blob files, within the data directory.
+const SEGMENTS_DIR: &str = "wal";
+
 /// The number of [ticks](Wal::tick) without any progress after which the log hangs.
 const STALLED_TICKS_MAX: u64 = 10;
 
@@ -58,7 +73,9 @@ const STALLED_TICKS_MAX: u64 = 10;
 /// Dropping the log closes it; see [`Wal::close`].
 #[derive(Debug)]
 pub struct Wal {
+    /// The queue, the groups and the open files, which the writer and each [`GroupLog`] use too.
     shared: Arc<OpenLog>,
+    /// The writer thread. `None` after [`Wal::close`], and if a [`Driver`] writes instead.
     writer: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -91,6 +108,7 @@ impl Wal {
         Ok((Self { shared, writer: Mutex::default() }, Driver::new(writer), recovered))
     }
 
+    /// Locks the directory and recovers the log. The caller decides where the returned writer runs.
     fn load(
         config: Config,
         disk: Arc<dyn Disk>,
@@ -98,17 +116,14 @@ impl Wal {
     ) -> Result<(Arc<OpenLog>, Writer, Recovered), OpenError> {
         config.check()?;
         let start = tiebeam_world::now();
-        let io = |operation, path: &std::path::Path| {
-            let path = path.to_owned();
-            move |source| OpenError::Io { operation, path, source }
-        };
-        disk.create_dir(&config.dir).map_err(io("create directory", &config.dir))?;
-        let lock = disk.lock(&config.dir.join(LOCK_FILE)).map_err(|source| match source.kind() {
-            std::io::ErrorKind::WouldBlock => OpenError::Locked { dir: config.dir.clone() },
+        create_dir(&*disk, &config.dir)?;
+        let directory_lock = disk.lock(&config.dir.join(LOCK_FILE)).map_err(|source| match source.kind() {
+            io::ErrorKind::WouldBlock => OpenError::Locked { dir: config.dir.clone() },
             _ => OpenError::Io { operation: "lock", path: config.dir.join(LOCK_FILE), source },
         })?;
-        let wal_dir = config.dir.join("wal");
-        disk.create_dir(&wal_dir).map_err(io("create directory", &wal_dir))?;
+
+        let wal_dir = config.dir.join(SEGMENTS_DIR);
+        create_dir(&*disk, &wal_dir)?;
         let log = recovery::recover(&wal_dir, &*disk)?;
 
         let shared = Arc::new(OpenLog {
@@ -121,9 +136,10 @@ impl Wal {
             opening: start..tiebeam_world::now(),
             blocked: Mutex::default(),
             stalled_ticks: AtomicU64::new(0),
-            directory_lock: Mutex::new(Some(lock)),
+            directory_lock: Mutex::new(Some(directory_lock)),
             config,
         });
+
         let recovered = log.recovered.clone();
         let writer = Writer::new(Arc::clone(&shared), disk, wal_dir, log);
         Ok((shared, writer, recovered))
@@ -175,7 +191,7 @@ impl Wal {
     #[must_use]
     pub fn blocked(&self) -> Option<Blocked> {
         if self.is_hung() {
-            return Some(Blocked::by_hang("write", self.shared.config.dir.join("wal")));
+            return Some(Blocked::by_hang("write", self.shared.config.dir.join(SEGMENTS_DIR)));
         }
         self.shared.blocked().clone()
     }
@@ -189,8 +205,10 @@ impl Wal {
     /// Writes the metrics of the log.
     pub fn measure(&self, scrape: &mut Scrape) {
         self.shared.writer_metrics.measure(scrape);
+
         let took = self.shared.opening.end.since(self.shared.opening.start).as_secs_f64();
         scrape.gauge("tiebeam_storage_recovery_seconds", "How long the start took to read and verify the log.", took);
+
         let help = "1 while writes wait for disk space, file handles or memory.";
         scrape.gauge("tiebeam_storage_full", help, u32::from(self.shared.blocked().is_some()));
     }
@@ -201,6 +219,7 @@ impl Wal {
     /// After a proper close, any damage to the log is reported and can't be mistaken for a torn tail.
     pub fn close(&self) {
         self.shared.queue.close();
+
         let writer = lock(&self.writer).take();
         // If a callback drops the last handle, this runs on the writer thread, which can't wait for itself.
         if let Some(writer) = writer.filter(|writer| writer.thread().id() != std::thread::current().id()) {
@@ -216,4 +235,12 @@ impl Drop for Wal {
     fn drop(&mut self) {
         self.close();
     }
+}
+
+fn create_dir(disk: &dyn Disk, path: &Path) -> Result<(), OpenError> {
+    disk.create_dir(path).map_err(|source| OpenError::Io {
+        operation: "create directory",
+        path: path.to_owned(),
+        source,
+    })
 }

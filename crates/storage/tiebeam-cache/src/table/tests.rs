@@ -69,6 +69,7 @@ async fn invalidation_during_a_load_is_not_lost() {
 async fn no_value_outlives_its_invalidation_under_contention() {
     let table = Arc::new(Table::new(CacheOptions::new(10_000, |_: &u64| 8), Arc::default()));
     let [source, invalidated] = [(); 2].map(|()| Arc::new(AtomicU64::new(0)));
+
     let readers = [(); 3].map(|()| {
         let table = Arc::clone(&table);
         let source = Arc::clone(&source);
@@ -85,6 +86,7 @@ async fn no_value_outlives_its_invalidation_under_contention() {
             }
         })
     });
+
     for version in 1..=5_000 {
         source.store(version, Ordering::SeqCst);
         table.invalidate((version % 5 != 0).then_some(&[key(1)][..])).await;

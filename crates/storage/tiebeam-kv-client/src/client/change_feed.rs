@@ -110,6 +110,7 @@ impl ChangeFeed {
             let answer = self.client.query_stale(&self.route, &query, TIMEOUT).await;
             let reply = answer.map(|answer| answer.map(|answer| decode(&answer)));
             let has_regressed = matches!(reply, Ok(None)) && self.regressed_revision(delivered).await.is_some();
+
             let mut state = self.state();
             match reply {
                 Ok(Some(Ok(QueryReply::Changes { upto, changes }))) => {
@@ -122,6 +123,7 @@ impl ChangeFeed {
                 // from the history.
                 _ => state.subscribers.clear(),
             }
+
             if state.subscribers.is_empty() {
                 *state = State { next: state.next, ..State::default() };
                 return;
@@ -171,20 +173,22 @@ impl State {
     /// Sends each subscriber the changes of its keys, all changes of a revision at once.
     fn deliver(&mut self, changes: &Changes) {
         let mut indexes_by_subscriber: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
-        for (at, change) in changes.changes.iter().enumerate() {
+        for (index, change) in changes.changes.iter().enumerate() {
             let prefixes =
                 self.prefix_lengths.keys().filter_map(|length| self.by_prefix.get(change.key.get(..*length)?));
             let ranges = self.by_range.iter().filter(|id| self.subscribers[id].keys.contains(&change.key));
             for id in self.by_key.get(&change.key).into_iter().chain(prefixes).flatten().chain(ranges) {
-                indexes_by_subscriber.entry(*id).or_default().push(at);
+                indexes_by_subscriber.entry(*id).or_default().push(index);
             }
         }
-        for (id, at) in indexes_by_subscriber {
+
+        for (id, indexes) in indexes_by_subscriber {
             let subscriber = &self.subscribers[&id];
             if changes.revision <= subscriber.seen {
                 continue;
             }
-            let matching = at.into_iter().map(|at| changes.changes[at].clone()).collect();
+
+            let matching = indexes.into_iter().map(|index| changes.changes[index].clone()).collect();
             // A slow subscriber is dropped, and its watch continues from the history at its own pace.
             if subscriber.changes.try_send(Changes { revision: changes.revision, changes: matching }).is_err() {
                 self.remove(id);

@@ -27,6 +27,7 @@ impl Kv {
                     Err(error) => return Err(error),
                 }
             }
+
             if let Some(epoch) = epoch {
                 // An id from before the first epoch isn't unique among clusters.
                 self.session.close_below(epoch.first);

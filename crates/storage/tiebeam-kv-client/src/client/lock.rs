@@ -49,6 +49,7 @@ impl Kv {
             Ok(TxnReply::Invalid(reason)) => return Err(KvError::Refused(reason)),
             Err(error) => return Err(error),
         };
+
         loop {
             let (revision, waiting) = self.lock_queue(name).await?;
             if !waiting.iter().any(|pair| pair.created == created && pair.key == key) {
@@ -57,6 +58,7 @@ impl Kv {
             let Some(before) = waiting.into_iter().rfind(|pair| pair.created < created) else {
                 return Ok(HeldLock { kv: self.clone(), key, created });
             };
+
             // Each caller watches only the one before it, so a release wakes one caller and not all.
             let mut watch = self.watch(Keys::One(before.key), Some(revision)).await?;
             tokio::select! {

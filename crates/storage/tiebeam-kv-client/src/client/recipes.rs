@@ -36,22 +36,26 @@ impl Kv {
         let waiting = format!("barriers/{name}/waits/");
         let mine = format!("{waiting}{}", lease.id());
         let all = Keys::Prefix(format!("barriers/{name}/"));
+
         let arrive = Op::Put { key: mine.clone(), value: "".into(), lease: Some(lease.id()) };
         let mut seen = match self.txn(&Txn::of(vec![arrive])).await? {
             TxnReply::Done(revision) => revision,
             other => return Err(KvError::Refused(format!("{other:?}"))),
         };
+
         loop {
             let arrived = self.list(&format!("barriers/{name}/")).await?;
             if arrived.iter().any(|pair| pair.key == open) {
                 return self.delete(Keys::One(mine)).await.map(drop);
             }
+
             if arrived.iter().filter(|pair| is_directly_below(&waiting, &pair.key)).count() >= count {
                 let absent = Compare { key: open.clone(), test: Test::Created(Revision(0)) };
                 // A failed comparison means that another caller has opened the barrier.
                 self.txn(&Txn { compare: vec![absent], ..Txn::of(vec![Op::put(&open, "")]) }).await?;
                 continue;
             }
+
             let mut watch = self.watch(all.clone(), Some(seen)).await?;
             tokio::select! {
                 changed = watch.next_requiring_leader() => match changed {

@@ -31,10 +31,12 @@ impl Kv {
                 }
                 pairs_by_key.extend(page.pairs.into_iter().map(|pair| (pair.key.clone(), pair)));
             };
+
             let mut upto = first.unwrap_or(last);
             while upto < last {
                 upto = self.apply_changes(&mut pairs_by_key, keys, upto).await?;
             }
+
             let pairs = pairs_by_key.into_values().filter(|pair| pair.lease.is_none()).collect();
             Ok(Page { revision: upto, pairs })
         })

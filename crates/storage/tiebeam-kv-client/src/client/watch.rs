@@ -89,10 +89,12 @@ impl Watch {
                 if let Some(changes) = self.ready.pop_front() {
                     return Ok(changes);
                 }
+
                 let Some(subscription) = &mut self.subscription else {
                     self.catch_up().await?;
                     continue;
                 };
+
                 match subscription.changes.recv().await {
                     Some(changes) => {
                         self.seen = changes.revision;
@@ -116,6 +118,7 @@ impl Watch {
             Err(error) if !error.is_retryable() => return Err(error.into()),
             Ok(None) | Err(_) => return Ok(()),
         };
+
         match decode(&answer)? {
             QueryReply::Changes { upto, changes } => {
                 self.seen = upto;

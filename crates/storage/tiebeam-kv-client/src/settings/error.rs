@@ -23,7 +23,7 @@ pub enum SettingsError {
     Refused {
         /// The path of the setting.
         path: String,
-        /// The value.
+        /// The value that violates the schema, which may be the setting's current one.
         value: Value,
         /// The rule that the value violates.
         reason: String,
@@ -35,7 +35,7 @@ pub enum SettingsError {
     Check {
         /// The path of the setting.
         path: String,
-        /// The value.
+        /// The value that the check has rejected. It wasn't stored.
         value: Value,
         /// The check's reason.
         reason: String,
@@ -55,7 +55,7 @@ pub enum SettingsError {
     Type {
         /// The path of the setting.
         path: String,
-        /// The decoding error.
+        /// Why the JSON doesn't fit the type. Its text may quote the value.
         #[source]
         source: serde_json::Error,
     },
@@ -64,7 +64,7 @@ pub enum SettingsError {
     Version {
         /// The path of the setting.
         path: String,
-        /// The version.
+        /// The requested version. Only the last [`VERSIONS_KEPT`](super::VERSIONS_KEPT) former ones are kept.
         version: u64,
     },
     /// The actor that is to receive a setting has ended, or runs on another node.

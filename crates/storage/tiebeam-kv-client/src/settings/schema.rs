@@ -12,6 +12,7 @@ use serde_json::{Map, Number, Value};
 /// Checks that a schema is valid. Otherwise returns what is wrong, and where.
 pub(super) fn check_schema(schema: &Value) -> Result<(), String> {
     let Value::Object(keywords) = schema else { return Err("a schema must be an object".to_owned()) };
+
     for (keyword, value) in keywords {
         let is_valid = match keyword.as_str() {
             "type" => one_or_many(value).iter().all(|name| name.as_str().is_some_and(|name| TYPES.contains(&name))),
@@ -31,6 +32,7 @@ pub(super) fn check_schema(schema: &Value) -> Result<(), String> {
             "const" | "title" | "description" | "default" | "examples" | "$schema" => true,
             _ => return Err(format!("keyword {keyword:?} is not supported")),
         };
+
         if !is_valid {
             return Err(format!("{keyword} can't be {value}"));
         }
@@ -46,11 +48,13 @@ pub(super) fn check_value(schema: &Value, value: &Value) -> Result<(), String> {
             return Err(format!("{value} doesn't fit {keyword} {bound}"));
         }
     }
+
     if let (Some(schema), Value::Array(items)) = (keywords.get("items"), value) {
         for (index, item) in items.iter().enumerate() {
             with_context(&index.to_string(), check_value(schema, item))?;
         }
     }
+
     let Value::Object(parts) = value else { return Ok(()) };
     let known = keywords.get("properties").and_then(Value::as_object);
     for (name, part) in parts {

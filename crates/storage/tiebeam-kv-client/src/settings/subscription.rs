@@ -85,6 +85,7 @@ impl<T: DeserializeOwned + Clone> SettingWatch<T> {
         if self.skipped.is_some() {
             return None;
         }
+
         let decode = |value: Arc<Value>| T::deserialize(&*value).map(|decoded| (Last::Value(value), decoded));
         let decoded = current.clone().map(decode);
         let (current, value) = match decoded {
@@ -100,9 +101,13 @@ impl<T: DeserializeOwned + Clone> SettingWatch<T> {
                     "setting doesn't have the type that a subscriber expects, which keeps its last value; correct the \
                      setting, and give it a schema"
                 );
-                (self.last == Last::Nothing).then(|| (Last::Default, self.default.clone()))?
+                if self.last != Last::Nothing {
+                    return None;
+                }
+                (Last::Default, self.default.clone())
             }
         };
+
         let before = std::mem::replace(&mut self.last, current);
         (before != self.last).then_some(value)
     }
@@ -131,6 +136,7 @@ impl Subscription {
         A: Handler<SettingChanged<T>>,
     {
         let ended = system.wait(actor.pid());
+
         let forward = async move {
             loop {
                 let mut value = watch.next().await;
@@ -144,6 +150,7 @@ impl Subscription {
                 }
             }
         };
+
         Self(tiebeam_world::spawn("kv.setting_subscription", async move {
             tokio::select! {
                 biased;

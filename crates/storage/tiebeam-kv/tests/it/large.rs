@@ -24,15 +24,18 @@ async fn store_larger_than_a_message_is_restored_and_sent() {
     for number in 0..24 {
         kv.txn(&puts([number], VALUE_BYTES_MAX)).await.unwrap();
     }
+
     let leader = cluster.leader().await;
     let lost = NODES.into_iter().find(|node| *node != leader).unwrap();
     cluster.stop_node(lost).await;
     cluster.lose_disk(lost);
     cluster.start_node(lost).await;
     cluster.settled().await;
+
     let cluster = cluster.lose_power().await;
     cluster.leader().await;
     cluster.settled().await;
+
     let states: Vec<KvState> = cluster.nodes.values().map(|node| node.group.read(Clone::clone)).collect();
     assert_eq!(states[0].list("large/").map(|pair| pair.value.len()).sum::<usize>(), 24 * MIB);
     assert!(states.iter().all(|state| *state == states[0]));

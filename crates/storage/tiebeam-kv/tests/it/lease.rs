@@ -55,6 +55,7 @@ async fn lock_has_one_holder_at_a_time() {
         async move {
             let lease = kv.lease(Duration::from_secs(10)).await.unwrap();
             let mut fences = Vec::new();
+
             for _ in 0..5 {
                 let held = kv.lock("counter", &lease).await.unwrap();
                 let (before, fence) = kv.get("guarded").await.unwrap().map_or((0, 0), |pair| {
@@ -63,6 +64,7 @@ async fn lock_has_one_holder_at_a_time() {
                     (count.parse::<u64>().unwrap(), fence.parse::<u64>().unwrap())
                 });
                 assert!(fence < held.fence().0, "{fence} came before {:?}", held.fence());
+
                 kv.put("guarded", format!("{} {}", before + 1, held.fence().0)).await.unwrap();
                 fences.push(held.fence());
                 held.release().await.unwrap();
@@ -70,6 +72,7 @@ async fn lock_has_one_holder_at_a_time() {
             fences
         }
     });
+
     let mut fences = futures::future::join_all(callers).await.concat();
     assert_eq!(store.kv.get("guarded").await.unwrap().unwrap().value[..3], *b"40 ");
     fences.sort_unstable();
@@ -84,6 +87,7 @@ async fn leadership_passes_on_when_its_lease_ends() {
     let second = store.new_handle();
     let lease = first.lease(LEASE_MIN).await.unwrap();
     let held = first.campaign("chair", "a", &lease).await.unwrap();
+
     let second_lease = second.lease(Duration::from_secs(10)).await.unwrap();
     let next = second.campaign("chair", "b", &second_lease);
     let holder = async {
@@ -92,9 +96,11 @@ async fn leadership_passes_on_when_its_lease_ends() {
         before
     };
     let (next, before) = tokio::join!(next, holder);
+
     assert_eq!(before, ("a".into(), held.fence()));
     assert!(next.unwrap().fence() > held.fence());
     assert_eq!(store.kv.holder("chair").await.unwrap().unwrap().0, "b");
+
     // The leadership belongs to someone else now. Releasing the old one changes nothing.
     held.release().await.unwrap();
     assert!(store.kv.holder("chair").await.unwrap().is_some_and(|(_, fence)| fence > Revision(0)));

@@ -18,11 +18,13 @@ async fn additions_count_once_each() {
             })
         })
         .collect();
+
     store.restart_leader().await;
     for adder in adders {
         adder.await.unwrap();
     }
     assert_eq!(store.kv.add("sum", 0).await.unwrap(), 100);
+
     store.kv.put("text", "x").await.unwrap();
     assert!(matches!(store.kv.add("text", 1).await, Err(KvError::Refused(_))));
 }
@@ -50,12 +52,14 @@ async fn snapshot_shows_a_single_revision() {
         let puts = (0..100).map(move |key| Op::put(format!("all/{key:03}"), value.to_string()));
         Txn::of(puts.collect())
     };
+
     // More keys than fit in one page.
     for page in 0..6 {
         let puts = (0..100).map(|key| Op::put(format!("all/{page}/{key:03}"), ""));
         store.kv.txn(&Txn::of(puts.collect())).await.unwrap();
     }
     store.kv.txn(&write(0)).await.unwrap();
+
     let kv = store.new_handle();
     let writer = tiebeam_world::spawn("test.write", async move {
         for value in 1.. {
@@ -63,6 +67,7 @@ async fn snapshot_shows_a_single_revision() {
         }
     })
     .into_guard();
+
     for _ in 0..20 {
         let copy = store.kv.snapshot(&Keys::Prefix("all/0".to_owned())).await.unwrap();
         let mut values: Vec<_> = copy.pairs.iter().filter(|pair| pair.key.len() == 7).map(|pair| &pair.value).collect();

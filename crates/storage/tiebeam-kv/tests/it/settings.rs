@@ -47,19 +47,23 @@ async fn nearest_schema_applies() {
     let store = Store::start().await;
     let settings = Settings::new(store.kv.clone(), "n");
     settings.set(None, "limits/rate", Some(json!("high")), "ann").await.unwrap();
+
     let number = json!({ "type": "integer", "minimum": 1 });
     let error = settings.set_schema("limits", Some(number.clone())).await.unwrap_err().to_string();
     assert!(
         error.starts_with("limits/rate can't be \"high\"") && error.ends_with("by the schema of limits"),
         "{error}"
     );
+
     settings.set(None, "limits/rate", Some(json!("higher")), "ann").await.unwrap();
     settings.set(None, "limits/rate", Some(json!(10)), "ann").await.unwrap();
     settings.set_schema("limits", Some(number)).await.unwrap();
     let refused = settings.set(Some("n"), "limits/burst/most", Some(json!(0)), "ann").await;
     assert!(matches!(refused, Err(SettingsError::Refused { .. })));
+
     settings.set_schema("limits/burst", Some(json!({ "type": "string" }))).await.unwrap();
     settings.set(None, "limits/burst/most", Some(json!("x")), "ann").await.unwrap();
+
     assert!(matches!(settings.set_schema("x", Some(json!({ "type": 7 }))).await, Err(SettingsError::Schema { .. })));
     assert!(matches!(settings.set(None, "a//b", Some(json!(1)), "ann").await, Err(SettingsError::Path(_))));
 }

@@ -53,6 +53,7 @@ async fn concurrent_transfers_keep_the_total() {
     for id in ["0", "1", "2"] {
         table.write(&account(id, "Ulm", 100)).await.unwrap();
     }
+
     let movers: Vec<_> = (0..6)
         .map(|mover: usize| {
             let kv = store.new_handle();
@@ -76,6 +77,7 @@ async fn concurrent_transfers_keep_the_total() {
             })
         })
         .collect();
+
     for mover in movers {
         mover.await.unwrap();
     }

@@ -120,15 +120,18 @@ async fn waits_that_require_a_leader_fail_without_one() {
     let waiter = kv.lease(Duration::from_hours(1)).await.unwrap();
     let _held = kv.lock("report", &holder).await.unwrap();
     let mut watch = kv.watch(Keys::One("k".to_owned()), None).await.unwrap();
+
     let waits = async {
         tokio::join!(watch.next_requiring_leader(), kv.lock("report", &waiter), kv.barrier("start", 2, &waiter))
     };
     let mut waits = Box::pin(waits);
     assert!(tiebeam_world::timeout(Duration::from_millis(300), &mut waits).await.is_err());
+
     for node in store.cluster.nodes.keys().skip(1) {
         store.cluster.mesh.cut_off(*node);
     }
     tokio::time::pause();
+
     let (changes, lock, barrier) = tiebeam_world::timeout(Duration::from_mins(1), waits).await.unwrap();
     for error in [changes.unwrap_err(), lock.unwrap_err(), barrier.unwrap_err()] {
         assert!(matches!(error, KvError::Unreachable(_)), "{error:?}");

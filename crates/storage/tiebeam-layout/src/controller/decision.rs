@@ -57,11 +57,15 @@ impl Decision {
         let mut next = Layout::clone(&survey.layout);
         next.take_control();
         let unchanged = next.clone();
+
         record_cores(&mut next, survey, lost_after);
-        deleted.iter().for_each(|group| _ = assign(&mut next, survey, *group, None));
+        for group in deleted {
+            assign(&mut next, survey, *group, None);
+        }
         stalls.observe(survey);
         let running = end_moves(&mut next, survey);
         let given_up = give_up_moves(&mut next, survey, &running, &mut stalls);
+
         let (cores, groups) = planner_input(&next, survey, &stalls);
         let Plan { moves, blocked, .. } = planner::plan(&cores, &groups);
         let mut decision = Self {
@@ -75,15 +79,18 @@ impl Decision {
             begun: Vec::new(),
             is_busy: false,
         };
+
         decision.begin_moves(survey, moves, &running, &groups);
         let is_moving = !running.is_empty() || !decision.begun.is_empty();
         let is_last_step = decision.next.placement.is_rebalancing && !is_moving;
+
         decision.transfers = leaders::plan(survey, cores, groups);
         decision.are_transfers_due = balancer.admits(survey, decision.transfers.len(), is_last_step);
         decision.is_busy = is_moving || decision.are_transfers_due;
         if !decision.is_busy && decision.planned.is_empty() && is_complete(&decision.next, survey) {
             decision.next.placement.is_rebalancing = false;
         }
+
         // A cluster that needs no controller isn't written to.
         if decision.next == unchanged {
             decision.next = Layout::clone(&survey.layout);
@@ -120,10 +127,13 @@ impl Decision {
 
     fn begin_moves(&mut self, survey: &Survey, moves: Vec<Move>, running: &[&GroupFacts], all: &[planner::Group]) {
         let mut load = Load::default();
-        let advancing = running.iter().filter(|of| !self.stalls.has_stalled(of.spec.id, STALL_TIMEOUT, survey.now));
+        let advancing =
+            running.iter().filter(|group| !self.stalls.has_stalled(group.spec.id, STALL_TIMEOUT, survey.now));
         advancing.for_each(|group| load.add(group, &group.nodes));
+
         let mut held: BTreeMap<NodeId, usize> = BTreeMap::new();
         all.iter().flat_map(|group| &group.replicas).for_each(|node| *held.entry(*node).or_default() += 1);
+
         for planned in moves {
             let group = &survey.groups[&planned.group];
             let fits = planned.add.iter().all(|node| held.get(node).is_none_or(|held| *held < GROUPS_MAX));
@@ -158,8 +168,8 @@ impl Load {
     fn add(&mut self, group: &GroupFacts, nodes: &[NodeId]) {
         for core in Self::cores(group, nodes) {
             let (all, large) = self.0.entry(core).or_default();
-            *all = *all + 1;
-            *large = *large + usize::from(group.bytes() >= LARGE_BYTES);
+            *all += 1;
+            *large += usize::from(group.bytes() >= LARGE_BYTES);
         }
     }
 
@@ -180,13 +190,19 @@ fn record_cores(next: &mut Layout, survey: &Survey, lost_after: Option<Duration>
         } else if lost_after.is_some_and(|after| core.duration >= after) && survey.layout.cores.contains(node) {
             placement.lost.insert(*node);
         }
+
         let Some(report) = &core.report else { continue };
         match report.zone.as_str() {
             "" => placement.zones.remove(node),
             zone => placement.zones.insert(*node, zone.to_owned()),
         };
-        _ = if core.free_bytes() == 0 { placement.full.insert(*node) } else { placement.full.remove(node) };
+        if core.free_bytes() == 0 {
+            placement.full.insert(*node);
+        } else {
+            placement.full.remove(node);
+        }
     }
+
     let is_needed = |node: NodeId, group: &GroupFacts| {
         // Before version 3, replicas moved without an assignment.
         let has_moved = survey.layout.placement.assignments.get(group.spec.id).is_none() && group.is_in_place();
@@ -196,6 +212,7 @@ fn record_cores(next: &mut Layout, survey: &Survey, lost_after: Option<Duration>
         !survey.layout.leaving.contains(node) || survey.groups.values().any(|group| is_needed(*node, group))
     });
     placement.retain(&survey.cores.keys().copied().collect());
+
     let mut chosen = next.clone();
     chosen.choose_voters();
     let up: BTreeSet<NodeId> = survey.cores.keys().copied().filter(|node| survey.is_up(*node)).collect();
@@ -225,6 +242,7 @@ fn end_moves<'a>(next: &mut Layout, survey: &'a Survey) -> Vec<&'a GroupFacts> {
         if group.has_arrived && assign(next, survey, id, Some(at_rest)) {
             continue;
         }
+
         let Some((_, led)) = &group.leader else { continue };
         let can_take = |node: &NodeId| {
             let is_usable = |core: &CoreFacts| (core.is_up || core.duration < TARGET_TIMEOUT) && core.free_bytes() > 0;
@@ -277,6 +295,7 @@ fn assign(next: &mut Layout, survey: &Survey, group: GroupId, assignment: Option
 
 fn planner_input(next: &Layout, survey: &Survey, stalls: &Stalls) -> (Vec<Core>, Vec<planner::Group>) {
     let placement = &next.placement;
+
     let core = |(id, core): (&NodeId, &CoreFacts)| {
         let is_emptied = placement.draining.contains(id) || placement.lost.contains(id) || !next.cores.contains(id);
         let state = match (is_emptied, core.is_up) {
@@ -287,6 +306,7 @@ fn planner_input(next: &Layout, survey: &Survey, stalls: &Stalls) -> (Vec<Core>,
         };
         Core { id: *id, zone: placement.zone_of(*id, &next.cores).to_owned(), state, free_bytes: core.free_bytes() }
     };
+
     let group = |group: &GroupFacts| {
         let is_moving = placement.assignments.get(group.spec.id).is_some_and(Assignment::is_moving);
         // After a lost majority it needs new nodes before it can get a leader.
@@ -304,6 +324,7 @@ fn planner_input(next: &Layout, survey: &Survey, stalls: &Stalls) -> (Vec<Core>,
             ..planned
         }
     };
+
     let meta = planner::Group {
         id: GroupId::META,
         replicas: next.cores.iter().copied().collect(),

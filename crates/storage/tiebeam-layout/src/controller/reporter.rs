@@ -23,20 +23,26 @@ pub(super) async fn report(manager: &LayoutManager, groups: &Groups, moving: Vec
         Some((*group, Extent { entries: groups.status_of(*group)?.applied, bytes }))
     };
     let extents = moving.iter().filter_map(extent).collect();
+
     let confirm = |(group, voters): (GroupId, Vec<NodeId>)| {
         let is_committed = groups.is_committed_to(group, voters.into_iter().collect());
         async move { tiebeam_world::timeout(CONFIRM_TIMEOUT, is_committed).await.unwrap_or(false).then_some(group) }
     };
     let confirmed = join_all(moving.into_iter().map(confirm)).await.into_iter().flatten().collect();
+
     let led = |LedGroup { group, term, voters, .. }| Led {
         group,
         term,
         voters,
         bytes: sources.iter().find_map(|source| source.bytes(group)).unwrap_or(0),
     };
+
     Report {
         zone: manager.own_zone(),
-        free_bytes: groups.blocked().map(|_| 0).or_else(|| sources.iter().filter_map(|of| of.free_bytes()).min()),
+        free_bytes: groups
+            .blocked()
+            .map(|_| 0)
+            .or_else(|| sources.iter().filter_map(|source| source.free_bytes()).min()),
         is_starting: groups.unfinished_start().is_some(),
         has_stepped_down: groups.stepped_down_at().is_some_and(|at| tiebeam_world::now().since(at) < STEP_DOWN_TIME),
         has_hung_disk: groups.hung_disk().is_some(),

@@ -91,8 +91,10 @@ impl Survey {
                 }
             }
         }
+
         let up = presence.up();
         leaders.retain(|_, (_, led)| has_majority(&led.voters, |node| up.contains(&node)));
+
         let core = |(node, (is_up, since)): (&NodeId, &(bool, Instant))| {
             (*node, CoreFacts { is_up: *is_up, duration: now.since(*since), report: reports.remove(node) })
         };
@@ -103,6 +105,7 @@ impl Survey {
             let extents = extents.remove(&spec.id).unwrap_or_default();
             (spec.id, GroupFacts { spec, nodes, before, leader, has_arrived, extents })
         };
+
         let cores = presence.0.iter().map(core).collect();
         let groups = specs.into_iter().map(group).collect();
         let meta = leaders.get(&GroupId::META);

@@ -45,15 +45,27 @@ impl Model {
         let spec = |n: u32| GroupSpec::of_topic("t".into(), n, GroupId(1_000 + u64::from(n)), nodes(founders));
         let specs: Vec<GroupSpec> = (0..partitions).map(spec).collect();
         let voters = specs.iter().map(|spec| (spec.id, spec.founders.clone())).collect();
-        let (presence, balancer, stepped_down, hung, behind, stalls, now) = Default::default();
-        let layout = Layout::founded(up.clone());
-        Self { layout, up, stepped_down, hung, specs, voters, bytes: 0, behind, stalls, presence, balancer, now }
+        Self {
+            layout: Layout::founded(up.clone()),
+            up,
+            stepped_down: BTreeSet::new(),
+            hung: BTreeSet::new(),
+            specs,
+            voters,
+            bytes: 0,
+            behind: BTreeMap::new(),
+            stalls: Stalls::default(),
+            presence: Presence::default(),
+            balancer: LeaderBalancer::default(),
+            now: Instant::default(),
+        }
     }
 
     /// Decides a round one second after the last, and stores its layout.
     fn decide(&mut self) -> (Survey, Decision) {
         self.now = self.now + Duration::from_secs(1);
         self.presence.observe(&self.layout, &self.up, self.now);
+
         let report = |node: &NodeId| Report {
             has_stepped_down: self.stepped_down.contains(node),
             has_hung_disk: self.hung.contains(node),
@@ -61,6 +73,7 @@ impl Model {
             ..Report::default()
         };
         let mut reports: BTreeMap<NodeId, Report> = self.up.iter().map(|node| (*node, report(node))).collect();
+
         for (group, voters) in &self.voters {
             let Some(leader) = voters.iter().find(|node| self.up.contains(node)) else { continue };
             let report = reports.get_mut(leader).unwrap();
@@ -72,6 +85,7 @@ impl Model {
                 reports.get_mut(node).unwrap().extents.push((*group, Extent { entries: 0, bytes: *bytes }));
             }
         }
+
         let survey = Survey::new(Arc::new(self.layout.clone()), self.specs.clone(), reports, &self.presence, self.now);
         let decision = Decision::new(&survey, &[], Some(LOST_AFTER), &mut self.balancer, self.stalls.clone());
         self.layout = decision.next.clone();
@@ -265,7 +279,8 @@ fn slow_copy_stalls_only_if_its_topic_grows_faster() {
 fn pinned_group_moves_alone_and_stays_until_its_core_is_lost() {
     let mut model = Model::new(5, 10, &[1, 2, 3]);
     let group = GroupId(1_000);
-    (model.specs[0].replicas, model.specs[0].pinned) = (3, Some(nodes(&[1, 2, 4])));
+    model.specs[0].replicas = 3;
+    model.specs[0].pinned = Some(nodes(&[1, 2, 4]));
     model.run(10);
     assert_eq!((&model.voters[&group], model.replicas(4), model.replicas(5)), (&nodes(&[1, 2, 4]), 1, 0));
     model.layout.placement.is_rebalancing = true;

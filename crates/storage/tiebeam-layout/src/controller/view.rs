@@ -30,18 +30,20 @@ pub(super) fn describe(survey: &Survey, decision: &Decision, topic: Option<&str>
             view.moves.push(MoveView::new(group.spec.name(), ids(from), ids(to), group.bytes(), reason));
         }
     };
+
     let blocked: BTreeSet<_> = decision.blocked.iter().collect();
     let mut running = 0;
     let mut planned = 0;
     let mut waits = Vec::new();
     for group in survey.groups.values().filter(is_shown) {
-        let moving = decision.next.placement.assignments.get(group.spec.id).filter(|at| at.is_moving());
+        let moving = decision.next.placement.assignments.get(group.spec.id).filter(|assignment| assignment.is_moving());
         let has_stalled = decision.stalls.has_stalled(group.spec.id, STALL_TIMEOUT, survey.now);
         let avoided = decision.stalls.avoided(group.spec.id);
         if let Some(moving) = moving {
             list(group, &moving.origin, &moving.nodes, if has_stalled { "stalled" } else { "under way" }.to_owned());
             running += 1;
         }
+
         let down = || numbers(group.nodes.iter().filter(|node| !survey.is_up(**node)));
         // The first value says whether this ends without an operator or the return of a node.
         let (is_passing, wait) = match moving {
@@ -57,24 +59,29 @@ pub(super) fn describe(survey: &Survey, decision: &Decision, topic: Option<&str>
             None if !avoided.is_empty() && topic.is_none() => (false, describe_avoided(&avoided)),
             None => continue,
         };
+
         is_done &= !is_passing && topic.is_none();
         let is_stuck = has_stalled || (is_passing && !avoided.is_empty());
         waits.push(((!is_stuck, !is_passing), group, wait));
     }
+
     for next in &decision.planned {
         let Some(group) = survey.groups.get(&next.group).filter(is_shown) else { continue };
         list(group, &group.nodes, &next.replicas, next.reason.to_string());
         is_done &= !decision.is_due(next);
         planned += 1;
     }
+
     view.moves_running = running;
     view.moves_planned = planned;
     if topic.is_none() {
         is_done &= describe_cluster(survey, decision, &mut view);
     }
+
     waits.sort_by_key(|(rank, ..)| *rank);
     let sentences = waits.iter().map(|(_, group, wait)| format!("{} {wait}", group.spec.name()));
     view.waits_for.extend(sentences.take(GROUPS_NAMED_MAX));
+
     view.is_done = is_done;
     view.cores = describe_cores(survey, decision);
     view
@@ -101,11 +108,13 @@ fn describe_cluster(survey: &Survey, decision: &Decision, view: &mut RebalanceVi
     let layout = &decision.next;
     let mut is_done = decision.due_transfers().is_empty();
     view.leader_transfers = decision.transfers.len() as u64;
+
     let voters = layout.intended_voters();
     if layout.voters != voters || survey.meta_voters != voters {
         view.waits_for.push(format!("the voters of meta are changing to nodes {}", numbers(&voters)));
         is_done = false;
     }
+
     for (NodeId(id), core) in survey.cores.iter().filter(|(node, _)| layout.cores.contains(node)) {
         if !core.is_up {
             view.waits_for.push(format!("node {id} is down"));
@@ -143,6 +152,7 @@ fn describe_cores(survey: &Survey, decision: &Decision) -> Vec<CoreLoadView> {
         }
         (*node, view)
     };
+
     let mut cores: BTreeMap<NodeId, CoreLoadView> = survey.cores.keys().map(core).collect();
     for group in survey.groups.values() {
         for node in group.nodes.iter().chain(&group.before) {
@@ -161,12 +171,14 @@ pub(super) fn needs_return(survey: &Survey, node: NodeId) -> Option<String> {
     let first = stuck().next().filter(|_| !survey.is_up(node))?;
     let NodeId(id) = node;
     let topics: BTreeSet<&str> = stuck().filter_map(|group| group.spec.topic.as_deref()).collect();
+
     let Some(topic) = first.spec.topic.as_deref() else {
         return Some(format!(
             "workflows have no majority of replicas without node {id}, which is down; hint: start the cores that are \
              down, or continue without them by `tiebeam cluster recover`"
         ));
     };
+
     let has = if stuck().all(|group| group.nodes.len() == 1) { "the only replica" } else { "a needed replica" };
     let more = topics.len().saturating_sub(GROUPS_NAMED_MAX);
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
@@ -183,7 +195,10 @@ pub(super) fn lacks_cores(survey: &Survey, node: NodeId) -> Option<String> {
     let others: Vec<NodeId> =
         layout.cores.difference(&layout.placement.draining).copied().filter(|n| *n != node).collect();
     survey.groups.values().filter(|group| group.nodes.contains(&node)).find_map(|GroupFacts { spec, .. }| {
-        let count = spec.allowed.as_ref().map_or(others.len(), |of| others.iter().filter(|n| of.contains(n)).count());
+        let count = spec
+            .allowed
+            .as_ref()
+            .map_or(others.len(), |allowed| others.iter().filter(|other| allowed.contains(other)).count());
         let wanted = spec.replicas.min(layout.cores.len());
         (count < wanted).then(|| {
             let hint = match (&spec.topic, &spec.allowed) {

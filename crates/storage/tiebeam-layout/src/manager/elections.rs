@@ -22,6 +22,7 @@ impl LayoutManager {
         let count_left = |leaders: &[Option<NodeId>]| {
             wanted.iter().zip(leaders).filter(|((_, node), leader)| **leader != Some(*node)).count()
         };
+
         let before = round().await?;
         let mut after = before.clone();
         let mut least_left = count_left(&before);
@@ -29,7 +30,12 @@ impl LayoutManager {
         while least_left > 0 && idle_rounds < IDLE_ROUNDS_MAX {
             after = round().await?;
             let left = count_left(&after);
-            (least_left, idle_rounds) = if left < least_left { (left, 0) } else { (least_left, idle_rounds + 1) };
+            if left < least_left {
+                least_left = left;
+                idle_rounds = 0;
+            } else {
+                idle_rounds += 1;
+            }
         }
         Ok(before.into_iter().zip(after).map(Into::into).collect())
     }

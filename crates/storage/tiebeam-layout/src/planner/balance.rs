@@ -67,9 +67,11 @@ impl<'p, 'a> Graph<'p, 'a> {
                 && placement.count(&assignment.before, CoreState::Down) == 0
         };
         let movable = (0..placement.groups.len()).map(is_movable).collect();
+
         let cores = placement.cores.len();
         let options = vec![vec![[0; 3]; cores]; cores];
         let mut graph = Self { placement, options, movable, full: vec![false; cores], cursor: 0 };
+
         for group in 0..graph.movable.len() {
             if graph.movable[group] {
                 graph.count_options(group, 1);
@@ -106,21 +108,26 @@ impl<'p, 'a> Graph<'p, 'a> {
             loads.iter().map(|load| Distance { source: -load, cost: 0, edges: 0 }).collect();
         let mut last_edges: Vec<Option<Edge>> = vec![None; loads.len()];
         let mut changed = vec![true; loads.len()];
+
         // The plan is always the cheapest one for its loads, so no cycle has a negative cost, and this ends.
         while let Some(from) = (0..loads.len()).filter(|core| changed[*core]).min_by_key(|core| distances[*core]) {
             changed[from] = false;
             let start = distances[from];
             assert!(start.edges < loads.len(), "the planner found a cycle of moves that saves copies");
+
             for (to, counts) in self.options[from].iter().enumerate().filter(|(to, _)| !self.full[*to]) {
                 let Some(cost) = counts.iter().position(|count| *count > 0).map(|at| at.cast_signed() - 1) else {
                     continue;
                 };
                 let distance = Distance { source: start.source, cost: start.cost + cost, edges: start.edges + 1 };
                 if distance < distances[to] {
-                    (distances[to], last_edges[to], changed[to]) = (distance, Some(Edge { from, to, cost }), true);
+                    distances[to] = distance;
+                    last_edges[to] = Some(Edge { from, to, cost });
+                    changed[to] = true;
                 }
             }
         }
+
         let effect = |core: &usize| (distances[*core].source + loads[*core] + 1, distances[*core].cost);
         let sink = (0..loads.len()).min_by_key(effect).filter(|core| effect(core) < (0, 0))?;
         let mut path: Vec<Edge> = std::iter::successors(last_edges[sink], |edge| last_edges[edge.from]).collect();
@@ -157,9 +164,11 @@ impl<'p, 'a> Graph<'p, 'a> {
                 && (source.zone == target.zone
                     || Replica::new(placement, group, from).keeps_zones(target.zone, placement.in_zone_of(group, to)))
         };
+
         let groups = source.groups.range(self.cursor..).chain(source.groups.range(..self.cursor));
         let sample: Vec<usize> = groups.copied().filter(can_move).take(SAMPLE_MAX).collect();
         self.cursor = sample.last()? + 1;
+
         let gap = source.replicas().saturating_sub(target.replicas()).max(2);
         let ideal_bytes = (source.bytes - target.bytes) / gap as i128;
         sample.into_iter().min_by_key(|group| {

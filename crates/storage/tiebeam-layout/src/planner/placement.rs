@@ -46,6 +46,7 @@ impl<'a> Placement<'a> {
         let nodes = numbered(known.keys().chain(groups.iter().flat_map(|group| &group.replicas)).copied());
         let zones = numbered(cores.iter().map(|core| core.zone.as_str()));
         let families = numbered(groups.iter().map(|group| group.family));
+
         let load = |id: &NodeId| CoreLoad {
             id: *id,
             zone: known.get(id).map_or(zones.len(), |core| zones[core.zone.as_str()]),
@@ -57,6 +58,7 @@ impl<'a> Placement<'a> {
             free_bytes: known.get(id).map_or(0, |core| core.free_bytes),
             added_bytes: 0,
         };
+
         let indices = |ids: &[NodeId]| {
             let mut indices: Vec<usize> = ids.iter().filter_map(|id| nodes.get(id).copied()).collect();
             indices.sort_unstable();
@@ -71,9 +73,11 @@ impl<'a> Placement<'a> {
             reason: Reason::Balance,
             allowed: group.allowed.as_deref().map(indices),
         };
+
         let mut placement =
             Self { cores: nodes.keys().map(load).collect(), groups: groups.iter().map(assignment).collect() };
         placement.groups.sort_by_cached_key(|assignment| scramble(assignment.group.id.0));
+
         for group in 0..groups.len() {
             for core in placement.groups[group].before.clone() {
                 placement.add(group, core);

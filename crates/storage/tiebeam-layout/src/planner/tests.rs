@@ -19,7 +19,8 @@ fn nodes(ids: &[u64]) -> Vec<NodeId> {
 }
 
 fn group(id: u64, replicas: &[u64], wanted: usize) -> Group {
-    let (replicas, leader) = (nodes(replicas), replicas.first().copied().map(NodeId));
+    let leader = replicas.first().copied().map(NodeId);
+    let replicas = nodes(replicas);
     Group { id: GroupId(id), replicas, wanted, leader, bytes: 0, family: 0, allowed: None, moving: false }
 }
 
@@ -55,6 +56,7 @@ fn settle(cores: &mut [Core], groups: &mut [Group], mut choose: impl FnMut(&mut 
         if plan.moves.is_empty() && plan.transfers.is_empty() {
             return copied;
         }
+
         choose(&mut plan);
         copied += copies(&plan);
         for change in plan.moves {
@@ -69,6 +71,7 @@ fn settle(cores: &mut [Core], groups: &mut [Group], mut choose: impl FnMut(&mut 
             group.leader = group.leader.filter(|node| !change.remove.contains(node)).or(Some(change.replicas[0]));
             group.replicas = change.replicas;
         }
+
         for transfer in plan.transfers {
             groups.iter_mut().find(|group| group.id == transfer.group).unwrap().leader = Some(transfer.to);
         }
@@ -88,7 +91,8 @@ fn a_single_node_grows_to_three_and_six_cores() {
 #[test]
 fn moves_come_in_the_order_of_urgency() {
     let mut cores = cores("abcabc");
-    (cores[3].state, cores[4].state) = (Lost, Draining);
+    cores[3].state = Lost;
+    cores[4].state = Draining;
     cores[5].free_bytes = 0;
     let groups = [
         group(1, &[1, 2, 3], 1),
@@ -115,7 +119,9 @@ fn zones_count_more_than_even_numbers() {
 #[test]
 fn a_replica_without_a_replacement_stays_but_stops_leading() {
     let mut cores = cores("aaaa");
-    (cores[0].state, cores[2].state, cores[3].free_bytes) = (Draining, Down, 99);
+    cores[0].state = Draining;
+    cores[2].state = Down;
+    cores[3].free_bytes = 99;
     let plan = plan(&cores, &[Group { bytes: 100, ..group(7, &[1, 2, 3], 3) }]);
     let transfers = vec![Transfer { group: GroupId(7), from: NodeId(1), to: NodeId(2) }];
     assert_eq!(plan, Plan { moves: vec![], transfers, blocked: vec![GroupId(7)] });
@@ -160,7 +166,8 @@ fn bytes_and_then_free_disk_decide_between_equal_counts() {
         let mut cores = cores("aaa");
         let new = [group(id, &[], 1)];
         assert_eq!(place(&cores, &[sized(1, 1, 900), sized(2, 2, 10), sized(3, 3, 900)], &new), [nodes(&[2])]);
-        (cores[0].free_bytes, cores[1].free_bytes) = (1000, 1000);
+        cores[0].free_bytes = 1000;
+        cores[1].free_bytes = 1000;
         assert_eq!(place(&cores, &[], &new), [nodes(&[3])]);
     }
     let mut groups: Vec<Group> = (0..8).map(|id| sized(id, 1, if id < 4 { 1000 } else { 0 })).collect();
@@ -171,7 +178,10 @@ fn bytes_and_then_free_disk_decide_between_equal_counts() {
 #[test]
 fn a_new_group_gets_only_the_cores_that_are_up_and_have_room() {
     let mut cores = cores("abcde");
-    (cores[0].state, cores[1].state, cores[2].state, cores[3].free_bytes) = (Down, Draining, Lost, 0);
+    cores[0].state = Down;
+    cores[1].state = Draining;
+    cores[2].state = Lost;
+    cores[3].free_bytes = 0;
     assert_eq!(place(&cores, &[], &[group(1, &[], 3)]), [nodes(&[5])]);
     assert_eq!(place(&cores[..4], &[], &[group(1, &[], 3)]), [nodes(&[])]);
 }
@@ -235,6 +245,7 @@ fn no_plan_uses_a_dead_or_full_core_or_gives_up_a_needed_replica() {
     for seed in 0..SEEDS {
         let (mut cores, mut groups) = Random(seed).troubled_cluster();
         let plan = plan(&cores, &groups);
+
         let mut free: BTreeMap<NodeId, u64> =
             cores.iter().filter(|core| core.state == Up && core.free_bytes > 0).map(|c| (c.id, c.free_bytes)).collect();
         let mut touched = BTreeSet::new();
@@ -249,11 +260,13 @@ fn no_plan_uses_a_dead_or_full_core_or_gives_up_a_needed_replica() {
                 free.insert(*node, free[node] - group.bytes);
             }
         }
+
         for Transfer { group, from, to } in &plan.transfers {
             let group = &groups[group.0 as usize];
             assert!(!group.moving && touched.insert(group.id) && group.leader == Some(*from), "seed {seed}");
             assert!(group.replicas.contains(to) && cores[to.0 as usize - 1].state == Up, "seed {seed}");
         }
+
         cores.reverse();
         groups.reverse();
         assert_eq!(super::plan(&cores, &groups), plan, "seed {seed}: the order of the input matters");
@@ -297,6 +310,7 @@ fn a_plan_is_as_good_as_the_best_of_all_placements() {
         if !plan.blocked.is_empty() {
             continue;
         }
+
         let mut all: Vec<Vec<Vec<NodeId>>> = vec![vec![]];
         for group in &groups {
             let usable =
@@ -309,6 +323,7 @@ fn a_plan_is_as_good_as_the_best_of_all_placements() {
                 .flat_map(|set: Vec<_>| all.iter().map(move |rest| [&rest[..], std::slice::from_ref(&set)].concat()))
                 .collect();
         }
+
         let mut planned: Vec<Vec<NodeId>> = groups.iter().map(|group| group.replicas.clone()).collect();
         plan.moves.into_iter().for_each(|change| planned[change.group.0 as usize] = change.replicas);
         let best = all.iter().map(|placement| score(&cores, &groups, placement)).min();

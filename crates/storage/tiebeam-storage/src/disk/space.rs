@@ -2,7 +2,7 @@
 const RESERVE_SHARE: u64 = 20;
 /// The smallest reserve, unless that is more than a quarter of the volume.
 const RESERVE_BYTES_MIN: u64 = 32 * 1024 * 1024;
-/// The largest reserve.
+/// The largest reserve, which a volume of 20 GiB reaches.
 const RESERVE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 
 /// The size of a volume and its free space.

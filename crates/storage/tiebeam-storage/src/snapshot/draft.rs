@@ -49,6 +49,7 @@ impl SnapshotDraft {
             checksum: checksum::crc32c(meta),
             number: None,
         };
+
         // The header is written last. Reserving its space now reveals a full disk early.
         let start = [&[0; HEADER_BYTES], meta].concat();
         draft.file.write_at(&start, 0).map_err(io_error("write", &draft.path))?;
@@ -115,6 +116,7 @@ impl SnapshotDraft {
         if self.unsynced_bytes > 0 {
             self.sync()?;
         }
+
         let store = self.store.clone();
         let mut names = store.names.lock(self.group);
         let saved = names.entry(self.group).or_default();
@@ -132,6 +134,7 @@ impl SnapshotDraft {
                 number
             }
         };
+
         store.disk.sync_dir(&store.dir).map_err(io_error("sync", &store.dir))?;
         let older = saved.partition_point(|old| *old < number);
         store.remove_oldest(self.group, saved, older.saturating_sub(KEPT - 1))?;

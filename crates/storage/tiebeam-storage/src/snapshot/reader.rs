@@ -29,6 +29,7 @@ impl SnapshotReader {
         let file = disk.open(&path).map_err(io_error("open", &path))?;
         let len = file.len().map_err(io_error("read", &path))?;
         let Some(body) = len.checked_sub(HEADER_BYTES as u64) else { return Err(corrupt(&path)) };
+
         let mut start = [0; HEADER_BYTES];
         file.read_at(&mut start, 0).map_err(io_error("read", &path))?;
         let header = match Header::decode(&start) {
@@ -38,10 +39,12 @@ impl SnapshotReader {
                 return Err(SnapshotError::Version { path, found, supported: VERSION });
             }
         };
+
         let is_whole = header.meta_bytes.checked_add(header.data_bytes) == Some(body);
         if !is_whole || (header.group, header.number) != (group, number) {
             return Err(corrupt(&path));
         }
+
         let mut meta = vec![0; usize::try_from(header.meta_bytes).map_err(|_| corrupt(&path))?];
         file.read_at(&mut meta, HEADER_BYTES as u64).map_err(io_error("read", &path))?;
         Ok(Self { path, file, header, read_bytes: 0, checksum: checksum::crc32c(&meta), meta: meta.into() })

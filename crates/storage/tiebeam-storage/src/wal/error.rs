@@ -14,7 +14,7 @@ pub enum OpenError {
     /// Another process uses the directory.
     #[error("data directory {} is in use by another process", dir.display())]
     Locked {
-        /// The data directory.
+        /// The directory whose [lock file](super::LOCK_FILE) is held.
         dir: PathBuf,
     },
     /// A field of the configuration is zero or exceeds its limit.
@@ -26,7 +26,7 @@ pub enum OpenError {
     /// The operating system returned an error.
     #[error("{operation} failed for {}", path.display())]
     Io {
-        /// The failed operation.
+        /// The call that failed, as a verb such as `open` or `sync`.
         operation: &'static str,
         /// The file or directory.
         path: PathBuf,
@@ -40,7 +40,7 @@ pub enum OpenError {
         path.display()
     )]
     Corrupt {
-        /// The file.
+        /// The damaged segment.
         path: PathBuf,
         /// The offset in the file, in bytes.
         offset: u64,
@@ -60,7 +60,7 @@ pub enum OpenError {
     /// Another version of this program wrote the segment.
     #[error("{} has format version {found}, this program reads version {supported}", path.display())]
     Version {
-        /// The file.
+        /// The segment that this program can't read.
         path: PathBuf,
         /// The format version of the file.
         found: u32,
@@ -85,9 +85,9 @@ pub enum Corruption {
     /// A record belongs to another batch than the expected one.
     #[error("found a record of batch {found}, expected batch {expected}")]
     Batch {
-        /// The expected batch.
+        /// The number that follows that of the last complete batch.
         expected: u64,
-        /// The batch found.
+        /// The number in the header of the record or segment.
         found: u64,
     },
     /// The segment header has the number of another segment.
@@ -101,7 +101,7 @@ pub enum Corruption {
     /// The length of the segment differs from what the next segment recorded.
     #[error("sealed segment has {found} bytes, expected {expected}")]
     Length {
-        /// The recorded length.
+        /// The length in bytes, as the header of the next segment has it.
         expected: u64,
         /// The length of the file.
         found: u64,
@@ -109,11 +109,11 @@ pub enum Corruption {
     /// The index of an entry doesn't follow the previous one.
     #[error("found entry {found} of group {group}, expected entry {expected}")]
     Index {
-        /// The group.
+        /// The group that the entry belongs to.
         group: GroupId,
-        /// The expected index.
+        /// The index after the group's last entry so far.
         expected: u64,
-        /// The index found.
+        /// The index in the record.
         found: u64,
     },
     /// A checkpoint differs from the result of the records before it.
@@ -125,7 +125,7 @@ pub enum Corruption {
     /// An entry that was not purged is missing from all segments.
     #[error("entry {index} of group {group} is missing from all segments")]
     Entry {
-        /// The group.
+        /// The group whose log has the gap.
         group: GroupId,
         /// The index of the missing entry.
         index: u64,
@@ -136,9 +136,9 @@ pub enum Corruption {
 /// The writes continue by themselves when that ends.
 #[derive(Clone, Debug)]
 pub struct Blocked {
-    /// The failed operation.
+    /// The call that waits, as a verb such as `write`.
     pub operation: &'static str,
-    /// The file.
+    /// The file or directory of that call, which tells the volume.
     pub path: PathBuf,
     /// The error of the operating system, or [`io::ErrorKind::TimedOut`] if the disk hangs.
     pub source: Arc<io::Error>,
@@ -175,9 +175,9 @@ pub enum WriteError {
     /// A write or sync failed. The log stops for good, without a retry.
     #[error("log stopped for good: {operation} failed for {}", path.display())]
     Failed {
-        /// The failed operation.
+        /// The call that failed, as a verb such as `write` or `sync`.
         operation: &'static str,
-        /// The file.
+        /// The file or directory of that call.
         path: PathBuf,
         /// The error of the operating system.
         source: Arc<io::Error>,
@@ -185,9 +185,9 @@ pub enum WriteError {
     /// The disk was still full when the log was closed. Writes wait for space until then.
     #[error("log stopped: disk is full, {operation} failed for {}", path.display())]
     DiskFull {
-        /// The failed operation.
+        /// The call that found no space, as a verb such as `write`.
         operation: &'static str,
-        /// The file.
+        /// The file or directory of that call, which tells the volume that is full.
         path: PathBuf,
         /// The error of the operating system.
         source: Arc<io::Error>,
@@ -195,9 +195,9 @@ pub enum WriteError {
     /// File handles or memory were still exhausted when the log was closed. Writes wait for them until then.
     #[error("log stopped: {operation} failed for {}", path.display())]
     Shortage {
-        /// The failed operation.
+        /// The call that found no file handle or memory, as a verb such as `write`.
         operation: &'static str,
-        /// The file.
+        /// The file or directory of that call.
         path: PathBuf,
         /// The error of the operating system.
         source: Arc<io::Error>,
@@ -211,21 +211,21 @@ pub enum WriteError {
     /// The index of an entry doesn't follow the previous one. Nothing was written.
     #[error("entry {found} of group {group} is out of order, expected entry {expected}")]
     NotConsecutive {
-        /// The group.
+        /// The group that was appended to.
         group: GroupId,
-        /// The expected index.
+        /// The index that would have left no gap.
         expected: u64,
-        /// The given index.
+        /// The index of the entry that the caller passed.
         found: u64,
     },
     /// The write exceeds [`super::WRITE_BYTES_MAX`]. Nothing was written.
     #[error("write to group {group} has {bytes} bytes, more than the limit of {limit}")]
     TooLarge {
-        /// The group.
+        /// The group that was written to. It takes further writes.
         group: GroupId,
         /// The size in bytes, including record headers.
         bytes: u64,
-        /// The limit.
+        /// The largest size of one write, in bytes.
         limit: u64,
     },
 }
@@ -268,9 +268,9 @@ pub enum ReadError {
     /// The range starts at or below the purged index.
     #[error("entry {index} of group {group} was purged, the first one is {first}")]
     Purged {
-        /// The group.
+        /// The group that was read.
         group: GroupId,
-        /// The requested index.
+        /// The start of the requested range.
         index: u64,
         /// The index after the purged ones.
         first: u64,
@@ -278,11 +278,11 @@ pub enum ReadError {
     /// The entry on the disk is damaged.
     #[error("entry {index} of group {group} is corrupt in {} at byte {offset}", path.display())]
     Corrupt {
-        /// The group.
+        /// The group that was read.
         group: GroupId,
-        /// Its index.
+        /// The index of the damaged entry in its group.
         index: u64,
-        /// The segment.
+        /// The file that holds the damaged bytes.
         path: PathBuf,
         /// The offset in the file, in bytes.
         offset: u64,
@@ -290,7 +290,7 @@ pub enum ReadError {
     /// The operating system returned an error.
     #[error("read failed for {}", path.display())]
     Io {
-        /// The segment.
+        /// The file that was being read.
         path: PathBuf,
         /// The error of the operating system.
         source: io::Error,

@@ -187,7 +187,9 @@ impl Queue {
         drop(state);
         if is_due {
             self.filled.notify_one();
-            self.wake.iter().for_each(|wake| wake());
+            if let Some(wake) = &self.wake {
+                wake();
+            }
         }
         Ok(())
     }

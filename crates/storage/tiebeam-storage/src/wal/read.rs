@@ -56,6 +56,7 @@ fn plan(group: &Group, range: &Range<u64>, bytes_max: usize) -> Result<Vec<Entry
     if range.start <= state.purged {
         return Err(ReadError::Purged { group: group.id, index: range.start, first: state.purged + 1 });
     }
+
     let mut plan = Vec::new();
     let mut bytes = 0;
     for index in range.start..range.end.min(state.last + 1) {
@@ -140,6 +141,7 @@ fn load_run(
     let start = u64::from(run[0].offset);
     let bytes = end_of(run[run.len() - 1]) - start;
     let mut buffer = vec![0; usize::try_from(bytes).expect("a run is at most one record plus a megabyte")];
+
     let corrupt =
         |index, offset| ReadError::Corrupt { group: group.id, index, path: shared.files.path(segment), offset };
     shared.files.get(segment).and_then(|file| file.read_at(&mut buffer, start)).map_err(|source| {
@@ -148,11 +150,13 @@ fn load_run(
             _ => ReadError::Io { path: shared.files.path(segment), source },
         }
     })?;
+
     let buffer = Bytes::from(buffer);
     for (index, location) in (first..).zip(run) {
         let offset = u64::from(location.offset);
         let from = usize::try_from(offset - start).expect("within the buffer");
         let record = buffer.slice(from..from + RECORD_HEADER_BYTES + location.length as usize);
+
         let head = verify(segment, offset, &record).ok_or_else(|| corrupt(index, offset))?;
         let is_entry = matches!(head.kind, RecordKind::Entry | RecordKind::Moved | RecordKind::EntryWithBlob);
         if !is_entry || (head.group, head.index) != (group.id, index) {

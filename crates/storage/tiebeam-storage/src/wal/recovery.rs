@@ -17,7 +17,7 @@ use tiebeam_wire::GroupId;
 use super::OpenError;
 use super::blob::{blob_file_name, parse_blob_file_name};
 use super::group::GroupState;
-use super::segment::{Segment, start_segment};
+use super::segment::{Segment, SegmentStart, start_segment};
 use crate::disk::{Disk, DiskFile};
 use crate::format::{parse_segment_name, segment_name};
 use replay::Replay;
@@ -71,15 +71,20 @@ pub(crate) fn recover(dir: &Path, disk: &dyn Disk) -> Result<RecoveredLog, OpenE
         Recovery { dir, disk, replay: Replay::default(), recovered: Recovered::default(), last: None, last_batch: 0 };
     let segments = recovery.list(parse_segment_name)?;
     let blob_files = recovery.list(parse_blob_file_name)?;
-    for (at, seq) in segments.iter().enumerate() {
-        recovery.scan(*seq, at + 1 == segments.len())?;
+
+    for (position, seq) in segments.iter().enumerate() {
+        let is_last = position + 1 == segments.len();
+        recovery.scan(*seq, is_last)?;
     }
+
     recovery.check_segments(&segments)?;
     let groups = recovery.groups()?;
     let mut unneeded = recovery.check_blob_files(&blob_files, &groups)?;
     unneeded.extend(segments.iter().filter(|seq| recovery.is_dropped(**seq)).map(|seq| recovery.path(*seq)));
+
     recovery.clean()?;
     let log = recovery.finish(groups)?;
+
     // Only now are the records durable that have made these files unneeded.
     for path in unneeded {
         disk.remove(&path).map_err(|source| OpenError::Io { operation: "remove", path, source })?;
@@ -109,6 +114,7 @@ impl Recovery<'_> {
         let file = self.disk.open(&path).map_err(|source| self.io("open", path.clone(), source))?;
         let before = self.last.take().filter(|segment| segment.seq + 1 == seq);
         let scan = Scanner::new(&path, seq, &*file)?.scan(&mut self.replay, before.as_ref(), is_last)?;
+
         self.recovered.segments += 1;
         match scan {
             Scan::Whole { len, checkpoint_end, records, reserved, last_batch } => {
@@ -188,6 +194,7 @@ impl Recovery<'_> {
         let disk = self.disk;
         let mut next_batch = self.replay.next_batch();
         let io = |operation, source| OpenError::Io { operation, path: dir.to_owned(), source };
+
         let current = match self.last {
             Some(segment) => {
                 // A killed process may leave bytes and file names that only the page cache has. They must be durable
@@ -198,12 +205,14 @@ impl Recovery<'_> {
                 segment
             }
             None => {
-                let segment = start_segment(disk, dir, (1, next_batch, 0), &[], &BTreeMap::new())
+                let start = SegmentStart { seq: 1, batch: next_batch, previous_bytes: 0 };
+                let segment = start_segment(disk, dir, start, &[], &BTreeMap::new())
                     .map_err(|(step, source)| io(step.name(), source))?;
                 next_batch += 1;
                 segment
             }
         };
+
         let mut segments = self.replay.segments.clone();
         segments.insert(current.seq);
         Ok(RecoveredLog { groups, current, next_batch, segments, recovered: self.recovered })

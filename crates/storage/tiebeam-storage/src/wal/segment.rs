@@ -109,13 +109,24 @@ impl StartStep {
     }
 }
 
+/// Where a new segment continues the log.
+#[derive(Clone, Copy)]
+pub(crate) struct SegmentStart {
+    /// The number in the segment's file name.
+    pub(crate) seq: u64,
+    /// The number of its first batch, which is its checkpoint.
+    pub(crate) batch: u64,
+    /// The length of the segment before it, or 0 if there is none.
+    pub(crate) previous_bytes: u64,
+}
+
 /// Creates a segment with its header and checkpoint, and makes it durable. Returns the failed step with an error.
 ///
 /// Until this returns, nothing in the new segment was acknowledged, so recovery may remove an incomplete one.
 pub(crate) fn start_segment(
     disk: &dyn Disk,
     dir: &Path,
-    (seq, batch, previous_bytes): (u64, u64, u64),
+    SegmentStart { seq, batch, previous_bytes }: SegmentStart,
     sealed: &[u64],
     groups: &BTreeMap<GroupId, GroupCheckpoint>,
 ) -> Result<Segment, (StartStep, io::Error)> {

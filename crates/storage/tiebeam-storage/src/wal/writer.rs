@@ -22,7 +22,7 @@ use super::group::Group;
 use super::open_log::OpenLog;
 use super::queue::{Change, Write};
 use super::recovery::RecoveredLog;
-use super::segment::{Segment, StartStep, start_segment};
+use super::segment::{Segment, SegmentStart, StartStep, start_segment};
 use super::{OpenError, SEGMENT_BYTES_LIMIT, StateSlot, WriteError};
 use crate::disk::{Disk, is_shortage};
 use crate::format::{BatchBuilder, RecordKind};
@@ -44,6 +44,7 @@ pub(crate) fn start(mut writer: Writer) -> Result<JoinHandle<()>, OpenError> {
     let dir = writer.dir.clone();
     let not_started = |source| OpenError::Io { operation: "start the writer thread", path: dir.clone(), source };
     writer.closer = Closer::start().map_err(not_started)?;
+
     let run = move || {
         tiebeam_world::shorten_time_slices();
         shared.queue.register_writer_thread();
@@ -52,6 +53,7 @@ pub(crate) fn start(mut writer: Writer) -> Result<JoinHandle<()>, OpenError> {
             complete_all(shared.queue.fail(WriteError::Panicked), &Err(WriteError::Panicked));
         }
     };
+
     // The writer has its own thread, since a sync takes milliseconds and must not block an async worker.
     let spawned = std::thread::Builder::new().name("wal-writer".to_owned()).spawn(run);
     spawned.map_err(not_started)
@@ -104,17 +106,23 @@ impl Writer {
     /// Continues from a recovered log.
     pub(crate) fn new(shared: Arc<OpenLog>, disk: Arc<dyn Disk>, dir: PathBuf, recovered: RecoveredLog) -> Self {
         let mut usage = SegmentUsage::default();
-        recovered.segments.iter().for_each(|seq| usage.add_segment(*seq));
+        for seq in &recovered.segments {
+            usage.add_segment(*seq);
+        }
+
         let mut groups = BTreeMap::new();
         let mut blob_files = BlobFiles::default();
         for (id, group) in recovered.groups {
-            group.blobs.values().for_each(|blob| blob_files.add(blob));
+            for blob in group.blobs.values() {
+                blob_files.add(blob);
+            }
             for location in &group.located {
                 usage.add(location.segment, [location]);
             }
             groups.insert(id, GroupCheckpoint { purged: group.purged, last: group.last, slots: group.slots.clone() });
             shared.groups().insert(id, Arc::new(Group::recovered(id, group)));
         }
+
         Self {
             disk,
             dir,
@@ -159,15 +167,18 @@ impl Writer {
             Ok(())
         });
         let result = written.and_then(|()| self.replace_entries(&batch));
+
         let has_failed = self.stop_on_error(&result);
         complete_all(batch, &result);
         if has_failed {
             return false;
         }
+
         self.evict();
         // Relocate entries after the callbacks, so that no caller waits for it.
         let relocated = if std::mem::take(&mut self.has_rolled) { self.relocate() } else { Ok(()) };
         let dropped = relocated.and_then(|()| self.drop_segments()).and_then(|()| self.drop_blob_files());
+
         self.shared.queue.finish_batch();
         self.shared.note_progress();
         !self.stop_on_error(&dropped)
@@ -192,6 +203,7 @@ impl Writer {
                 push(records, write, &mut blobs, &mut locations);
             }
         })?;
+
         self.blob_bytes += blobs.iter().map(|blob| u64::from(blob.length)).sum::<u64>();
         for location in &mut locations {
             location.segment = self.current.seq;
@@ -207,6 +219,7 @@ impl Writer {
         if is_full && bytes > 0 {
             self.roll()?;
         }
+
         let buffer = std::mem::take(&mut self.buffer);
         let mut records = BatchBuilder::new(self.current.seq, self.current.len, self.next_batch, buffer);
         fill(&mut records);
@@ -214,19 +227,23 @@ impl Writer {
         if bytes.is_empty() {
             return Ok(());
         }
+
         let path = self.shared.files.path(self.current.seq);
         let length = bytes.len() as u64;
         self.current.preallocate(length, self.shared.config.segment_bytes_max);
         self.retry_on_shortage(|| self.current.write(&bytes).map_err(|e| WriteError::new("write", &path, e)))?;
+
         let before = tiebeam_world::now();
         if !tiebeam_world::mutation("acknowledge-before-sync") {
             self.current.file.sync_data().map_err(|e| WriteError::new("sync", &path, e))?;
         }
         self.shared.note_progress();
+
         self.shared.writer_metrics.syncs.record(tiebeam_world::now().since(before).as_secs_f64());
         self.shared.writer_metrics.bytes.fetch_add(length, Ordering::Relaxed);
         self.current.len += length;
         self.next_batch += 1;
+
         if bytes.capacity() <= self.shared.config.batch_bytes_max.saturating_mul(BUFFER_BATCHES_MAX) {
             self.buffer = bytes;
         }
@@ -240,6 +257,7 @@ impl Writer {
         loop {
             let result = write();
             self.shared.note_progress();
+
             let blocked = result.as_ref().err().and_then(WriteError::blocked);
             let Some(blocked) = blocked.filter(|_| self.shared.queue.sleep_unless_closed(SHORTAGE_PAUSE)) else {
                 if result.is_ok() && self.shared.blocked().take().is_some() {
@@ -247,6 +265,7 @@ impl Writer {
                 }
                 return result;
             };
+
             if self.shared.blocked().replace(blocked.clone()).is_none() {
                 tracing::error!("{blocked}");
             }
@@ -256,11 +275,13 @@ impl Writer {
     /// Seals the current segment and starts the next one with a checkpoint.
     fn roll(&mut self) -> Result<(), WriteError> {
         self.trim()?;
+
         let seq = self.current.seq + 1;
         let path = self.shared.files.path(seq);
         let sealed = self.usage.segments();
-        let start = (seq, self.next_batch, self.current.len);
+        let start = SegmentStart { seq, batch: self.next_batch, previous_bytes: self.current.len };
         let mut may_grow = self.current.len <= SEGMENT_BYTES_LIMIT;
+
         let begun =
             self.retry_on_shortage(|| match start_segment(&*self.disk, &self.dir, start, &sealed, &self.groups) {
                 Ok(segment) => Ok(Some(segment)),
@@ -280,6 +301,7 @@ impl Writer {
                 }
             })?;
         let Some(begun) = begun else { return Ok(()) };
+
         self.shared.files.close(self.current.seq);
         self.current = begun;
         self.blob_bytes = 0;
@@ -307,6 +329,7 @@ impl Writer {
             if matches!(write.change, Change::Barrier | Change::Replace(_)) {
                 continue;
             }
+
             let checkpoint = self.groups.entry(id).or_default();
             let mut state = write.group.lock();
             let last = state.located_last();
@@ -375,11 +398,13 @@ impl Writer {
         if segments.is_empty() {
             return Ok(());
         }
+
         self.write_records(0, |records| {
             for seq in &segments {
                 records.push(RecordKind::SegmentDropped, GroupId(0), *seq, b"");
             }
         })?;
+
         for seq in segments {
             let path = self.shared.files.path(seq);
             let removed = self.closer.remove(&*self.disk, &path, || self.shared.files.close(seq));

@@ -31,6 +31,7 @@ fn flipped_bit_in_a_closed_log_is_found_and_named() {
     let whole = observe(&open_single_segment(&disk.kill()).expect("the log is intact").0);
     let bytes = disk.contents(FIRST_SEGMENT).expect("one segment");
     let closing = bytes.len() - 33;
+
     for bit in 0..bytes.len() * 8 {
         let flipped = disk.kill();
         flipped.flip_bit(FIRST_SEGMENT, bit);
@@ -63,9 +64,11 @@ fn flipped_bit_after_a_crash_costs_the_last_batch_at_most() {
     let (wal, _) = open_single_segment(&disk).expect("a new disk");
     append(&wal.group(GROUP), &["one"]).expect("the disk works");
     append(&wal.group(GROUP), &["two", "three"]).expect("the disk works");
+
     let written = written(&disk, FIRST_SEGMENT);
     let last_batch = written - (33 + 3) - (33 + 5);
     let crashed = disk.crash(0);
+
     for bit in 0..written * 8 {
         let flipped = crashed.kill();
         flipped.flip_bit(FIRST_SEGMENT, bit);

@@ -120,9 +120,11 @@ fn log_reports_why_writes_wait() {
     let disk = MemDisk::new();
     let wal = open(&disk);
     assert!(wal.blocked().is_none());
+
     disk.limit_bytes(250);
     let (sender, answers) = mpsc::channel();
     wal.group(GROUP).append(vec![entry(1, vec![7; 600])], move |answer| sender.send(answer).unwrap()).unwrap();
+
     let blocked = (0..).find_map(|_| {
         std::thread::yield_now();
         wal.blocked()
@@ -132,6 +134,7 @@ fn log_reports_why_writes_wait() {
         text.starts_with("disk is full: nothing is written until there is room (write failed for /node/wal/"),
         "{text}"
     );
+
     disk.limit_bytes(10_000);
     answers.recv().expect("answered").expect("there is room");
     assert!(wal.blocked().is_none());

@@ -22,10 +22,12 @@ fn run(disk: &MemDisk, before: Model, seed: u64, ops: usize, burst: usize) -> Ru
     let mut run = Run { states: vec![before], acknowledged: 0 };
     let Ok((wal, _)) = try_open(disk) else { return run };
     let acknowledged = Arc::new(AtomicUsize::new(0));
+
     for number in 1..=ops {
         let op = Op::draw(random.u64(..));
         let mut model = run.states[number - 1].clone();
         let version = seed * 1000 + number as u64;
+
         let answered = Arc::clone(&acknowledged);
         // A lazy value may be lost.
         let durable_upto = if op.is_lazy() { 0 } else { number };
@@ -34,6 +36,7 @@ fn run(disk: &MemDisk, before: Model, seed: u64, ops: usize, burst: usize) -> Ru
                 answered.fetch_max(durable_upto, Ordering::SeqCst);
             }
         };
+
         let result = if number % burst == 0 && !op.is_lazy() {
             wait(|done| {
                 op.apply(version, &mut model, &wal, move |answer| {
@@ -49,6 +52,7 @@ fn run(disk: &MemDisk, before: Model, seed: u64, ops: usize, burst: usize) -> Ru
             break;
         }
     }
+
     drop(wal);
     run.acknowledged = acknowledged.load(Ordering::SeqCst);
     run
@@ -83,6 +87,7 @@ fn recover(disk: &MemDisk, run: &Run, what: &str) -> Model {
 fn lose_power_everywhere(first: u64, count: u64, ops: usize, burst: usize) {
     let overridden =
         std::env::var("POWER_SEEDS").ok().map(|count| count.parse::<u64>().expect("POWER_SEEDS is a number"));
+
     for seed in first..first + overridden.unwrap_or(count) {
         for cut in 0.. {
             let mut reached = false;
@@ -91,6 +96,7 @@ fn lose_power_everywhere(first: u64, count: u64, ops: usize, burst: usize) {
                 disk.cut_power_at(cut, moment);
                 let first = run(&disk, Model::new(), seed, ops, burst);
                 reached |= disk.is_off();
+
                 let what = format!("seed {seed} burst {burst} cut {cut} {moment:?}");
                 lose_power_during_recovery(&disk, &first, cut, &what);
                 for crash in 0..6 {

@@ -79,6 +79,7 @@ fn needed_entries_are_moved_out_of_a_sparse_segment() {
     let wal = Wal::open(Config { segment_bytes_max: 5_000, ..config() }, Arc::new(disk.clone())).unwrap().0;
     let idle = wal.group(GROUP);
     let busy = GroupId(2);
+
     let mut kept = Vec::new();
     for round in ["first", "second", "third", "fourth", "fifth"] {
         append(&idle, &[round]).unwrap();
@@ -88,8 +89,10 @@ fn needed_entries_are_moved_out_of_a_sparse_segment() {
         wait(|done| wal.group(busy).purge(last - 1, Bytes::new(), done)).unwrap();
         assert_eq!(payloads(&idle), kept);
     }
+
     fill(&wal, busy, 30);
     assert!(segments(&disk).len() <= 3, "{:?}", segments(&disk));
+
     let expected = observe(&wal);
     drop((wal, idle));
     for seed in 0..8 {
@@ -161,6 +164,7 @@ fn reader_never_gets_a_truncated_entry() {
     let disk = MemDisk::new();
     let wal = open(&disk);
     let log = wal.group(GROUP);
+
     let gate = || {
         let (reached, at_gate) = channel();
         let (open, gate) = channel::<()>();
@@ -172,15 +176,18 @@ fn reader_never_gets_a_truncated_entry() {
     };
     let (wait_1, at_gate_1, open_1) = gate();
     let (wait_2, at_gate_2, open_2) = gate();
+
     log.append(vec![entry(1, "one"), entry(2, "old")], wait_1).unwrap();
     at_gate_1.recv().unwrap();
     // This entry fills a batch by itself, so that the truncation goes into a later one.
     wal.group(GroupId(1)).append(vec![entry(1, vec![0; 400])], wait_2).unwrap();
     log.truncate_after(1, |_| ()).unwrap();
     log.append(vec![entry(2, "new")], |_| ()).unwrap();
+
     open_1.send(()).unwrap();
     at_gate_2.recv().unwrap();
     assert_eq!(payloads(&log), ["one", "new"]);
+
     open_2.send(()).unwrap();
     wait(|done| log.append(Vec::new(), done)).unwrap();
     assert_eq!(payloads(&log), ["one", "new"]);
@@ -262,6 +269,7 @@ fn writes_of_many_groups_share_a_sync() {
     let wal = Wal::open(Config::new("/node"), Arc::new(disk.clone())).unwrap().0;
     let syncs = |disk: &MemDisk| disk.operations().iter().filter(|op| **op == Operation::SyncData).count();
     let before = syncs(&disk);
+
     // The first callback blocks the writer until all other writes are queued.
     let (all_wait, gate) = channel::<()>();
     wal.group(GROUP).append(vec![entry(1, "gate")], move |_| gate.recv().unwrap()).unwrap();
@@ -270,9 +278,11 @@ fn writes_of_many_groups_share_a_sync() {
         syncs(&disk) > before
     });
     assert!(begun, "no sync");
+
     for group in 100..200 {
         wal.group(GroupId(group)).append(vec![entry(1, "x")], |_| ()).unwrap();
     }
+
     all_wait.send(()).unwrap();
     wait(|done| wal.group(GROUP).append(Vec::new(), done)).unwrap();
     assert!(syncs(&disk) - before <= 3, "{} syncs", syncs(&disk) - before);

@@ -55,9 +55,11 @@ fn lose_power_during_a_save_of(new: &str, outcomes: u64) {
             for data in ["oldest", "old"] {
                 store.save(GROUP, b"meta", data.as_bytes()).unwrap();
             }
+
             disk.cut_power_at(disk.operations().len() + cut, moment);
             let saved = store.save(GROUP, b"meta", new.as_bytes()).is_ok();
             reached |= disk.is_off();
+
             for seed in 0..outcomes {
                 let left = latest(&disk.crash(seed));
                 let allowed: &[Option<&str>] = if saved { &[Some(new)] } else { &[Some("old"), Some(new)] };
@@ -79,6 +81,7 @@ fn any_flipped_bit_is_found_and_no_older_snapshot_is_used() {
     store.save(GROUP, b"meta", b"old").unwrap();
     store.save(GROUP, b"meta", b"new").unwrap();
     let path = disk.paths().pop().expect("two snapshots");
+
     for bit in 0..disk.contents(&path).expect("listed").len() * 8 {
         disk.flip_bit(&path, bit);
         match store.latest(GROUP) {
@@ -87,6 +90,7 @@ fn any_flipped_bit_is_found_and_no_older_snapshot_is_used() {
         }
         disk.flip_bit(&path, bit);
     }
+
     for len in 0..disk.contents(&path).expect("listed").len() {
         let short = disk.kill();
         short.put(&path, &disk.contents(&path).expect("listed")[..len]);

@@ -128,6 +128,7 @@ impl Op {
         let value = Bytes::from(format!("v{version}"));
         let last = |group: &GroupModel| group.purged + group.entries.len() as u64;
         let known = model.get(&id).cloned().unwrap_or_default();
+
         match self {
             Self::Append { count, bytes, .. } => {
                 let group = model.entry(id).or_default();

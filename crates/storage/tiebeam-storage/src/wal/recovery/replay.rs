@@ -65,6 +65,7 @@ impl Replay {
                 _ => return Err(Corruption::Shape),
             }
         }
+
         let mut segments = segments.ok_or(Corruption::Shape)?;
         if segments.last().is_some_and(|last| *last >= seq) {
             return Err(Corruption::Shape);
@@ -73,6 +74,7 @@ impl Replay {
         if follows && !same {
             return Err(Corruption::Checkpoint);
         }
+
         segments.insert(seq);
         self.segments = segments;
         self.groups.retain(|id, _| groups.contains_key(id));
@@ -110,7 +112,9 @@ impl Replay {
             RecordKind::Moved => {
                 let group = self.groups.get_mut(&head.group).ok_or(Corruption::Shape)?;
                 let is_in_bounds = group.bounds.purged < head.index && head.index <= group.bounds.last;
-                is_in_bounds.then_some(()).ok_or(Corruption::Shape)?;
+                if !is_in_bounds {
+                    return Err(Corruption::Shape);
+                }
                 group.locations.insert(head.index, Location { segment: seq, offset, length: head.length });
                 group.blobs.remove(&head.index);
             }
@@ -120,19 +124,24 @@ impl Replay {
             }
             RecordKind::Truncate => {
                 let group = self.groups.get_mut(&head.group).ok_or(Corruption::Shape)?;
-                let inside = (group.bounds.purged..group.bounds.last).contains(&head.index);
-                inside.then_some(()).ok_or(Corruption::Shape)?;
+                if !(group.bounds.purged..group.bounds.last).contains(&head.index) {
+                    return Err(Corruption::Shape);
+                }
                 group.truncate(head.index);
             }
             RecordKind::Purge => {
                 let group = self.groups.entry(head.group).or_default();
-                (group.bounds.purged < head.index).then_some(()).ok_or(Corruption::Shape)?;
+                if head.index <= group.bounds.purged {
+                    return Err(Corruption::Shape);
+                }
                 group.purge(head.index);
                 group.bounds.put(StateSlot::Purged, payload);
             }
             RecordKind::Remove => _ = self.groups.remove(&head.group),
             RecordKind::SegmentDropped => {
-                (head.index < seq && self.segments.remove(&head.index)).then_some(()).ok_or(Corruption::Shape)?;
+                if head.index >= seq || !self.segments.remove(&head.index) {
+                    return Err(Corruption::Shape);
+                }
             }
             RecordKind::Closed => {}
             RecordKind::CheckpointSegments | RecordKind::CheckpointGroup => return Err(Corruption::Shape),
@@ -193,6 +202,7 @@ impl ReplayedGroup {
         if self.locations.len() as u64 != last - purged {
             return Err(Corruption::Entry { group, index: purged + 1 + self.locations.len() as u64 });
         }
+
         let mut state = GroupState::recovered(purged, last, slots, self.locations.values().copied().collect());
         state.blobs.clone_from(&self.blobs);
         Ok(state)

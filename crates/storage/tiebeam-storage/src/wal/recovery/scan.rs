@@ -80,12 +80,14 @@ impl<'a> Scanner<'a> {
             return Ok(Scan::Incomplete { bytes: len });
         };
         self.check_header(&header, replay, before)?;
+
         let ScannedBatches { records, checkpoint_end, last_batch, end, stop } =
             self.records(replay, before.is_some())?;
         let Some(stop) = stop else {
             let checkpoint_end = checkpoint_end.unwrap_or(end);
             return Ok(Scan::Whole { len: end, checkpoint_end, records, reserved: len, last_batch });
         };
+
         let reason = if stop.damaged { Corruption::Record } else { Corruption::Unfinished };
         if !is_last || self.later_batch_follows(stop.offset, stop.batch)? {
             return Err(self.corrupt(stop.offset, reason));
@@ -110,6 +112,7 @@ impl<'a> Scanner<'a> {
             }
             Some(Err(BadHeader::Magic | BadHeader::Checksum)) | None => {}
         }
+
         if self.may_be_incomplete(follows, is_last) && !self.later_batch_follows(0, replay.next_batch())? {
             return Ok(None);
         }
@@ -132,12 +135,14 @@ impl<'a> Scanner<'a> {
         if header.seq != self.seq {
             return Err(self.corrupt(0, Corruption::Sequence { expected: self.seq, found: header.seq }));
         }
+
         // Check the length first. A segment that lost its end also lacks batches, and it is the one to report.
         if let Some(before) = before.filter(|before| before.len != header.previous_bytes) {
             let path = self.path.with_file_name(crate::format::segment_name(before.seq));
             let reason = Corruption::Length { expected: header.previous_bytes, found: before.len };
             return Err(OpenError::Corrupt { path, offset: before.len, reason });
         }
+
         let expected = replay.next_batch();
         let in_order =
             if before.is_some() || self.seq == 1 { header.batch == expected } else { header.batch >= expected };
@@ -156,6 +161,7 @@ impl<'a> Scanner<'a> {
         let mut last_batch = 0;
         let mut batch_start = offset;
         let mut batch = Vec::new();
+
         loop {
             let due = replay.next_batch();
             let Some((head, payload)) = self.record(offset)? else {
@@ -167,11 +173,13 @@ impl<'a> Scanner<'a> {
             if head.batch != due {
                 return Err(self.corrupt(offset, Corruption::Batch { expected: due, found: head.batch }));
             }
+
             batch.push(Record { head, offset, payload });
             offset += head.record_bytes();
             if !head.ends_batch {
                 continue;
             }
+
             records += batch.len() as u64;
             let whole = std::mem::take(&mut batch);
             if checkpoint_end.is_some() {

@@ -77,15 +77,18 @@ impl Writer {
                 locations.push(location);
             }
         }
+
         for (number, file) in files.into_iter().filter(|_| !tiebeam_world::mutation("blob-without-sync")) {
             file.sync_data().map_err(|e| WriteError::new("sync", &self.shared.files.blob_path(number), e))?;
             self.shared.note_progress();
         }
+
         if locations.iter().any(|location| location.offset == 0) {
             self.retry_on_shortage(|| {
                 self.disk.sync_dir(&self.dir).map_err(|e| WriteError::new("sync", &self.dir, e))
             })?;
         }
+
         Ok(locations)
     }
 

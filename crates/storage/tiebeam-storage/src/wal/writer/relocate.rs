@@ -63,14 +63,17 @@ impl Writer {
     fn relocate_entries(&mut self, seq: u64, moving: &[Moving]) -> Result<(), WriteError> {
         let mut batch = Vec::new();
         let mut bytes = 0;
-        for (group, located) in moving.iter().flat_map(|(group, all)| all.iter().map(move |one| (&**group, *one))) {
-            if bytes + record_bytes(&located.1) > self.shared.config.batch_bytes_max as u64 {
+        let entries =
+            moving.iter().flat_map(|(group, entries)| entries.iter().map(move |located| (&**group, *located)));
+        for (group, located @ (_, location)) in entries {
+            if bytes + record_bytes(&location) > self.shared.config.batch_bytes_max as u64 {
                 self.write_moved(&std::mem::take(&mut batch))?;
                 bytes = 0;
             }
-            bytes += record_bytes(&located.1);
+
+            bytes += record_bytes(&location);
             match read_located(group, &self.shared, &[located]) {
-                Ok(entries) => batch.extend(entries.into_iter().map(|entry| Moved { group, before: located.1, entry })),
+                Ok(entries) => batch.extend(entries.into_iter().map(|entry| Moved { group, before: location, entry })),
                 // The next reader of this entry gets the error. Leaving the entries in place loses nothing.
                 Err(error) => {
                     tracing::warn!(segment = seq, %error, "needed entries of an old segment can't be moved");
@@ -78,6 +81,7 @@ impl Writer {
                 }
             }
         }
+
         self.write_moved(&batch)?;
         tracing::debug!(segment = seq, "moved the needed entries of an old segment");
         Ok(())
@@ -95,6 +99,7 @@ impl Writer {
             if batch[number..].iter().any(cuts) {
                 continue;
             }
+
             let state = write.group.lock();
             let located = |entry: &&Entry| (state.located_purged + 1..=state.located_last()).contains(&entry.index);
             let moved = entries.iter().filter(located).map(|entry| {
@@ -103,6 +108,7 @@ impl Writer {
             });
             let moved: Vec<_> = moved.collect();
             drop(state);
+
             self.write_moved(&moved)?;
         }
         Ok(())
@@ -112,12 +118,14 @@ impl Writer {
         if batch.is_empty() {
             return Ok(());
         }
+
         let mut offsets = Vec::with_capacity(batch.len());
         self.write_records(0, |records| {
             for Moved { group, entry, .. } in batch {
                 offsets.push(records.push(RecordKind::Moved, group.id, entry.index, &entry.payload));
             }
         })?;
+
         let segment = self.current.seq;
         for (Moved { group, entry, .. }, offset) in batch.iter().zip(offsets) {
             let offset = u32::try_from(offset).expect("a segment and a write are at most 1 GiB each");
@@ -129,6 +137,7 @@ impl Writer {
             self.blob_files.release(state.blobs.remove(&entry.index));
             self.usage.add(segment, [&moved]);
         }
+
         self.usage.release(batch.iter().map(|moved| moved.before));
         Ok(())
     }
