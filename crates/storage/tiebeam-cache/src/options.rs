@@ -59,11 +59,19 @@ impl<V> CacheOptions<V> {
     }
 }
 
+/// Why no cache can work with its limits.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InvalidLimit {
+    #[error("bytes_max is {0}, but an entry takes at least {ENTRY_OVERHEAD_BYTES}")]
+    Bytes(u64),
+    #[error("{name} is {duration:?}, expected {min:?} to ten years")]
+    Duration { name: &'static str, duration: Duration, min: Duration },
+}
+
 impl Limits {
-    /// Returns the reason why no cache can work with these limits.
-    pub(crate) fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), InvalidLimit> {
         if self.bytes_max < ENTRY_OVERHEAD_BYTES {
-            return Err(format!("bytes_max is {}, but an entry takes at least {ENTRY_OVERHEAD_BYTES}", self.bytes_max));
+            return Err(InvalidLimit::Bytes(self.bytes_max));
         }
 
         let durations = [
@@ -75,7 +83,7 @@ impl Limits {
             if let Some(duration) = duration
                 && !(min..=DURATION_MAX).contains(&duration)
             {
-                return Err(format!("{name} is {duration:?}, expected {min:?} to ten years"));
+                return Err(InvalidLimit::Duration { name, duration, min });
             }
         }
         Ok(())

@@ -35,7 +35,7 @@ impl Tables {
     ) -> Result<Arc<Table<V>>, OpenCacheError> {
         check_name(name)?;
         let limits = options.limits;
-        limits.check().map_err(|reason| OpenCacheError::Options { name: name.to_owned(), reason })?;
+        limits.check().map_err(|error| OpenCacheError::Options { name: name.to_owned(), reason: error.to_string() })?;
         self.by_name.send_if_modified(|tables| {
             let is_new = !tables.contains_key(name) && tables.len() < CACHES_MAX;
             if is_new {

@@ -326,7 +326,8 @@ impl Settings {
                 schemas.delete(path).await?;
                 return Ok(());
             };
-            schema::check_schema(&schema).map_err(|reason| SettingsError::Schema { path: path.to_owned(), reason })?;
+            schema::check_schema(&schema)
+                .map_err(|violation| SettingsError::Schema { path: path.to_owned(), reason: violation.to_string() })?;
 
             // The schema applies from here on, so a value that is set concurrently either satisfies it or is found
             // below.
@@ -373,12 +374,13 @@ impl Settings {
     pub fn check(&self, path: &str, values: &[&Value], nearest: Option<(&str, &Value)>) -> Result<(), SettingsError> {
         check_path(path)?;
         if let Some((owner, schema)) = nearest {
-            schema::check_schema(schema).map_err(|reason| SettingsError::Schema { path: owner.to_owned(), reason })?;
+            schema::check_schema(schema)
+                .map_err(|violation| SettingsError::Schema { path: owner.to_owned(), reason: violation.to_string() })?;
             for &value in values {
-                schema::check_value(schema, value).map_err(|reason| SettingsError::Refused {
+                schema::check_value(schema, value).map_err(|violation| SettingsError::Refused {
                     path: path.to_owned(),
                     value: value.clone(),
-                    reason,
+                    reason: violation.to_string(),
                     schema: owner.to_owned(),
                 })?;
             }
@@ -496,7 +498,11 @@ async fn check_against_schema(
         nearest = rows.read::<Schema>(&path[..end]).await?.or(nearest);
     }
     let Some(Schema { path: owner, schema }) = nearest else { return Ok(Ok(())) };
-    let refused =
-        |reason| SettingsError::Refused { path: path.to_owned(), value: value.clone(), reason, schema: owner };
+    let refused = |violation: schema::Violation| SettingsError::Refused {
+        path: path.to_owned(),
+        value: value.clone(),
+        reason: violation.to_string(),
+        schema: owner,
+    };
     Ok(schema::check_value(&schema, value).map_err(refused))
 }

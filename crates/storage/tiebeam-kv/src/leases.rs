@@ -36,14 +36,23 @@ struct GrantedLease {
     keys: BTreeSet<String>,
 }
 
+/// Why a lease isn't granted.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum GrantError {
+    #[error("lease TTL {0:?} is not valid: use {LEASE_MIN:?} to {LEASE_MAX:?}")]
+    Ttl(Duration),
+    #[error("too many leases: the store has {LEASES_MAX}, which is the limit")]
+    TooMany,
+}
+
 impl Leases {
-    /// Grants a lease, or returns the reason why it can't.
-    pub(crate) fn grant(&mut self, id: LeaseId, ttl: Duration) -> Result<(), String> {
+    /// Grants a lease. Its timer starts now if this replica leads.
+    pub(crate) fn grant(&mut self, id: LeaseId, ttl: Duration) -> Result<(), GrantError> {
         if !(LEASE_MIN..=LEASE_MAX).contains(&ttl) {
-            return Err(format!("lease TTL {ttl:?} is not valid: use {LEASE_MIN:?} to {LEASE_MAX:?}"));
+            return Err(GrantError::Ttl(ttl));
         }
         if self.granted.len() >= LEASES_MAX {
-            return Err(format!("too many leases: the store has {LEASES_MAX}, which is the limit"));
+            return Err(GrantError::TooMany);
         }
         self.granted.insert(id, GrantedLease { ttl, keys: BTreeSet::new() });
         self.timers.add(id, ttl);

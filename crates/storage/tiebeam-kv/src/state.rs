@@ -87,6 +87,15 @@ struct StoredValue {
     lease: Option<LeaseId>,
 }
 
+/// Why the operations of a transaction can't be applied to the present state.
+#[derive(Debug, thiserror::Error)]
+enum OpsRefusal {
+    #[error("key {key:?} can't be attached to lease {lease}, which has ended or never existed")]
+    NoLease { key: String, lease: LeaseId },
+    #[error("store is full: {used_bytes} of {STORE_BYTES_MAX} bytes are used; delete keys")]
+    Full { used_bytes: u64 },
+}
+
 impl StoredValue {
     fn pair(&self, key: &str) -> Pair {
         let Self { value, revision, created, lease } = self.clone();
@@ -108,8 +117,8 @@ impl KvState {
         }
         let all_hold = txn.compare.iter().all(|compare| self.holds(compare));
         let ops = if all_hold { &txn.then } else { &txn.or_else };
-        if let Err(reason) = self.check_ops(ops) {
-            return TxnReply::Invalid(reason);
+        if let Err(refusal) = self.check_ops(ops) {
+            return TxnReply::Invalid(refusal.to_string());
         }
 
         if all_hold {
@@ -134,21 +143,19 @@ impl KvState {
     }
 
     /// Returns why the operations can't be applied, before any of them is.
-    fn check_ops(&self, ops: &[Op]) -> Result<(), String> {
+    fn check_ops(&self, ops: &[Op]) -> Result<(), OpsRefusal> {
         let mut added_bytes = 0;
         for op in ops {
             let Op::Put { key, value, lease } = op else { continue };
             if let Some(lease) = lease.filter(|lease| !self.leases.contains(*lease)) {
-                return Err(format!(
-                    "key {key:?} can't be attached to lease {lease}, which has ended or never existed"
-                ));
+                return Err(OpsRefusal::NoLease { key: key.clone(), lease });
             }
             added_bytes += (KEY_OVERHEAD_BYTES + key.len() + value.len()) as u64;
         }
 
         // A value that is replaced still counts here, so a full store can't replace a value by a larger one.
         if added_bytes > 0 && self.bytes + added_bytes > STORE_BYTES_MAX {
-            return Err(format!("store is full: {} of {STORE_BYTES_MAX} bytes are used; delete keys", self.bytes));
+            return Err(OpsRefusal::Full { used_bytes: self.bytes });
         }
         Ok(())
     }
@@ -314,7 +321,7 @@ impl KvState {
             Command::OpenSession => CommandReply::SessionOpened(self.sessions.open(index)),
             Command::GrantLease(ttl) => match self.leases.grant(LeaseId(index), ttl) {
                 Ok(()) => CommandReply::LeaseGranted(LeaseId(index)),
-                Err(reason) => CommandReply::Refused(reason),
+                Err(refusal) => CommandReply::Refused(refusal.to_string()),
             },
             Command::RevokeLeases(leases) => {
                 self.revoke_leases(&leases);

@@ -34,7 +34,7 @@ use crate::error::ChangeError;
 use crate::layout::Layout;
 use crate::manager::LayoutManager;
 use crate::planner::Transfer;
-use crate::protocol::{PROBE_TIMEOUT, Report, Request};
+use crate::protocol::{PROBE_TIMEOUT, Refusal, Report, Request};
 
 /// The shortest pause between two rounds, and how often the controller checks whether one is due.
 const BUSY_PAUSE: Duration = Duration::from_millis(200);
@@ -105,7 +105,8 @@ impl Controller {
             let inner = weak.upgrade();
             async move {
                 let request = serde_json::from_slice(&body).map_err(|error| error.to_string())?;
-                inner.ok_or("node is stopping")?.answer(from.role, request).await.map(bytes::Bytes::from)
+                let answer = inner.ok_or("node is stopping")?.answer(from.role, request).await;
+                answer.map(bytes::Bytes::from).map_err(|refusal| refusal.to_string())
             }
             .boxed()
         };
@@ -209,7 +210,7 @@ impl Inner {
         let request = &Request::Report(moving.map(|(group, assignment)| (group, assignment.nodes.clone())).collect());
         let ask = |node: NodeId| async move {
             let report = request.send::<Report>(self.manager.cluster(), node, ANSWER_TIMEOUT).await;
-            Some((node, report.inspect_err(|reason| tracing::debug!(%node, reason, "core gave no report")).ok()?))
+            Some((node, report.inspect_err(|error| tracing::debug!(%node, %error, "core gave no report")).ok()?))
         };
         join_all(nodes.into_iter().map(ask)).await.into_iter().flatten().collect()
     }
@@ -217,24 +218,24 @@ impl Inner {
     async fn transfer(&self, transfers: &[Transfer]) {
         let ask = |(node, transfers): (NodeId, Vec<(GroupId, NodeId)>)| async move {
             let request = Request::Transfer(transfers);
-            if let Err(reason) = request.send::<()>(self.manager.cluster(), node, ANSWER_TIMEOUT).await {
-                tracing::debug!(%node, reason, "core hasn't transferred leaderships");
+            if let Err(error) = request.send::<()>(self.manager.cluster(), node, ANSWER_TIMEOUT).await {
+                tracing::debug!(%node, %error, "core hasn't transferred leaderships");
             }
         };
         join_all(leaders::next_batch(transfers).into_iter().map(ask)).await;
     }
 
-    async fn answer(&self, from: Role, request: Request) -> Result<Vec<u8>, String> {
+    async fn answer(&self, from: Role, request: Request) -> Result<Vec<u8>, Refusal> {
         let answer = match request {
             Request::Report(_) | Request::Transfer(_) if from != Role::Core => {
-                return Err("only a core node may be the controller".to_owned());
+                return Err(Refusal::NotFromCore);
             }
             Request::Report(moving) => serde_json::to_vec(&reporter::report(&self.manager, &self.groups, moving).await),
             Request::Transfer(transfers) => {
                 join_all(transfers.into_iter().map(|(group, to)| self.groups.transfer_leadership_of(group, to))).await;
                 serde_json::to_vec(&())
             }
-            Request::Elect(_) if from == Role::Admin => return Err("only a node may ask for an election".to_owned()),
+            Request::Elect(_) if from == Role::Admin => return Err(Refusal::NotFromNode),
             Request::Elect(wanted) => {
                 let survey = &self.next_round().await?.survey;
                 self.transfer(&leaders::requested(survey, &wanted)).await;
@@ -256,16 +257,16 @@ impl Inner {
             }
         };
 
-        answer.map_err(|error| error.to_string())
+        Ok(answer?)
     }
 
     /// Returns a round that begins after this call.
-    async fn next_round(&self) -> Result<Arc<Round>, String> {
+    async fn next_round(&self) -> Result<Arc<Round>, Refusal> {
         if self.groups.status_of(GroupId::META).and_then(|meta| meta.leader) != Some(self.manager.cluster().node()) {
-            return Err("this node doesn't lead meta".to_owned());
+            return Err(Refusal::NotController);
         }
         let (asker, round) = oneshot::channel();
-        self.ask.try_send(asker).map_err(|_| "too many requests wait for the controller")?;
-        round.await.map_err(|_| "the controller was interrupted".to_owned())
+        self.ask.try_send(asker).map_err(|_| Refusal::Busy)?;
+        round.await.map_err(|_| Refusal::Interrupted)
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tiebeam_cluster::{Cluster, Service};
+use tiebeam_cluster::{Cluster, RequestError, Service};
 use tiebeam_wire::{GroupId, NodeId};
 
 /// How long the disks of a core may take for [`Request::ProbeDisk`].
@@ -69,6 +69,32 @@ pub(crate) struct Led {
     pub(crate) bytes: u64,
 }
 
+/// Why a [`Request`] has no answer.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SendError {
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+}
+
+/// Why a node doesn't answer a [`Request`]. The sender gets the text.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Refusal {
+    #[error("only a core node may be the controller")]
+    NotFromCore,
+    #[error("only a node may ask for an election")]
+    NotFromNode,
+    #[error("this node doesn't lead meta")]
+    NotController,
+    #[error("too many requests wait for the controller")]
+    Busy,
+    #[error("the controller was interrupted")]
+    Interrupted,
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+}
+
 impl Request {
     /// Sends the request to `node`, and returns its answer or why there is none.
     pub(crate) async fn send<T: DeserializeOwned>(
@@ -76,10 +102,10 @@ impl Request {
         cluster: &Cluster,
         node: NodeId,
         timeout: Duration,
-    ) -> Result<T, String> {
-        let body = serde_json::to_vec(self).map_err(|error| error.to_string())?;
-        let answer = cluster.request(node, Service::LAYOUT, body.into(), timeout).await;
-        serde_json::from_slice(&answer.map_err(|error| error.to_string())?).map_err(|error| error.to_string())
+    ) -> Result<T, SendError> {
+        let body = serde_json::to_vec(self)?;
+        let answer = cluster.request(node, Service::LAYOUT, body.into(), timeout).await?;
+        Ok(serde_json::from_slice(&answer)?)
     }
 }
 

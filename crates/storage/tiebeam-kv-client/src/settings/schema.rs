@@ -9,9 +9,27 @@ use std::cmp::Ordering;
 
 use serde_json::{Map, Number, Value};
 
+/// What is wrong with a schema, or with a value by its schema. The text may quote the value.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Violation {
+    #[error("a schema must be an object")]
+    NotAnObject,
+    #[error("keyword {0:?} is not supported")]
+    UnsupportedKeyword(String),
+    #[error("{keyword} can't be {bound}")]
+    InvalidBound { keyword: String, bound: Value },
+    #[error("{value} doesn't fit {keyword} {bound}")]
+    Unfit { value: Box<Value>, keyword: String, bound: Box<Value> },
+    #[error("{0:?} is not among its properties")]
+    UnknownProperty(String),
+    /// The violation is in the property, item or keyword `part`.
+    #[error("{part}: {cause}")]
+    Within { part: String, cause: Box<Self> },
+}
+
 /// Checks that a schema is valid. Otherwise returns what is wrong, and where.
-pub(super) fn check_schema(schema: &Value) -> Result<(), String> {
-    let Value::Object(keywords) = schema else { return Err("a schema must be an object".to_owned()) };
+pub(super) fn check_schema(schema: &Value) -> Result<(), Violation> {
+    let Value::Object(keywords) = schema else { return Err(Violation::NotAnObject) };
 
     for (keyword, value) in keywords {
         let is_valid = match keyword.as_str() {
@@ -30,22 +48,26 @@ pub(super) fn check_schema(schema: &Value) -> Result<(), String> {
                 _ => false,
             },
             "const" | "title" | "description" | "default" | "examples" | "$schema" => true,
-            _ => return Err(format!("keyword {keyword:?} is not supported")),
+            _ => return Err(Violation::UnsupportedKeyword(keyword.clone())),
         };
 
         if !is_valid {
-            return Err(format!("{keyword} can't be {value}"));
+            return Err(Violation::InvalidBound { keyword: keyword.clone(), bound: value.clone() });
         }
     }
     Ok(())
 }
 
 /// Checks `value` against a valid schema. Otherwise returns what doesn't fit, and where.
-pub(super) fn check_value(schema: &Value, value: &Value) -> Result<(), String> {
+pub(super) fn check_value(schema: &Value, value: &Value) -> Result<(), Violation> {
     let Value::Object(keywords) = schema else { return Ok(()) };
     for (keyword, bound) in keywords {
         if !satisfies(keyword, bound, value) {
-            return Err(format!("{value} doesn't fit {keyword} {bound}"));
+            return Err(Violation::Unfit {
+                value: Box::new(value.clone()),
+                keyword: keyword.clone(),
+                bound: Box::new(bound.clone()),
+            });
         }
     }
 
@@ -61,7 +83,7 @@ pub(super) fn check_value(schema: &Value, value: &Value) -> Result<(), String> {
         match known.and_then(|known| known.get(name)) {
             Some(schema) => with_context(name, check_value(schema, part))?,
             None if keywords.get("additionalProperties") == Some(&Value::Bool(false)) => {
-                return Err(format!("{name:?} is not among its properties"));
+                return Err(Violation::UnknownProperty(name.clone()));
             }
             None => {}
         }
@@ -154,8 +176,8 @@ fn one_or_many(value: &Value) -> &[Value] {
     value.as_array().map_or_else(|| std::slice::from_ref(value), Vec::as_slice)
 }
 
-fn with_context(name: &str, result: Result<(), String>) -> Result<(), String> {
-    result.map_err(|reason| format!("{name}: {reason}"))
+fn with_context(name: &str, result: Result<(), Violation>) -> Result<(), Violation> {
+    result.map_err(|cause| Violation::Within { part: name.to_owned(), cause: Box::new(cause) })
 }
 
 const TYPES: [&str; 7] = ["null", "boolean", "string", "array", "object", "number", "integer"];
@@ -196,7 +218,11 @@ mod tests {
             (json!("x"), Some(r#""x" doesn't fit type "object""#)),
         ];
         for (value, reason) in cases {
-            assert_eq!(check_value(&server, &value).err().as_deref(), reason, "{value}");
+            assert_eq!(
+                check_value(&server, &value).map_err(|error| error.to_string()).err().as_deref(),
+                reason,
+                "{value}"
+            );
         }
         // Keywords for other types have no effect.
         assert_eq!(check_value(&json!({ "minLength": 9, "minimum": 9, "required": ["a"] }), &json!(true)), Ok(()));
@@ -252,7 +278,7 @@ mod tests {
             (json!({ "properties": { "a": { "items": { "maxItems": -1 } } } }), "a: items: maxItems can't be -1"),
         ];
         for (schema, reason) in refused {
-            assert_eq!(check_schema(&schema).err().as_deref(), Some(reason));
+            assert_eq!(check_schema(&schema).map_err(|error| error.to_string()).err().as_deref(), Some(reason));
         }
     }
 }

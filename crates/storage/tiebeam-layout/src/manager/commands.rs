@@ -109,8 +109,8 @@ impl LayoutManager {
             let leader = self.client.leader_hint(GroupId::META).unwrap_or_else(|| self.cluster.node());
             match request.send(&self.cluster, leader, ANSWER_TIMEOUT).await {
                 Ok(answer) => return Ok(answer),
-                Err(reason) if tiebeam_world::now().since(began) >= SEARCH_TIMEOUT => {
-                    return Err(ChangeError::Controller(reason));
+                Err(error) if tiebeam_world::now().since(began) >= SEARCH_TIMEOUT => {
+                    return Err(ChangeError::Controller(error.to_string()));
                 }
                 Err(_) => tiebeam_world::sleep(SEARCH_PAUSE).await,
             }
