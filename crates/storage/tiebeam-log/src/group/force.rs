@@ -57,8 +57,8 @@ impl LogPosition {
 /// The order to make a replica the only voter of its group; see [`Groups::force_voter`](crate::Groups::force_voter).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForceVoter {
-    /// The group.
     /// The group that is to continue from this node's replica alone.
+    pub group: GroupId,
     /// The other nodes with a surviving replica. They get the log as learners.
     pub learners: BTreeSet<NodeId>,
     /// The last entry that any surviving replica knows to be committed.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tiebeam_cluster::{Exclusion, Exclusions};
 use tiebeam_metrics::Scrape;
 use tiebeam_resilience::Backoff;
-use tiebeam_wire::{ClusterVersion, GroupId, NodeId, codec};
+use tiebeam_wire::{ClusterVersion, GroupId, codec};
 use tiebeam_world::lock;
 
 use super::replica::Replica;
