@@ -122,6 +122,7 @@ impl Invalidations {
         let newest = self.kv.revision().await?;
         if newest < *applied {
             // The store has lost revisions, and with them the knowledge of what was invalidated.
+            tracing::debug!(applied = applied.0, newest = newest.0, "store has lost revisions, clearing all caches");
             for table in self.tables.all() {
                 table.invalidate(None).await;
             }

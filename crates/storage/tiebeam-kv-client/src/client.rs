@@ -187,10 +187,16 @@ impl Kv {
                     CommandReply::Txn(TxnReply::Invalid(reason)) => return Err(KvError::Refused(reason)),
                     CommandReply::Txn(reply) => return Ok(reply),
                     // The earlier attempt may have been applied while the session still existed.
-                    CommandReply::SessionExpired if answer.was_tried_before => return Err(KvError::Forgotten),
+                    CommandReply::SessionExpired if answer.was_tried_before => {
+                        tracing::debug!(id = ?request.id, "session expired after an unanswered attempt, giving up");
+                        return Err(KvError::Forgotten);
+                    }
                     // The handle was idle until its session expired. Nothing was changed, so a new session can send the
                     // transaction.
-                    CommandReply::SessionExpired => self.session.set_expired(request.id.session),
+                    CommandReply::SessionExpired => {
+                        tracing::debug!(id = ?request.id, "session has expired, retrying in a new one");
+                        self.session.set_expired(request.id.session);
+                    }
                     other => return Err(unexpected_reply(&other)),
                 }
             }
@@ -205,7 +211,10 @@ impl Kv {
             slot_freed.as_mut().enable();
             match self.session.begin_request() {
                 Ok(request) => return Ok(request),
-                Err(NoRequestId::WindowFull) => slot_freed.await,
+                Err(NoRequestId::WindowFull) => {
+                    tracing::debug!("transaction waits, because too many earlier ones have no answer yet");
+                    slot_freed.await;
+                }
                 Err(NoRequestId::NoSession) => self.open_session().await?,
             }
         }
@@ -220,7 +229,10 @@ impl Kv {
 
         // If the command is applied twice, the extra session stays unused until it is evicted.
         match self.propose(&Command::OpenSession).await? {
-            CommandReply::SessionOpened(id) => self.session.set_open(id),
+            CommandReply::SessionOpened(id) => {
+                tracing::debug!(session = id, "session opened");
+                self.session.set_open(id);
+            }
             other => return Err(unexpected_reply(&other)),
         }
         Ok(())

@@ -16,11 +16,14 @@ pub fn expire_leases(group: Group<KvState>) -> BoxFuture<'static, ()> {
         loop {
             let term = group.wait_until_leader().await;
             let timers = group.read(|state| state.leases().start_timers());
+            tracing::debug!(group = %group.id(), ?term, "new leader gives each lease its full TTL");
+
             tokio::select! {
                 () = group.deposed(term) => {}
                 () = revoke_expired(&group, &timers) => {}
             }
             timers.stop();
+            tracing::debug!(group = %group.id(), ?term, "replica no longer watches the expiry of leases");
         }
     })
 }
@@ -35,7 +38,11 @@ async fn revoke_expired(group: &Group<KvState>, timers: &LeaseTimers) {
             let until_next = next.map_or(LEASE_MAX, |next| next.since(now));
             // After either event the next expiry must be determined again.
             let _ = tiebeam_world::timeout(until_next, timers.lease_added()).await;
-        } else if let Err(error) = group.propose(encode(&Command::RevokeLeases(expired))).await {
+            continue;
+        }
+
+        tracing::debug!(group = %group.id(), leases = ?expired, "revoking leases that weren't renewed in time");
+        if let Err(error) = group.propose(encode(&Command::RevokeLeases(expired))).await {
             tracing::debug!(%error, "expired leases were not revoked; the next leader revokes them");
             return;
         }

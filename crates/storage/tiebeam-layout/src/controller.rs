@@ -137,6 +137,9 @@ impl Controller {
                 let now = tiebeam_world::now();
                 let has_changed = memory.presence.observe(&manager.layout(), &manager.cores_up(), now);
                 let (revision, due) = memory.last_round;
+                if has_changed {
+                    tracing::debug!(up = ?memory.presence.up(), "controller sees another set of cores");
+                }
                 if has_changed || !waiting.is_empty() || revision != manager.revision() || now >= due {
                     match self.inner.round(&meta, &mut memory).await {
                         Ok(round) => waiting.into_iter().for_each(|asker| drop(asker.send(Arc::clone(&round)))),
@@ -188,6 +191,7 @@ impl Inner {
 
         if decision.next != *survey.layout {
             if !self.manager.store(&survey.layout, &decision.next, revision).await? {
+                tracing::debug!(revision = revision.0, "round is discarded, because the layout has changed meanwhile");
                 return Err(ChangeError::Overtaken);
             }
             decision.log(survey);
@@ -217,6 +221,7 @@ impl Inner {
 
     async fn transfer(&self, transfers: &[Transfer]) {
         let ask = |(node, transfers): (NodeId, Vec<(GroupId, NodeId)>)| async move {
+            tracing::debug!(%node, ?transfers, "asking a core to transfer leaderships");
             let request = Request::Transfer(transfers);
             if let Err(error) = request.send::<()>(self.manager.cluster(), node, ANSWER_TIMEOUT).await {
                 tracing::debug!(%node, %error, "core hasn't transferred leaderships");

@@ -241,6 +241,7 @@ impl LayoutManager {
             if !is_changed || self.store(&layout, &next, pair.revision).await? {
                 return Ok(());
             }
+            tracing::debug!(revision = pair.revision.0, "another node has changed the layout meanwhile, retrying");
         }
         Err(ChangeError::Overtaken)
     }
@@ -386,6 +387,7 @@ impl LayoutManager {
         self.current.send_if_modified(|current| {
             let is_later = next.revision > current.revision;
             if is_later {
+                tracing::debug!(revision = next.revision.0, voters = ?next.layout.voters, has_moves, "layout adopted");
                 *current = next;
             }
             is_later
@@ -461,6 +463,7 @@ impl LayoutManager {
         let (Some(lost), Some(spare)) = (lost, layout.spare(&up)) else { return };
         // Replace one core at a time, since the others may only be cut off together with it.
         if layout.voters != layout.intended_voters() {
+            tracing::debug!(%lost, "lost core isn't replaced yet, because the voters are still changing");
             return;
         }
 
@@ -508,7 +511,14 @@ impl LayoutManager {
 
     async fn move_replicas(&self, groups: &Groups, misplaced: Vec<Misplaced>) -> bool {
         // The layout in memory may be older than the one that a previous leader has acted on.
-        let Ok((latest, revision)) = self.read_latest().await else { return false };
+        let (latest, revision) = match self.read_latest().await {
+            Ok(latest) => latest,
+            Err(error) => {
+                tracing::debug!(%error, "replicas don't move yet, because the latest layout can't be read");
+                return false;
+            }
+        };
+
         let latest = (revision > Revision(0)).then_some(latest);
         let voters = |group, founders: &[NodeId]| Some(target_holders(latest.as_ref()?, group, founders).voters);
         let is_move = |misplaced: &Misplaced| latest.as_ref().is_some_and(|layout| layout.is_moving(misplaced.group()));
@@ -535,7 +545,10 @@ impl LayoutManager {
             {
                 Some(Layout { voters, version: layout.version + 1, ..layout.clone() })
             }
-            Some(_) => None,
+            Some(voters) => {
+                tracing::debug!(next = ?voters, "voters change once a majority knows the present ones");
+                None
+            }
             // A node that is up records by itself that it has left.
             None => {
                 let up = self.cores_up();

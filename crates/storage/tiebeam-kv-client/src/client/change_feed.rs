@@ -121,7 +121,10 @@ impl ChangeFeed {
                 Ok(None) | Err(_) if !has_regressed => {}
                 // The feed fell too far behind, or the store was restored from an older backup. Each watch continues
                 // from the history.
-                _ => state.subscribers.clear(),
+                _ => {
+                    tracing::debug!(delivered = delivered.0, has_regressed, "change feed lost its position");
+                    state.subscribers.clear();
+                }
             }
 
             if state.subscribers.is_empty() {
@@ -191,6 +194,7 @@ impl State {
             let matching = indexes.into_iter().map(|index| changes.changes[index].clone()).collect();
             // A slow subscriber is dropped, and its watch continues from the history at its own pace.
             if subscriber.changes.try_send(Changes { revision: changes.revision, changes: matching }).is_err() {
+                tracing::debug!(revision = changes.revision.0, "watch leaves the change feed: it is slow or has ended");
                 self.remove(id);
             }
         }

@@ -74,11 +74,15 @@ impl Kv {
             tiebeam_world::sleep(ttl / 3).await;
             let requested_at = tiebeam_world::now();
             if requested_at >= expires_at {
+                tracing::debug!(lease = %id, ?ttl, "lease counts as ended, because it wasn't renewed in time");
                 return;
             }
             match self.query(&Query::KeepLeaseAlive(id), expires_at.since(requested_at)).await {
                 Ok(QueryReply::LeaseKept(true)) => expires_at = requested_at + ttl,
-                Ok(_) => return,
+                Ok(_) => {
+                    tracing::debug!(lease = %id, ?ttl, "store says that the lease has ended");
+                    return;
+                }
                 Err(error) => tracing::debug!(lease = %id, %error, "lease can't be renewed, retrying"),
             }
         }

@@ -125,6 +125,7 @@ impl Watch {
                 self.ready = changes.into();
                 if self.ready.is_empty() {
                     if let Some(now) = self.kv.feed.regressed_revision(self.seen).await {
+                        tracing::debug!(seen = self.seen.0, now = now.0, "watch is ahead of the store");
                         self.seen = now;
                         return Err(KvError::Compacted { first: Revision(now.0 + 1) });
                     }
@@ -134,6 +135,7 @@ impl Watch {
                 Ok(())
             }
             QueryReply::Compacted { first } => {
+                tracing::debug!(seen = self.seen.0, first = first.0, "changes that a watch needs were compacted");
                 self.seen = Revision(first.0 - 1);
                 Err(KvError::Compacted { first })
             }

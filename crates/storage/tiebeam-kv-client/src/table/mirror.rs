@@ -54,10 +54,15 @@ impl<R: Row> Table<R> {
                 tracing::warn!(table = R::TABLE, %error, "mirror can't follow its table; reading all rows again");
                 tiebeam_world::sleep(RETRY_PAUSE).await;
             }
-            if let Ok((now, at)) = self.load().await {
-                *write_lock(&rows) = now;
-                revision = at;
-            }
+
+            // The error isn't logged, because it may name a key.
+            let Ok((loaded, loaded_at)) = self.load().await else {
+                tracing::debug!(table = R::TABLE, "mirror can't read its table, and keeps its rows");
+                continue;
+            };
+            tracing::debug!(table = R::TABLE, revision = loaded_at.0, "mirror has read all rows again");
+            *write_lock(&rows) = loaded;
+            revision = loaded_at;
         }
     }
 

@@ -78,6 +78,7 @@ impl RetryBackoff {
     pub(super) async fn wait(&mut self) -> Result<(), TableError> {
         tiebeam_world::sleep(BACKOFF.delay(self.0, tiebeam_world::random())).await;
         self.0 += 1;
+        tracing::debug!(attempt = self.0, attempts_max = ATTEMPTS, "rows that a transaction read have changed");
         if self.0 < ATTEMPTS { Ok(()) } else { Err(TableError::Overtaken(ATTEMPTS)) }
     }
 }

@@ -112,7 +112,10 @@ impl LayoutManager {
                 Err(error) if tiebeam_world::now().since(began) >= SEARCH_TIMEOUT => {
                     return Err(ChangeError::Controller(error.to_string()));
                 }
-                Err(_) => tiebeam_world::sleep(SEARCH_PAUSE).await,
+                Err(error) => {
+                    tracing::debug!(%leader, %error, "controller gave no answer, retrying");
+                    tiebeam_world::sleep(SEARCH_PAUSE).await;
+                }
             }
         }
     }

@@ -71,6 +71,7 @@ pub(crate) fn recover(dir: &Path, disk: &dyn Disk) -> Result<RecoveredLog, OpenE
         Recovery { dir, disk, replay: Replay::default(), recovered: Recovered::default(), last: None, last_batch: 0 };
     let segments = recovery.list(parse_segment_name)?;
     let blob_files = recovery.list(parse_blob_file_name)?;
+    tracing::debug!(dir = %dir.display(), segments = segments.len(), blob_files = blob_files.len(), "reading the log");
 
     for (position, seq) in segments.iter().enumerate() {
         let is_last = position + 1 == segments.len();
@@ -87,9 +88,26 @@ pub(crate) fn recover(dir: &Path, disk: &dyn Disk) -> Result<RecoveredLog, OpenE
 
     // Only now are the records durable that have made these files unneeded.
     for path in unneeded {
+        tracing::debug!(path = %path.display(), "removing a file that the recovered log doesn't need");
         disk.remove(&path).map_err(|source| OpenError::Io { operation: "remove", path, source })?;
     }
+
+    log_groups(&log);
     Ok(log)
+}
+
+fn log_groups(log: &RecoveredLog) {
+    for (group, state) in &log.groups {
+        tracing::debug!(%group, purged = state.purged, last = state.last, "entries of a group recovered");
+    }
+    tracing::debug!(
+        groups = log.groups.len(),
+        records = log.recovered.records,
+        torn_bytes = log.recovered.torn_bytes(),
+        segment = log.current.seq,
+        offset = log.current.len,
+        "log recovered"
+    );
 }
 
 struct Recovery<'a> {
@@ -118,11 +136,13 @@ impl Recovery<'_> {
         self.recovered.segments += 1;
         match scan {
             Scan::Whole { len, checkpoint_end, records, reserved, last_batch } => {
+                tracing::debug!(segment = seq, records, bytes = len, "segment is intact");
                 self.last_batch = last_batch;
                 self.recovered.records += records;
                 self.last = Some(Segment { seq, file, len, checkpoint_end, reserved });
             }
             Scan::Torn { len, checkpoint_end, records, bytes } => {
+                tracing::debug!(segment = seq, records, offset = len, "last batch is incomplete, and none follows it");
                 self.recovered.records += records;
                 self.recovered.torn = Some(TornTail { path, offset: len, bytes });
                 // All data before the torn batch was synced before that batch was written.
@@ -130,6 +150,7 @@ impl Recovery<'_> {
                 self.last = Some(Segment { seq, file, len, checkpoint_end, reserved: len });
             }
             Scan::Incomplete { bytes } => {
+                tracing::debug!(segment = seq, bytes, "last segment has no complete checkpoint, so it was never used");
                 self.recovered.segments -= 1;
                 self.recovered.torn = Some(TornTail { path, offset: 0, bytes });
                 self.last = before;
@@ -205,6 +226,7 @@ impl Recovery<'_> {
                 segment
             }
             None => {
+                tracing::debug!(dir = %dir.display(), "there is no segment, so the log begins empty");
                 let start = SegmentStart { seq: 1, batch: next_batch, previous_bytes: 0 };
                 let segment = start_segment(disk, dir, start, &[], &BTreeMap::new())
                     .map_err(|(step, source)| io(step.name(), source))?;

@@ -156,7 +156,9 @@ impl Writer {
         self.write_records(0, |records| {
             records.push(RecordKind::Closed, GroupId(0), 0, b"");
         })?;
-        self.trim()
+        self.trim()?;
+        tracing::debug!(segment = self.current.seq, bytes = self.current.len, "log closed properly");
+        Ok(())
     }
 
     /// Writes a batch, runs its callbacks, and cleans up segments and cache. Returns whether the log can continue.

@@ -90,6 +90,13 @@ impl<'a> Scanner<'a> {
 
         let reason = if stop.damaged { Corruption::Record } else { Corruption::Unfinished };
         if !is_last || self.later_batch_follows(stop.offset, stop.batch)? {
+            tracing::debug!(
+                segment = self.seq,
+                offset = stop.offset,
+                batch = stop.batch,
+                is_last,
+                "damage is no torn tail: a later segment or batch proves that this one was synced"
+            );
             return Err(self.corrupt(stop.offset, reason));
         }
         match checkpoint_end {
