@@ -375,7 +375,7 @@ fn answer_requests(
                 let stream = Pin::into_inner(connection).into_parts().map(|parts| parts.io.into_inner());
                 match stream {
                     Some(stream) if ended.is_ok() => linger(stream, &slot).await,
-                    Some(_) => tracing::debug!(%from, ?ended, "HTTP connection broke, was silent, or sent invalid HTTP"),
+                    Some(_) => tracing::debug!(%from, ?ended, "HTTP connection has ended with an error"),
                     None => hold_while_upgraded(&slot, &upgrades).await,
                 }
                 return;

@@ -92,7 +92,12 @@ impl Endpoint {
         {
             let spec = self.spec(service, id, version);
             if let Err(error) = self.services.register(spec, &self.system.addr::<Supervisor>(actor)) {
-                tracing::debug!(deployment = service, instance = id, %error, "instance stays registered with its old version");
+                tracing::debug!(
+                    deployment = service,
+                    instance = id,
+                    %error,
+                    "instance stays registered with its old version"
+                );
             }
         }
     }

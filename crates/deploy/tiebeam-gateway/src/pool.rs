@@ -76,7 +76,10 @@ impl Pool {
                 Err(Failure::Lost(_)) if can_repeat => {}
                 result => return result,
             }
-            tracing::debug!(address = %self.address, "instance has closed an idle connection, repeating the request on a new one");
+            tracing::debug!(
+                address = %self.address,
+                "instance has closed an idle connection, repeating the request on a new one"
+            );
         }
         let connection = http1::Connection::new(Box::pin(connect(self.address)).await?);
         on_connected();

@@ -183,7 +183,13 @@ impl Scan {
                     Ok(_) => reason = format!("the replica on node {node} is behind"),
                     Err(error) => reason = error,
                 }
-                tracing::debug!(topic = self.source.topic(), %node, attempt, reason, "replica gives no events, trying the next one");
+                tracing::debug!(
+                    topic = self.source.topic(),
+                    %node,
+                    attempt,
+                    reason,
+                    "replica gives no events, trying the next one"
+                );
             }
 
             let now = tiebeam_world::now();

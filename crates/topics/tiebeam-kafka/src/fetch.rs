@@ -212,7 +212,12 @@ impl Broker {
             // The replica may only lag behind, so the offset can still be valid.
             let extent = self.topics.extent(partition).await.map_err(|_| ResponseError::NotLeaderOrFollower)?;
             if from > extent.end {
-                tracing::debug!(group = %partition.group, offset, end = %extent.end, "fetch refused: its offset is beyond the end");
+                tracing::debug!(
+                    group = %partition.group,
+                    offset,
+                    end = %extent.end,
+                    "fetch refused: its offset is beyond the end"
+                );
                 return Err(ResponseError::OffsetOutOfRange);
             }
         }

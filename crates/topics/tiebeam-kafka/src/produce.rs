@@ -386,7 +386,10 @@ impl Broker {
                 Forwarded::Answered(reply) => return produce_result(reply, batch.append_time_ms()),
                 // The leader can't deduplicate it. Only the producer may retry.
                 Forwarded::Unknown if batch.producer().is_none() => {
-                    tracing::debug!(group = %partition.group, "outcome of a forwarded batch is unknown, and it can't be repeated");
+                    tracing::debug!(
+                        group = %partition.group,
+                        "outcome of a forwarded batch is unknown, and it can't be repeated"
+                    );
                     return Err(ResponseError::RequestTimedOut.into());
                 }
                 Forwarded::Unknown | Forwarded::NotAppended => turn.wait_for_outcome().await,
@@ -417,7 +420,10 @@ impl Broker {
                 Some(reply) => return produce_result(reply, batch.append_time_ms()),
                 // The next leader may have the batch, and can't deduplicate it. Only the producer may retry.
                 None if is_appended && batch.producer().is_none() => {
-                    tracing::debug!(group = %partition.group, "leadership was lost after an append that can't be repeated");
+                    tracing::debug!(
+                        group = %partition.group,
+                        "leadership was lost after an append that can't be repeated"
+                    );
                     // Wait up to 5 s for that leader. A deleted topic gets none, and the caller notices that meanwhile.
                     drop(tiebeam_world::timeout(left(), Box::pin(self.topics.extent(partition))).await);
                     return Err(ResponseError::RequestTimedOut.into());
@@ -607,7 +613,11 @@ impl Broker {
             match reply.map_err(no_answer)? {
                 // The partition may have forgotten an idle producer when it reached its limit.
                 AppendReply::Fenced { .. } if !has_reopened => {
-                    tracing::debug!(group = %partition.group, producer = client.id, "producer is fenced, opening it again");
+                    tracing::debug!(
+                        group = %partition.group,
+                        producer = client.id,
+                        "producer is fenced, opening it again"
+                    );
                     has_reopened = true;
                     self.producers.forget(partition, client);
                 }

@@ -76,16 +76,35 @@ impl<'a> Attempts<'a> {
         let deployment = &self.client.route.service;
         match failure {
             Failure::Busy(why) | Failure::Unreachable(why) => {
-                tracing::debug!(deployment, instance = %instance.id, node = %instance.node, why, "instance doesn't take the call, trying another");
+                tracing::debug!(
+                    deployment,
+                    instance = %instance.id,
+                    node = %instance.node,
+                    why,
+                    "instance doesn't take the call, trying another"
+                );
                 self.refusal = Some(format!("instance {} on node {}: {why}", instance.id, instance.node.0));
             }
             failure @ Failure::Lost(_) if self.is_idempotent && self.losses.len() + 1 < LOSSES_MAX as usize => {
-                tracing::debug!(deployment, instance = %instance.id, node = %instance.node, %failure, "instance was lost during an idempotent call, repeating it");
+                tracing::debug!(
+                    deployment,
+                    instance = %instance.id,
+                    node = %instance.node,
+                    %failure,
+                    "instance was lost during an idempotent call, repeating it"
+                );
                 self.losses.push(self.client.error(&instance, failure));
             }
             failure => {
                 // Not the failure's text, which an instance may have made of the request.
-                tracing::debug!(deployment, instance = %instance.id, node = %instance.node, is_timeout = failure == Failure::Timeout, is_lost = matches!(failure, Failure::Lost(_)), "call has failed, and isn't repeated");
+                tracing::debug!(
+                    deployment,
+                    instance = %instance.id,
+                    node = %instance.node,
+                    is_timeout = failure == Failure::Timeout,
+                    is_lost = matches!(failure, Failure::Lost(_)),
+                    "call has failed, and isn't repeated"
+                );
                 return Err(self.give_up(self.client.error(&instance, failure)));
             }
         }

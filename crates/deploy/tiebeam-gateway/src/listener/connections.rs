@@ -188,7 +188,12 @@ impl Connections {
         for (id, entry) in open.connections_mut() {
             entry.advance();
             if entry.unused >= keep_alive + GRACE || entry.silent >= self.silence_max + GRACE {
-                tracing::debug!(?id, unused = ?entry.unused, silent = ?entry.silent, "cutting a connection: it has timed out");
+                tracing::debug!(
+                    ?id,
+                    unused = ?entry.unused,
+                    silent = ?entry.silent,
+                    "cutting a connection: it has timed out"
+                );
                 entry.connection.cut();
             } else if entry.unused >= keep_alive {
                 entry.connection.close();

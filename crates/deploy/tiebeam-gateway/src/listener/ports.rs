@@ -101,7 +101,12 @@ impl OpenPorts {
                 Err(_) if addresses(cluster, &service.name).contains(&advertised(cluster, address).to_string()) => {}
                 Err(error) => {
                     if !failed_before.contains_key(&port) {
-                        tracing::debug!(%address, deployment = %service.name, %error, "port can't be opened, trying again");
+                        tracing::debug!(
+                            %address,
+                            deployment = %service.name,
+                            %error,
+                            "port can't be opened, trying again"
+                        );
                     }
                     let since = failed_before.get(&port).copied().unwrap_or(now);
                     self.failing_since.insert(port, since);
@@ -159,7 +164,11 @@ async fn accept(state: Arc<State>, port: u16, listener: TcpListener) {
             continue;
         };
         let Some(call) = state.connections.begin_call(&service.calls) else {
-            tracing::debug!(%from, deployment = %service.name, "TCP connection refused: its service has too many calls");
+            tracing::debug!(
+                %from,
+                deployment = %service.name,
+                "TCP connection refused: its service has too many calls"
+            );
             continue;
         };
         let Some(slot) = state.connections.admit() else {

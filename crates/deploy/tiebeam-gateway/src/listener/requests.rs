@@ -135,6 +135,7 @@ impl Session {
     async fn forward(&self, route: &Route, host: HeaderValue, mut request: Request) -> Result<Answer, Problem> {
         let Route { claim, service } = route;
         if self.state.lacks_since_start(&service.name) {
+            tracing::debug!(deployment = %service.name, "request refused: no instance since a start without cores");
             return Err(Problem::unavailable(INCOMPLETE));
         }
         let has_prefix = claim.prefix != "/";

@@ -194,7 +194,12 @@ impl Broker {
         let mut check = Check::new(permissions.clone(), version);
         let decision = rule(self, request, &mut check).await;
         if let Some(lacking) = check.lacking() {
-            tracing::debug!(user, request = ?key, %lacking, "request of a Kafka client refused, wholly or in part: it lacks a right");
+            tracing::debug!(
+                user,
+                request = ?key,
+                %lacking,
+                "request of a Kafka client refused, wholly or in part: it lacks a right"
+            );
             self.audit(Outcome::Forbidden(user), format!("{key:?} needs {lacking}")).await;
         }
         decision

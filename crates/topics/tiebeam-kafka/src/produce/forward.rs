@@ -50,7 +50,7 @@ impl Broker {
             Ok(Ok(replies)) => replies.into_iter(),
             Ok(Err(reason)) => return tracing::debug!(reason, "partition doesn't answer a Kafka client"),
             Err(_) => {
-                return tracing::debug!(group = %partition.meta.group, ?timeout, "forwarded batches got no answer in time");
+                return tracing::debug!(group = %partition.meta.group, ?timeout, "forwarded batches have timed out");
             }
         };
 

@@ -116,7 +116,7 @@ struct Builder {
 
 impl Builder {
     fn convert(&mut self, schema: &Schema) -> Result<Type, InvalidSchema> {
-        Ok(match schema {
+        let converted = match schema {
             Schema::Null => Type::Null,
             Schema::Boolean => Type::Boolean,
             Schema::Int => Type::Int,
@@ -150,7 +150,9 @@ impl Builder {
             }
             // Documents hide the other logical types from the parser.
             other => return Err(InvalidSchema::new(format!("the type {other} is not supported"))),
-        })
+        };
+
+        Ok(converted)
     }
 
     fn field(&mut self, field: &RecordField) -> Result<Field, InvalidSchema> {
