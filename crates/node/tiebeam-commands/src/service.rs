@@ -96,6 +96,7 @@ impl Node {
             }
             ServiceCommand::Describe { service } => {
                 let instances = self.send(ListInstances::new(service))?;
+
                 let head = ["instance", "node", "where", "condition", "reason", "version", "zone", "weight"];
                 show(output, &head, &instances, |instance| {
                     [

@@ -120,10 +120,12 @@ impl Node {
         if ConfigSource::is_hosted() {
             return start_hosted(Vec::new()).await;
         }
+
         let dir = dir.as_ref();
         if local::laid_out(dir).is_none() {
             return Err(EmbeddedError::NoNode { dir: dir.to_owned() });
         }
+
         let (edge, edge_lock) = reserve_edge(dir)?;
         let mut node = Box::pin(async { wait_until_connected(start(&edge, Vec::new()).await?, dir).await }).await?;
         node.edge_lock = Some(edge_lock);
@@ -143,6 +145,7 @@ fn reserve_edge(dir: &Path) -> Result<(LocalNode, File), EmbeddedError> {
             Err(TryLockError::WouldBlock) => continue,
             Err(TryLockError::Error(source)) => return Err(LocalError::File { path, source }.into()),
         }
+
         let edge = local::lay_out_edge(dir, number)?;
         // A node that was started in another way holds no lock.
         if edge.check_ports().is_ok() {

@@ -314,7 +314,7 @@ impl Node {
         self.backend.finish_answers().await;
     }
 
-    /// Stops the supervision tree, saves what is only in memory, and last stops the replicas, which the saving needs.
+    /// Stops the supervision tree, saves what is only in memory, and stops the replicas, which store the last events.
     async fn stop_subsystems(&self) {
         let subsystems = self.backend.subsystems();
         let last_export = subsystems.export.last();

@@ -131,7 +131,8 @@ impl Subsystems {
         })?;
         let export = export(config, handle);
 
-        // Replicas open in this order. So do the children that share a branch, and the dashboard's menu has it too.
+        // Replicas open in the order of this list. Children that share a branch start in it, and the dashboard's menu
+        // has it too.
         let mut all: Vec<Box<dyn Subsystem>> = vec![
             Box::new(founding.clone()),
             Box::new(KeyStore::new(handle, replicas.clone())),
@@ -194,11 +195,13 @@ impl Subsystems {
         if let Some(listener) = &self.whole.listener {
             listener.begin_stop();
         }
+
         #[cfg(feature = "node")]
         if let Some(agent) = &self.whole.agent {
             tracing::debug!("stop: waiting until other nodes run the instances of deployments");
             agent.hand_over().await;
         }
+
         #[cfg(feature = "durable")]
         tracing::debug!("stop: handing back the running workflows");
         #[cfg(feature = "durable")]

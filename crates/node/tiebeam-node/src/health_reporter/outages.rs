@@ -36,11 +36,13 @@ async fn find(context: &Context, replicas: Option<&Replicas>) -> Option<Outage> 
     if groups.is_some_and(|groups| groups.hung_disk().is_some() && !serves_despite_hang(context, groups)) {
         return Some(Outage::DiskHung);
     }
+
     if !may_lack_leader(context, replicas)
         || matches!(tiebeam_world::timeout(LEADER_TIMEOUT, kv.revision()).await, Ok(Ok(_)))
     {
         return None;
     }
+
     // With `cluster.split = "none"`, the quorum status doesn't tell.
     let has_majority = 2 * cluster.voters_reached().reached.len() > cluster.voters().nodes.len();
     Some(if has_majority { Outage::NoLeader } else { Outage::CutOff })

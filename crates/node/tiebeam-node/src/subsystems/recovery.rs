@@ -105,6 +105,7 @@ impl Subsystem for Recovery {
         {
             return Vec::new();
         }
+
         let lost = self.lost.watch().borrow().clone();
         let layout = self.handle.context.layout.layout();
         let banned: Vec<_> = lost.union(&layout.removed).map(|node| node.0).collect();
@@ -127,6 +128,7 @@ async fn announce(cluster: Cluster, mut lost: watch::Receiver<BTreeSet<NodeId>>)
         let live = cluster.members().into_iter().filter(|member| member.live);
         let now: BTreeMap<_, _> = live.map(|member| (member.node, (member.incarnation, cores.len()))).collect();
         informed.retain(|node, state| now.get(node) == Some(&*state));
+
         let cluster = &cluster;
         let request = &Request::Refuse(cores);
         let tell = |(node, state)| async move {
@@ -136,6 +138,7 @@ async fn announce(cluster: Cluster, mut lost: watch::Receiver<BTreeSet<NodeId>>)
         };
         let uninformed: Vec<_> = now.into_iter().filter(|(node, _)| !informed.contains_key(node)).map(tell).collect();
         informed.extend(join_all(uninformed).await.into_iter().flatten());
+
         tiebeam_world::tick(ANNOUNCE_INTERVAL).await;
     }
 }

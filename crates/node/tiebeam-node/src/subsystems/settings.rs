@@ -52,6 +52,7 @@ impl SettingsCopy {
                 "last values of the settings can't be read; defaults apply until this node reaches a majority"
             ),
         }
+
         let copy = Self { context: context.clone(), file: Arc::new(Mutex::new(file)) };
         let child = copy.clone();
         tree.branch(Branch::Storage).child(task("settings", move || child.clone().run()));
@@ -126,12 +127,14 @@ impl SettingsFile {
         if self.saved.as_ref() == Some(&values) {
             return Ok(());
         }
+
         self.saved = None;
         let content: BTreeMap<_, &Value> = values.iter().map(|(path, value)| (path, &**value)).collect();
         let new = self.dir.join(format!("{FILE}.new"));
         let file = self.disk.create(&new)?;
         file.write_at(&serde_json::to_vec(&content)?, 0)?;
         file.sync_data()?;
+
         self.disk.rename(&new, &self.dir.join(FILE))?;
         self.disk.sync_dir(&self.dir)?;
         self.saved = Some(values);

@@ -30,6 +30,7 @@ pub(super) fn new(level: LogLevel, target: &str, message: String) -> LogLine {
     line.level = level;
     line.target = target.to_owned();
     line.message = message;
+
     let actor = tiebeam_actor::current_actor();
     line.node = match read_lock(&NODES).as_slice() {
         [(_, only)] => Some(only.clone()),
