@@ -321,6 +321,7 @@ impl AdminBackend {
         let layout = self.handle.layout().changed_from(None).await;
         let me = self.node();
         if !layout.cores.contains(&me) && !layout.voters.contains(&me) && groups.count() == 0 {
+            tracing::debug!("layout gives this core no replicas, so its start is complete");
             groups.finish_opening();
         }
     }

@@ -137,7 +137,10 @@ async fn renew(config: &Config, cluster: &Cluster) -> Result<Credentials, Reload
         let answer = cluster.request(node, Service::CERTIFICATE, request.clone().into(), REQUEST_TIMEOUT).await;
         match answer {
             Ok(certificate) => return use_certificate(config, cluster, &certificate).await,
-            Err(error) => last = error.to_string(),
+            Err(error) => {
+                tracing::debug!(core = %node, %error, "core hasn't renewed this node's certificate");
+                last = error.to_string();
+            }
         }
     }
     Err(ReloadError::Issued(last))

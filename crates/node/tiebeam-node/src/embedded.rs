@@ -151,6 +151,7 @@ fn reserve_edge(dir: &Path) -> Result<(LocalNode, File), EmbeddedError> {
         if edge.check_ports().is_ok() {
             return Ok((edge, lock));
         }
+        tracing::debug!(edge = edge.name, "ports of this edge are in use, trying the next one");
     }
     Err(EmbeddedError::TooMany { dir: dir.to_owned() })
 }
@@ -177,7 +178,9 @@ async fn start_hosted(apps: Vec<Arc<dyn Application>>) -> Result<Node, EmbeddedE
     config.apps.extend(apps.iter().map(|app| (app.name().to_owned(), toml::Table::new())));
     let node = Node::start(config, apps).await?;
     // The program expects a node that works at once, but it must also restart while the cores are away.
-    let _ = tiebeam_world::timeout(CONNECT_TIMEOUT, node.handle().cluster().wait_for_majority()).await;
+    if tiebeam_world::timeout(CONNECT_TIMEOUT, node.handle().cluster().wait_for_majority()).await.is_err() {
+        tracing::debug!(waited = ?CONNECT_TIMEOUT, "hosted node reaches no majority yet, and starts without one");
+    }
     Ok(node)
 }
 
@@ -187,9 +190,10 @@ async fn start(node: &LocalNode, apps: Vec<Arc<dyn Application>>) -> Result<Node
     loop {
         match Node::start_embedded(config.clone(), apps.clone()).await {
             // If this process has just stopped a node there, its socket may not be closed yet.
-            Err(StartError::Http(_) | StartError::Cluster(tiebeam_cluster::StartError::Listen(_)))
+            Err(error @ (StartError::Http(_) | StartError::Cluster(tiebeam_cluster::StartError::Listen(_))))
                 if tiebeam_world::now().since(began) < SOCKET_CLOSE_TIMEOUT =>
             {
+                tracing::debug!(%error, "address of the embedded node is still in use, starting again");
                 tiebeam_world::sleep(Duration::from_millis(20)).await;
             }
             started => {
@@ -228,6 +232,8 @@ async fn wait_until_connected(node: Node, dir: &Path) -> Result<Node, EmbeddedEr
     if let Ok(Some(_)) = tiebeam_world::timeout(CONNECT_TIMEOUT, events.next()).await {
         return Ok(node);
     }
+
+    tracing::debug!(waited = ?CONNECT_TIMEOUT, "embedded node doesn't answer, so the joining one stops");
     node.stop().await;
     Err(EmbeddedError::Unreachable { dir: dir.to_owned() })
 }

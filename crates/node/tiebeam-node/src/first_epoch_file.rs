@@ -13,6 +13,7 @@ use crate::data_dir::{self, FIRST_EPOCH_FILE};
 pub(crate) fn load(dir: &Path, groups: &[GroupId]) -> io::Result<Option<u64>> {
     let first = read(dir);
     if first.is_some() && groups.is_empty() {
+        tracing::debug!(?first, "data of the recorded first epoch is gone, removing the record");
         fs::remove_file(dir.join(FIRST_EPOCH_FILE))?;
         return Ok(None);
     }

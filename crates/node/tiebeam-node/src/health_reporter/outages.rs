@@ -22,7 +22,12 @@ pub(super) async fn follow(context: &Context, replicas: Option<&Replicas>, tick:
             cluster.wait_for_majority().await;
             availability.set(None);
         }
-        availability.set(find(context, replicas).await);
+
+        let outage = find(context, replicas).await;
+        if outage != availability.outage() {
+            tracing::debug!(?outage, "outage of this node has changed");
+        }
+        availability.set(outage);
         tick.notified().await;
     }
 }

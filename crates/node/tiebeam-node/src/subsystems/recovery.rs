@@ -134,7 +134,13 @@ async fn announce(cluster: Cluster, mut lost: watch::Receiver<BTreeSet<NodeId>>)
         let tell = |(node, state)| async move {
             // An older program forbids the service. It learns of the removal from the layout.
             let answer = message::send::<()>(cluster, node, request).await;
-            matches!(answer, Ok(()) | Err(RequestError::Forbidden { .. })).then_some((node, state))
+            match answer {
+                Ok(()) | Err(RequestError::Forbidden { .. }) => Some((node, state)),
+                Err(error) => {
+                    tracing::debug!(%node, %error, "member isn't informed of the lost cores yet");
+                    None
+                }
+            }
         };
         let uninformed: Vec<_> = now.into_iter().filter(|(node, _)| !informed.contains_key(node)).map(tell).collect();
         informed.extend(join_all(uninformed).await.into_iter().flatten());
