@@ -95,6 +95,7 @@ struct Caller<'a, V> {
 impl<V: Clone + Send + Sync + 'static> Table<V> {
     pub(crate) fn new(options: CacheOptions<V>, confirmation: Arc<Confirmation>) -> Self {
         let Limits { bytes_max, time_to_live, time_to_idle, .. } = options.limits;
+
         // The default policy admits a value only if it was read more often than all that it displaces together. Its
         // counts end at 15, so a full cache may never take a large value.
         let mut entries = moka::future::Cache::builder().max_capacity(bytes_max).eviction_policy(EvictionPolicy::lru());
@@ -105,6 +106,7 @@ impl<V: Clone + Send + Sync + 'static> Table<V> {
         if let Some(duration) = time_to_idle {
             entries = entries.time_to_idle(duration);
         }
+
         Self {
             entries: entries.build(),
             loads: Mutex::default(),

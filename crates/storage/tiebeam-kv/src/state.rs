@@ -115,6 +115,7 @@ impl KvState {
         if let Err(error) = txn.validate() {
             return TxnReply::Invalid(error.to_string());
         }
+
         let all_hold = txn.compare.iter().all(|compare| self.holds(compare));
         let ops = if all_hold { &txn.then } else { &txn.or_else };
         if let Err(refusal) = self.check_ops(ops) {
@@ -189,6 +190,7 @@ impl KvState {
         let revision = self.revision;
         let mut stored = StoredValue { value, revision, created: revision, lease };
         self.bytes += stored.bytes(key);
+
         if let Some(old) = self.keys.get(key) {
             stored.created = old.created;
             self.bytes -= old.bytes(key);

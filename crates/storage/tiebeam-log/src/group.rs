@@ -92,7 +92,7 @@ pub enum CommandsError {
         group: GroupId,
         /// The first index that is still there.
         first: u64,
-        /// The requested index.
+        /// The Raft index from which the caller wanted to read.
         asked: u64,
     },
     /// The log could not be read.

@@ -264,6 +264,7 @@ impl Groups {
         for Misplaced { group, since } in misplaced {
             let replica = read_lock(&self.inner.open).get(&group).cloned();
             let Some(replica) = replica else { continue };
+
             let members = members(group, replica.founders());
             match replica.advance_membership(since, members).await {
                 Ok(is_step) => has_changed |= is_step,
@@ -276,6 +277,7 @@ impl Groups {
                     tracing::debug!(%group, %error, "members don't change, because this replica no longer leads");
                 }
             }
+
             if behind == BEHIND_MAX {
                 tracing::debug!(behind, "further groups move later, because enough new replicas are catching up");
                 break;

@@ -37,7 +37,7 @@ pub enum TransportError {
     Refused {
         /// The node that refused.
         node: NodeId,
-        /// Its error message.
+        /// The text of the peer's error, which may differ between releases.
         reason: String,
     },
 }
@@ -45,7 +45,7 @@ pub enum TransportError {
 /// The sender of a request, as its certificate says.
 #[derive(Clone, Copy, Debug)]
 pub struct Asker {
-    /// The node.
+    /// The node that has sent the request. Unlike the request's contents, this can't be forged.
     pub node: NodeId,
     /// Its role, which limits what it may request.
     pub role: Role,

@@ -60,17 +60,22 @@ impl Merge {
     /// The error of the disk, also if it has too little room, or [`io::ErrorKind::InvalidData`] if an input is corrupt.
     /// The store is unchanged.
     pub fn step(mut self, files: &Files) -> io::Result<ControlFlow<Rewrite, Self>> {
-        let mut writer = self
-            .writer
-            .take()
-            .map_or_else(|| files.check_room(self.bytes()).and_then(|()| RunWriter::new(files)), Ok)?;
+        let mut writer = match self.writer.take() {
+            Some(writer) => writer,
+            None => {
+                files.check_room(self.bytes())?;
+                RunWriter::new(files)?
+            }
+        };
+
         let mut bytes = 0;
         while bytes < PART_BYTES {
             let Some(row) = self.rows.next_row()? else {
-                let run =
-                    writer.finish(if self.keeps_deletions { garbage_bytes(&self.inputs) } else { 0 })?.map(Arc::new);
+                let garbage = if self.keeps_deletions { garbage_bytes(&self.inputs) } else { 0 };
+                let run = writer.finish(garbage)?.map(Arc::new);
                 return Ok(ControlFlow::Break(Rewrite { buffers: Vec::new(), runs: self.inputs, run }));
             };
+
             let (key, value) = &row;
             bytes += key.len() + value.as_ref().map_or(0, |value| value.len());
             if value.is_some() || self.keeps_deletions {

@@ -116,6 +116,7 @@ impl Wal {
     ) -> Result<(Arc<OpenLog>, Writer, Recovered), OpenError> {
         config.check()?;
         let start = tiebeam_world::now();
+
         create_dir(&*disk, &config.dir)?;
         let directory_lock = disk.lock(&config.dir.join(LOCK_FILE)).map_err(|source| match source.kind() {
             io::ErrorKind::WouldBlock => OpenError::Locked { dir: config.dir.clone() },

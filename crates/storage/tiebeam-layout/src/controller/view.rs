@@ -194,24 +194,25 @@ pub(super) fn lacks_cores(survey: &Survey, node: NodeId) -> Option<String> {
     let layout = &survey.layout;
     let others: Vec<NodeId> =
         layout.cores.difference(&layout.placement.draining).copied().filter(|n| *n != node).collect();
+
     survey.groups.values().filter(|group| group.nodes.contains(&node)).find_map(|GroupFacts { spec, .. }| {
-        let count = spec
-            .allowed
-            .as_ref()
-            .map_or(others.len(), |allowed| others.iter().filter(|other| allowed.contains(other)).count());
+        let is_allowed = |core: &&NodeId| spec.allowed.as_ref().is_none_or(|allowed| allowed.contains(*core));
+        let count = others.iter().filter(is_allowed).count();
         let wanted = spec.replicas.min(layout.cores.len());
-        (count < wanted).then(|| {
-            let hint = match (&spec.topic, &spec.allowed) {
-                (Some(_), Some(_)) => "give another core the topic's directory".to_owned(),
-                (Some(topic), None) => format!("add a core, or lower them by `tiebeam topic alter {topic} --replicas`"),
-                (None, _) => "add a core first, or only move its leaders by `tiebeam cluster step-down`".to_owned(),
-            };
-            let id = node.0;
-            let name = spec.name();
-            format!(
-                "node {id} can't be emptied: {name} has {wanted} replicas, and {count} cores are left; hint: {hint}"
-            )
-        })
+        if count >= wanted {
+            return None;
+        }
+
+        let hint = match (&spec.topic, &spec.allowed) {
+            (Some(_), Some(_)) => "give another core the topic's directory".to_owned(),
+            (Some(topic), None) => format!("add a core, or lower them by `tiebeam topic alter {topic} --replicas`"),
+            (None, _) => "add a core first, or only move its leaders by `tiebeam cluster step-down`".to_owned(),
+        };
+        let id = node.0;
+        let name = spec.name();
+        Some(format!(
+            "node {id} can't be emptied: {name} has {wanted} replicas, and {count} cores are left; hint: {hint}"
+        ))
     })
 }
 

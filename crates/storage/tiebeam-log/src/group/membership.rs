@@ -145,6 +145,7 @@ impl Replica {
     /// Makes this replica a voter if it isn't one yet. `has_led` means that it was the leader when the node stopped.
     pub(super) async fn join_group(self: Arc<Self>, has_led: bool) {
         self.until_admitted().await;
+
         let is_outdated = self.is_outdated().await;
         let old_membership = is_outdated.then(|| *self.membership().log_id());
         if !is_outdated {

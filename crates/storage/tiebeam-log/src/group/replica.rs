@@ -370,6 +370,7 @@ impl Replica {
             if tiebeam_world::mutation("read-without-majority") {
                 return Ok(());
             }
+
             match tiebeam_world::timeout(LINEARIZE_TIMEOUT, self.confirm_leadership(policy)).await {
                 Ok(confirmed) => confirmed,
                 Err(_) => {
@@ -523,6 +524,7 @@ impl Replica {
             if *old == now {
                 return false;
             }
+
             self.log_leadership(&now);
             if let Some(leader) = now.leader {
                 self.record_leader(leader);

@@ -40,7 +40,7 @@ pub enum OpenError {
         path.display()
     )]
     Corrupt {
-        /// The damaged segment.
+        /// The segment in which the damage was noticed, or their directory if there is none.
         path: PathBuf,
         /// The offset in the file, in bytes.
         offset: u64,
