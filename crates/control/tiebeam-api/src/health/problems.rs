@@ -119,10 +119,10 @@ fn of_node(member: &MemberView) -> Vec<HealthProblem> {
                 _ => (ProblemKind::ResourceLow, "give it more, or move work to other nodes"),
             };
             let object = format!("{name}/{resource}");
-            if refuses_work {
-                add(ProblemKind::Overloaded, &object, format!("{name} refuses new work: {what}"), hint)
+            if *refuses_work {
+                add(ProblemKind::Overloaded, &object, format!("{name} refuses new work: {what}"), hint);
             } else {
-                add(kind, &object, format!("{name} is low on resources: {what}"), hint)
+                add(kind, &object, format!("{name} is low on resources: {what}"), hint);
             }
         }
     } else if member.role == "core" {
