@@ -134,12 +134,14 @@ impl Engines {
                 tracing::debug!(partition, term = term.0, "this node leads a partition of durable actors");
                 let _led = Led::new(&shared, partition, &group);
                 tokio::select! {
-                () = group.deposed(term) => {
+                    () = group.deposed(term) => {
                         tracing::debug!(partition, "leadership is lost, stopping durable actors");
                     }
-                reason = Engine::run(&shared, partition, &replica, term) => {
-                    tracing::debug!(partition, %reason, "engine of durable actors begins again");
-                    tiebeam_world::sleep(PAUSE).await; } }
+                    reason = Engine::run(&shared, partition, &replica, term) => {
+                        tracing::debug!(partition, %reason, "engine of durable actors begins again");
+                        tiebeam_world::sleep(PAUSE).await;
+                    }
+                }
             }
         };
         Box::pin(lead.instrument(span))

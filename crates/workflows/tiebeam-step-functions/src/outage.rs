@@ -35,14 +35,14 @@ pub(crate) async fn or_unknown<T>(
     wait: impl Future<Output = Result<T, Fault>>,
 ) -> Result<T, Fault> {
     tokio::select! {
-            biased;
-            result = wait => result,
-            outage = availability.until_unable_for(EXECUTION_GRACE) => {
-                tracing::debug!(arn, %outage, "giving up the wait for an execution during an outage");
-    let message = format!("{outage}; {arn} continues, so ask another node with DescribeExecution");
-                Err(Fault::new("ExecutionOutcomeUnknown", message))
-            }
+        biased;
+        result = wait => result,
+        outage = availability.until_unable_for(EXECUTION_GRACE) => {
+            tracing::debug!(arn, %outage, "giving up the wait for an execution during an outage");
+            let message = format!("{outage}; {arn} continues, so ask another node with DescribeExecution");
+            Err(Fault::new("ExecutionOutcomeUnknown", message))
         }
+    }
 }
 
 #[cfg(test)]

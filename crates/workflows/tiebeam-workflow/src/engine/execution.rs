@@ -107,7 +107,8 @@ struct Runner {
     /// Lets other instances run in place of this one while it only waits for them.
     waiting: WaitingParents,
     waiting_guard: Option<WaitingParentGuard>,
-    outcomes: (mpsc::Sender<TaskOutcome>, mpsc::Receiver<TaskOutcome>),
+    outcome_sender: mpsc::Sender<TaskOutcome>,
+    outcomes: mpsc::Receiver<TaskOutcome>,
     /// The outcomes that have arrived, and wait for the next record or for the writer of a map.
     held_outcomes: VecDeque<TaskOutcome>,
 }
@@ -207,6 +208,7 @@ impl Runner {
             }
         };
 
+        let (outcome_sender, outcomes) = mpsc::channel(OUTCOMES_MAX);
         let mut runner = Self {
             id,
             definition: load.start.definition.clone(),
@@ -237,7 +239,8 @@ impl Runner {
             succeeded_once: Vec::new(),
             waiting,
             waiting_guard: None,
-            outcomes: mpsc::channel(OUTCOMES_MAX),
+            outcome_sender,
+            outcomes,
             held_outcomes: VecDeque::new(),
         };
 
@@ -578,7 +581,7 @@ impl Runner {
 
         let (outcome, is_due) = tokio::select! {
             () = std::future::ready(()), if has_held_outcomes => (None, false),
-            outcome = self.outcomes.1.recv() => (outcome, false),
+            outcome = self.outcomes.recv() => (outcome, false),
             () = due => (None, true),
             Ok(()) = self.inbox.changed() => (None, false),
         };
@@ -587,7 +590,7 @@ impl Runner {
         }
 
         self.held_outcomes.extend(outcome);
-        while let Ok(outcome) = self.outcomes.1.try_recv() {
+        while let Ok(outcome) = self.outcomes.try_recv() {
             self.held_outcomes.push_back(outcome);
         }
 

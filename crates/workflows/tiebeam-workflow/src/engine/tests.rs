@@ -315,7 +315,6 @@ async fn instances_run_in_start_order_up_to_the_concurrency_limit() {
     let peak = Arc::new(AtomicUsize::new(0));
     let order = Arc::new(Mutex::new(vec![]));
     let code = {
-        let now = now;
         let peak = peak.clone();
         let order = order.clone();
         registry(move |wf| {

@@ -104,7 +104,7 @@ impl Runner {
     }
 
     fn start(&self, request: &TaskRequest) -> RunningTask {
-        let outcomes = self.outcomes.0.clone();
+        let outcomes = self.outcome_sender.clone();
         let id = request.id;
         let child = Child::of(request);
         let waits_for = child.as_ref().and_then(|child| child.as_ref().ok()).filter(|child| child.is_awaited());

@@ -119,9 +119,10 @@ proptest! {
                 _ if memory.status(&id) == Some(Status::Failed) => continue,
                 _ => Command::Forget { ids: vec![id.clone()] },
             };
-            let reply = match at >= upgrade && !stored.is_stored() {
-                true => operate(&mut stored, &[Operation::Command(command.clone())]).remove(0),
-                false => stored.execute(command.clone()),
+            let reply = if at >= upgrade && !stored.is_stored() {
+                operate(&mut stored, &[Operation::Command(command.clone())]).remove(0)
+            } else {
+                stored.execute(command.clone())
             };
             prop_assert_eq!(reply, memory.execute(command));
             if stored.is_stored() && at % 3 == 0 {
