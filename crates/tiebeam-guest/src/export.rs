@@ -49,7 +49,7 @@ struct PlainCode {
     note = "it needs `#[tiebeam::actor]` or `#[tiebeam::durable]`, and `Serialize` and `Deserialize`; so do the arguments of `init`"
 )]
 pub trait Exported<Sort> {
-    /// Its code.
+    /// The entry by which the module describes and runs this actor.
     const CODE: Code;
 }
 

@@ -61,8 +61,12 @@ impl StateMachine for Line {
             (State::Dialling, event @ Event::Message(Message::Transmit(_), _)) => {
                 Transition::keep_state().postpone(event)
             }
+
+            // Dialling ends with an answer, or with the timeout.
             (State::Dialling, Event::Message(Message::Answered, _)) => Transition::next_state(State::Up),
             (State::Dialling, Event::Timeout(Timeout::State)) => Transition::next_state(State::Backoff),
+
+            // A message is sent at once while the line is up, and refused while it backs off.
             (State::Up, Event::Message(Message::Transmit(text), reply_to)) => {
                 self.sent += 1;
                 Transition::keep_state().reply(reply_to, Ok(format!("{text} ({})", self.sent)))
@@ -71,6 +75,8 @@ impl StateMachine for Line {
                 Transition::keep_state().reply(reply_to, Err("nobody answers"))
             }
             (State::Backoff, Event::Timeout(Timeout::State)) => Transition::next_state(State::Down),
+
+            // Other events change nothing.
             (_, Event::Message(Message::Answered, _) | Event::Timeout(_) | Event::Internal(_) | Event::Info(_)) => {
                 Transition::keep_state()
             }

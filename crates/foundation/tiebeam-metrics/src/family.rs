@@ -85,7 +85,7 @@ pub fn quantile(bounds: &[f64], counts: &[f64], share: f64) -> Option<f64> {
         if *count > 0.0 && rank <= *count {
             return Some(lower + (upper - lower) * rank / count);
         }
-        rank = rank - count;
+        rank -= count;
         lower = *upper;
     }
     (total > 0.0).then_some(lower)

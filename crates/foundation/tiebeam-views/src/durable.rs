@@ -155,10 +155,10 @@ impl Overview {
         for mut new in other.kinds {
             if let Ok(index) = self.kinds.binary_search_by(|known| known.kind.cmp(&new.kind)) {
                 let old = self.kinds.remove(index);
-                new.actors = new.actors + old.actors;
-                new.messages = new.messages + old.messages;
-                new.timers = new.timers + old.timers;
-                new.dead_letters = new.dead_letters + old.dead_letters;
+                new.actors += old.actors;
+                new.messages += old.messages;
+                new.timers += old.timers;
+                new.dead_letters += old.dead_letters;
                 new.nodes.extend(old.nodes);
             }
             new.nodes.sort_unstable();
@@ -169,7 +169,7 @@ impl Overview {
         for mut new in other.outboxes {
             if let Ok(index) = self.outboxes.binary_search_by(|known| known.to.cmp(&new.to)) {
                 let old = self.outboxes.remove(index);
-                new.waiting = new.waiting + old.waiting;
+                new.waiting += old.waiting;
                 new.problem = new.problem.or(old.problem);
             }
             self.outboxes.insert(self.outboxes.partition_point(|known| known.to < new.to), new);

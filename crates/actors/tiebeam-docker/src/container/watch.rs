@@ -59,6 +59,7 @@ impl Watch {
     async fn state(&mut self) -> Option<ContainerState> {
         let container = &self.handle.0.name;
         let mut has_failed = false;
+
         loop {
             match self.handle.0.engine.inspect(&self.id).await {
                 Ok(found) => {
@@ -73,6 +74,7 @@ impl Watch {
                 }
                 Err(error) => tracing::debug!(container, %error, "still can't read the state of a container"),
             }
+
             sleep(RETRY_PAUSE).await;
         }
     }

@@ -228,9 +228,11 @@ where
                 return Ok(());
             }
         };
+
         if added.is_err() {
             self.state.late += 1;
         }
+
         if time > self.state.latest_ms {
             self.state.latest_ms = time;
             self.close_until(self.watermark(), emit);
@@ -304,7 +306,7 @@ where
             self.state.counted.entry(key.clone()).or_insert_with(|| (time, time, 0, (self.init)()));
         (self.f)(value, event);
         *end = time;
-        *events = *events + 1;
+        *events += 1;
         if *events < limit {
             return None;
         }

@@ -41,7 +41,7 @@ impl PeakMeter {
     #[fold]
     fn add(&mut self, reading: u64) {
         self.peak = self.peak.max(reading);
-        self.count = self.count + 1;
+        self.count += 1;
     }
 }
 

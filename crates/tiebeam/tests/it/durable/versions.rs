@@ -20,7 +20,7 @@ impl Old {
     #[call]
     fn visit(&mut self, tx: &Tx<Self>) -> u64 {
         self.name = tx.key().to_owned();
-        self.visits = self.visits + 1;
+        self.visits += 1;
         self.visits
     }
 }
