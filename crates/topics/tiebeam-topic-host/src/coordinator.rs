@@ -290,6 +290,7 @@ impl<'a> Share<'a> {
     /// Handles the result of a request for a lock. Returns `false` if the assignment must be computed again.
     async fn on_lock_result(&mut self, partition: u32, locked: Result<HeldLock, KvError>) -> Result<bool, Ended> {
         self.awaited.remove(&partition);
+
         match locked {
             Ok(lock) if self.wanted.contains(&partition) => {
                 self.held.insert(partition, Held::Assigned(lock));

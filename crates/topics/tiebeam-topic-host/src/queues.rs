@@ -77,7 +77,7 @@ fn led_queues(node: &NodeTopics) -> Vec<(HostedPartition, String, QueueSummary)>
     let me = node.cluster.node();
     let now_ms = node.cluster.clock().now_ms();
     let mut found = Vec::new();
-    for partition in node.consumers.partitions().into_iter().filter(|of| of.group.leader() == Some(me)) {
+    for partition in node.consumers.partitions().into_iter().filter(|hosted| hosted.group.leader() == Some(me)) {
         let queues = partition.group.read(|state| state.queues(now_ms));
         if !queues.is_empty() && partition.group.read(|state| state.settings().get().restore.is_none()) {
             found.extend(queues.into_iter().map(|(name, queue)| (partition.clone(), name, queue)));

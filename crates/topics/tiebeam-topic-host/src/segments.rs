@@ -233,6 +233,7 @@ pub(crate) fn is_damaged(partition: &Partition) -> bool {
 /// records. Never returns.
 pub(crate) async fn verify(replicas: FetchServer) {
     tiebeam_world::sleep(VERIFY_FIRST_AFTER).await;
+
     loop {
         for group in replicas.groups() {
             let Some((segments, moved)) = group.read(Partition::segments) else { continue };
@@ -253,6 +254,7 @@ pub(crate) async fn verify(replicas: FetchServer) {
                 }
             }
         }
+
         tiebeam_world::sleep(VERIFY_AGAIN_AFTER).await;
     }
 }

@@ -531,6 +531,7 @@ impl StateMachine for Partition {
             Ok(Query::Consumer { consumer }) => {
                 command::encode(&QueryReply::Consumer(self.consumer(&consumer).cloned()))
             }
+
             // The other queries have their own encodings. An unknown one gets an empty reply.
             Err(_) => self
                 .answer_export(request)

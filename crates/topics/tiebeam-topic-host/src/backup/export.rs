@@ -69,14 +69,14 @@ struct State {
     deferred: Option<BTreeMap<String, Bytes>>,
 }
 
-/// A partition of a topic.
+/// A partition that the backup saves, with its topic as the catalog had it.
 #[derive(Clone, Copy)]
-struct At<'a> {
+struct ExportedPartition<'a> {
     topic: &'a TopicEntry,
     number: usize,
 }
 
-impl<'a> At<'a> {
+impl<'a> ExportedPartition<'a> {
     fn all(topic: &'a TopicEntry) -> impl Iterator<Item = Self> {
         (0..topic.meta.partitions.len()).map(move |number| Self { topic, number })
     }
@@ -128,9 +128,17 @@ impl<'a> Export<'a> {
     /// consumer has yet to read.
     pub(super) async fn consumers(&self) -> Result<BTreeMap<GroupId, Offset>, BackupError> {
         self.to.report("offsets of groups".to_owned());
-        let durable = self.topics.iter().filter(|of| !has_queues(of)).flat_map(At::all).filter(|at| at.is_durable());
-        run_all(durable.map(|at| self.unless_deleted(at, self.consumers_of(at).boxed())).collect(), QUERIES_MAX)
-            .await?;
+        let durable = self
+            .topics
+            .iter()
+            .filter(|topic| !has_queues(topic))
+            .flat_map(ExportedPartition::all)
+            .filter(|exported| exported.is_durable());
+        run_all(
+            durable.map(|exported| self.unless_deleted(exported, self.consumers_of(exported).boxed())).collect(),
+            QUERIES_MAX,
+        )
+        .await?;
         let keys = Keys::Prefix(OFFSET_METADATA_PREFIX.to_owned());
         let mut after = String::new();
         for number in 0_u64.. {
@@ -147,42 +155,47 @@ impl<'a> Export<'a> {
     /// Fails if the copy of a partition begins after its offset in `unread`.
     pub(super) fn require_records(&self, unread: &BTreeMap<GroupId, Offset>) -> Result<(), BackupError> {
         let state = lock(&self.state);
-        for at in self.partitions() {
-            let Some(contents) = state.contents.get(&at.meta().group) else { continue };
-            if unread.get(&at.meta().group).is_some_and(|first| *first < contents.start) {
-                return Err(at.deleted_before(contents.start));
+        for exported in self.partitions() {
+            let Some(contents) = state.contents.get(&exported.meta().group) else { continue };
+            if unread.get(&exported.meta().group).is_some_and(|first| *first < contents.start) {
+                return Err(exported.deleted_before(contents.start));
             }
         }
         Ok(())
     }
 
     /// Notes the lowest of the `offsets` of consumers, but for those that the start of the partition has passed already.
-    async fn note_unread(&self, at: At<'_>, offsets: &BTreeSet<Offset>) -> Result<(), BackupError> {
-        let start = self.node.topics().contents(at.meta()).await.map_err(BackupError::Failed)?.start;
+    async fn note_unread(
+        &self,
+        exported: ExportedPartition<'_>,
+        offsets: &BTreeSet<Offset>,
+    ) -> Result<(), BackupError> {
+        let start = self.node.topics().contents(exported.meta()).await.map_err(BackupError::Failed)?.start;
         if let Some(first) = offsets.range(start..).next() {
             let mut state = lock(&self.state);
-            let unread = state.unread.entry(at.meta().group).or_insert(*first);
+            let unread = state.unread.entry(exported.meta().group).or_insert(*first);
             *unread = (*unread).min(*first);
         }
         Ok(())
     }
 
-    async fn consumers_of(&self, at: At<'_>) -> Result<(), BackupError> {
-        let prefix = format::consumers_prefix(at.meta().group);
+    async fn consumers_of(&self, exported: ExportedPartition<'_>) -> Result<(), BackupError> {
+        let prefix = format::consumers_prefix(exported.meta().group);
         let mut after = String::new();
         for number in 0_u64.. {
-            let page = self.node.topics().export_consumers(at.meta(), after).await.map_err(BackupError::Failed)?;
+            let page =
+                self.node.topics().export_consumers(exported.meta(), after).await.map_err(BackupError::Failed)?;
             let Some((last, _)) = page.last() else { break };
             after = last.clone();
             let offsets: BTreeSet<Offset> = page.iter().map(|(_, consumer)| consumer.offset).collect();
-            self.note_unread(at, &offsets).await?;
+            self.note_unread(exported, &offsets).await?;
             self.to.put(format!("{prefix}{number:04}"), format::encode(&page)).await?;
         }
 
-        let prefix = format::queues_prefix(at.meta().group);
+        let prefix = format::queues_prefix(exported.meta().group);
         let mut after = String::new();
         for number in 0_u64.. {
-            let queue = self.node.topics().export_queue(at.meta(), after).await.map_err(BackupError::Failed)?;
+            let queue = self.node.topics().export_queue(exported.meta(), after).await.map_err(BackupError::Failed)?;
             let Some(queue) = queue else { break };
             self.to.put(format!("{prefix}{number:04}"), format::encode(&queue)).await?;
             (after, _) = queue;
@@ -192,7 +205,7 @@ impl<'a> Export<'a> {
 
     /// Writes the records, producers and settings of all topics.
     pub(super) async fn topics(&mut self) -> Result<(), BackupError> {
-        let queues: Vec<&TopicEntry> = self.topics.iter().filter(|of| has_queues(of)).collect();
+        let queues: Vec<&TopicEntry> = self.topics.iter().filter(|topic| has_queues(topic)).collect();
         run_all(queues.into_iter().map(|topic| self.copy_queues(topic).boxed()).collect(), COPIES_MAX).await?;
         self.to.report("ends of partitions".to_owned());
         if self.has_transactions().await? {
@@ -207,9 +220,10 @@ impl<'a> Export<'a> {
 
     /// Returns all partitions but the queues of delayed records. Those with a limit of size come first, since they lose
     /// records if a disk fills.
-    fn partitions(&self) -> Vec<At<'_>> {
-        let mut all: Vec<At<'_>> = self.topics.iter().filter(|of| !has_queues(of)).flat_map(At::all).collect();
-        all.sort_by_key(|at| at.topic.settings.retention.max_bytes.is_none());
+    fn partitions(&self) -> Vec<ExportedPartition<'_>> {
+        let mut all: Vec<ExportedPartition<'_>> =
+            self.topics.iter().filter(|topic| !has_queues(topic)).flat_map(ExportedPartition::all).collect();
+        all.sort_by_key(|exported| exported.topic.settings.retention.max_bytes.is_none());
         all
     }
 
@@ -217,36 +231,41 @@ impl<'a> Export<'a> {
     /// sources of flows wait until their targets are complete.
     async fn copy_by_levels(&self) -> Result<(), BackupError> {
         let partitions = self.partitions();
-        run_all(partitions.iter().map(|at| self.first_look(*at)).collect(), QUERIES_MAX).await?;
+        run_all(partitions.iter().map(|exported| self.first_look(*exported)).collect(), QUERIES_MAX).await?;
         let levels = self.levels();
         for level in 0..=levels.values().copied().max().unwrap_or(0) {
-            let is_due =
-                |at: &&At<'_>| at.is_durable() && levels.get(&at.topic.meta.name).copied().unwrap_or(0) == level;
+            let is_due = |exported: &&ExportedPartition<'_>| {
+                exported.is_durable() && levels.get(&exported.topic.meta.name).copied().unwrap_or(0) == level
+            };
             let due = || partitions.iter().filter(is_due).copied();
             if level > 0 {
-                run_all(due().map(|at| self.later_look(at)).collect(), QUERIES_MAX).await?;
+                run_all(due().map(|exported| self.later_look(exported)).collect(), QUERIES_MAX).await?;
             }
             self.require_no_transactions().await?;
             lock(&self.state).has_followed = false;
-            run_all(due().map(|at| self.unless_deleted(at, self.copy(at).boxed())).collect(), COPIES_MAX).await?;
+            run_all(
+                due().map(|exported| self.unless_deleted(exported, self.copy(exported).boxed())).collect(),
+                COPIES_MAX,
+            )
+            .await?;
         }
         let has_followed = lock(&self.state).has_followed;
         if has_followed { self.require_no_transactions().await } else { Ok(()) }
     }
 
-    fn later_look<'b>(&'b self, at: At<'b>) -> Job<'b> {
-        self.unless_deleted(at, self.look(at, Flows::Known).map(|seen| seen.map(drop)).boxed())
+    fn later_look<'b>(&'b self, exported: ExportedPartition<'b>) -> Job<'b> {
+        self.unless_deleted(exported, self.look(exported, Flows::Known).map(|seen| seen.map(drop)).boxed())
     }
 
-    fn first_look<'b>(&'b self, at: At<'b>) -> Job<'b> {
-        let look = self.unless_deleted(at, self.look(at, Flows::Any).map(|seen| seen.map(drop)).boxed());
+    fn first_look<'b>(&'b self, exported: ExportedPartition<'b>) -> Job<'b> {
+        let look = self.unless_deleted(exported, self.look(exported, Flows::Any).map(|seen| seen.map(drop)).boxed());
         // A topic in memory is only asked for the flows that write to it, and may have lost its partitions.
-        look.map(move |result| if at.is_durable() { result } else { Ok(()) }).boxed()
+        look.map(move |result| if exported.is_durable() { result } else { Ok(()) }).boxed()
     }
 
     /// Notes the range of a partition's records and the checkpoints of flows, and writes the producers that belong to it.
-    async fn look(&self, at: At<'_>, flows: Flows) -> Result<Contents, BackupError> {
-        let (mut contents, mut checkpoints) = self.contents_with_checkpoints(at).await?;
+    async fn look(&self, exported: ExportedPartition<'_>, flows: Flows) -> Result<Contents, BackupError> {
+        let (mut contents, mut checkpoints) = self.contents_with_checkpoints(exported).await?;
 
         let mut saved = Vec::new();
         let mut producers = Vec::new();
@@ -254,7 +273,7 @@ impl<'a> Export<'a> {
             let producer = self.producer(name.clone());
             if let SavedProducer::Flow { flow, source } = &producer {
                 let mut state = lock(&self.state);
-                let output = (flow.clone(), at.topic.meta.name.clone());
+                let output = (flow.clone(), exported.topic.meta.name.clone());
                 let known = state.flows.entry(*source).or_default();
                 if flows == Flows::Known && !known.contains(&output) {
                     continue;
@@ -267,11 +286,11 @@ impl<'a> Export<'a> {
             producers.push((producer, appended));
         }
 
-        if at.is_durable() {
-            lock(&self.state).contents.insert(at.meta().group, contents.clone());
-            lock(&self.state).checkpoints.insert(at.meta().group, saved);
+        if exported.is_durable() {
+            lock(&self.state).contents.insert(exported.meta().group, contents.clone());
+            lock(&self.state).checkpoints.insert(exported.meta().group, saved);
             if !producers.is_empty() {
-                self.put(format::producers_name(at.meta().group), format::encode(&producers)).await?;
+                self.put(format::producers_name(exported.meta().group), format::encode(&producers)).await?;
             }
         }
         Ok(contents)
@@ -283,7 +302,7 @@ impl<'a> Export<'a> {
             Some(group) => group.parse().ok().map(GroupId),
             None => {
                 let (topic, number) = source.rsplit_once('-')?;
-                let found = self.topics.binary_search_by(|of| of.meta.name.as_str().cmp(topic)).ok()?;
+                let found = self.topics.binary_search_by(|entry| entry.meta.name.as_str().cmp(topic)).ok()?;
                 Some(self.topics[found].meta.partitions.get(number.parse::<usize>().ok()?)?.group)
             }
         };
@@ -301,9 +320,10 @@ impl<'a> Export<'a> {
         let mut levels = BTreeMap::<String, usize>::new();
         for _ in 0..CHAIN_MAX {
             let before = levels.clone();
-            for at in self.topics.iter().flat_map(At::all) {
-                for (flow, target) in state.flows.get(&at.meta().group).into_iter().flatten() {
-                    for topic in [at.topic.meta.name.clone(), dead_letter_topic(&at.topic.meta.name, flow)] {
+            for exported in self.topics.iter().flat_map(ExportedPartition::all) {
+                for (flow, target) in state.flows.get(&exported.meta().group).into_iter().flatten() {
+                    for topic in [exported.topic.meta.name.clone(), dead_letter_topic(&exported.topic.meta.name, flow)]
+                    {
                         let level = levels.entry(topic).or_default();
                         *level = (*level).max(before.get(target).unwrap_or(&0) + 1);
                     }
@@ -317,12 +337,12 @@ impl<'a> Export<'a> {
     }
 
     /// Copies the records up to the end that was seen last. If some are gone, what replaces them may lie beyond it.
-    async fn copy(&self, at: At<'_>) -> Result<(), BackupError> {
-        let group = at.meta().group;
+    async fn copy(&self, exported: ExportedPartition<'_>) -> Result<(), BackupError> {
+        let group = exported.meta().group;
         let Some(mut contents) = lock(&self.state).contents.get(&group).cloned() else { return Ok(()) };
-        self.to.report(format!("topic {}", at.topic.meta.name));
+        self.to.report(format!("topic {}", exported.topic.meta.name));
 
-        let mut copy = RecordCopy::begin(self.node.topics(), at.meta(), &contents, self.to).await;
+        let mut copy = RecordCopy::begin(self.node.topics(), exported.meta(), &contents, self.to).await;
         for round in 1.. {
             match copy.copy_to(&contents).await? {
                 Missed::Nothing => break,
@@ -331,7 +351,7 @@ impl<'a> Export<'a> {
                     let reason = "records are compacted faster than they are read; hint: set min.compaction.lag.ms";
                     return Err(BackupError::Failed(reason.to_owned()));
                 }
-                Missed::Deleted | Missed::Compacted => contents = self.look(at, Flows::Known).await?,
+                Missed::Deleted | Missed::Compacted => contents = self.look(exported, Flows::Known).await?,
             }
             lock(&self.state).has_followed = true;
             copy.start = copy.start.max(contents.start);
@@ -372,9 +392,9 @@ impl<'a> Export<'a> {
     }
 
     /// Runs `job`, and leaves the topic out of the backup if it is deleted meanwhile.
-    fn unless_deleted<'b>(&'b self, at: At<'b>, job: Job<'b>) -> Job<'b> {
+    fn unless_deleted<'b>(&'b self, exported: ExportedPartition<'b>, job: Job<'b>) -> Job<'b> {
         Box::pin(async move {
-            let name = &at.topic.meta.name;
+            let name = &exported.topic.meta.name;
             if lock(&self.state).deleted.contains(name) {
                 return Ok(());
             }
@@ -382,8 +402,8 @@ impl<'a> Export<'a> {
             let deletion = async {
                 loop {
                     tiebeam_world::sleep(DELETION_INTERVAL).await;
-                    self.to.report(format!("waiting for partition {} of topic {name}", at.number));
-                    if self.is_deleted(at).await {
+                    self.to.report(format!("waiting for partition {} of topic {name}", exported.number));
+                    if self.is_deleted(exported).await {
                         return;
                     }
                 }
@@ -391,11 +411,11 @@ impl<'a> Export<'a> {
 
             match select(job, pin!(deletion)).await {
                 Either::Left((Ok(()), _)) => return Ok(()),
-                Either::Left((Err(error), _)) if !self.is_deleted(at).await => {
+                Either::Left((Err(error), _)) if !self.is_deleted(exported).await => {
                     if matches!(error, BackupError::Outdated(_)) {
                         return Err(error);
                     }
-                    return Err(BackupError::Failed(format!("partition {} of topic {name}: {error}", at.number)));
+                    return Err(BackupError::Failed(format!("partition {} of topic {name}: {error}", exported.number)));
                 }
                 _ => lock(&self.state).deleted.insert(name.clone()),
             };
@@ -403,11 +423,12 @@ impl<'a> Export<'a> {
         })
     }
 
-    async fn is_deleted(&self, at: At<'_>) -> bool {
-        let has_partition = |now: &TopicEntry| now.meta.partitions.iter().any(|of| of.group == at.meta().group);
+    async fn is_deleted(&self, exported: ExportedPartition<'_>) -> bool {
+        let has_partition =
+            |now: &TopicEntry| now.meta.partitions.iter().any(|partition| partition.group == exported.meta().group);
         self.node
             .catalog()
-            .stored(&at.topic.meta.name)
+            .stored(&exported.topic.meta.name)
             .await
             .is_ok_and(|now| !now.is_some_and(|now| has_partition(&now)))
     }

@@ -70,7 +70,8 @@ impl<'a> RecordCopy<'a> {
         let group = partition.group;
         let &Contents { start, end, compacted_to, .. } = contents;
         let previous = to.previous(&RecordsName::prefix(group)).into_iter();
-        let mut old: Vec<_> = previous.filter_map(|of| Some((RecordsName::parse(&of.name)?, of.bytes))).collect();
+        let mut old: Vec<_> =
+            previous.filter_map(|piece| Some((RecordsName::parse(&piece.name)?, piece.bytes))).collect();
         old.retain(|(name, _)| name.to > start);
         let old_ends = old.iter().map(|(name, _)| name.to).collect();
 
@@ -91,7 +92,7 @@ impl<'a> RecordCopy<'a> {
         let mut records = 0;
         for (name, _) in old.into_iter().take_while(|(name, _)| to.keep(&name.to_string())) {
             from = name.to;
-            records = records + name.records.min(name.to.since(start));
+            records += name.records.min(name.to.since(start));
         }
         let name = RecordsName { group, from, to: from, records: 0, compacted_to, last: (from, 0) };
         let reader = topics.reader(partition, FETCH_BYTES_MAX as u32);

@@ -51,7 +51,8 @@ impl<'a> Import<'a> {
         from: &'a dyn BackupReader,
         restore: &'a Restore,
     ) -> Result<Self, BackupError> {
-        let saved: Vec<String> = from.list(TOPICS).into_iter().map(|of| of.name[TOPICS.len()..].to_owned()).collect();
+        let saved: Vec<String> =
+            from.list(TOPICS).into_iter().map(|piece| piece.name[TOPICS.len()..].to_owned()).collect();
         let names = match &restore.scope {
             RestoreScope::Everything => saved.into_iter().map(|name| (name.clone(), name)).collect(),
             RestoreScope::Topic { name, target } => names_for_one(&saved, name, target)?,
@@ -259,7 +260,7 @@ impl<'a> Import<'a> {
 /// Returns the names in the backup and the new ones, for one topic and its delayed records.
 fn names_for_one(saved: &[String], name: &str, target: &str) -> Result<Vec<(String, String)>, BackupError> {
     if let Some(internal) =
-        [name, target].into_iter().find(|of| *of == InternalTopic::TRANSACTIONS || target_of(of).is_some())
+        [name, target].into_iter().find(|topic| *topic == InternalTopic::TRANSACTIONS || target_of(topic).is_some())
     {
         return Err(BackupError::Refused(format!(
             "topic {internal} is internal and can't be restored alone; hint: delayed records come with their topic"

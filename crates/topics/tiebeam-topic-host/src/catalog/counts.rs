@@ -31,7 +31,9 @@ impl ReplicaCounts {
     /// Returns the counts without the replicas of `partitions`.
     pub(super) fn without(&self, partitions: &[PartitionMeta]) -> BTreeMap<NodeId, usize> {
         let mut counts = self.of_cores.clone();
-        for node in partitions.iter().flat_map(|at| self.layout.replica_nodes(at.group, &at.replicas)) {
+        for node in
+            partitions.iter().flat_map(|partition| self.layout.replica_nodes(partition.group, &partition.replicas))
+        {
             counts.entry(node).and_modify(|count| *count = count.saturating_sub(1));
         }
         counts
@@ -42,7 +44,9 @@ impl ReplicaCounts {
     }
 
     fn count(&mut self, partitions: &[PartitionMeta]) {
-        for node in partitions.iter().flat_map(|at| self.layout.replica_nodes(at.group, &at.replicas)) {
+        for node in
+            partitions.iter().flat_map(|partition| self.layout.replica_nodes(partition.group, &partition.replicas))
+        {
             *self.of_cores.entry(node).or_default() += 1;
         }
     }

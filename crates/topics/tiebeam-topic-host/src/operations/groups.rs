@@ -136,6 +136,6 @@ fn view(group: GroupStatus) -> GroupView {
         end_offset: at.end.get(),
         lag: at.lag,
     });
-    let lag = group.partitions.values().map(|at| at.lag).sum();
+    let lag = group.partitions.values().map(|progress| progress.lag).sum();
     GroupView { partitions: partitions.collect(), topic: group.topic, group: group.group, members: group.members, lag }
 }

@@ -98,7 +98,10 @@ async fn publish(topics: Topics, _: Call, request: PublishRecords) -> Result<Vec
     let mut records = read_records(request.records.records)?;
     topics.encode_json(&request.topic, &mut records).await.map_err(publish_problem)?;
     let positions = topics.publish_all(&request.topic, records).await.map_err(publish_problem)?;
-    Ok(positions.into_iter().map(|at| RecordPosition { partition: at.partition, offset: at.offset.get() }).collect())
+    Ok(positions
+        .into_iter()
+        .map(|position| RecordPosition { partition: position.partition, offset: position.offset.get() })
+        .collect())
 }
 
 async fn publish_delayed(topics: Topics, _: Call, request: PublishDelayedRecords) -> Result<RecordCount, Problem> {

@@ -48,7 +48,8 @@ pub(super) async fn add(
 /// Refuses a record that can only go to offline partitions. It would wait for the timeout, and might be stored later.
 fn require_online(partitions: &[Partition<'_>], number: Option<u32>, record: &Record) -> Result<(), PageError> {
     let number = number.or_else(|| Some(partition_of(record.key.as_deref()?, partitions.len() as u32)));
-    if !select(partitions, number)?.iter().all(|of| of.health.is_some_and(GroupHealth::has_lost_majority)) {
+    if !select(partitions, number)?.iter().all(|partition| partition.health.is_some_and(GroupHealth::has_lost_majority))
+    {
         return Ok(());
     }
     let subject = number.map_or_else(|| "each partition".to_owned(), |number| format!("partition {number}"));

@@ -92,7 +92,8 @@ fn parse_start(text: &str) -> Result<Start, PageError> {
 /// since each read wakes a replica. Without `start`, each partition gives its share of `depth` last records.
 fn cursor(start: Option<&Start>, partitions: &[Partition<'_>], depth: usize) -> (Cursor, usize) {
     let is_named = |number: u32| !matches!(start, Some(Start::Cursor(cursor)) if !cursor.0.contains_key(&number));
-    let wanted: Vec<_> = partitions.iter().filter(|of| is_named(of.number) && !of.is_empty()).collect();
+    let wanted: Vec<_> =
+        partitions.iter().filter(|partition| is_named(partition.number) && !partition.is_empty()).collect();
     let share = (depth / wanted.len().max(1)).max(1) as u64;
     let offset = |partition: &Partition<'_>| match start {
         None => Offset::new(partition.status?.end_offset.saturating_sub(share)),
@@ -101,7 +102,10 @@ fn cursor(start: Option<&Start>, partitions: &[Partition<'_>], depth: usize) -> 
         Some(Start::Offset(offset)) => Some(*offset),
         Some(Start::Cursor(cursor)) => cursor.0.get(&partition.number).copied(),
     };
-    let offsets = wanted.iter().filter(|of| !of.is_offline()).filter_map(|of| Some((of.number, offset(of)?)));
+    let offsets = wanted
+        .iter()
+        .filter(|partition| !partition.is_offline())
+        .filter_map(|partition| Some((partition.number, offset(partition)?)));
     let cursor = Cursor(offsets.take(RECORDS_MAX).collect());
     let left_out = wanted.len() - cursor.0.len();
     (cursor, left_out)

@@ -102,7 +102,7 @@ impl Filter {
 
     fn matches(&self, record: &Record) -> bool {
         let contains =
-            |text: &str| contents(record).any(|of| String::from_utf8_lossy(of).to_lowercase().contains(text));
+            |text: &str| contents(record).any(|bytes| String::from_utf8_lossy(bytes).to_lowercase().contains(text));
         self.since_ms.is_none_or(|since| record.timestamp_ms >= since)
             && self.until_ms.is_none_or(|until| (0..until).contains(&record.timestamp_ms))
             && self.key.as_ref().is_none_or(|key| record.key.as_deref() == Some(key.as_bytes()))

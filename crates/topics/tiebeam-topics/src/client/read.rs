@@ -208,7 +208,8 @@ impl Topics {
         reader.records_wanted = records_max as u64;
         let batches = reader.fetch_next(offset, wait).await;
         let batches = batches.map_err(|error| unavailable(&topic.name, partition, error.to_string()))?;
-        let mut records = batches.iter().flat_map(RecordBatch::records).skip_while(|of| of.offset < offset).peekable();
+        let mut records =
+            batches.iter().flat_map(RecordBatch::records).skip_while(|record| record.offset < offset).peekable();
         let start = reader.trimmed().unwrap_or_default();
         let mut from = start.max(offset);
         if records.peek().is_none() {

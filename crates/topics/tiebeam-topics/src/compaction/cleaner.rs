@@ -166,7 +166,8 @@ async fn old_end(
     }
     let young_ms = now_ms.saturating_sub(lag_ms);
     // The indexes are exact only to a block, in which a slow topic has the records of days.
-    let mut next = group.read(|at| at.first_since(young_ms)).map_or(offsets.end, |near| near.max(offsets.start));
+    let mut next =
+        group.read(|partition| partition.first_since(young_ms)).map_or(offsets.end, |near| near.max(offsets.start));
     while next < offsets.end {
         let batches = read_batches(group, next, SEARCH_BYTES).await.map_err(io::Error::other)?;
         let mut records = batches.iter().flat_map(RecordBatch::records);

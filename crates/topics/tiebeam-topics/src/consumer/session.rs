@@ -57,7 +57,7 @@ pub enum ConsumerSessionError {
         #[source]
         source: FetchError,
     },
-    /// The processor failed.
+    /// The processor returned an error, so nothing was committed.
     #[error("consumer {consumer} of {partition} failed at offset {offset}")]
     Process {
         /// The name under which the consumer commits.

@@ -395,8 +395,8 @@ fn batches_needed(batches: &[EncodedBatch], offset: Offset, wanted: u64) -> usiz
 }
 
 fn next_replica(replicas: &[NodeId], node: NodeId) -> Option<NodeId> {
-    let at = replicas.iter().position(|r| *r == node).map_or(0, |at| at + 1);
-    replicas.get(at % replicas.len().max(1)).copied()
+    let next = replicas.iter().position(|replica| *replica == node).map_or(0, |current| current + 1);
+    replicas.get(next % replicas.len().max(1)).copied()
 }
 
 /// Splits the answer of `from` into batches, and checks that these begin at `offset` and have no gaps.

@@ -49,7 +49,8 @@ impl QueueWatch {
         };
         let mut found = look();
         if self.wait_ms > 0 && found.iter().all(|found| *found == Readiness::Idle) {
-            let mut changes: FuturesUnordered<_> = replicas.iter().flatten().map(|at| self.while_idle(at)).collect();
+            let mut changes: FuturesUnordered<_> =
+                replicas.iter().flatten().map(|replica| self.while_idle(replica)).collect();
             // The groups are examined again in both cases.
             let _ =
                 tiebeam_world::timeout(WAIT_MAX.min(Duration::from_millis(self.wait_ms.into())), changes.next()).await;

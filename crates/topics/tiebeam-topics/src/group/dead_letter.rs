@@ -90,8 +90,9 @@ pub(crate) async fn with_original_value(
     };
 
     let timestamp_ms = origin_timestamp_ms(&letter);
-    let is_original =
-        |record: &Record| record.offset == offset && timestamp_ms.is_none_or(|at| at == record.timestamp_ms);
+    let is_original = |record: &Record| {
+        record.offset == offset && timestamp_ms.is_none_or(|origin_ms| origin_ms == record.timestamp_ms)
+    };
     let Some((_, mut record)) = found.filter(|(_, record)| is_original(record)) else {
         let group = reader(&letter).unwrap_or_default();
         let noted = topics.note_skipped_letter(stored_in, group, letter.offset).await;

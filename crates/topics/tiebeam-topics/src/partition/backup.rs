@@ -26,6 +26,7 @@ impl Partition {
                 });
                 command::encode(&page.collect::<Vec<_>>())
             }
+
             ExportQuery::Contents => {
                 let start = self.start();
                 let end = self.end();

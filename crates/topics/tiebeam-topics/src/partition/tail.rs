@@ -37,7 +37,7 @@ impl Tail {
     pub(super) fn push(&mut self, location: BatchLocation, bytes: u64) {
         if location.base_offset >= self.end {
             self.batches.push_back((location, bytes));
-            self.bytes = self.bytes + bytes;
+            self.bytes += bytes;
             self.end = location.end();
             self.since.get_or_insert_with(tiebeam_world::now);
         }

@@ -158,7 +158,7 @@ pub(super) fn verify(files: &Files, segment: &Segment) -> io::Result<()> {
         let damaged = || io::Error::new(io::ErrorKind::InvalidData, format!("batch at offset {} is damaged", read.end));
         let batch = batch_after(&*file, read, segment.whole.bytes)?.ok_or_else(damaged)?;
         read.end = batch.end();
-        read.bytes = read.bytes + batch.bytes.len() as u64;
+        read.bytes += batch.bytes.len() as u64;
     }
     Ok(())
 }

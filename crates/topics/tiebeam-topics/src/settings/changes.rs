@@ -134,6 +134,7 @@ impl SettingChanges {
                         max_age_ms: added.max_age_ms.or(old.max_age_ms),
                         compact: added.compact || old.compact,
                     };
+
                     if *added != Retention::default() {
                         set_retention(new, &mut config)?;
                     }

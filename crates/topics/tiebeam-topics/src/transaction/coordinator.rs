@@ -166,10 +166,13 @@ impl Coordinator {
     /// [`TransactionError`].
     pub async fn end(&self, id: &str, producer: ProducerEpoch, outcome: Outcome) -> Result<(), TransactionError> {
         let mut number = None;
-        let decide = |entry: &mut Entry| match *number.get_or_insert(entry.number) == entry.number {
-            true => entry.decide(producer, outcome, self.broker, self.now_ms()),
-            // A repetition of this request has overtaken it, and the producer has begun its next transaction.
-            false => Err(TransactionError::WrongState),
+        let decide = |entry: &mut Entry| {
+            let first_seen = *number.get_or_insert(entry.number);
+            if first_seen != entry.number {
+                // A repetition of this request has overtaken it, and the producer has begun its next transaction.
+                return Err(TransactionError::WrongState);
+            }
+            entry.decide(producer, outcome, self.broker, self.now_ms())
         };
         let decided = self.change_known(id, decide).await?;
         if matches!(decided.entry.state, State::Open(_)) {

@@ -196,7 +196,7 @@ impl Entry {
         if matches!(self.state, State::Empty | State::Ended(_)) {
             let broker = broker.map(|broker| (broker, i64::MIN));
             self.state = State::Open(Scope { began_ms: now_ms, broker, ..Scope::default() });
-            self.number = self.number + 1;
+            self.number += 1;
         }
         let State::Open(scope) = &mut self.state else { return Ok(None) };
         scope.broker.take_if(|(known, _)| Some(*known) != broker);

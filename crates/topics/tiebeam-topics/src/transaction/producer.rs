@@ -308,7 +308,8 @@ impl Transaction<'_> {
 
     /// Tells the coordinator of the partitions that are new. Returns the transaction's number.
     async fn add_partitions(&mut self, members: &[Member]) -> Result<u64, TransactionError> {
-        if let Some(number) = self.number.filter(|_| members.iter().all(|of| self.partitions.contains(&of.meta.group)))
+        if let Some(number) =
+            self.number.filter(|_| members.iter().all(|member| self.partitions.contains(&member.meta.group)))
         {
             return Ok(number);
         }

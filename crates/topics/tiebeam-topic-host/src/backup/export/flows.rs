@@ -10,7 +10,7 @@ use tiebeam_subsystem::backup::BackupError;
 use tiebeam_topics::partition::Contents;
 use tiebeam_world::lock;
 
-use super::{At, Export};
+use super::{Export, ExportedPartition};
 use crate::backup::format::{self, FLOW_CHECKPOINTS, SavedProducer};
 use crate::pipelines::Checkpoint;
 
@@ -22,19 +22,22 @@ type Checkpoints = Vec<(String, Checkpoint)>;
 
 impl Export<'_> {
     /// Returns the contents of a partition, and the checkpoints that hold at its end.
-    pub(super) async fn contents_with_checkpoints(&self, at: At<'_>) -> Result<(Contents, Checkpoints), BackupError> {
+    pub(super) async fn contents_with_checkpoints(
+        &self,
+        exported: ExportedPartition<'_>,
+    ) -> Result<(Contents, Checkpoints), BackupError> {
         let mut earlier = Checkpoints::new();
         for _ in 0..END_READS_MAX {
-            let contents = self.node.topics().contents(at.meta()).await.map_err(BackupError::Failed)?;
+            let contents = self.node.topics().contents(exported.meta()).await.map_err(BackupError::Failed)?;
             let mut appended: BTreeMap<String, u64> = contents.producers.iter().cloned().collect();
             appended.retain(|name, _| matches!(self.producer(name.clone()), SavedProducer::Flow { .. }));
-            if appended.is_empty() || !at.is_durable() {
+            if appended.is_empty() || !exported.is_durable() {
                 return Ok((contents, Vec::new()));
             }
 
             let found = Checkpoint::list(&self.node.kv).await;
             let mut found = found.map_err(|error| BackupError::failed("checkpoints of flows can't be read", &error))?;
-            found.retain(|(_, checkpoint)| checkpoint.group == at.meta().group);
+            found.retain(|(_, checkpoint)| checkpoint.group == exported.meta().group);
             if !has_passed(&found, &earlier, &appended) {
                 return Ok((contents, found));
             }
@@ -66,9 +69,9 @@ impl Export<'_> {
         later.topics.retain(|topic| self.topics.iter().all(|known| known.meta.name != topic.meta.name));
         for topic in &later.topics {
             for number in 0..topic.meta.partitions.len() {
-                let at = At { topic, number };
-                later.first_look(at).await?;
-                later.unless_deleted(at, later.copy(at).boxed()).await?;
+                let exported = ExportedPartition { topic, number };
+                later.first_look(exported).await?;
+                later.unless_deleted(exported, later.copy(exported).boxed()).await?;
             }
             later.describe(topic).await?;
         }

@@ -11,7 +11,7 @@ use tiebeam_topics::delay::{QUEUES, REFUSED_QUEUE, target_of};
 use tiebeam_topics::partition::Contents;
 use tiebeam_world::lock;
 
-use super::{At, Export, ROUNDS_MAX};
+use super::{Export, ExportedPartition, ROUNDS_MAX};
 use crate::backup::records::{Missed, RecordCopy};
 
 /// The copy of a queue, with the queue as it was when the copy began.
@@ -27,27 +27,31 @@ impl<'a> Export<'a> {
     /// it returns to one queue and stays there, so that one is visited again in the end.
     pub(super) async fn copy_queues(&self, topic: &TopicEntry) -> Result<(), BackupError> {
         self.to.report(format!("topic {}", topic.meta.name));
-        let refused_at = At { topic, number: REFUSED_QUEUE as usize };
+        let refused_at = ExportedPartition { topic, number: REFUSED_QUEUE as usize };
         let mut refused = None;
         for number in std::iter::once(0).chain((1..QUEUES as usize).rev()) {
-            let at = At { topic, number };
+            let exported = ExportedPartition { topic, number };
             if number == refused_at.number {
-                self.unless_deleted(at, self.visit(at, &mut refused).boxed()).await?;
+                self.unless_deleted(exported, self.visit(exported, &mut refused).boxed()).await?;
             } else {
-                self.unless_deleted(at, self.visit_last(at, None).boxed()).await?;
+                self.unless_deleted(exported, self.visit_last(exported, None).boxed()).await?;
             }
         }
         self.unless_deleted(refused_at, self.visit_last(refused_at, refused).boxed()).await
     }
 
     /// Begins or continues `copy`, until it has every record that was in the queue and hasn't moved to another one.
-    async fn visit(&self, at: At<'_>, copy: &mut Option<QueueCopy<'a>>) -> Result<(), BackupError> {
+    async fn visit(
+        &self,
+        exported: ExportedPartition<'_>,
+        copy: &mut Option<QueueCopy<'a>>,
+    ) -> Result<(), BackupError> {
         for _ in 0..ROUNDS_MAX {
-            let contents = self.node.topics().contents(at.meta()).await.map_err(BackupError::Failed)?;
+            let contents = self.node.topics().contents(exported.meta()).await.map_err(BackupError::Failed)?;
             let (copy, _) = match copy {
                 Some(copy) => copy,
                 None => {
-                    let begun = RecordCopy::begin(self.node.topics(), at.meta(), &contents, self.to).await;
+                    let begun = RecordCopy::begin(self.node.topics(), exported.meta(), &contents, self.to).await;
                     copy.insert((begun, contents.clone()))
                 }
             };
@@ -59,7 +63,7 @@ impl<'a> Export<'a> {
         }
 
         // Only refused records return to their queue that often.
-        if at.number == REFUSED_QUEUE as usize {
+        if exported.number == REFUSED_QUEUE as usize {
             let reason = "delayed records move faster than they are read; hint: check that their topic takes records";
             return Err(BackupError::Failed(reason.to_owned()));
         }
@@ -67,12 +71,16 @@ impl<'a> Export<'a> {
     }
 
     /// Completes the copy of a queue. Records that left before their turn are gaps in it.
-    async fn visit_last(&self, at: At<'_>, mut copy: Option<QueueCopy<'a>>) -> Result<(), BackupError> {
-        self.visit(at, &mut copy).await?;
+    async fn visit_last(
+        &self,
+        exported: ExportedPartition<'_>,
+        mut copy: Option<QueueCopy<'a>>,
+    ) -> Result<(), BackupError> {
+        self.visit(exported, &mut copy).await?;
         let Some((copy, mut contents)) = copy else { return Ok(()) };
         contents.end = copy.end();
         contents.producers = Vec::new();
-        lock(&self.state).contents.insert(at.meta().group, contents);
+        lock(&self.state).contents.insert(exported.meta().group, contents);
         self.to.count("records", copy.finish().await?);
         Ok(())
     }

@@ -16,7 +16,7 @@ use tiebeam_wire::ClusterVersion;
 use tiebeam_world::lock;
 
 use super::queues::has_queues;
-use super::{At, COPIES_MAX, Export, QUERIES_MAX, finish_commits, run_all};
+use super::{COPIES_MAX, Export, ExportedPartition, QUERIES_MAX, finish_commits, run_all};
 use crate::backup::format::{self, KAFKA_OFFSETS};
 use crate::backup::hold::{Hold, moved_groups, unavailable};
 use crate::backup::records::RecordCopy;
@@ -65,8 +65,8 @@ impl Export<'_> {
             self.to.put(name, data).await?;
         }
         let mut copies = Vec::new();
-        for at in self.durable_partitions() {
-            copies.push(self.unless_deleted(at, self.copy_exactly(at).boxed()));
+        for exported in self.durable_partitions() {
+            copies.push(self.unless_deleted(exported, self.copy_exactly(exported).boxed()));
         }
         run_all(copies, COPIES_MAX).await?;
         if !cleanup.release().await? {
@@ -76,8 +76,8 @@ impl Export<'_> {
         Ok(())
     }
 
-    fn durable_partitions(&self) -> Vec<At<'_>> {
-        self.partitions().into_iter().filter(|at| at.is_durable()).collect()
+    fn durable_partitions(&self) -> Vec<ExportedPartition<'_>> {
+        self.partitions().into_iter().filter(|exported| exported.is_durable()).collect()
     }
 
     async fn choose_ends(&mut self) -> Result<(), BackupError> {
@@ -85,7 +85,7 @@ impl Export<'_> {
         for seconds in HOLD_SECONDS {
             lock(&self.state).deferred = Some(BTreeMap::new());
             // A partition that hibernates or lacks its leader delays this look, and so no commit.
-            let looks = self.partitions().into_iter().map(|at| self.first_look(at)).collect();
+            let looks = self.partitions().into_iter().map(|exported| self.first_look(exported)).collect();
             run_all(looks, QUERIES_MAX).await?;
             let commits = Hold::take(node.catalog().kv(), Held::Commits).await?;
             let read = tiebeam_world::timeout(Duration::from_secs(seconds), self.read_ends().boxed()).await;
@@ -106,15 +106,15 @@ impl Export<'_> {
         self.list_topics_again().await?;
         self.moved_offsets().await?;
         let mut partitions = self.durable_partitions();
-        let looks = partitions.iter().map(|at| self.first_look(*at)).collect();
+        let looks = partitions.iter().map(|exported| self.first_look(*exported)).collect();
         run_all(looks, QUERIES_MAX).await?;
         let levels = self.levels();
-        partitions.retain(|at| levels.contains_key(&at.topic.meta.name));
+        partitions.retain(|exported| levels.contains_key(&exported.topic.meta.name));
         let ascending: BTreeSet<usize> = levels.values().copied().collect();
         for level in ascending {
             let mut looks = Vec::new();
-            for at in partitions.iter().filter(|at| levels[&at.topic.meta.name] == level) {
-                looks.push(self.later_look(*at));
+            for exported in partitions.iter().filter(|exported| levels[&exported.topic.meta.name] == level) {
+                looks.push(self.later_look(*exported));
             }
             run_all(looks, QUERIES_MAX).await?;
         }
@@ -141,8 +141,8 @@ impl Export<'_> {
         }
 
         let mut reads = Vec::new();
-        for at in self.durable_partitions() {
-            reads.push(self.unless_deleted(at, self.offsets_of(at, &groups).boxed()));
+        for exported in self.durable_partitions() {
+            reads.push(self.unless_deleted(exported, self.offsets_of(exported, &groups).boxed()));
         }
         run_all(reads, QUERIES_MAX).await?;
 
@@ -159,11 +159,12 @@ impl Export<'_> {
         Ok(())
     }
 
-    async fn offsets_of(&self, at: At<'_>, groups: &BTreeSet<String>) -> Result<(), BackupError> {
+    async fn offsets_of(&self, exported: ExportedPartition<'_>, groups: &BTreeSet<String>) -> Result<(), BackupError> {
         let mut moved = Vec::new();
         let mut after = String::new();
         loop {
-            let page = self.node.topics().export_consumers(at.meta(), after).await.map_err(BackupError::Failed)?;
+            let page =
+                self.node.topics().export_consumers(exported.meta(), after).await.map_err(BackupError::Failed)?;
             let Some((last, _)) = page.last() else { break };
             after = last.clone();
             // A transaction can't move a consumer that has a state.
@@ -172,17 +173,17 @@ impl Export<'_> {
         if moved.is_empty() {
             return Ok(());
         }
-        self.put(format!("{}+", format::consumers_prefix(at.meta().group)), format::encode(&moved)).await
+        self.put(format!("{}+", format::consumers_prefix(exported.meta().group)), format::encode(&moved)).await
     }
 
-    async fn copy_exactly(&self, at: At<'_>) -> Result<(), BackupError> {
-        let group = at.meta().group;
+    async fn copy_exactly(&self, exported: ExportedPartition<'_>) -> Result<(), BackupError> {
+        let group = exported.meta().group;
         let Some(contents) = lock(&self.state).contents.get(&group).cloned() else { return Ok(()) };
-        self.to.report(format!("topic {}", at.topic.meta.name));
-        let mut copy = RecordCopy::begin(self.node.topics(), at.meta(), &contents, self.to).await;
+        self.to.report(format!("topic {}", exported.topic.meta.name));
+        let mut copy = RecordCopy::begin(self.node.topics(), exported.meta(), &contents, self.to).await;
         copy.copy_exactly(&contents).await?;
         if copy.start > contents.start {
-            return Err(at.deleted_before(copy.start));
+            return Err(exported.deleted_before(copy.start));
         }
         self.to.count("records", copy.finish().await?);
         Ok(())
