@@ -23,11 +23,7 @@ pub(super) async fn follow(context: &Context, replicas: Option<&Replicas>, tick:
             availability.set(None);
         }
 
-        let outage = find(context, replicas).await;
-        if outage != availability.outage() {
-            tracing::debug!(?outage, "outage of this node has changed");
-        }
-        availability.set(outage);
+        availability.set(find(context, replicas).await);
         tick.notified().await;
     }
 }
