@@ -144,7 +144,7 @@ impl Reader {
         loop {
             let page = self.page(list.clone().order(EventOrder::Oldest).limit(PAGE_EVENTS).cursor(cursor))?;
             print(self.output, &page.events)?;
-            printed = printed + page.events.len();
+            printed += page.events.len();
             cursor = page.next;
             if cursor.is_none() {
                 return Ok((printed, page.follow));
