@@ -461,7 +461,7 @@ impl Client {
                     tracing::debug!(%group, node = ?to, %leader, ?kind, "request is redirected to the leader");
                     to = Some(leader);
                 }
-                // The replica names itself while it doesn't lead yet, or has no answer. It has done nothing.
+                // The replica has named itself as the leader, or has no answer. It has done nothing.
                 Attempt::Redirected(_) | Attempt::Nothing => {
                     tracing::debug!(%group, node = ?to, ?kind, "replica names no other leader, asking the next");
                     to = self.back_off_to_next(route, to, &mut round).await;

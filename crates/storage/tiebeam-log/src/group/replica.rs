@@ -534,6 +534,7 @@ impl Replica {
             true
         })
     }
+
     fn log_leadership(&self, now: &Leadership) {
         // Each end of a hibernation begins a term, so a new term of the same leader is no news.
         if now.leader.is_none()

@@ -425,6 +425,7 @@ fn push<'a>(
     locations: &mut Vec<Location>,
 ) {
     let group = write.group.id;
+
     match &write.change {
         // Replacements are written after this batch, because only then is it known which entries exist.
         Change::Barrier | Change::Replace(_) => {}

@@ -97,6 +97,7 @@ impl Replay {
 
     fn record(&mut self, seq: u64, Record { head, offset, payload }: Record) -> Result<(), Corruption> {
         let offset = u32::try_from(offset).map_err(|_| Corruption::Shape)?;
+
         match head.kind {
             RecordKind::Entry => {
                 let location = Location { segment: seq, offset, length: head.length };
