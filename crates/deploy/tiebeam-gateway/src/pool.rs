@@ -81,6 +81,7 @@ impl Pool {
                 "instance has closed an idle connection, repeating the request on a new one"
             );
         }
+
         let connection = http1::Connection::new(Box::pin(connect(self.address)).await?);
         on_connected();
         pool.send(connection, self.build(request)).await

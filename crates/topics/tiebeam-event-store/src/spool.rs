@@ -226,7 +226,9 @@ impl Queue {
         let missing = (last.number + 1..next.number).take(count_max);
         let reports: Vec<_> = missing.map(|number| Frame { stream: next.stream, number, json: json.clone() }).collect();
         let count = reports.len();
-        reports.into_iter().for_each(|report| self.push_loaded(report));
+        for report in reports {
+            self.push_loaded(report);
+        }
         count
     }
 

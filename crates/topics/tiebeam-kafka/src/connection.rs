@@ -226,12 +226,14 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             tracing::debug!("closing a Kafka connection: its client was referred to other brokers");
             return Ok(None);
         }
+
         if let Some(frame) = self.queue.pop_front() {
             return Ok(Some(frame));
         }
         if let Some(ended) = self.ended.take() {
             return ended.map(|()| None);
         }
+
         tokio::select! {
             biased;
             () = stopped(&mut self.is_stopping) => Ok(None),

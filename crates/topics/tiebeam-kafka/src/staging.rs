@@ -132,11 +132,12 @@ impl Broker {
         producer: (i64, i16),
         group: &str,
     ) -> Result<PartitionMeta, ResponseError> {
-        match self.open_transaction(id, producer).await?.0.groups.contains(group) {
-            true => self.staging_partition(id).await,
+        let (entry, _) = self.open_transaction(id, producer).await?;
+        if !entry.groups.contains(group) {
             // Consumers would not learn that the group's offsets are about to change.
-            false => Err(ResponseError::InvalidTxnState),
+            return Err(ResponseError::InvalidTxnState);
         }
+        self.staging_partition(id).await
     }
 
     pub(crate) async fn end_staged(

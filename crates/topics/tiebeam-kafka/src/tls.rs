@@ -47,7 +47,7 @@ pub enum TlsError {
     File {
         /// The file that was given for the certificate, the key or the authorities.
         path: PathBuf,
-        /// The expected content.
+        /// What the file should have: `certificate` or `private key`.
         what: &'static str,
         /// Why the file can't be read or parsed.
         #[source]

@@ -53,6 +53,7 @@ async fn read_and_follow(state: &State) -> Result<Infallible, KvError> {
     for pair in page.pairs {
         apply(&mut all, &pair.key, Some(&pair.value));
     }
+
     loop {
         if state.table().is_none_or(|table| table.claims != all) {
             tracing::debug!(deployments = all.len(), revision = ?seen, "claims have changed, routing by the new ones");

@@ -161,7 +161,9 @@ fn select(
         }
         let mut has_term = [false; RUN_BLOCKS];
         for term in terms {
-            blocks_with(term)?.into_iter().for_each(|block| has_term[usize::from(block)] = true);
+            for block in blocks_with(term)? {
+                has_term[usize::from(block)] = true;
+            }
         }
         selected.retain(|(number, _)| has_term.get(*number) == Some(&true));
     }

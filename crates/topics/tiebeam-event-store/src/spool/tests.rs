@@ -55,7 +55,7 @@ fn saved_events_survive_a_power_loss_at_any_step_with_their_numbers() {
             }
             spool.confirm(stored);
             saved = 2 * round;
-            confirmed = confirmed + stored as u64;
+            confirmed += stored as u64;
         }
         let disk = disk.crash(seed);
         let restarted = open(&disk, 2);

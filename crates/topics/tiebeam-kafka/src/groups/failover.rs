@@ -164,9 +164,9 @@ impl Broker {
 
 async fn in_time(work: impl Future<Output = Result<(), ResponseError>>) -> Result<(), ResponseError> {
     tiebeam_world::timeout(STORE_TIMEOUT, Box::pin(work)).await.unwrap_or_else(|_| {
-tracing::debug!(waited = ?STORE_TIMEOUT, "keys of a group don't answer, so its client looks for the coordinator again");
-Err(ResponseError::CoordinatorNotAvailable)
-})
+        tracing::debug!(waited = ?STORE_TIMEOUT, "keys of a group don't answer, so its client tries again");
+        Err(ResponseError::CoordinatorNotAvailable)
+    })
 }
 
 /// Handles an error of the keys, and returns the code for the client.
