@@ -30,7 +30,11 @@ impl Account {
 
     /// Fails if a directory above `path` is closed to this user, as the node's data directory usually is.
     pub(crate) fn check_reaches(&self, path: &Path) -> io::Result<()> {
-        for dir in path.ancestors().skip(1).filter(|_| self.uid != 0) {
+        if self.uid == 0 {
+            return Ok(());
+        }
+
+        for dir in path.ancestors().skip(1) {
             let metadata = dir.metadata()?;
             let search = if metadata.uid() == self.uid {
                 0o100
@@ -54,6 +58,7 @@ impl Account {
             let id = number?;
             return Some(Self { name: user.to_owned(), uid: id, gid: id, groups: Vec::new(), home: "/".to_owned() });
         };
+
         for line in group.lines() {
             if let [_, _, gid, members] = line.split(':').collect::<Vec<_>>()[..]
                 && members.split(',').any(|member| member == account.name)

@@ -53,10 +53,12 @@ impl Agent {
     pub fn hand_over(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             self.0.drain().await;
+
             let served_elsewhere = successors::wait(&self.0);
             if timeout(Duration::from_millis(self.0.host.section.handover_ms), served_elsewhere).await.is_err() {
                 tracing::warn!("stopping instances that no other node has taken over; see services.handover_ms");
             }
+
             self.0.stop_all().await;
             if let Ok(Err(error)) = timeout(SAVE_TIMEOUT, recovery::save_logs(&self.0.host)).await {
                 tracing::warn!(%error, "can't save the last output of instances");
@@ -103,6 +105,7 @@ impl Agent {
             let lines = lock(&host.logs).read(&request);
             serde_json::to_vec(&lines).map(Bytes::from).map_err(|error| error.to_string())
         };
+
         let handler = move |_, body: Bytes| std::future::ready(answer(&host, &body)).boxed();
         self.0.host.context.cluster.serve(Service::AGENT, Arc::new(handler));
     }
@@ -111,26 +114,31 @@ impl Agent {
 impl Subsystem for Agent {
     fn supervise(&mut self, tree: &Tree) {
         self.serve_logs();
+
         let agent = Subtree::new("agent", Strategy::OneForOne);
         let branch = tree.branch(Branch::Services).clone();
         branch.expect_children();
+
         let host = Arc::clone(&self.0.host);
         let instances = Arc::clone(&self.0);
         let reported = Arc::clone(&self.0);
         agent.child(task("assignments", move || assignments::follow(Arc::clone(&host))));
         agent.child(task("instances", move || Arc::clone(&instances).follow(branch.clone())));
         agent.child(task("reports", move || reports::send(Arc::clone(&reported))));
+
         let host = Arc::clone(&self.0.host);
         agent.child(task("logs", move || recovery::keep_saving_logs(Arc::clone(&host))));
         let host = Arc::clone(&self.0.host);
         agent.child(task("files", move || crate::files::remove_unused(Arc::clone(&host))));
         let instances = Arc::clone(&self.0);
         agent.child(task("secrets", move || outdated_secrets::follow(Arc::clone(&instances))));
+
         #[cfg(feature = "docker")]
         {
             let host = Arc::clone(&self.0.host);
             agent.child(task("orphans", move || crate::containers::remove_orphans(Arc::clone(&host))));
         }
+
         tree.branch(Branch::Orchestration).subtree(&agent);
     }
 
@@ -156,9 +164,11 @@ impl Subsystem for Agent {
             };
             *counts.entry([assignment.deployment, state.to_owned()]).or_default() += 1;
         }
+
         let host = &self.0.host;
         let help = "Instances of deployments on this node.";
         scrape.gauges("tiebeam_agent_instances", help, ["deployment", "state"], counts);
+
         let help = "Times that an instance on this node ended by itself or didn't start.";
         scrape.counter("tiebeam_agent_failures_total", help, host.failures.load(Ordering::Relaxed));
         let help = "Reports that didn't reach the orchestrator.";

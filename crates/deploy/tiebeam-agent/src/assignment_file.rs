@@ -50,10 +50,12 @@ impl AssignmentFile {
         // An earlier release would start a prefetch beside its predecessor.
         let mut started = self.clone();
         started.assigned.retain(|assigned| !assigned.assignment.is_waiting);
+
         let new = dir.join(format!("{ASSIGNMENTS_FILE}.new"));
         let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
         file.write_all(&serde_json::to_vec(&started)?)?;
         file.sync_all()?;
+
         fs::rename(&new, dir.join(ASSIGNMENTS_FILE))?;
         File::open(dir)?.sync_all()
     }

@@ -25,11 +25,13 @@ pub(crate) async fn follow(host: Arc<Host>) {
         AssignmentFile::default()
     });
     host.restored.get_or_init(|| saved.assigned.iter().map(|assigned| assigned.assignment.id).collect());
+
     let fallback = saved.clone();
     let fall_back = async {
         sleep(CORES_WAIT).await;
         host.assignments.send_modify(|assignments| _ = assignments.get_or_insert(fallback));
     };
+
     let follow = async {
         loop {
             if let Err(error) = update_and_wait(&host, &mut saved).await {
@@ -47,6 +49,7 @@ async fn update_and_wait(host: &Host, saved: &mut AssignmentFile) -> Result<(), 
     let prefix = keys::assignments_of(host.context.cluster.node());
     let keys = Keys::Prefix(prefix);
     let page = kv.snapshot(&keys).await?;
+
     let current = host.assignments.borrow().clone().unwrap_or_else(|| saved.clone());
     let mut known: BTreeMap<_, _> = current.assigned.into_iter().map(|old| (old.assignment.key(), old)).collect();
     let mut assigned = Vec::new();
@@ -59,6 +62,7 @@ async fn update_and_wait(host: &Host, saved: &mut AssignmentFile) -> Result<(), 
             None => assigned.extend(read_new(kv, &pair.key, &pair.value).await?),
         }
     }
+
     let has_used_docker = current.has_used_docker || assigned.iter().any(|new| new.spec.container.is_some());
     let file = AssignmentFile { has_used_docker, assigned };
     // Save first, so that the node knows of each container that it starts.
@@ -70,6 +74,7 @@ async fn update_and_wait(host: &Host, saved: &mut AssignmentFile) -> Result<(), 
             Err(error) => tracing::warn!(file = ASSIGNMENTS_FILE, %error, "can't save the assignments"),
         }
     }
+
     host.assignments.send_replace(Some(file));
     kv.watch(keys, Some(page.revision)).await?.next().await.map(drop)
 }
@@ -80,7 +85,8 @@ async fn read_new(kv: &Kv, key: &str, value: &[u8]) -> Result<Option<Assigned>, 
         tracing::error!(key, %error, "can't read an assignment; hint: upgrade this node");
     };
     let assignment = serde_json::from_slice::<Assignment>(value).inspect_err(unreadable).ok();
-    let Some(assignment) = assignment.filter(|it| !it.is_waiting || it.is_prefetch()) else { return Ok(None) };
+    let Some(assignment) = assignment.filter(|new| !new.is_waiting || new.is_prefetch()) else { return Ok(None) };
+
     // A version is missing only if its deployment is being deleted.
     let version = kv.get(&keys::version(&assignment.deployment, assignment.version)).await?;
     Ok(version.and_then(|pair| {

@@ -59,9 +59,11 @@ impl ParentGroup {
             let (_, path) = all.find(|(names, _)| names.split(',').any(|name| name == controller))?;
             Some(mount.join(controller).join(path.trim_start_matches('/')))
         };
+
         if let Some(dir) = dir_of("memory") {
             return Some(Self { dir, version: Version::One });
         }
+
         let mut dir = dir_of("")?;
         if dir.ends_with(NODE_GROUP) {
             dir.pop();
@@ -77,9 +79,11 @@ impl ParentGroup {
                 ("memory.max", "memory.swap.max", 0)
             }
         };
+
         let dir = self.dir.join(format!("{PREFIX}{mark}"));
         fs::create_dir(&dir)?;
         let group = MemoryGroup { dir };
+
         fs::write(group.dir.join(memory_file), bytes.to_string())?;
         // The file is missing if the kernel doesn't count swap.
         let _ = fs::write(group.dir.join(swap_file), swap_limit.to_string());
@@ -93,6 +97,7 @@ impl ParentGroup {
         if !controllers.split_whitespace().any(|name| name == "memory") {
             return Err(io::Error::other("the controller for memory isn't delegated to it"));
         }
+
         let enable = || fs::write(self.dir.join("cgroup.subtree_control"), "+memory");
         match enable() {
             Err(error) if error.kind() == ErrorKind::ResourceBusy => self.move_node().and_then(|()| enable()),
@@ -106,6 +111,7 @@ impl ParentGroup {
         if !members.lines().all(|id| id.parse().is_ok_and(belongs_to_node)) {
             return Err(io::Error::other("it shares that group with other processes"));
         }
+
         let dir = self.dir.join(NODE_GROUP);
         fs::create_dir_all(&dir)?;
         for id in members.lines() {

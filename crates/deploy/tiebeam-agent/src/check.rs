@@ -44,6 +44,7 @@ pub(crate) async fn check(spec: &ServiceSpec, started: &Started, probe: &mut Pro
     if spec.health.call.is_some() {
         return call(spec, backend).await;
     }
+
     let silent = if spec.serves_http() { "its HTTP port doesn't answer" } else { "its TCP port doesn't answer" };
     let probed = match started.listens_at {
         Some(address) if spec.container.is_some() => probe.container(address, timeout(spec)).await,
@@ -54,6 +55,7 @@ pub(crate) async fn check(spec: &ServiceSpec, started: &Started, probe: &mut Pro
         }
         None => Ok(()),
     };
+
     probed.map_err(|error| FailedCheck {
         reason: format!("{silent}: {error}{}", listening_hint(spec)),
         is_timeout: error.kind() == ErrorKind::TimedOut,

@@ -15,7 +15,7 @@ use tiebeam_docker::{Container, ContainerHandle, Docker, DockerError};
 use tiebeam_gateway::Backend;
 use tiebeam_world::sleep;
 
-use crate::host::Host;
+use crate::host::{ContainerEngine, Host};
 use crate::instance::Instance;
 use crate::launch::{Launch, Started, backend};
 use crate::variables::Variables;
@@ -34,23 +34,27 @@ pub(crate) async fn launch(
     variables: &Variables,
 ) -> Result<Launch, String> {
     let host = Arc::clone(&instance.host);
-    let docker = engine(&host).0.clone();
+    let docker = engine(&host).docker.clone();
     if instance.expects_data() {
         check_volumes_exist(instance, container).await?;
     }
+
     let image = fetch_image(instance, container).await?;
     let container = ContainerSpec { image, ..container.clone() };
     let spec = describe(instance, &container, variables);
+
     let running = instance.running();
     let handle = spec.handle();
     let output = handle.subscribe().map(|line| line.text).boxed();
     let cpu_percent = cpu_percent(handle.clone());
+
     let start = move |starter: Starter| {
         async move {
             if !container.volumes.is_empty() {
                 // A predecessor that has outlived a crash of the node may still write to them.
                 sweep(&host).await.map_err(ExitReason::other)?;
             }
+
             for network in &container.networks {
                 // A sweep that began before this assignment would remove the network while it is still unused.
                 drop(host.sweep.lock().await);
@@ -59,6 +63,7 @@ pub(crate) async fn launch(
             for volume in container.volumes.keys() {
                 docker.ensure_volume(volume).await.map_err(ExitReason::other)?;
             }
+
             let pid = starter.spawn::<Container>(spec).await?.pid();
             let address = handle.current().and_then(|current| current.address);
             Ok(Started {
@@ -75,13 +80,13 @@ pub(crate) async fn launch(
 
 /// Pulls the image if necessary, and returns the name from which the container is created.
 pub(crate) async fn fetch_image(instance: &Instance, container: &ContainerSpec) -> Result<String, String> {
-    Box::pin(image::prepare(instance, engine(&instance.host).0.image(&container.image))).await
+    Box::pin(image::prepare(instance, engine(&instance.host).docker.image(&container.image))).await
 }
 
 /// A database would take a new volume for its first start, and serve no data.
 async fn check_volumes_exist(instance: &Instance, container: &ContainerSpec) -> Result<(), String> {
     for volume in container.volumes.keys() {
-        if !engine(&instance.host).0.has_volume(volume).await.map_err(|error| error.to_string())? {
+        if !engine(&instance.host).docker.has_volume(volume).await.map_err(|error| error.to_string())? {
             let release = format!("tiebeam deploy release {} {}", instance.spec.name, instance.host.context.name);
             return Err(format!("its data is missing: the volume {volume}; hint: restore it, or run {release}"));
         }
@@ -113,7 +118,7 @@ async fn sweep(host: &Host) -> Result<(), DockerError> {
         let networks = assigned.clone().flat_map(|kept| &kept.spec.container).flat_map(|spec| spec.networks.clone());
         assigned.map(|kept| name(host, &kept.assignment)).chain(networks).collect()
     };
-    engine(host).0.remove_orphans(&keep).await.map(drop)
+    engine(host).docker.remove_orphans(&keep).await.map(drop)
 }
 
 fn describe(instance: &Instance, container: &ContainerSpec, variables: &Variables) -> tiebeam_docker::ContainerSpec {
@@ -122,25 +127,35 @@ fn describe(instance: &Instance, container: &ContainerSpec, variables: &Variable
     let port = container.port.or_else(|| instance.spec.tcp?.container_port);
     let with_port =
         |word: &String| port.map_or_else(|| word.clone(), |port| word.replace("${PORT}", &port.to_string()));
-    let mut spec = (engine(host).0.container(name(host, &instance.assignment), &container.image))
+
+    let mut spec = (engine(host).docker.container(name(host, &instance.assignment), &container.image))
         .command(container.command.iter().map(with_port))
         .init()
         .pids(PROCESSES_MAX)
         .redact(instance.hide_secrets())
         .start_timeout(instance.spec.update.timeout.duration())
         .stop_timeout(instance.spec.update.stop_timeout.duration());
-    spec = variables.environment().fold(spec, |spec, (name, value)| spec.env(name, value));
-    spec = container.networks.iter().fold(spec, |spec, network| spec.network(network));
+    for (name, value) in variables.environment() {
+        spec = spec.env(name, value);
+    }
+
+    for network in &container.networks {
+        spec = spec.network(network);
+    }
     if container.networks.iter().any(|network| tiebeam_docker::ContainerSpec::has_aliases(network)) {
         spec = spec.alias(&instance.spec.name);
     }
-    spec = container.volumes.iter().fold(spec, |spec, (volume, path)| spec.volume(volume, path));
+    for (volume, path) in &container.volumes {
+        spec = spec.volume(volume, path);
+    }
+
     if let Some(port) = port {
         spec = spec.port(port).env("PORT", port.to_string());
     }
     if let Some(user) = &container.user {
         spec = spec.user(user);
     }
+
     if let Some(cpu) = resources.cpu {
         spec = spec.cpus(f64::from(cpu.millicores) / 1e3);
     }
@@ -152,16 +167,16 @@ fn describe(instance: &Instance, container: &ContainerSpec, variables: &Variable
 
 /// Returns the engine, and the owner of this node's containers. Local clusters have the same names of nodes, so the
 /// owner also depends on the data directory.
-fn engine(host: &Host) -> &(Docker, String) {
+fn engine(host: &Host) -> &ContainerEngine {
     host.engine.get_or_init(|| {
         let dir = host.node.dir.canonicalize().unwrap_or_else(|_| host.node.dir.clone());
         let owner = format!("{}-{:08x}", host.context.name, crc32c::crc32c(dir.as_os_str().as_bytes()));
-        (Docker::new(&host.section.docker_socket, &owner), owner)
+        ContainerEngine { docker: Docker::new(&host.section.docker_socket, &owner), owner }
     })
 }
 
 fn name(host: &Host, Assignment { deployment, instance, id, .. }: &Assignment) -> String {
-    format!("{deployment}-{instance}-{id}-{}", engine(host).1)
+    format!("{deployment}-{instance}-{id}-{}", engine(host).owner)
 }
 
 fn cpu_percent(handle: ContainerHandle) -> BoxStream<'static, u32> {

@@ -24,6 +24,7 @@ pub(crate) async fn finish_calls(instance: &Instance, endpoint: &mut Endpoint) {
     let blocks_successor = instance.assignment.is_exclusive || instance.spec.has_state();
     let transfer_wait = if blocks_successor { BLOCKING_TRANSFER_WAIT_MAX } else { TRANSFER_WAIT_MAX };
     let mut drain = Drain { stop_timeout, transfer_wait, last_answer: Duration::ZERO };
+
     let began = now();
     while timeout(POLL_INTERVAL, endpoint.drain()).await.is_err() {
         let calls =
@@ -57,6 +58,7 @@ impl Drain {
             self.last_answer = waited;
             return true;
         }
+
         let is_transferring = calls.downloads + calls.uploads > 0 && waited < self.transfer_wait;
         is_transferring || waited < self.last_answer + self.stop_timeout
     }

@@ -66,11 +66,13 @@ impl FileCache {
             if assigned.contains(&sha256) || !Manifest::is_hash(&sha256) {
                 continue;
             }
+
             let sweeps = earlier.get(&sha256).map_or(1, |sweeps| sweeps + 1);
             lock(&self.unassigned_sweeps).insert(sha256.clone(), sweeps);
             if sweeps <= UNASSIGNED_SWEEPS_MAX {
                 continue;
             }
+
             let entry = self.entry(&sha256);
             let Ok(mut unpacked) = entry.try_lock() else { continue };
             // The map has one reference, and this loop the other.
@@ -79,6 +81,7 @@ impl FileCache {
                 remove_dir(&root.join(sha256))?;
             }
         }
+
         lock(&self.archives).retain(|sha256, entry| assigned.contains(sha256) || Arc::strong_count(entry) > 1);
         Ok(())
     }
@@ -117,15 +120,18 @@ async fn provide(instance: &Instance, sha256: &str) -> io::Result<Files> {
     if !Manifest::is_hash(sha256) {
         return Err(io::Error::other("files.sha256 is no hash"));
     }
+
     let root = std::path::absolute(instance.host.services_dir())?.join(FILES_DIR).join(sha256);
     let (revision, version) = instance.running().version_id();
     let dir = root.join(UNPACKED_DIR).join(format!("{revision}-{version}"));
     let archive = instance.host.files.entry(sha256);
+
     instance.set_preparing(Some("preparing its files".to_owned()));
     let mut unpacked = Arc::clone(&archive).lock_owned().await;
     if let Some(in_use) = unpacked.get(&dir) {
         return Ok(Files { dir, _archive: archive, _in_use: Arc::clone(in_use) });
     }
+
     let count = download(instance, &root, sha256).await?;
     instance.set_preparing(Some("unpacking its files".to_owned()));
     // The thread keeps the lock, because it goes on if this future is dropped.
@@ -137,6 +143,7 @@ async fn provide(instance: &Instance, sha256: &str) -> io::Result<Files> {
                 remove_dir(&other)?;
             }
         }
+
         let mut parts = Parts { root, indexes: 0..count, current: None };
         tiebeam_files::unpack(&mut parts, &dir).inspect_err(|_| drop(remove_dir(&dir)))?;
         let in_use = Arc::clone(unpacked.entry(dir.clone()).or_default());
@@ -157,12 +164,14 @@ async fn download(instance: &Instance, root: &Path, sha256: &str) -> io::Result<
     if !cached.is_empty() && !cached.contains(&false) {
         return Ok(cached.len());
     }
+
     let store = FileStore::new(&instance.host.context.kv, &instance.host.clients.topics);
     let archive: StoredArchive = retry(|| store.get(sha256)).await?;
     if archive.manifest().sha256() != sha256 {
         return Err(io::Error::other("the stored archive has another hash"));
     }
     save(root.join(MANIFEST_FILE), serde_json::to_vec(archive.manifest())?.into()).await?;
+
     let count = archive.manifest().parts().len();
     for index in 0..count {
         if cached.get(index) != Some(&true) {

@@ -53,12 +53,14 @@ pub(crate) async fn start(
     if instance.has_taken_state.load(Ordering::Relaxed) {
         return starter.spawn_offered(offer, args).await;
     }
+
     let Some((_, handover)) = handover_of(instance) else {
         let pid = starter.spawn_offered(offer, args).await?;
         instance.has_taken_state.store(true, Ordering::Relaxed);
         drop(tiebeam_world::spawn("agent.handover", discard_state(Arc::clone(instance))));
         return Ok(pid);
     };
+
     let failed = |error: KvError| ExitReason::Other(format!("its state can't be read: {}", error_chain(&error)));
     let Stored { head, revision, bytes } = retry(|| read(instance)).await.map_err(failed)?;
     let pid = match head.state.filter(|(name, _)| name == offer) {
@@ -70,6 +72,7 @@ pub(crate) async fn start(
         }
         None => starter.spawn_offered(offer, args).await?,
     };
+
     let head = Head { assignment: head.assignment.max(instance.assignment.id), state: None };
     if !retry(|| write(instance, revision, &head, &[])).await.map_err(failed)? {
         return Err(ExitReason::other("its predecessor's state has arrived during its start"));
@@ -105,6 +108,7 @@ pub(crate) async fn leave_state(instance: &Instance, pid: Pid) {
         if state.len() > STATE_BYTES_MAX {
             return Err(format!("it has {} bytes, and the limit is {STATE_BYTES_MAX}", state.len()));
         }
+
         let head = Head { assignment: instance.assignment.id, state: Some((offer.to_owned(), version)) };
         let store = || async {
             let stored = read(instance).await?;
@@ -118,6 +122,7 @@ pub(crate) async fn leave_state(instance: &Instance, pid: Pid) {
         let is_stored = retry(store).await.map_err(|error| error_chain(&error))?;
         is_stored.then_some(()).ok_or_else(|| "its successor has started already".to_owned())
     };
+
     match timeout(instance.stop_timeout() + STORE_TIMEOUT, leave)
         .await
         .unwrap_or_else(|_| Err("the key store hasn't answered in time".to_owned()))

@@ -104,6 +104,7 @@ impl Health {
                 }
             }
         }
+
         if self.state == InstanceState::Healthy {
             self.healthy_at = now;
         }

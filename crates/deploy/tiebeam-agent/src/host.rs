@@ -46,6 +46,21 @@ pub struct Clients {
     pub durable_actors: DurableActors,
 }
 
+/// The Docker Engine of a node.
+#[cfg(feature = "docker")]
+pub(crate) struct ContainerEngine {
+    pub(crate) docker: tiebeam_docker::Docker,
+    /// Tells this node's containers from those of other nodes that use the same engine.
+    pub(crate) owner: String,
+}
+
+/// How long each process group had computed at one moment.
+#[derive(Default)]
+struct CpuTimes {
+    read_at: Instant,
+    by_group: BTreeMap<u32, Duration>,
+}
+
 /// The state that the agent's processes and all instances share. It outlives each of them.
 pub(crate) struct Host {
     pub(crate) context: Context,
@@ -71,13 +86,13 @@ pub(crate) struct Host {
     pub(crate) failures: AtomicU64,
     pub(crate) failed_reports: AtomicU64,
     #[cfg(feature = "docker")]
-    pub(crate) engine: OnceLock<(tiebeam_docker::Docker, String)>,
+    pub(crate) engine: OnceLock<ContainerEngine>,
     /// Held from reading the assignments until the orphans are removed.
     #[cfg(feature = "docker")]
     pub(crate) sweep: tokio::sync::Mutex<()>,
     #[cfg(feature = "wasm")]
     pub(crate) modules: crate::modules::Modules,
-    cpu_times: tokio::sync::Mutex<(Instant, BTreeMap<u32, Duration>)>,
+    cpu_times: tokio::sync::Mutex<CpuTimes>,
 }
 
 impl Host {
@@ -120,11 +135,9 @@ impl Host {
         let section = &self.section;
         let offers: BTreeSet<_> = system.offers().into_iter().map(str::to_owned).collect();
         let handovers = offers.iter().filter(|offer| system.handover_of(offer).is_some()).cloned().collect();
-        let programs = section.allow_programs.clone();
-        let images = section.allow_images.clone();
         Allowed {
-            programs,
-            images,
+            programs: section.allow_programs.clone(),
+            images: section.allow_images.clone(),
             offers,
             handovers,
             files: section.allow_files,
@@ -137,10 +150,10 @@ impl Host {
     /// Returns how long a process group has computed, and when that was read.
     pub(crate) async fn cpu_time(&self, group: u32) -> Option<(Instant, Duration)> {
         let mut times = self.cpu_times.lock().await;
-        if tiebeam_world::now().since(times.0) > CPU_TIMES_AGE_MAX {
-            let read = tiebeam_world::blocking(process::group_cpu_times).await.ok()?;
-            *times = (tiebeam_world::now(), read);
+        if tiebeam_world::now().since(times.read_at) > CPU_TIMES_AGE_MAX {
+            let by_group = tiebeam_world::blocking(process::group_cpu_times).await.ok()?;
+            *times = CpuTimes { read_at: tiebeam_world::now(), by_group };
         }
-        Some((times.0, *times.1.get(&group)?))
+        Some((times.read_at, *times.by_group.get(&group)?))
     }
 }

@@ -96,10 +96,12 @@ impl HostedNodes {
     fn take_slot(&self) -> (u64, Arc<()>) {
         let mut slots = lock(&self.slots);
         slots.retain(|_, taken| taken.strong_count() > 0);
+
         let mut number = 1;
         while slots.contains_key(&number) {
             number += 1;
         }
+
         let taken = Arc::new(());
         slots.insert(number, Arc::downgrade(&taken));
         (number, taken)
@@ -114,12 +116,15 @@ impl HostedNodes {
     ) -> Result<HostedNode, String> {
         let failed = |error: io::Error| format!("it can't get an identity as a node: {}", error_chain(&error));
         let template = Arc::clone(self.template.get().ok_or("this node can't host other nodes")?);
+
         let (number, taken) = self.take_slot();
         let dir = std::path::absolute(services_dir).map_err(failed)?.join(NODES_DIR).join(number.to_string());
         let slot = Arc::new(Slot { number, dir, owner, template, written: Mutex::default(), _taken: taken });
+
         let first = Arc::clone(&slot);
         let files = blocking_io(move || first.create_dirs().and_then(|()| first.write())).await;
         let NodeFiles { node, environment, .. } = files.map_err(failed)?;
+
         let predecessor = member(&context.cluster, node).map(|member| member.incarnation);
         let readiness = Readiness { context: context.clone(), node, predecessor, record: Arc::default() };
         let refresh = tiebeam_world::spawn("agent.hosted", slot.refresh()).into_guard();
@@ -181,10 +186,12 @@ impl Slot {
         create_readable_dir(&self.dir)?;
         let own = fs::metadata(&self.dir)?;
         let (user, group) = self.owner.unwrap_or_else(|| (own.uid(), own.gid()));
+
         let data = self.dir.join(DATA_DIR);
         if fs::metadata(&data).is_ok_and(|data| data.uid() == user) {
             return Ok(());
         }
+
         remove_dir(&data)?;
         fs::DirBuilder::new().mode(0o700).create(&data)?;
         if self.owner.is_some() { chown(&data, Some(user), Some(group)) } else { Ok(()) }

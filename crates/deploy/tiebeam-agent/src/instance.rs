@@ -82,33 +82,26 @@ impl Instance {
         let spec = assigned.spec.clone();
         let wanted = Arc::new(assigned);
         let running = Arc::clone(&wanted);
-        let refusal = None;
-        let is_mixed = false;
-        let is_suspect = false;
-        let versions = watch::Sender::new(Versions { wanted, running, refusal, is_mixed, is_suspect });
-        let state = InstanceState::Starting;
-        let load = Load::default();
+        let versions = Versions { wanted, running, refusal: None, is_mixed: false, is_suspect: false };
+
         let report = Mutex::new(InstanceReport {
             assignment: assignment.clone(),
-            state,
+            state: InstanceState::Starting,
             restarts: 0,
-            load,
+            load: Load::default(),
             crash_loop: None,
             starts_slowly: false,
             details: InstanceDetails::default(),
         });
-        let phase = watch::Sender::new(Phase::New);
-        let run_lock = Arc::default();
-        let secrets = Mutex::default();
         Self {
             host,
             assignment,
             spec,
-            versions,
-            phase,
-            run_lock,
+            versions: watch::Sender::new(versions),
+            phase: watch::Sender::new(Phase::New),
+            run_lock: Arc::default(),
             finishing_calls: tokio::sync::Mutex::default(),
-            secrets,
+            secrets: Mutex::default(),
             has_taken_state: AtomicBool::new(false),
             healthy_version: Mutex::default(),
             crashes: Mutex::default(),
@@ -199,8 +192,10 @@ impl Instance {
         let Versions { wanted, running, refusal, is_mixed, .. } = self.versions.borrow().clone();
         report.assignment = wanted.assignment.clone();
         report.crash_loop = lock(&self.crashes).loop_reason(now()).map(str::to_owned);
+
         let handover = Duration::from_millis(self.host.section.handover_ms);
         report.starts_slowly = self.start_time.get().is_some_and(|took| *took + HANDOVER_OVERHEAD > handover);
+
         if self.phase() >= Phase::Stopping {
             report.state = InstanceState::Stopping;
         } else if let Some(reason) = refusal {
@@ -218,10 +213,12 @@ impl Instance {
         if state == InstanceState::Healthy {
             self.start_time.get_or_init(|| now().since(self.created_at).saturating_sub(self.trial_time()));
         }
+
         if std::mem::replace(&mut lock(&self.report).state, state.clone()) == state {
             return;
         }
         self.host.changes.send_replace(());
+
         match &state {
             InstanceState::Healthy => self.note("is healthy"),
             InstanceState::Unhealthy(reason) => self.note(&format!("is unhealthy: {reason}")),

@@ -33,8 +33,13 @@ pub(crate) struct Instances {
 
 impl Instances {
     pub(crate) fn new(host: Host) -> Self {
-        let (is_draining, by_id, changing) = Default::default();
-        Self { host: Arc::new(host), is_draining, by_id, prefetches: Mutex::default(), changing }
+        Self {
+            host: Arc::new(host),
+            is_draining: AtomicBool::new(false),
+            by_id: Mutex::default(),
+            prefetches: Mutex::default(),
+            changing: tokio::sync::Mutex::default(),
+        }
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<Instance>> {
@@ -79,7 +84,9 @@ impl Instances {
     pub(crate) async fn stop_all(&self) {
         lock(&self.prefetches).clear();
         let all = self.all();
-        all.iter().for_each(|instance| instance.advance(Phase::Stopping));
+        for instance in &all {
+            instance.advance(Phase::Stopping);
+        }
         futures::future::join_all(all.iter().map(|instance| wait_until_stopped(instance))).await;
     }
 
@@ -87,6 +94,7 @@ impl Instances {
         let _changing = self.changing.lock().await;
         recovery::recover(&self.host).await;
         let Some((wanted, new)) = self.compare() else { return Ok(()) };
+
         for instance in self.all() {
             if instance.phase() == Phase::Stopped {
                 self.remove(branch, &instance).await?;
@@ -95,6 +103,7 @@ impl Instances {
             }
         }
         lock(&self.prefetches).retain(|id, _| wanted.contains(id));
+
         for assigned in new.into_iter().filter(|_| !self.is_draining.load(Ordering::Relaxed)) {
             let id = assigned.assignment.id;
             if assigned.assignment.is_waiting {
@@ -102,15 +111,18 @@ impl Instances {
                 lock(&self.prefetches).entry(id).or_insert_with(start);
                 continue;
             }
+
             // The end of the other one is a change, which leads here again.
             if self.all().iter().any(|other| other.phase() >= Phase::Stopping && other.has_state_of(&assigned)) {
                 continue;
             }
+
             let instance = Arc::new(Instance::new(Arc::clone(&self.host), assigned));
             let prefetch = lock(&self.prefetches).remove(&id);
             if let Some(prefetch) = prefetch {
                 prefetch.hand_over(&instance);
             }
+
             let supervisor = branch.find_or_add_subtree(&instance.assignment.deployment).await?;
             supervisor.add(ChildSpec::actor::<Runner>(instance.child_id(), Arc::clone(&instance))).await?;
             lock(&self.by_id).insert(id, instance);
@@ -125,9 +137,13 @@ impl Instances {
         let file = self.host.assignments.borrow();
         let by_id = lock(&self.by_id);
         let assigned = &file.as_ref()?.assigned;
+
         for assigned in assigned.iter().filter(|assigned| assigned.assignment.module.is_some()) {
-            by_id.get(&assigned.assignment.id).into_iter().for_each(|instance| instance.reassign(assigned));
+            if let Some(instance) = by_id.get(&assigned.assignment.id) {
+                instance.reassign(assigned);
+            }
         }
+
         let new = assigned.iter().filter(|assigned| !by_id.contains_key(&assigned.assignment.id));
         Some((assigned.iter().map(|assigned| assigned.assignment.id).collect(), new.cloned().collect()))
     }
@@ -136,6 +152,7 @@ impl Instances {
         let deployment = &instance.assignment.deployment;
         branch.find_or_add_subtree(deployment).await?.remove(&instance.child_id()).await;
         lock(&self.by_id).remove(&instance.assignment.id);
+
         if self.all().iter().all(|other| other.assignment.deployment != *deployment) {
             branch.remove(deployment).await;
             #[cfg(feature = "wasm")]

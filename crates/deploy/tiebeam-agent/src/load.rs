@@ -20,13 +20,16 @@ const SAMPLES: u32 = 20;
 
 /// Measures a program or a container by the calls that pass its endpoint.
 pub(crate) async fn of_endpoint(instance: &Instance, endpoint: &Mutex<Endpoint>) -> Infallible {
-    let mut before = (now(), Duration::ZERO);
+    let mut measured_at = now();
+    let mut was_busy = Duration::ZERO;
     loop {
         sleep(INTERVAL).await;
         let at = now();
         let calls = lock(endpoint).load();
-        let percent = calls.busy.saturating_sub(before.1).as_micros() * 100 / at.since(before.0).as_micros().max(1);
-        before = (at, calls.busy);
+        let percent = calls.busy.saturating_sub(was_busy).as_micros() * 100 / at.since(measured_at).as_micros().max(1);
+        measured_at = at;
+        was_busy = calls.busy;
+
         instance.update_load(|load| {
             load.mailbox = calls.in_flight;
             load.calls = calls.calls;
@@ -57,6 +60,7 @@ pub(crate) async fn of_actor(instance: &Instance, pid: Pid, checks: &AtomicU64) 
             mailbox = info.queue_len + u64::from(is_busy);
             calls = info.handled.saturating_sub(checks.load(Ordering::Relaxed)).max(calls);
         }
+
         instance.update_load(|load| {
             load.mailbox = mailbox;
             load.calls = calls;

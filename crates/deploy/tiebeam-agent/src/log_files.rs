@@ -69,6 +69,7 @@ impl LogFiles {
         if lines.is_empty() {
             return Ok(());
         }
+
         let text = encode(&lines)?;
         if let Some(room) = std::mem::take(&mut saved.room).checked_sub(text.len()) {
             File::options().append(true).open(path(&self.dir, key))?.write_all(text.as_bytes())?;
@@ -81,6 +82,7 @@ impl LogFiles {
             fs::rename(new, path(&self.dir, key))?;
             saved.room = REWRITE_AFTER_BYTES;
         }
+
         saved.sequence = lines.last().map_or(0, |line| line.sequence);
         Ok(())
     }

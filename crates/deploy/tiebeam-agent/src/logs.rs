@@ -35,10 +35,16 @@ impl Logs {
         Self { buffers: BTreeMap::new(), sequence: now_ms.unsigned_abs().saturating_mul(1_000) }
     }
 
-    pub(crate) fn push(&mut self, of: &Assignment, revision: u64, at_ms: i64, text: &str) {
+    pub(crate) fn push(&mut self, assignment: &Assignment, revision: u64, at_ms: i64, text: &str) {
         let text = text[..text.floor_char_boundary(LINE_BYTES_MAX)].to_owned();
-        let line = LogLine { sequence: self.sequence + 1, at_ms, instance: of.instance, version: of.version, text };
-        self.insert((of.deployment.clone(), of.instance, revision), line);
+        let line = LogLine {
+            sequence: self.sequence + 1,
+            at_ms,
+            instance: assignment.instance,
+            version: assignment.version,
+            text,
+        };
+        self.insert((assignment.deployment.clone(), assignment.instance, revision), line);
     }
 
     /// Adds a line that already has its number.
@@ -47,9 +53,11 @@ impl Logs {
         let buffer = self.buffers.entry(key).or_default();
         buffer.bytes += line.text.len();
         buffer.lines.push_back(line);
+
         while buffer.lines.len() > LINES_MAX || buffer.bytes > BYTES_MAX {
             buffer.bytes -= buffer.lines.pop_front().map_or(0, |line| line.text.len());
         }
+
         if self.buffers.len() > BUFFERS_MAX {
             let last_written = |buffer: &Buffer| buffer.lines.back().map(|line| line.sequence);
             let oldest = self.buffers.values().map(last_written).min();
@@ -80,6 +88,7 @@ impl Logs {
         let lines = buffers.flat_map(|(_, buffer)| &buffer.lines);
         let mut lines: Vec<_> = lines.filter(|line| Some(line.sequence) > request.after).collect();
         lines.sort_by_key(|line| line.sequence);
+
         let limit = request.limit.min(LOG_LINES_MAX) as usize;
         let skipped = if request.after.is_some() { 0 } else { lines.len().saturating_sub(limit) };
         lines.into_iter().skip(skipped).take(limit).cloned().collect()

@@ -24,8 +24,8 @@ impl Marks {
     /// Derives them from the data directory, which only one node uses at a time. Its path alone won't do, because a node
     /// also sees the processes in containers, where other nodes may have the same path.
     pub(crate) fn of_node(dir: &Path) -> Self {
-        let inode = dir.metadata().map(|metadata| (metadata.dev(), metadata.ino())).unwrap_or_default();
-        let node = crc32c(format!("{} {} {}", inode.0, inode.1, dir.display()).as_bytes());
+        let (device, inode) = dir.metadata().map(|metadata| (metadata.dev(), metadata.ino())).unwrap_or_default();
+        let node = crc32c(format!("{device} {inode} {}", dir.display()).as_bytes());
         Self { first: BASE + u64::from(node) * COUNT, used: AtomicU64::new(0) }
     }
 

@@ -28,6 +28,7 @@ pub(crate) async fn launch(
     let version = instance.running();
     let instance = Arc::clone(instance);
     let release = load(&instance, &version).await?;
+
     let start = move |starter: Starter| {
         async move {
             let system = instance.host.context.system.clone();
@@ -40,6 +41,7 @@ pub(crate) async fn launch(
         }
         .boxed()
     };
+
     let output = stream::empty().boxed();
     let cpu_percent = stream::empty().boxed();
     Ok(Launch { start: Box::new(start), output, cpu_percent, observer: None })

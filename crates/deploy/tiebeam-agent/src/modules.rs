@@ -47,6 +47,7 @@ impl Modules {
             own.truncate(KEPT_EACH);
             Arc::clone(&own[0].1)
         };
+
         let compile =
             || async { Ok::<_, String>(Module::compile(read(kv, &keys::module(deployment, sha256)).await?).await) };
         compiled.get_or_try_init(compile).await?.clone().map_err(|error| error.to_string())
@@ -76,8 +77,10 @@ impl Modules {
             }
         }
         scrape.gauges("tiebeam_agent_module_actors", "Actors of modules on this node.", ["deployment"], actors);
+
         let crashes = lock(&self.crashes).clone().into_iter().map(|(deployment, count)| ([deployment], count));
         scrape.counters("tiebeam_agent_module_crashes_total", "Crashes of those actors.", ["deployment"], crashes);
+
         let mut counter = |name, help, value: &AtomicU64| scrape.counter(name, help, value.load(Ordering::Relaxed));
         counter("tiebeam_agent_upgraded_actors_total", "Actors that have changed their code.", &self.upgraded_actors);
         counter("tiebeam_agent_failed_upgrades_total", "Upgrades that instances have given up.", &self.failed_upgrades);

@@ -42,6 +42,7 @@ async fn fetch_until_done(instance: Arc<Instance>) {
         failures += 1;
         instance.count_restart();
     }
+
     instance.set_preparing(None);
     instance.set_state(InstanceState::Starting);
     instance.update_details(|details| details.is_fetched = true);

@@ -33,11 +33,13 @@ pub(crate) fn launch(
 ) -> Result<Launch, String> {
     let listens_at = instance.spec.has_port().then(free_address).transpose();
     let listens_at = listens_at.map_err(|error| format!("no TCP port is free: {error}"))?;
+
     let observer = PortObserver::new();
     let mut config = config(instance, program, setup, variables, listens_at).observer(observer.clone());
     if let Some(deadline) = deadline {
         config = config.kill_at(deadline);
     }
+
     let server = listens_at.map(|address| launch::backend(&instance.spec, address));
     let takes_calls = instance.spec.serves_messages();
     let start = move |starter: Starter| {
@@ -52,6 +54,7 @@ pub(crate) fn launch(
         }
         .boxed()
     };
+
     let cpu_percent = cpu_percent(Arc::clone(&instance.host), observer.clone());
     Ok(Launch { start: Box::new(start), output: output(observer.clone()), cpu_percent, observer: Some(observer) })
 }
@@ -61,14 +64,15 @@ fn config(
     program: &ProgramSpec,
     setup: &ProgramSetup,
     variables: &Variables,
-    at: Option<SocketAddr>,
+    listens_at: Option<SocketAddr>,
 ) -> PortConfig {
-    let port = at.map(|address| address.port().to_string());
+    let port = listens_at.map(|address| address.port().to_string());
     let with_paths = |text: &String| setup.with_paths(&instance.spec, text);
     let with_port = |word: String| match &port {
         Some(port) => word.replace("${PORT}", port),
         None => word,
     };
+
     let mut words = program.command.iter().map(with_paths);
     let protocol = match program.protocol {
         Protocol::None | Protocol::Http => tiebeam_ports::Protocol::None,
@@ -83,12 +87,14 @@ fn config(
         .stop_timeout(instance.spec.update.stop_timeout.duration())
         .redact(instance.hide_secrets())
         .without_inherited_env();
+
     let inherited = INHERITED.into_iter().filter_map(|name| Some((name, std::env::var(name).ok()?)));
     let own = [("PORT", port.clone()), ("TIEBEAM_NODE", instance.host.url.get().cloned())];
     let own = own.into_iter().filter_map(|(name, value)| Some((name, value?)));
     for (name, value) in inherited.chain(own) {
         config = config.env(name, value);
     }
+
     config = setup.configure(&instance.spec, config);
     for (name, value) in variables.environment() {
         // Secrets stay as they are.

@@ -29,6 +29,7 @@ impl ProgramSetup {
         let files = files::fetch(instance).await?;
         let host = &instance.host;
         let spec = &instance.spec;
+
         let number = instance.assignment.instance;
         let data = spec.data.as_ref().map(|_| data_dir::path(&host.services_dir(), &spec.name, number));
         let account = blocking_io({
@@ -44,12 +45,14 @@ impl ProgramSetup {
             }
         });
         let account = account.await.map_err(|error| error.to_string())?;
+
         let owner = account.as_ref().map(|account| (account.uid, account.gid));
         let node = if spec.process.node {
             Some(host.hosted.prepare(&host.context, host.services_dir(), owner).await?)
         } else {
             None
         };
+
         let mark = host.marks.take();
         let memory = limit_memory(instance, mark).await;
         Ok(Self { mark, account, files, data, memory, node })
@@ -66,6 +69,7 @@ impl ProgramSetup {
         if let Some(memory) = &self.memory {
             config = config.cgroup(&memory.dir);
         }
+
         if let Some(files) = &self.files {
             config = config.env("TIEBEAM_FILES", files.dir());
         }
@@ -75,6 +79,7 @@ impl ProgramSetup {
         for (name, value) in self.node.iter().flat_map(HostedNode::environment) {
             config = config.env(name, value);
         }
+
         if spec.process.stop == StopTarget::Main {
             // Most Rust programs wait only for Ctrl-C.
             config = if self.node.is_some() { config.interrupt_main_first() } else { config.signal_main_first() };
@@ -117,6 +122,7 @@ fn prepare_user(spec: &ServiceSpec, files: Option<&Path>, data: Option<&Path>) -
     if let Some((account, files)) = account.as_ref().zip(files) {
         account.check_reaches(files)?;
     }
+
     if let Some(data) = data {
         data_dir::prepare(data, account.as_ref())?;
         let relative = spec.process.directory.as_deref().map(Path::new).filter(|directory| directory.is_relative());

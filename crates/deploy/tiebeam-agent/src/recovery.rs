@@ -18,6 +18,7 @@ pub(crate) async fn recover(host: &Arc<Host>) {
         if tiebeam_ports::kill_marked(host.marks.all()).await {
             tracing::warn!("killed processes that programs had left behind before this node's restart");
         }
+
         let host = Arc::clone(host);
         let read = blocking(move || {
             if let Ok(parent) = ParentGroup::own() {
@@ -41,6 +42,7 @@ pub(crate) async fn keep_saving_logs(host: Arc<Host>) {
         if newest == saved {
             continue;
         }
+
         let result = save_logs(&host).await;
         match &result {
             Ok(()) => saved = newest,

@@ -29,6 +29,7 @@ pub(crate) async fn send(instances: Arc<Instances>) {
             host.failed_reports.fetch_add(1, Ordering::Relaxed);
             tracing::debug!(error, "can't report to the orchestrator");
         }
+
         let earliest = now() + PAUSE_MIN;
         let _ = timeout(due.since(now()), changes.changed()).await;
         if now() < earliest {
@@ -52,6 +53,7 @@ async fn send_once(instances: &Instances, client: &OrchestratorClient) -> Result
         instances: instances.reports(),
         prefetches: instances.prefetch_reports(),
     };
+
     let body = serde_json::to_vec(&Request::Report(Box::new(report))).map_err(|error| error.to_string())?;
     client.send(body.into(), REPORT_INTERVAL).await.map(drop)
 }
@@ -64,6 +66,7 @@ fn profile(host: &Host) -> NodeProfile {
     let cpu_millis = (section.cpu * 1e3).round() as u64;
     // Only the socket counts, so that containers stay while their engine restarts. If it stays away, their starts fail.
     let has_socket = || section.docker_socket.metadata().is_ok_and(|socket| socket.file_type().is_socket());
+
     NodeProfile {
         name: host.context.name.to_string(),
         zone: host.node.zone.clone(),

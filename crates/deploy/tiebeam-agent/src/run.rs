@@ -53,6 +53,7 @@ pub(crate) async fn once(instance: &Arc<Instance>, starter: Starter, exits: &Exi
     let run_lock = Arc::clone(&instance.run_lock).lock_owned().await;
     let mut guard =
         RunGuard { instance: Arc::clone(instance), observer: None, setup: None, lease: None, run_lock: Some(run_lock) };
+
     let Launch { start, mut output, cpu_percent, observer } = tokio::select! {
         biased;
         () = instance.reached(Phase::Stopping) => return Ok(()),
@@ -60,11 +61,13 @@ pub(crate) async fn once(instance: &Arc<Instance>, starter: Starter, exits: &Exi
     };
     instance.set_preparing(None);
     guard.observer = observer;
+
     let readiness = guard.setup.as_ref().and_then(|setup| setup.node.as_ref()).map(HostedNode::readiness);
     let mut starter = starter.named(process_name(instance));
     if let Some(lease) = &guard.lease {
         starter = starter.until(lease.deadline());
     }
+
     let lease_lost = async {
         let Some(lease) = &mut guard.lease else { return pending().await };
         lease.lost().await;
@@ -75,12 +78,14 @@ pub(crate) async fn once(instance: &Arc<Instance>, starter: Starter, exits: &Exi
         }
         pending().await
     });
+
     let result = tokio::select! {
         biased;
         () = lease_lost => Err(LEASE_LOST.to_owned()),
         result = start_and_serve(instance, start, starter, cpu_percent, readiness, exits) => result,
         result = &mut copy_output => result,
     };
+
     let result = result.map_err(|reason| guard.explain(reason));
     drop(guard);
     instance.update_load(|load| *load = Load::default());
@@ -94,6 +99,7 @@ async fn prepare(instance: &Arc<Instance>, guard: &mut RunGuard) -> Result<Launc
     let host = &instance.host;
     let spec = &instance.spec;
     host.allowed().permit(spec).map_err(|error| error.to_string())?;
+
     // A restart adds nothing to the load that the node has accepted.
     if instance.phase() == Phase::New {
         // A node that restarts runs its instances also without the cores.
@@ -104,16 +110,19 @@ async fn prepare(instance: &Arc<Instance>, guard: &mut RunGuard) -> Result<Launc
         host.context.resources.admit().map_err(|error| error.to_string())?;
         instance.advance(Phase::Admitted);
     }
+
     #[cfg(feature = "wasm")]
     crate::module::choose_version(instance);
     if spec.program.is_some() {
         *setup = Some(ProgramSetup::prepare(instance).await?);
         instance.set_preparing(None);
     }
+
     let mut variables = Variables::read(instance).await?;
     if spec.exclusive {
         variables.set_fence(lease.insert(acquire_lease(instance).await?).fence());
     }
+
     match spec.workload() {
         Some(Workload::Program(program)) => {
             let setup = setup.as_ref().expect("a program was set up above");
@@ -178,8 +187,10 @@ async fn start_and_serve(
         started = start(starter) => started.map_err(|reason| reason.to_string())?,
         () = instance.reached(Phase::Stopping) => return Ok(()),
     };
+
     instance.note("has started");
     instance.update_details(|details| details.address = started.listens_at.map(|address| address.to_string()));
+
     let endpoint = Mutex::new(instance.host.clients.gateway.endpoint(started.backend.clone()));
     let checks = AtomicU64::new(0);
     let measure = async {
@@ -189,6 +200,7 @@ async fn start_and_serve(
             join(load::of_endpoint(instance, &endpoint), load::of_cpu(instance, cpu_percent)).await.0
         }
     };
+
     let result = tokio::select! {
         reason = ended(exits, started.pid) => return Err(reason),
         () = instance.reached(Phase::Stopping) => Ok(()),
@@ -221,7 +233,7 @@ async fn follow_health(
     let mut probe = Probe::default();
     loop {
         // While its code changes, the actor may not know this check. The upgrade has its own.
-        let _ = instance.versions.subscribe().wait_for(|it| !it.is_mixed || it.refusal.is_some()).await.map(drop);
+        let _ = instance.versions.subscribe().wait_for(|new| !new.is_mixed || new.refusal.is_some()).await.map(drop);
         let before = std::mem::replace(&mut running, instance.running());
         let Assignment { deployment, instance: number, id, version, .. } = &running.assignment;
         let spec = &running.spec;
@@ -230,6 +242,7 @@ async fn follow_health(
             lock(endpoint).set_version(&version.to_string());
         }
         checks.fetch_add(spec.health.call.is_some().into(), Ordering::Relaxed);
+
         let was_healthy = *lock(&instance.healthy_version) == Some(running.version_id());
         if was_healthy {
             health.set_healthy_before(spec);
@@ -240,6 +253,7 @@ async fn follow_health(
                 readiness.set_proven();
             }
         }
+
         let Some(result) = check_unless_busy(spec, started, readiness, endpoint, &mut probe).await else {
             if !health.record_busy(now()) {
                 lock(endpoint).deregister();
@@ -247,6 +261,7 @@ async fn follow_health(
             sleep(POLL_INTERVAL).await;
             continue;
         };
+
         let state = match health.record(now(), result) {
             Ok(state) if health.takes_calls() => {
                 *lock(&instance.healthy_version) = Some(running.version_id());
@@ -262,6 +277,7 @@ async fn follow_health(
             Err(reason) => return reason,
         };
         instance.set_state(state);
+
         let mut versions = instance.versions.subscribe();
         let upgraded = versions.wait_for(|versions| versions.running.version_id() != running.version_id());
         let _ = timeout(health.pause(now()), async { upgraded.await.is_ok() }).await;
@@ -281,8 +297,10 @@ async fn check_unless_busy(
     {
         return Some(Err(reason));
     }
+
     let answered = lock(endpoint).answered();
     let Err(FailedCheck { reason, is_timeout }) = check::check(spec, started, probe).await else { return Some(Ok(())) };
+
     let endpoint = lock(endpoint);
     let has_answered = endpoint.answered() > answered;
     let has_own_check = spec.health.http.is_some() || spec.health.call.is_some();
@@ -298,15 +316,19 @@ async fn check_unless_busy(
 async fn stop(instance: &Instance, pid: Pid, mut endpoint: Endpoint) {
     let system = &instance.host.context.system;
     let stop_timeout = instance.stop_timeout();
-    let (deregistration, cleanup) = match instance.spec.runs_actors() {
-        true => (DEREGISTRATION_WAIT, Duration::ZERO),
+    let (deregistration, cleanup) = if instance.spec.runs_actors() {
+        (DEREGISTRATION_WAIT, Duration::ZERO)
+    } else if instance.spec.program.is_some() {
         // The children of a shell may get the time again.
-        false if instance.spec.program.is_some() => (Duration::ZERO, stop_timeout + CLEANUP_WAIT),
-        false => (Duration::ZERO, CLEANUP_WAIT),
+        (Duration::ZERO, stop_timeout + CLEANUP_WAIT)
+    } else {
+        (Duration::ZERO, CLEANUP_WAIT)
     };
+
     let finishing_calls = instance.finishing_calls.lock().await;
     join(drain::finish_calls(instance, &mut endpoint), sleep(deregistration.min(stop_timeout))).await;
     drop(finishing_calls);
+
     handover::leave_state(instance, pid).await;
     // A stop goes to any actor, whatever the type of the address.
     let actor = system.addr::<Supervisor>(pid);
@@ -348,10 +370,14 @@ impl Drop for RunGuard {
     fn drop(&mut self) {
         self.instance.set_preparing(None);
         self.instance.update_details(|details| details.address = None);
+
         let system = &self.instance.host.context.system;
         let actor = system.whereis(&process_name(&self.instance));
         let ended = actor.map(|actor| system.wait(actor));
-        actor.into_iter().for_each(|actor| system.exit(actor, ExitReason::Kill));
+        if let Some(actor) = actor {
+            system.exit(actor, ExitReason::Kill);
+        }
+
         if tokio::runtime::Handle::try_current().is_err() {
             return;
         }

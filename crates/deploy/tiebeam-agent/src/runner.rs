@@ -43,15 +43,18 @@ impl Actor for Runner {
 
 async fn restart_until_stopped(instance: Arc<Instance>, starter: Starter, exits: Exits) {
     instance.set_state(InstanceState::Starting);
+
     let mut failures = 0;
     loop {
         let began = now();
         lock(&instance.crashes).record_start(began);
         let Err(reason) = run::once(&instance, starter.clone(), &exits).await else { break };
+
         #[cfg(feature = "wasm")]
         crate::module::note_end(&instance, &reason);
         instance.fail(reason);
         failures = if now().since(began) < STABLE_AFTER { failures + 1 } else { 1 };
+
         // Another version of a module may mend it.
         let mut versions = instance.versions.subscribe();
         tokio::select! {
@@ -61,6 +64,7 @@ async fn restart_until_stopped(instance: Arc<Instance>, starter: Starter, exits:
         }
         instance.count_restart();
     }
+
     drop(instance.run_lock.lock().await);
     instance.note("has stopped");
     instance.advance(Phase::Stopped);

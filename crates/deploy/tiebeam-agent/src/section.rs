@@ -136,6 +136,7 @@ impl Section for ServicesSection {
         if !self.dir.as_os_str().is_empty() && !self.dir.is_absolute() {
             return Err(InvalidValue::new("services.dir", self.dir.display().to_string(), "expected an absolute path"));
         }
+
         check_patterns("services.allow_images", &self.allow_images)?;
         if let Some(image) = self.allow_images.first().filter(|_| cfg!(not(feature = "docker"))) {
             let reason = "this program was built without the feature docker";
@@ -144,6 +145,7 @@ impl Section for ServicesSection {
         if let Some(image) = self.allow_images.iter().find(|image| image.contains(char::is_whitespace)) {
             return Err(InvalidValue::new("services.allow_images", image, "expected one image in each entry"));
         }
+
         if self.allow_modules && cfg!(not(feature = "wasm")) {
             let reason = "this program was built without the feature wasm";
             return Err(InvalidValue::new("services.allow_modules", "true", reason));
@@ -153,6 +155,7 @@ impl Section for ServicesSection {
             let reason = "expected the absolute path of a socket";
             return Err(InvalidValue::new("services.docker_socket", value, reason));
         }
+
         if self.cpu != 0.0 && !(0.001..=10_000.0).contains(&self.cpu) {
             return Err(InvalidValue::new("services.cpu", self.cpu.to_string(), "expected 0, or 0.001 to 10000 cores"));
         }

@@ -24,6 +24,7 @@ pub(crate) async fn wait(instances: &Instances) {
             sleep(POLL_INTERVAL).await;
         }
     };
+
     let no_other_node = async {
         let orchestrator = OrchestratorClient::new(cluster.clone());
         loop {
@@ -34,6 +35,7 @@ pub(crate) async fn wait(instances: &Instances) {
             sleep(QUESTION_INTERVAL).await;
         }
     };
+
     tokio::select! {
         biased;
         () = served_elsewhere => {}

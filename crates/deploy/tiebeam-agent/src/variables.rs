@@ -27,6 +27,7 @@ impl Variables {
         let context = &instance.host.context;
         let assignment = &running.assignment;
         let settings = Settings::new(context.kv.clone(), &*context.name);
+
         let mut all: BTreeMap<_, Value> =
             instance.spec.env.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect();
         for (name, path) in &instance.spec.secrets {
@@ -41,12 +42,14 @@ impl Variables {
                 }
             };
             let secret = secret.map_err(|error| format!("secret {name}: {}", error_chain(&error)))?;
+
             lock(&instance.secrets).insert(name.clone(), secret.clone());
             if instance.spec.actor.is_some() {
                 DEPLOYED_SECRETS.add(&secret);
             }
             all.insert(name.clone(), secret.into());
         }
+
         if instance.spec.process.node {
             let names: Vec<&str> = instance.spec.secrets.keys().map(String::as_str).collect();
             all.insert("TIEBEAM_SECRETS".to_owned(), names.join(",").into());

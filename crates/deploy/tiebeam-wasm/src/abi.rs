@@ -127,7 +127,7 @@ pub enum ClusterRequest {
     },
     /// Stores the body. The answer is the new revision, or `null` if the key isn't at `revision`.
     PutKey {
-        /// The key.
+        /// The key to write, which must begin with a prefix in `module.allow.keys`.
         key: String,
         /// The revision that it must have; 0 if it must not exist.
         revision: Option<u64>,
@@ -136,25 +136,25 @@ pub enum ClusterRequest {
     DeleteKey(String),
     /// Writes the body as a record. The answer is its partition and offset.
     Publish {
-        /// The topic.
+        /// The topic to write to, which must be in `module.allow.topics`.
         topic: String,
         /// The key of the record.
         key: Option<String>,
     },
     /// Calls a deployment with the body.
     CallService {
-        /// The deployment.
+        /// The name of the deployment, which must be in `module.allow.services`.
         name: String,
         /// How long the call may take.
         timeout_ms: u32,
     },
     /// Calls a durable actor, with the body as arguments.
     CallDurable {
-        /// Its kind.
+        /// The kind of the actor, which must be in `module.allow.durable`.
         kind: String,
-        /// Its key.
+        /// The key that tells the actor from others of its kind.
         key: String,
-        /// The method.
+        /// The name of the method that gets the body as its arguments.
         method: String,
         /// The key under which the call takes effect once.
         idempotency_key: Option<String>,

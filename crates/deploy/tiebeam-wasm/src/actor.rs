@@ -50,8 +50,10 @@ pub(crate) struct Swap {
 pub(crate) struct Swapped(pub(crate) Duration, #[expect(dead_code, reason = "it is only dropped")] Option<Sandbox>);
 
 /// Starts an actor. Actors start others, so the type of this future must be named.
-pub(crate) fn spawn(starter: Starter, start: Start) -> BoxFuture<'static, Result<Pid, ExitReason>> {
-    let starter = start.members.deadline.clone().into_iter().fold(starter, Starter::until);
+pub(crate) fn spawn(mut starter: Starter, start: Start) -> BoxFuture<'static, Result<Pid, ExitReason>> {
+    if let Some(deadline) = start.members.deadline.clone() {
+        starter = starter.until(deadline);
+    }
     Box::pin(async move { Ok(starter.spawn::<ModuleActor>(start).await?.pid()) })
 }
 
@@ -62,9 +64,11 @@ impl Actor for ModuleActor {
         let membership = members.join(ctx.pid(), Arc::clone(&release)).ok_or(ExitReason::Shutdown)?;
         let mut process = Process::new(membership, Arc::clone(&release), name);
         let Some(name) = &process.name else { return Ok(Self { sandbox: None, process }) };
+
         let unknown = || ExitReason::Other(format!("the module has no actor {name}; hint: add it to tiebeam::export!"));
         let (index, _) = release.find(name).ok_or_else(unknown)?;
         let mut sandbox = Box::pin(release.sandbox(SANDBOXES_SPARE)).await.map_err(ExitReason::Other)?;
+
         match sandbox.call(Event::Start(index), args, &mut Requests { process: &mut process, ctx }).await {
             Ok(Returned::Refused(reason)) => Err(serde_json::from_str(&reason).unwrap_or(ExitReason::Other(reason))),
             Ok(_) => {
@@ -119,6 +123,7 @@ impl Handler<Swap> for ModuleActor {
         let began = now();
         let migrated = self.migrate(&release, &mut sandbox).await;
         migrated.map_err(|reason| format!("{} can't be migrated: {reason}", self.process))?;
+
         let membership = &self.process.membership;
         let mut members = lock(&membership.members.state);
         if members.upgrade != upgrade {
@@ -126,6 +131,7 @@ impl Handler<Swap> for ModuleActor {
         }
         members.releases.insert(membership.pid, Arc::clone(&release));
         drop(members);
+
         self.process.release = release;
         let old = self.sandbox.as_mut().map(|old| std::mem::replace(old, sandbox));
         Ok(Swapped(now().since(began), old))
@@ -165,6 +171,7 @@ impl ModuleActor {
             return if to.description.actors.is_empty() { Ok(()) } else { Err(hint.to_owned()) };
         };
         let (index, version) = to.find(name).ok_or("the new module has no actor of this name")?;
+
         let done = |returned| match returned {
             Returned::Done(output) => Ok(output),
             Returned::Refused(reason) => Err(reason),

@@ -67,6 +67,7 @@ impl Release {
             }
             is_repeated = true;
         };
+
         let stopped = |obstacle| Outcome { obstacle: Some(obstacle), ..Outcome::default() };
         let failed = |reason| Outcome { steps: vec![Step::Rejected(Reply::Failed(reason))], ..Outcome::default() };
         let outcome = match trap.progress {
@@ -95,6 +96,7 @@ impl Release {
                 return Err(Trap { input: input as usize, progress, reason });
             }
         };
+
         let checked = || {
             let outcome: Outcome =
                 codec::decode(CODEC_VERSION, &output).map_err(|error| format!("its outcome: {error}"))?;
@@ -111,24 +113,23 @@ impl Release {
         let permit = |allowed: &[String], name: &String, what, list| {
             if allowed.contains(name) { Ok(()) } else { Err(denied(what, name, list)) }
         };
+
         let grants = &self.grants;
         outcome.steps.iter().try_for_each(|step| {
             let Step::Done { effects, .. } = step else { return Ok(()) };
-            effects
-                .messages
-                .iter()
-                .try_for_each(|of| permit(&grants.durable, &of.to.kind, "send to the kind", "durable"))?;
-            effects
-                .records
-                .iter()
-                .try_for_each(|of| permit(&grants.topics, &of.topic, "write to the topic", "topics"))?;
+            for message in &effects.messages {
+                permit(&grants.durable, &message.to.kind, "send to the kind", "durable")?;
+            }
+            for record in &effects.records {
+                permit(&grants.topics, &record.topic, "write to the topic", "topics")?;
+            }
             for signal in &effects.signals {
                 permit(&grants.workflows, &signal.workflow, "signal the workflow", "workflows")?;
             }
-            effects
-                .workflows
-                .iter()
-                .try_for_each(|of| permit(&grants.workflows, &of.name, "start the workflow", "workflows"))
+            for workflow in &effects.workflows {
+                permit(&grants.workflows, &workflow.name, "start the workflow", "workflows")?;
+            }
+            Ok(())
         })
     }
 

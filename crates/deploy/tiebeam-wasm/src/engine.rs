@@ -55,9 +55,11 @@ impl Engine {
         config.wasm_multi_memory(false).wasm_memory64(false);
         config.wasm_backtrace_max_frames(None).generate_address_map(false).native_unwind_info(false);
         let wasmtime = wasmtime::Engine::new(&config)?;
+
         let ticked = wasmtime.clone();
         // A thread of its own, since the handlers that it interrupts may occupy all others.
         let clock = std::thread::Builder::new().name("wasm-clock".to_owned()).spawn(move || tick(&ticked))?;
+
         let mappings = std::fs::read_to_string("/proc/sys/vm/max_map_count").ok();
         let mappings = mappings.and_then(|text| text.trim().parse::<usize>().ok()).unwrap_or(65_530);
         let sandboxes_max = (mappings.saturating_sub(MAPPINGS_RESERVED) / MAPPINGS_EACH).min(SANDBOXES_MAX);

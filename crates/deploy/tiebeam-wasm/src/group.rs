@@ -143,10 +143,12 @@ impl ActorGroup {
         let outdated = state.releases.iter().rev().filter(|(_, own)| !Arc::ptr_eq(own, release));
         let outdated: Vec<Pid> = outdated.map(|(pid, _)| *pid).collect();
         let left_out = state.releases.len() * 100_usize.saturating_sub(percent as usize) / 100;
+
         // Taken evenly from old and young actors, which may be of different types.
         let all = outdated.len();
         let wanted = outdated.len().saturating_sub(left_out);
         let chosen = (0..wanted).map(move |index| outdated[index * all / wanted]);
+
         let turn = Arc::new(tokio::sync::Mutex::new(Duration::ZERO));
         let swap = move |pid| self.swap(pid, Arc::clone(release), upgrade, Arc::clone(&turn));
         stream::iter(chosen).map(swap).buffer_unordered(SWAPS_MAX).boxed()
@@ -169,6 +171,7 @@ impl ActorGroup {
             tokio::task::yield_now().await;
         }
         drop(worked);
+
         match self.system.addr::<ModuleActor>(pid).call_first(Swap { release, sandbox, upgrade }).await {
             Ok(swapped) => swapped.map(|swapped| Some(swapped.0)).map_err(UpgradeError),
             Err(_) => Ok(None),
@@ -183,7 +186,9 @@ impl Drop for ActorGroup {
             state.is_closed = true;
             state.releases.keys().copied().collect()
         };
-        pids.into_iter().for_each(|pid| self.system.exit(pid, ExitReason::Kill));
+        for pid in pids {
+            self.system.exit(pid, ExitReason::Kill);
+        }
     }
 }
 

@@ -34,6 +34,7 @@ impl Module {
         let engine = Engine::get()?;
         let module = wasmtime::Module::from_binary(&engine.wasmtime, bytes);
         let module = module.map_err(|error| format!("it isn't valid: {}", error.root_cause()))?;
+
         if let Some(import) = module.imports().find(|import| import.module() != IMPORTS) {
             let from = import.module();
             let name = import.name();
@@ -43,6 +44,7 @@ impl Module {
         if !matches!(module.get_export(ENTRY), Some(ExternType::Func(_))) {
             return Err(format!("it doesn't export {ENTRY}; hint: name its actors in tiebeam::export!"));
         }
+
         let code = linker(engine).and_then(|linker| linker.instantiate_pre(&module));
         Ok(Self { code: Arc::new(code.map_err(|error| format!("{error:#}"))?), engine })
     }

@@ -51,8 +51,14 @@ impl Release {
     ) -> Result<Arc<Self>, InvalidModule> {
         let limits = Arc::new(Limits::of(spec));
         let grants = spec.allow.clone();
-        let (description, crashes) = Default::default();
-        let mut release = Self { module, description, limits, grants, environment, crashes };
+        let mut release = Self {
+            module,
+            description: Description::default(),
+            limits,
+            grants,
+            environment,
+            crashes: Mutex::default(),
+        };
         release.description = Box::pin(release.describe()).await.map_err(InvalidModule)?;
         Ok(Arc::new(release))
     }
@@ -62,6 +68,7 @@ impl Release {
         let Returned::Done(json) = returned else { return Err("it doesn't describe itself".to_owned()) };
         let description: Description =
             serde_json::from_slice(&json).map_err(|error| format!("its description can't be read: {error}"))?;
+
         if let Some(kind) = description.durable.iter().find(|kind| !self.grants.durable.contains(kind)) {
             return Err(format!("it has durable actors of the kind {kind:?}; hint: add that to module.allow.durable"));
         }
@@ -84,6 +91,7 @@ impl Release {
             let hint = "keep the first actor of tiebeam::export!, or delete the deployment first";
             return Err(format!("its first actor is {} instead of {}; hint: {hint}", new.name, old.name));
         }
+
         let mut sandbox = self.sandbox(0).await?;
         let args = args.to_string().into_bytes();
         match sandbox.call(Event::CheckArguments(0), args, &mut WithoutEffects(self)).await? {
@@ -130,11 +138,12 @@ impl Release {
 
     /// Returns the index and the version of an actor.
     pub(crate) fn find(&self, name: &str) -> Option<(u32, u32)> {
-        (0..).zip(&self.description.actors).find(|(_, of)| of.name == name).map(|(index, of)| (index, of.version))
+        let (index, actor) = (0..).zip(&self.description.actors).find(|(_, actor)| actor.name == name)?;
+        Some((index, actor.version))
     }
 
-    pub(crate) fn record_crash(&self, of: &dyn fmt::Display, reason: &str) {
-        let line = format!("{of} has crashed: {reason}");
+    pub(crate) fn record_crash(&self, actor: &dyn fmt::Display, reason: &str) {
+        let line = format!("{actor} has crashed: {reason}");
         self.environment.crashed(&format!("tiebeam: {line}"));
         let mut crashes = lock(&self.crashes);
         *crashes = (crashes.0 + 1, line);

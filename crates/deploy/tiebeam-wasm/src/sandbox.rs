@@ -79,10 +79,12 @@ struct Exchange {
 
 impl Limits {
     pub(crate) const fn of(spec: &ModuleSpec) -> Self {
-        let memory = spec.memory;
-        let total_memory = spec.total_memory;
-        let timeout = spec.timeout;
-        Self { memory, total_memory, timeout, used_bytes: AtomicU64::new(0) }
+        Self {
+            memory: spec.memory,
+            total_memory: spec.total_memory,
+            timeout: spec.timeout,
+            used_bytes: AtomicU64::new(0),
+        }
     }
 }
 
@@ -95,29 +97,30 @@ impl Sandbox {
     ) -> Result<Self, String> {
         let exchange = Arc::default();
         let timeout = limits.timeout;
-        let limits = Arc::clone(limits);
-        let (memory, input, output, ticks, next_limits, bytes) = Default::default();
         let others = SANDBOXES.fetch_add(1, Ordering::Relaxed);
         let mut state = State {
             engine,
-            memory,
-            input,
-            output,
+            memory: None,
+            input: Vec::new(),
+            output: Vec::new(),
             timeout,
-            ticks,
+            ticks: 0,
             exchange: Arc::clone(&exchange),
-            limits,
-            next_limits,
-            bytes,
+            limits: Arc::clone(limits),
+            next_limits: None,
+            bytes: 0,
         };
+
         if others + spare >= engine.sandboxes_max {
             return Err(format!("the node runs {others} actors of modules, its limit; hint: raise vm.max_map_count"));
         }
         state.take(OVERHEAD_BYTES).map_err(reason)?;
+
         let mut store = Store::new(&engine.wasmtime, state);
         store.limiter(|state| state);
         store.epoch_deadline_callback(|mut store| store.data_mut().tick());
         begin(&mut store, timeout, SLICE_TICKS);
+
         let instance = code.instantiate_async(&mut store).await.map_err(reason)?;
         store.data_mut().memory = Some(instance.get_memory(&mut store, "memory").ok_or("it exports no memory")?);
         let entry = instance.get_typed_func(&mut store, ENTRY).map_err(|error| format!("{ENTRY}: {error:#}"))?;
@@ -161,23 +164,26 @@ impl Sandbox {
         let slice_ticks = if matches!(event, Event::Export(_) | Event::Import(_)) { 10 } else { SLICE_TICKS };
         let (event, number, id) = event.parameters();
         let length = u32::try_from(input.len()).map_err(|_| "its input exceeds 4 GiB")?;
+
         let state = self.store.data_mut();
         state.input = input;
         state.output = Vec::new();
         begin(&mut self.store, timeout, slice_ticks);
+
         let status = {
             let mut call = pin!(self.entry.call_async(&mut self.store, (event, number, id, length)));
             loop {
                 let next = poll_fn(|cx| match call.as_mut().poll(cx) {
                     Poll::Ready(status) => Poll::Ready(Ok(status)),
                     Poll::Pending => {
-                        lock(&self.exchange).request.take().map_or(Poll::Pending, |it| Poll::Ready(Err(it)))
+                        lock(&self.exchange).request.take().map_or(Poll::Pending, |request| Poll::Ready(Err(request)))
                     }
                 });
                 match next.await {
                     Ok(status) => break status.map_err(reason)?,
                     Err(request) => {
-                        let mut served = server.serve(request.0, request.1);
+                        let (head, body) = *request;
+                        let mut served = server.serve(head, body);
                         let mut polls = 0_u64;
                         let answer = poll_fn(|cx| {
                             polls += 1;
@@ -189,6 +195,7 @@ impl Sandbox {
                 }
             }
         };
+
         self.store.data_mut().input = Vec::new();
         match (status, self.take_output()) {
             (0, output) => Ok(Returned::Done(output)),
@@ -245,9 +252,11 @@ impl State {
         let next = self.next_limits.as_ref().unwrap_or(&self.limits);
         let memory = own.memory.max(next.memory);
         let total_memory = own.total_memory.max(next.total_memory);
+
         if self.bytes + bytes > memory.bytes + OVERHEAD_BYTES {
             bail!("an actor needs more memory than {memory}; see module.memory");
         }
+
         let add =
             |used: u64| Some(used + bytes).filter(|used| *used <= total_memory.bytes.saturating_add(OVERHEAD_BYTES));
         if own.used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_err() {
@@ -306,13 +315,16 @@ pub(crate) fn linker(engine: &Engine) -> wasmtime::Result<Linker<State>> {
 
 /// Returns the length of the answer, or for an error its complement.
 async fn request(mut caller: Caller<'_, State>, parts: (u32, u32, u32, u32)) -> wasmtime::Result<i32> {
-    let (head, _) = State::bytes(&mut caller, parts.0, (parts.1 as usize).min(HEAD_BYTES_MAX))?;
+    let (head_address, head_length, body_address, body_length) = parts;
+    let (head, _) = State::bytes(&mut caller, head_address, (head_length as usize).min(HEAD_BYTES_MAX))?;
     let head = serde_json::from_slice(head).map_err(|error| format_err!("its request can't be read: {error}"))?;
-    let (body, state) = State::bytes(&mut caller, parts.2, parts.3 as usize)?;
+    let (body, state) = State::bytes(&mut caller, body_address, body_length as usize)?;
     lock(&state.exchange).request = Some(Box::new((head, body.to_vec())));
+
     // This needs no waker: the caller polls again when it has put the answer.
     let answer = poll_fn(|_| lock(&state.exchange).answer.take().map_or(Poll::Pending, Poll::Ready)).await;
     state.engine.keep_ticking();
+
     let is_error = answer.is_err();
     let has_waited = lock(&state.exchange).has_waited;
     state.input = answer.unwrap_or_else(|error| error.to_string().into_bytes());

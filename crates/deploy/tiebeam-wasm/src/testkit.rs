@@ -42,6 +42,7 @@ impl Counter {
                 text
             })
         };
+
         let values = [
             ("VERSION", self.version.to_string()),
             ("REFUSES_FROM", self.refuses_from.unwrap_or(u32::MAX).to_string()),
@@ -54,6 +55,7 @@ impl Counter {
             ("OUTCOME_LENGTH", outcome.len().to_string()),
             ("OUTCOME", escaped(&outcome)),
         ];
+
         let text = include_str!("testkit/counter.wat").to_owned();
         module(&values.iter().fold(text, |text, (name, value)| text.replace(&format!("@{name}@"), value)))
     }

@@ -31,6 +31,7 @@ pub(super) async fn prepare(instance: &Instance, mut image: Image) -> Result<Str
     if let Some(digest) = &pinned {
         image = image.at_digest(digest);
     }
+
     let exists = image.exists().await.map_err(|error| error.to_string())?;
     let digest = match pinned {
         // A restart needs neither the cores nor the registry.
@@ -42,6 +43,7 @@ pub(super) async fn prepare(instance: &Instance, mut image: Image) -> Result<Str
         },
         None => pull(instance, image.clone()).await?,
     };
+
     if let Some(digest) = digest {
         image = image.at_digest(&digest);
         instance.set_image_digest(digest);
@@ -55,10 +57,12 @@ async fn use_loaded_image(instance: &Instance, tagged: Image, pull_error: String
     if instance.spec.image.pull != PullPolicy::Missing || tagged.exists().await != Ok(true) {
         return Err(pull_error);
     }
+
     let name = tagged.name().to_owned();
     if local_digest(instance, tagged).await?.is_some() {
         return Err(format!("this node's {name} has another digest than the version: {pull_error}"));
     }
+
     let reason = instance.public_reason(pull_error);
     instance.note(&format!("runs this node's {name}, whose digest is unknown: {reason}"));
     Ok(name)
@@ -80,9 +84,11 @@ async fn pull(instance: &Instance, mut image: Image) -> Result<Option<String>, S
     }
     let image = image.pull_timeout(instance.spec.image.pull_timeout.duration());
     let name = image.name();
+
     // After a timeout the instance stays failed, so that an update doesn't wait for a second one.
     let has_timed_out =
         matches!(instance.report().state, InstanceState::Failed(reason) if reason.ends_with(TIMEOUT_HINT));
+
     instance.note(&format!("pulls the image {name}"));
     let mut report_due = now();
     let mut report = |progress: &PullProgress| {
@@ -92,6 +98,7 @@ async fn pull(instance: &Instance, mut image: Image) -> Result<Option<String>, S
         }
     };
     report(&PullProgress::default());
+
     image.pull(&mut report).await.map_err(|error| match (&error, login) {
         (DockerError::PullTimedOut { .. }, _) => format!("{error}; {TIMEOUT_HINT}"),
         (DockerError::Refused { .. }, Err(NoLogin(why))) => format!("{error}; {why}"),
@@ -120,9 +127,11 @@ async fn read_login(instance: &Instance, path: &str) -> Result<RegistryLogin, St
     let known = lock(&instance.secrets).get(LOGIN_KEY).cloned();
     let secret =
         read_secret(&settings, path, known).await.map_err(|error| format!("image.login: {}", error_chain(&error)))?;
+
     let Some((user, password)) = secret.trim_start_matches('\u{feff}').trim().split_once(':') else {
         return Err(format!("image.login: the secret {path} isn't USER:PASSWORD"));
     };
+
     let mut secrets = lock(&instance.secrets);
     secrets.insert(LOGIN_KEY.to_owned(), secret.clone());
     secrets.insert(PASSWORD_KEY.to_owned(), password.to_owned());

@@ -40,7 +40,15 @@ impl Environment for Surroundings {
     }
 
     fn instances(&self, service: &str) -> Vec<Pid> {
-        self.instance.host.context.cluster.services().passing(service).iter().filter_map(|of| of.actor).collect()
+        self.instance
+            .host
+            .context
+            .cluster
+            .services()
+            .passing(service)
+            .iter()
+            .filter_map(|instance| instance.actor)
+            .collect()
     }
 
     fn request(&self, request: ClusterRequest, body: Vec<u8>) -> BoxFuture<'_, Answer> {
@@ -57,6 +65,7 @@ impl Surroundings {
         let kv = &self.instance.host.context.kv;
         let clients = &self.instance.host.clients;
         let millis = |ms: u32| Duration::from_millis(ms.into());
+
         let value = match request {
             ClusterRequest::GetKey(key) => return Ok(pairs(kv.get(&key).await.map_err(text)?.as_slice())),
             ClusterRequest::ListKeys { prefix, after } => {
@@ -71,7 +80,10 @@ impl Surroundings {
             }
             ClusterRequest::DeleteKey(key) => json!(kv.delete(key).await.map_err(text)?.0),
             ClusterRequest::Publish { topic, key } => {
-                let record = key.into_iter().fold(Record::new(body), Record::with_key);
+                let mut record = Record::new(body);
+                if let Some(key) = key {
+                    record = record.with_key(key);
+                }
                 let late = || {
                     format!("{topic} hasn't confirmed the record within {PUBLISH_TIMEOUT:?}, and may still store it")
                 };
@@ -96,9 +108,11 @@ impl Surroundings {
         let opened = host.modules.producers.get(&host.clients.topics, host.context.cluster.node(), topic).await;
         let producer = opened.map_err(text)?;
         record.timestamp_ms = host.clients.topics.timestamp_ms().await.map_err(text)?;
+
         let written =
             async { producer.send_with_receipt(None, record).await.map_err(text)?.wait().await.map_err(text) };
         let written = written.await;
+
         // The producer may have stopped for good, as when its topic was made anew. A refused record doesn't stop it.
         if written.is_err() && producer.flush().await.is_err() {
             host.modules.producers.forget(topic);

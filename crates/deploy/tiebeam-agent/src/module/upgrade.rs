@@ -38,7 +38,11 @@ pub(super) struct Upgrader {
 }
 
 /// Runs the durable actors of a release until it is dropped. Engines repeat the jobs that it leaves.
-struct DurableHost(System, Pid, Arc<Release>);
+struct DurableHost {
+    system: System,
+    pid: Pid,
+    release: Arc<Release>,
+}
 
 impl Upgrader {
     pub(super) async fn new(
@@ -66,6 +70,7 @@ impl Upgrader {
                 self.sample().await;
                 continue;
             }
+
             let replaced = async { changes.wait_for(|versions| !Arc::ptr_eq(&versions.wanted, &wanted)).await.is_ok() };
             let limit = wanted.spec.update.timeout;
             let tried = tokio::select! {
@@ -85,8 +90,9 @@ impl Upgrader {
             self.samples.pop_front();
         }
         // Nothing supervises the host, and an administrator may kill it.
-        if let Some(DurableHost(_, _, release)) = self.durable.as_ref().filter(|host| !host.0.is_alive(host.1)) {
-            let _ = self.host_durable_actors(&Arc::clone(release)).await;
+        if let Some(host) = self.durable.as_ref().filter(|host| !host.is_alive()) {
+            let release = Arc::clone(&host.release);
+            let _ = self.host_durable_actors(&release).await;
         }
     }
 
@@ -101,11 +107,13 @@ impl Upgrader {
         let is_running = version.version_id() == self.instance.running().version_id();
         let release = if is_running { Arc::clone(&self.good) } else { load(&self.instance, version).await? };
         self.instance.versions.send_modify(|versions| versions.is_mixed = true);
+
         let Some(canary) = version.assignment.module.and_then(|module| module.canary_percent).filter(|_| !is_running)
         else {
             return self.restore(&release).await.map(|()| release);
         };
         release.check_start(&self.good, &self.args).await?;
+
         let began = now();
         let crashes = async {
             loop {
@@ -115,12 +123,14 @@ impl Upgrader {
                 }
             }
         };
+
         let steps = async {
             for percent in [canary, 100] {
                 let done = self.group.upgrade(&release, percent).await.map_err(|error| error.to_string())?;
                 if done.actors == 0 && percent > canary {
                     break;
                 }
+
                 // Only now, since a durable state that was migrated can't return.
                 self.host_durable_actors(&release).await?;
                 self.instance.host.modules.upgraded_actors.fetch_add(done.actors as u64, Ordering::Relaxed);
@@ -128,6 +138,7 @@ impl Upgrader {
                 let pause = done.longest_pause;
                 self.instance
                     .log_as(version, &format!("tiebeam: upgraded actors: {actors}; the longest pause was {pause:.1?}"));
+
                 // The first actor comes last, and its old code may not know the new check.
                 if self.group.outdated(&release) == 0 {
                     suspect(&self.instance, version);
@@ -141,6 +152,7 @@ impl Upgrader {
             check::call(&version.spec, &self.backend).await.map_err(|failed| failed.reason)?;
             judge(release.crashes(), usual_rate, now().since(began))
         };
+
         tokio::select! {
             reason = crashes => Err(reason),
             result = steps => result.map(|()| Arc::clone(&release)),
@@ -152,9 +164,10 @@ impl Upgrader {
             self.samples = [(now(), release.crashes().0)].into();
             self.good = release;
         }
-        self.instance
-            .versions
-            .send_modify(|versions| (versions.running, versions.is_mixed) = (Arc::clone(version), false));
+        self.instance.versions.send_modify(|versions| {
+            versions.running = Arc::clone(version);
+            versions.is_mixed = false;
+        });
         self.instance.note(&format!("runs version {}", version.assignment.version));
         self.instance.host.changes.send_replace(());
     }
@@ -165,12 +178,14 @@ impl Upgrader {
         let reason = self.instance.public_reason(reason);
         tracing::warn!(instance = %self.instance, version = version.assignment.version, reason, "upgrade has failed");
         self.instance.log_as(version, &format!("tiebeam: the upgrade has failed: {reason}"));
+
         self.instance.versions.send_if_modified(|versions| {
             let is_wanted = Arc::ptr_eq(&versions.wanted, version);
             versions.refusal = is_wanted.then_some(reason);
             is_wanted
         });
         self.instance.host.changes.send_replace(());
+
         // Those that got to a good version stay there. After a failure here, the orchestrator's return tries again.
         let was_on_trial = version.assignment.module.is_some_and(|module| module.canary_percent.is_some());
         if was_on_trial
@@ -191,8 +206,8 @@ impl Upgrader {
         let context = &self.instance.host.context;
         let kinds = release.durable_kinds().to_vec();
         let code = Arc::clone(release);
-        let is_hosted =
-            |DurableHost(system, pid, own): &DurableHost| Arc::ptr_eq(own, release) && system.is_alive(*pid);
+        let is_hosted = |host: &DurableHost| Arc::ptr_eq(&host.release, release) && host.is_alive();
+
         if kinds.is_empty() {
             self.durable = None;
         } else if !self.durable.as_ref().is_some_and(is_hosted) {
@@ -203,15 +218,21 @@ impl Upgrader {
             let code = tiebeam_durable::HostedCode { kinds, http_methods: release.http_methods().to_vec(), run };
             let started = code.start(context.system.starter(), context.cluster.clone()).await;
             let pid = started.map_err(|reason| format!("its durable actors can't be offered: {reason}"))?;
-            self.durable = Some(DurableHost(context.system.clone(), pid, Arc::clone(release)));
+            self.durable = Some(DurableHost { system: context.system.clone(), pid, release: Arc::clone(release) });
         }
         Ok(())
     }
 }
 
+impl DurableHost {
+    fn is_alive(&self) -> bool {
+        self.system.is_alive(self.pid)
+    }
+}
+
 impl Drop for DurableHost {
     fn drop(&mut self) {
-        self.0.exit(self.1, ExitReason::Shutdown);
+        self.system.exit(self.pid, ExitReason::Shutdown);
     }
 }
 

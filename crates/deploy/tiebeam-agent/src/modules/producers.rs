@@ -21,10 +21,12 @@ impl Producers {
         if let Some(producer) = find() {
             return Ok(producer);
         }
+
         let _turn = self.opening.lock().await;
         if let Some(producer) = find() {
             return Ok(producer);
         }
+
         let config = ProducerConfig { batch_bytes_max: usize::MAX, ..ProducerConfig::default() };
         let producer = topics.named_producer(topic, &format!("tiebeam.modules/{node}"), config).await?;
         lock(&self.open).insert(topic.to_owned(), producer.clone());

@@ -68,8 +68,17 @@ impl Caller {
 
 impl Process {
     pub(super) fn new(membership: Membership, release: Arc<Release>, name: Option<String>) -> Self {
-        let (last_id, caller, deferred, timers, monitors, stop) = Default::default();
-        Self { membership, release, name, last_id, caller, deferred, timers, monitors, stop }
+        Self {
+            membership,
+            release,
+            name,
+            last_id: 0,
+            caller: None,
+            deferred: BTreeMap::new(),
+            timers: BTreeMap::new(),
+            monitors: BTreeSet::new(),
+            stop: None,
+        }
     }
 
     /// Returns the number by which the module knows the call.
@@ -234,6 +243,7 @@ impl Requests<'_> {
         while wait && message.body.len() > OVERLOADED_BYTES_MAX && self.ctx.system().is_overloaded() {
             tiebeam_world::sleep(OVERLOADED_PAUSE).await;
         }
+
         let sent = match self.permit_message(to, &message) {
             Ok(()) if wait && !is_own => {
                 self.ctx.system().cast_encoded(to, message).await;
@@ -241,6 +251,7 @@ impl Requests<'_> {
             }
             permitted => permitted.and_then(|()| self.ctx.system().try_cast_encoded(to, message)),
         };
+
         match sent {
             // Waiting would never end, and the sender takes the message for sent.
             Err(CallError::Overloaded) if wait => Err("it has cast to its own full mailbox".to_owned()),
