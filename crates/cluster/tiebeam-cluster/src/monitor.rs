@@ -111,9 +111,18 @@ fn next_event(node: &Node, reported: &mut ReportedNodes, suspects: &BTreeSet<u64
     reported.next_event(&node.view().live, suspects)
 }
 
-/// Returns how many datagrams each connection has received.
+/// Returns how many datagrams have arrived from each connected member, by the member's serial. A session's serial
+/// differs from that once a member was reachable without a connection.
 fn datagrams_received(node: &Node) -> BTreeMap<u64, u64> {
-    let peers: Vec<_> = node.sessions().values().map(|session| (session.serial, session.peer.clone())).collect();
-    // Query the connections after releasing the lock on the sessions, because each may be busy.
-    peers.into_iter().map(|(serial, peer)| (serial, peer.datagrams_received())).collect()
+    let peers: Vec<_> = node.sessions().values().map(|session| session.peer.clone()).collect();
+
+    let mut received = BTreeMap::new();
+    for peer in peers {
+        // No lock is held while a connection is queried, because each may be busy.
+        let serial = node.view().live.get(&peer.node()).map(|live| live.serial);
+        if let Some(serial) = serial {
+            received.insert(serial, peer.datagrams_received());
+        }
+    }
+    received
 }

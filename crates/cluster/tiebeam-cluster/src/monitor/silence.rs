@@ -8,7 +8,7 @@ use tiebeam_wire::{Incarnation, Instant, NodeId};
 use super::NodeEvent;
 use crate::cluster::events::LiveMember;
 
-/// When each connection was last heard from. Two connections never have the same serial.
+/// When each connection was last heard from, by the serial of its [`LiveMember`].
 #[derive(Debug)]
 pub(super) struct SilenceDetector {
     silence_max: Duration,

@@ -274,6 +274,27 @@ async fn monitor_reports_a_node_as_suspect_before_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn edge_that_has_seen_another_through_cores_suspects_a_silent_core() {
+    let pair = Pair::start_as([Role::Core, Role::Edge], |_| {}).await;
+    let other_edge = Host::start(config(3, Role::Edge, &[pair.one.address()])).await.unwrap();
+    all_joined(&[&pair.one, &pair.two, &other_edge]).await;
+    drop(other_edge);
+    all_joined(&[&pair.one, &pair.two]).await;
+
+    // The core becomes the edge's third member, on its second connection.
+    pair.cut().await;
+    pair.heal().await;
+
+    let (watcher, recording) = spawn_recorder(&pair.two).await;
+    let _monitoring = pair.two.cluster.monitor_nodes(&watcher).unwrap();
+    recording.wait_for(&["up n1 i1".to_owned()]).await;
+    pair.cut().await;
+
+    let expected = ["suspect n1 i1", "down n1 i1"].map(String::from);
+    until("the suspicion and the loss", || recording.all().ends_with(&expected)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn monitors_of_nodes_are_bounded_and_end_with_their_actor() {
     let one = Host::core(1, &[]).await;
     let (watcher, _) = spawn_recorder(&one).await;

@@ -26,12 +26,16 @@ impl Pair {
     }
 
     pub(crate) async fn start_with(change: impl Fn(&mut Config)) -> Self {
+        Self::start_as([Role::Core; 2], change).await
+    }
+
+    pub(crate) async fn start_as(roles: [Role; 2], change: impl Fn(&mut Config)) -> Self {
         let cut = Arc::new(AtomicBool::new(false));
         let mut hosts = Vec::new();
         let mut seeds = Vec::new();
-        for node in [1, 2] {
+        for (node, role) in (1..).zip(roles) {
             let front = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-            let mut config = config(node, Role::Core, &seeds);
+            let mut config = config(node, role, &seeds);
             config.dial_backoff.max = Duration::from_millis(200);
             config.net.advertise = Some(front.local_addr().unwrap());
             seeds.push(front.local_addr().unwrap());
