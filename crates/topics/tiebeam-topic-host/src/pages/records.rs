@@ -240,9 +240,9 @@ fn failure(headers: &[Header]) -> Markup {
     let Some(topic) = text(headers, ORIGIN_TOPIC_HEADER) else { return html! {} };
     let header = |name| text(headers, name).unwrap_or("?");
     html! {
-        p.bad { (of(ERROR_HEADER)) }
-        p.soft { "From " (topic_link(topic)) ", partition " (of(ORIGIN_PARTITION_HEADER)) ", offset " (of(ORIGIN_OFFSET_HEADER)) "; group "
-                 (of(GROUP_HEADER)) " tried " (of(ATTEMPTS_HEADER)) " times" }
+        p.bad { (header(ERROR_HEADER)) }
+        p.soft { "From " (topic_link(topic)) ", partition " (header(ORIGIN_PARTITION_HEADER)) ", offset " (header(ORIGIN_OFFSET_HEADER)) "; group "
+                 (header(GROUP_HEADER)) " tried " (header(ATTEMPTS_HEADER)) " times" }
     }
 }
 
