@@ -278,7 +278,7 @@ impl Runner {
         self.inherited_tasks = self.execution.tasks().keys().copied().collect();
         self.truncated_rows = self.execution.truncated_rows();
         self.execution.uncompacted.bytes += uncompacted_bytes(journal.events());
-        self.compact_if_due().await.map_err(Halt::MustReload)
+        self.compact_if_due().await.map_err(|error| Halt::MustReload(error.to_string()))
     }
 
     /// Handles a request to cancel, or else the timeout of the execution if it is due. `deadline_ms` stands for the timer

@@ -111,6 +111,7 @@ impl Driver<'_> {
                 tracing::debug!(instance = self.run.id(), ?status, "instance was ended by another run");
                 Some(Exit::Ended)
             }
+
             // The record broke a limit, so the instance becomes stuck with that reason.
             Ok(Reply::Refused(refusal)) if count > 1 || self.code.is_running() => {
                 tracing::debug!(

@@ -242,6 +242,7 @@ impl State {
                 if !self.steps.contains_key(step) {
                     self.order.started(step);
                 }
+
                 let step_state = || StepState {
                     recorded: true,
                     started_ms: recorded.at_ms,
@@ -259,6 +260,7 @@ impl State {
                 let Some(step_state) = self.steps.get_mut(step) else { return };
                 step_state.failures = Failures { count: *attempt, last_ms: recorded.at_ms };
                 step_state.has_unknown_attempt |= transient;
+
                 if *last {
                     let error = error.clone();
                     let error = if *transient { StepError::Transient(error) } else { StepError::Permanent(error) };
