@@ -123,8 +123,8 @@ pub fn size(bytes: u64) -> String {
     let mut value = bytes as f64 / 1024.0;
     let mut unit = 0;
     while value >= 1000.0 && unit + 1 < UNITS.len() {
-        value = value / 1024.0;
-        unit = unit + 1;
+        value /= 1024.0;
+        unit += 1;
     }
     let decimals = if value < 10.0 { 2 } else { usize::from(value < 100.0) };
     format!("{value:.decimals$} {}", UNITS[unit])

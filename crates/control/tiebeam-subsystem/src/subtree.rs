@@ -231,7 +231,7 @@ impl Subtree {
 
             let mut children = Vec::new();
             subtree.state.send_modify(|state| {
-                state.starts = state.starts + 1;
+                state.starts += 1;
                 state.supervisor = None;
                 children.clone_from(&state.children);
             });
