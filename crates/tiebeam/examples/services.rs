@@ -17,13 +17,13 @@ async fn order(node: Handle, wf: Wf, customer: Bytes) -> Result<Bytes, WorkflowE
     let compensation_node = node.clone();
     wf.step("reserve")
         .compensate(move |reservation: String| release(compensation_node.clone(), reservation))
-        .run(|call| reserve(node.clone(), call.key, customer.clone()))
+        .run(|call| reserve(&node, call.key, customer.clone()))
         .await?;
 
     wf.run("pay", Retry::default(), |_| async { Err(StepError::Permanent("the card has expired".to_owned())) }).await
 }
 
-async fn reserve(node: Handle, reservation: String, customer: Bytes) -> Result<(), StepError> {
+async fn reserve(node: &Handle, reservation: String, customer: Bytes) -> Result<(), StepError> {
     node.kv().put(&format!("reservations/{reservation}"), customer).await.map_err(step_error)?;
     Ok(())
 }
