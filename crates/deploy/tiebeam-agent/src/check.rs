@@ -14,7 +14,8 @@ use crate::probe::Probe;
 const CHECK_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
 /// Why an instance hasn't passed a check.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{reason}")]
 pub(crate) struct FailedCheck {
     pub(crate) reason: String,
     /// Whether it gave no answer in time, so that it may only be busy.
@@ -22,7 +23,7 @@ pub(crate) struct FailedCheck {
 }
 
 impl FailedCheck {
-    const fn new(reason: String) -> Self {
+    pub(crate) const fn new(reason: String) -> Self {
         Self { reason, is_timeout: false }
     }
 

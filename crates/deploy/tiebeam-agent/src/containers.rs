@@ -6,6 +6,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::error::{ImageError, PrepareError};
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, StreamExt as _};
 use tiebeam_actor::{ExitReason, Starter};
@@ -32,7 +33,7 @@ pub(crate) async fn launch(
     instance: &Instance,
     container: &ContainerSpec,
     variables: &Variables,
-) -> Result<Launch, String> {
+) -> Result<Launch, PrepareError> {
     let host = Arc::clone(&instance.host);
     let docker = engine(&host).docker.clone();
     if instance.expects_data() {
@@ -79,16 +80,19 @@ pub(crate) async fn launch(
 }
 
 /// Pulls the image if necessary, and returns the name from which the container is created.
-pub(crate) async fn fetch_image(instance: &Instance, container: &ContainerSpec) -> Result<String, String> {
+pub(crate) async fn fetch_image(instance: &Instance, container: &ContainerSpec) -> Result<String, ImageError> {
     Box::pin(image::prepare(instance, engine(&instance.host).docker.image(&container.image))).await
 }
 
 /// A database would take a new volume for its first start, and serve no data.
-async fn check_volumes_exist(instance: &Instance, container: &ContainerSpec) -> Result<(), String> {
+async fn check_volumes_exist(instance: &Instance, container: &ContainerSpec) -> Result<(), PrepareError> {
     for volume in container.volumes.keys() {
-        if !engine(&instance.host).docker.has_volume(volume).await.map_err(|error| error.to_string())? {
-            let release = format!("tiebeam deploy release {} {}", instance.spec.name, instance.host.context.name);
-            return Err(format!("its data is missing: the volume {volume}; hint: restore it, or run {release}"));
+        if !engine(&instance.host).docker.has_volume(volume).await? {
+            return Err(PrepareError::MissingVolume {
+                volume: volume.clone(),
+                deployment: instance.spec.name.clone(),
+                node: instance.host.context.name.to_string(),
+            });
         }
     }
     Ok(())

@@ -17,9 +17,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tiebeam_files::{FileStore, FilesError, Manifest, StoredArchive};
-use tiebeam_world::{blocking_io, error_chain, lock, now, sleep};
+use tiebeam_world::{blocking_io, lock, now, sleep};
 
 use crate::disk::{create_readable_dir, remove_dir, write_private};
+use crate::error::PrepareError;
 use crate::host::Host;
 use crate::instance::Instance;
 
@@ -95,10 +96,10 @@ impl Files {
 }
 
 /// Makes the files of an instance available, if its spec has any.
-pub(crate) async fn fetch(instance: &Instance) -> Result<Option<Files>, String> {
+pub(crate) async fn fetch(instance: &Instance) -> Result<Option<Files>, PrepareError> {
     let Some(files) = &instance.spec.files else { return Ok(None) };
     let files = Box::pin(provide(instance, &files.sha256)).await;
-    files.map(Some).map_err(|error| format!("its files can't be prepared: {}", error_chain(&error)))
+    files.map(Some).map_err(|error| PrepareError::Files { error })
 }
 
 /// Removes the archives that the node no longer needs. Never returns.

@@ -38,6 +38,23 @@ struct Stored {
     bytes: Vec<u8>,
 }
 
+/// Why a stopping actor hasn't left its state to its successor.
+#[derive(Debug, thiserror::Error)]
+enum StateLost {
+    #[error("update.stop_timeout has passed before its export")]
+    ExportTimedOut,
+    #[error("it has ended before its export")]
+    ActorEnded,
+    #[error("it has {bytes} bytes, and the limit is {}", STATE_BYTES_MAX)]
+    TooLarge { bytes: usize },
+    #[error("{}", error_chain(.error))]
+    Store { error: KvError },
+    #[error("the key store hasn't answered in time")]
+    StoreTimedOut,
+    #[error("its successor has started already")]
+    TooLate,
+}
+
 fn handover_of(instance: &Instance) -> Option<(&str, Arc<Handover>)> {
     let offer = &instance.spec.actor.as_ref()?.offer;
     Some((offer, instance.host.context.system.handover_of(offer)?))
@@ -103,10 +120,10 @@ pub(crate) async fn leave_state(instance: &Instance, pid: Pid) {
     let Some((offer, handover)) = handover_of(instance).filter(|_| instance.phase() >= Phase::Stopping) else { return };
     let leave = async {
         let exported = timeout(instance.stop_timeout(), (handover.export)(&instance.host.context.system, pid)).await;
-        let exported = exported.map_err(|_| "update.stop_timeout has passed before its export".to_owned())?;
-        let ExportedState { version, state } = exported.map_err(|_| "it has ended before its export".to_owned())?;
+        let exported = exported.map_err(|_| StateLost::ExportTimedOut)?;
+        let ExportedState { version, state } = exported.map_err(|_| StateLost::ActorEnded)?;
         if state.len() > STATE_BYTES_MAX {
-            return Err(format!("it has {} bytes, and the limit is {STATE_BYTES_MAX}", state.len()));
+            return Err(StateLost::TooLarge { bytes: state.len() });
         }
 
         let head = Head { assignment: instance.assignment.id, state: Some((offer.to_owned(), version)) };
@@ -119,16 +136,14 @@ pub(crate) async fn leave_state(instance: &Instance, pid: Pid) {
             let is_own = stored.head.assignment == head.assignment;
             Ok(is_own && write(instance, stored.revision, &head, &state).await?)
         };
-        let is_stored = retry(store).await.map_err(|error| error_chain(&error))?;
-        is_stored.then_some(()).ok_or_else(|| "its successor has started already".to_owned())
+        let is_stored = retry(store).await.map_err(|error| StateLost::Store { error })?;
+        if is_stored { Ok(()) } else { Err(StateLost::TooLate) }
     };
 
-    match timeout(instance.stop_timeout() + STORE_TIMEOUT, leave)
-        .await
-        .unwrap_or_else(|_| Err("the key store hasn't answered in time".to_owned()))
-    {
+    match timeout(instance.stop_timeout() + STORE_TIMEOUT, leave).await.unwrap_or(Err(StateLost::StoreTimedOut)) {
         Ok(()) => instance.note("has left its state to its successor, if it gets one"),
-        Err(reason) => {
+        Err(error) => {
+            let reason = error.to_string();
             tracing::warn!(%instance, reason, "state of an instance is lost");
             instance.log(&format!("tiebeam: instance has lost its state: {reason}"));
             instance.host.context.aggregator.add_lost_state(&instance.to_string(), &reason);

@@ -6,6 +6,8 @@ use tiebeam_api::deployment::DeploymentSpec;
 use tiebeam_deployments::InstanceState;
 use tiebeam_wire::Instant;
 
+use crate::error::HealthTimeout;
+
 /// Takes the place of a longer `healthy_after` for a version that is known to be good. Without any wait, a program that
 /// dies at once on this node would count as healthy.
 pub(crate) const PROVEN_HEALTHY_AFTER: Duration = Duration::from_secs(2);
@@ -79,7 +81,7 @@ impl Health {
     }
 
     /// Takes the result of a check, and returns the state; an error if the instance should be restarted.
-    pub(crate) fn record(&mut self, now: Instant, result: Result<(), String>) -> Result<InstanceState, String> {
+    pub(crate) fn record(&mut self, now: Instant, result: Result<(), String>) -> Result<InstanceState, HealthTimeout> {
         match result {
             Ok(()) => {
                 self.failures = 0;
@@ -88,7 +90,7 @@ impl Health {
                 }
             }
             Err(reason) if self.state != InstanceState::Healthy && now.since(self.healthy_at) >= self.timeout => {
-                return Err(format!("it wasn't healthy for {:?}: {reason}", self.timeout));
+                return Err(HealthTimeout { timeout: self.timeout, last_failure: reason });
             }
             Err(reason) => {
                 self.failures = self.failures.saturating_add(1);
@@ -135,7 +137,8 @@ mod tests {
     /// Runs checks at the given seconds, with the defaults: healthy after 2 s, and a timeout of 60 s.
     fn states(checks: &[(u64, Result<(), &str>)]) -> Vec<Result<InstanceState, String>> {
         let mut health = Health::new(&DeploymentSpec::default(), Instant::default());
-        checks.iter().map(|(second, result)| health.record(at(*second), result.map_err(str::to_owned))).collect()
+        let states = checks.iter().map(|(second, result)| health.record(at(*second), result.map_err(str::to_owned)));
+        states.map(|state| state.map_err(|error| error.to_string())).collect()
     }
 
     #[test]

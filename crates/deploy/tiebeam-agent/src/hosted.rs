@@ -16,6 +16,7 @@ use tiebeam_wire::{Incarnation, NodeId};
 use tiebeam_world::{TaskGuard, blocking_io, error_chain, lock, sleep};
 
 use crate::disk::{Owner, create_readable_dir, remove_dir, write_private};
+use crate::error::PrepareError;
 
 const NODES_DIR: &str = "nodes";
 const DATA_DIR: &str = "data";
@@ -69,6 +70,17 @@ pub(crate) struct Readiness {
     record: Arc<TrackRecord>,
 }
 
+/// Why a hosted node fails a check.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum NodeNotReady {
+    #[error("its node waits for the cores")]
+    NoCores,
+    #[error("its node isn't ready: {0}")]
+    Reported(String),
+    #[error("its node isn't connected to the cluster")]
+    Disconnected,
+}
+
 /// What an instance has shown so far, which decides how strictly its node is checked.
 #[derive(Default)]
 struct TrackRecord {
@@ -113,9 +125,9 @@ impl HostedNodes {
         context: &Context,
         services_dir: PathBuf,
         owner: Option<Owner>,
-    ) -> Result<HostedNode, String> {
-        let failed = |error: io::Error| format!("it can't get an identity as a node: {}", error_chain(&error));
-        let template = Arc::clone(self.template.get().ok_or("this node can't host other nodes")?);
+    ) -> Result<HostedNode, PrepareError> {
+        let failed = |error: io::Error| PrepareError::Identity { error };
+        let template = Arc::clone(self.template.get().ok_or(PrepareError::CannotHostNodes)?);
 
         let (number, taken) = self.take_slot();
         let dir = std::path::absolute(services_dir).map_err(failed)?.join(NODES_DIR).join(number.to_string());
@@ -147,7 +159,7 @@ impl Readiness {
         self.record.is_proven.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), NodeNotReady> {
         let Context { cluster, availability, .. } = &self.context;
         if !matches!(cluster.quorum_status(), QuorumStatus::Majority) || availability.outage().is_some() {
             return self.record.check_without_cores();
@@ -159,23 +171,23 @@ impl Readiness {
 
 impl TrackRecord {
     /// No node is ready without the cores, and a restart wouldn't help. But an outage must not let a new version pass.
-    fn check_without_cores(&self) -> Result<(), String> {
+    fn check_without_cores(&self) -> Result<(), NodeNotReady> {
         if self.is_proven.load(Ordering::Relaxed) || self.has_been_ready.load(Ordering::Relaxed) {
             return Ok(());
         }
-        Err("its node waits for the cores".to_owned())
+        Err(NodeNotReady::NoCores)
     }
 
     /// `reported` is `None` while the node isn't connected.
-    fn check(&self, reported: Option<tiebeam_cluster::Readiness>) -> Result<(), String> {
+    fn check(&self, reported: Option<tiebeam_cluster::Readiness>) -> Result<(), NodeNotReady> {
         match reported {
             Some(_) if self.has_been_ready.load(Ordering::Relaxed) => Ok(()),
             Some(tiebeam_cluster::Readiness::Ready) => {
                 self.has_been_ready.store(true, Ordering::Relaxed);
                 Ok(())
             }
-            Some(tiebeam_cluster::Readiness::NotReady(reason)) => Err(format!("its node isn't ready: {reason}")),
-            _ => Err("its node isn't connected to the cluster".to_owned()),
+            Some(tiebeam_cluster::Readiness::NotReady(reason)) => Err(NodeNotReady::Reported(reason)),
+            _ => Err(NodeNotReady::Disconnected),
         }
     }
 }

@@ -12,6 +12,7 @@ use tiebeam_gateway::Backend;
 use tiebeam_ports::PortObserver;
 use tiebeam_world::TaskGuard;
 
+use crate::error::PrepareError;
 use crate::handover;
 use crate::instance::Instance;
 use crate::variables::Variables;
@@ -42,7 +43,11 @@ pub(crate) struct Started {
 }
 
 impl Launch {
-    pub(crate) fn actor(instance: &Arc<Instance>, actor: &ActorSpec, variables: &Variables) -> Result<Self, String> {
+    pub(crate) fn actor(
+        instance: &Arc<Instance>,
+        actor: &ActorSpec,
+        variables: &Variables,
+    ) -> Result<Self, PrepareError> {
         let offer = actor.offer.clone();
         let args = variables.substitute("actor", &actor.args)?;
         let instance = Arc::clone(instance);

@@ -29,6 +29,7 @@ mod crashes;
 mod data_dir;
 mod disk;
 mod drain;
+mod error;
 mod files;
 mod handover;
 mod health;

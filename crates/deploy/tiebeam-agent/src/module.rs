@@ -16,6 +16,7 @@ use tiebeam_wasm::{ActorGroup, Release};
 use self::environment::Surroundings;
 use self::upgrade::Upgrader;
 use crate::assignment_file::Assigned;
+use crate::error::{ModuleError, PrepareError};
 use crate::instance::Instance;
 use crate::launch::{Launch, Started};
 
@@ -24,7 +25,7 @@ pub(crate) async fn launch(
     instance: &Arc<Instance>,
     args: Value,
     deadline: Option<Deadline>,
-) -> Result<Launch, String> {
+) -> Result<Launch, PrepareError> {
     let version = instance.running();
     let instance = Arc::clone(instance);
     let release = load(&instance, &version).await?;
@@ -85,12 +86,12 @@ pub(crate) fn choose_version(instance: &Instance) {
     });
 }
 
-async fn load(instance: &Arc<Instance>, version: &Arc<Assigned>) -> Result<Arc<Release>, String> {
-    let spec = version.spec.module.as_ref().ok_or("its version is no module")?;
+async fn load(instance: &Arc<Instance>, version: &Arc<Assigned>) -> Result<Arc<Release>, ModuleError> {
+    let spec = version.spec.module.as_ref().ok_or(ModuleError::OtherWorkload)?;
     let module =
         instance.host.modules.get(&instance.host.context.kv, &version.assignment.deployment, &spec.sha256).await?;
     let surroundings = Arc::new(Surroundings::new(Arc::clone(instance), Arc::clone(version)));
-    Release::new(module, spec, surroundings).await.map_err(|error| error.to_string())
+    Ok(Release::new(module, spec, surroundings).await?)
 }
 
 fn backend(system: System, actor: Pid) -> Backend {

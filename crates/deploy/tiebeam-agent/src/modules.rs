@@ -11,10 +11,11 @@ use tiebeam_deployments::keys;
 use tiebeam_kv::Kv;
 use tiebeam_metrics::Scrape;
 use tiebeam_wasm::{ActorGroup, InvalidModule, Module};
-use tiebeam_world::{error_chain, lock, sleep};
+use tiebeam_world::{lock, sleep};
 use tokio::sync::OnceCell;
 
 use self::producers::Producers;
+use crate::error::ModuleError;
 
 /// How many modules of a deployment stay compiled: one that runs, one on trial, and one to return to.
 const KEPT_EACH: usize = 3;
@@ -38,7 +39,7 @@ pub(crate) struct Modules {
 
 impl Modules {
     /// Returns a module of a deployment. Waits for the cores unless it is compiled already.
-    pub(crate) async fn get(&self, kv: &Kv, deployment: &str, sha256: &str) -> Result<Module, String> {
+    pub(crate) async fn get(&self, kv: &Kv, deployment: &str, sha256: &str) -> Result<Module, ModuleError> {
         let compiled = {
             let mut all = lock(&self.compiled);
             let own = all.entry(deployment.to_owned()).or_default();
@@ -48,9 +49,10 @@ impl Modules {
             Arc::clone(&own[0].1)
         };
 
-        let compile =
-            || async { Ok::<_, String>(Module::compile(read(kv, &keys::module(deployment, sha256)).await?).await) };
-        compiled.get_or_try_init(compile).await?.clone().map_err(|error| error.to_string())
+        let compile = || async {
+            Ok::<_, ModuleError>(Module::compile(read(kv, &keys::module(deployment, sha256)).await?).await)
+        };
+        Ok(compiled.get_or_try_init(compile).await?.clone()?)
     }
 
     /// Frees the modules of a deployment that has no instance on this node any more.
@@ -87,13 +89,13 @@ impl Modules {
     }
 }
 
-async fn read(kv: &Kv, key: &str) -> Result<Vec<u8>, String> {
+async fn read(kv: &Kv, key: &str) -> Result<Vec<u8>, ModuleError> {
     loop {
         match kv.list(key).await {
-            Ok(parts) if parts.is_empty() => return Err("the cluster doesn't have its module".to_owned()),
+            Ok(parts) if parts.is_empty() => return Err(ModuleError::Missing),
             Ok(parts) => return Ok(parts.iter().map(|part| &*part.value).collect::<Vec<_>>().concat()),
             Err(error) if error.is_retryable() => sleep(RETRY_PAUSE).await,
-            Err(error) => return Err(format!("its module can't be read: {}", error_chain(&error))),
+            Err(error) => return Err(ModuleError::Unreadable { error }),
         }
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tiebeam_deployments::{InstanceReport, InstanceState};
 use tiebeam_world::{TaskGuard, random, sleep};
 
+use crate::error::PrepareError;
 use crate::files;
 use crate::instance::Instance;
 use crate::runner::BACKOFF;
@@ -36,8 +37,8 @@ impl Prefetch {
 
 async fn fetch_until_done(instance: Arc<Instance>) {
     let mut failures = 0;
-    while let Err(reason) = fetch(&instance).await {
-        instance.set_state(InstanceState::Failed(reason));
+    while let Err(error) = fetch(&instance).await {
+        instance.set_state(InstanceState::Failed(error.to_string()));
         sleep(BACKOFF.delay(failures, random())).await;
         failures += 1;
         instance.count_restart();
@@ -49,8 +50,8 @@ async fn fetch_until_done(instance: Arc<Instance>) {
     instance.host.changes.send_replace(());
 }
 
-async fn fetch(instance: &Instance) -> Result<(), String> {
-    instance.host.allowed().permit(&instance.spec).map_err(|error| error.to_string())?;
+async fn fetch(instance: &Instance) -> Result<(), PrepareError> {
+    instance.host.allowed().permit(&instance.spec)?;
     #[cfg(feature = "docker")]
     if let Some(container) = &instance.spec.container {
         crate::containers::fetch_image(instance, container).await?;

@@ -12,6 +12,7 @@ use tiebeam_gateway::{Backend, Failure};
 use tiebeam_ports::{Port, PortClient as _, PortConfig, PortError, PortObserver};
 use tiebeam_resources::CpuMeter;
 
+use crate::error::PrepareError;
 use crate::host::Host;
 use crate::instance::Instance;
 use crate::launch::{self, Launch, Started};
@@ -30,9 +31,9 @@ pub(crate) fn launch(
     setup: &ProgramSetup,
     variables: &Variables,
     deadline: Option<Deadline>,
-) -> Result<Launch, String> {
+) -> Result<Launch, PrepareError> {
     let listens_at = instance.spec.has_port().then(free_address).transpose();
-    let listens_at = listens_at.map_err(|error| format!("no TCP port is free: {error}"))?;
+    let listens_at = listens_at.map_err(PrepareError::NoPort)?;
 
     let observer = PortObserver::new();
     let mut config = config(instance, program, setup, variables, listens_at).observer(observer.clone());

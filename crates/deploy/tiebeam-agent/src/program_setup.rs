@@ -9,6 +9,7 @@ use tiebeam_world::blocking_io;
 use crate::account::Account;
 use crate::cgroup::{MemoryGroup, ParentGroup};
 use crate::data_dir;
+use crate::error::PrepareError;
 use crate::files::{self, Files};
 use crate::hosted::HostedNode;
 use crate::instance::Instance;
@@ -25,7 +26,7 @@ pub(crate) struct ProgramSetup {
 }
 
 impl ProgramSetup {
-    pub(crate) async fn prepare(instance: &Instance) -> Result<Self, String> {
+    pub(crate) async fn prepare(instance: &Instance) -> Result<Self, PrepareError> {
         let files = files::fetch(instance).await?;
         let host = &instance.host;
         let spec = &instance.spec;
@@ -44,7 +45,7 @@ impl ProgramSetup {
                 prepare_user(&spec, files.as_deref(), data.as_deref())
             }
         });
-        let account = account.await.map_err(|error| error.to_string())?;
+        let account = account.await.map_err(PrepareError::Account)?;
 
         let owner = account.as_ref().map(|account| (account.uid, account.gid));
         let node = if spec.process.node {

@@ -19,6 +19,7 @@ use tiebeam_world::{lock, now, sleep, timeout};
 use tokio::sync::{OwnedMutexGuard, watch};
 
 use crate::check::{self, FailedCheck};
+use crate::error::{HealthTimeout, PrepareError, RunError};
 use crate::health::Health;
 use crate::hosted::{HostedNode, Readiness};
 use crate::instance::{Instance, Phase};
@@ -40,7 +41,6 @@ const DEREGISTRATION_WAIT: Duration = Duration::from_millis(500);
 /// The time beyond `stop_timeout` in which a port or a container kills its process and cleans up.
 const CLEANUP_WAIT: Duration = Duration::from_secs(5);
 
-const LEASE_LOST: &str = "it has lost its lease, because a majority of the voters hasn't renewed it in time";
 const LEASE_WAIT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -49,7 +49,7 @@ pub(crate) type Exits = watch::Sender<Option<(Pid, ExitReason)>>;
 
 /// Runs the instance once. Returns `Ok` if it was told to stop, and otherwise why it ended or didn't start. If the
 /// future is dropped, the instance is killed.
-pub(crate) async fn once(instance: &Arc<Instance>, starter: Starter, exits: &Exits) -> Result<(), String> {
+pub(crate) async fn once(instance: &Arc<Instance>, starter: Starter, exits: &Exits) -> Result<(), RunError> {
     let run_lock = Arc::clone(&instance.run_lock).lock_owned().await;
     let mut guard =
         RunGuard { instance: Arc::clone(instance), observer: None, setup: None, lease: None, run_lock: Some(run_lock) };
@@ -81,7 +81,7 @@ pub(crate) async fn once(instance: &Arc<Instance>, starter: Starter, exits: &Exi
 
     let result = tokio::select! {
         biased;
-        () = lease_lost => Err(LEASE_LOST.to_owned()),
+        () = lease_lost => Err(RunError::LeaseLost),
         result = start_and_serve(instance, start, starter, cpu_percent, readiness, exits) => result,
         result = &mut copy_output => result,
     };
@@ -94,11 +94,11 @@ pub(crate) async fn once(instance: &Arc<Instance>, starter: Starter, exits: &Exi
 }
 
 /// Checks that the instance may run, and collects what its start needs.
-async fn prepare(instance: &Arc<Instance>, guard: &mut RunGuard) -> Result<Launch, String> {
+async fn prepare(instance: &Arc<Instance>, guard: &mut RunGuard) -> Result<Launch, PrepareError> {
     let RunGuard { lease, setup, .. } = guard;
     let host = &instance.host;
     let spec = &instance.spec;
-    host.allowed().permit(spec).map_err(|error| error.to_string())?;
+    host.allowed().permit(spec)?;
 
     // A restart adds nothing to the load that the node has accepted.
     if instance.phase() == Phase::New {
@@ -107,7 +107,7 @@ async fn prepare(instance: &Arc<Instance>, guard: &mut RunGuard) -> Result<Launc
             // Its predecessor may still run on a node that is split off, until the lease ends.
             drop(acquire_lease(instance).await?);
         }
-        host.context.resources.admit().map_err(|error| error.to_string())?;
+        host.context.resources.admit()?;
         instance.advance(Phase::Admitted);
     }
 
@@ -138,26 +138,26 @@ async fn prepare(instance: &Arc<Instance>, guard: &mut RunGuard) -> Result<Launc
             let args = variables.substitute("module", &module.args)?;
             crate::module::launch(instance, args, lease.as_ref().map(Lease::deadline)).await
         }
-        _ => Err("this node can't run it".to_owned()),
+        _ => Err(PrepareError::UnsupportedWorkload),
     }
 }
 
 /// Returns whether one of the stored versions of the instance's deployment is exclusive.
-async fn may_follow_exclusive(instance: &Instance) -> Result<bool, String> {
+async fn may_follow_exclusive(instance: &Instance) -> Result<bool, PrepareError> {
     let prefix = keys::versions_of(&instance.assignment.deployment);
     let versions = loop {
         match instance.host.context.kv.list(&prefix).await {
             Ok(versions) => break versions,
             // An outage of the cores is no failure of this version.
             Err(error) if error.is_retryable() => sleep(READ_RETRY_PAUSE).await,
-            Err(error) => return Err(format!("versions of its deployment can't be read: {error}")),
+            Err(error) => return Err(PrepareError::Versions(error)),
         }
     };
     let is_exclusive = |bytes: &[u8]| serde_json::from_slice(bytes).is_ok_and(|stored: Version| stored.spec.exclusive);
     Ok(versions.iter().any(|pair| is_exclusive(&pair.value)))
 }
 
-async fn acquire_lease(instance: &Instance) -> Result<Lease, String> {
+async fn acquire_lease(instance: &Instance) -> Result<Lease, PrepareError> {
     instance.set_state(InstanceState::Starting);
     let leases = instance.host.context.cluster.leases();
     let resource = format!("tiebeam/deployments/{instance}");
@@ -169,7 +169,7 @@ async fn acquire_lease(instance: &Instance) -> Result<Lease, String> {
                 instance.note(&format!("waits for its lease: {error}"));
             }
             Err(error) if error.is_retryable() => sleep(POLL_INTERVAL).await,
-            Err(error) => return Err(format!("it can't get its lease: {error}")),
+            Err(error) => return Err(PrepareError::Lease(error)),
         }
     }
 }
@@ -181,10 +181,10 @@ async fn start_and_serve(
     cpu_percent: BoxStream<'static, u32>,
     readiness: Option<Readiness>,
     exits: &Exits,
-) -> Result<(), String> {
+) -> Result<(), RunError> {
     instance.set_state(InstanceState::Starting);
     let started = tokio::select! {
-        started = start(starter) => started.map_err(|reason| reason.to_string())?,
+        started = start(starter) => started.map_err(RunError::Exit)?,
         () = instance.reached(Phase::Stopping) => return Ok(()),
     };
 
@@ -204,19 +204,21 @@ async fn start_and_serve(
     let result = tokio::select! {
         reason = ended(exits, started.pid) => return Err(reason),
         () = instance.reached(Phase::Stopping) => Ok(()),
-        reason = follow_health(instance, &started, readiness.as_ref(), &endpoint, &checks) => Err(reason),
+        error = follow_health(instance, &started, readiness.as_ref(), &endpoint, &checks) => {
+            Err(RunError::Unhealthy(error))
+        }
         never = measure => match never {},
     };
     stop(instance, started.pid, endpoint.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner)).await;
     result
 }
 
-async fn ended(exits: &Exits, pid: Pid) -> String {
+async fn ended(exits: &Exits, pid: Pid) -> RunError {
     let mut exits = exits.subscribe();
     let exit = exits.wait_for(|exit| exit.as_ref().is_some_and(|(from, _)| *from == pid)).await;
     match exit.ok().and_then(|exit| exit.clone()) {
-        Some((_, ExitReason::Normal)) | None => "it has ended without an error, but should keep running".to_owned(),
-        Some((_, reason)) => reason.to_string(),
+        Some((_, ExitReason::Normal)) | None => RunError::EndedNormally,
+        Some((_, reason)) => RunError::Exit(reason),
     }
 }
 
@@ -227,7 +229,7 @@ async fn follow_health(
     readiness: Option<&Readiness>,
     endpoint: &Mutex<Endpoint>,
     checks: &AtomicU64,
-) -> String {
+) -> HealthTimeout {
     let mut running = instance.running();
     let mut health = Health::new(&running.spec, now());
     let mut probe = Probe::default();
@@ -262,7 +264,7 @@ async fn follow_health(
             continue;
         };
 
-        let state = match health.record(now(), result) {
+        let state = match health.record(now(), result.map_err(|failed| failed.reason)) {
             Ok(state) if health.takes_calls() => {
                 *lock(&instance.healthy_version) = Some(running.version_id());
                 match lock(endpoint).register(deployment, &format!("{number}.{id}"), &version.to_string()) {
@@ -291,25 +293,25 @@ async fn check_unless_busy(
     readiness: Option<&Readiness>,
     endpoint: &Mutex<Endpoint>,
     probe: &mut Probe,
-) -> Option<Result<(), String>> {
+) -> Option<Result<(), FailedCheck>> {
     if let Some(readiness) = readiness
         && let Err(reason) = readiness.check()
     {
-        return Some(Err(reason));
+        return Some(Err(FailedCheck::new(reason.to_string())));
     }
 
     let answered = lock(endpoint).answered();
-    let Err(FailedCheck { reason, is_timeout }) = check::check(spec, started, probe).await else { return Some(Ok(())) };
+    let Err(failed) = check::check(spec, started, probe).await else { return Some(Ok(())) };
 
     let endpoint = lock(endpoint);
     let has_answered = endpoint.answered() > answered;
     let has_own_check = spec.health.http.is_some() || spec.health.call.is_some();
-    if is_timeout && has_answered && !has_own_check {
+    if failed.is_timeout && has_answered && !has_own_check {
         // The default check asks only for a sign of life.
         return Some(Ok(()));
     }
-    let is_busy = is_timeout && (has_answered || endpoint.unanswered() > 0);
-    (!is_busy).then_some(Err(reason))
+    let is_busy = failed.is_timeout && (has_answered || endpoint.unanswered() > 0);
+    if is_busy { None } else { Some(Err(failed)) }
 }
 
 /// Lets the instance finish its calls, and then gives it `stop_timeout` to end.
@@ -351,16 +353,16 @@ struct RunGuard {
 
 impl RunGuard {
     /// Adds what the node knows to the reason why the run has ended.
-    fn explain(&self, reason: String) -> String {
+    fn explain(&self, reason: RunError) -> RunError {
         // The deadline may end the instance before the lease reports its loss. And if the node froze just after a
         // renewal, the program was killed at the deadline before, although the lease is still held.
         if self.lease.as_ref().is_some_and(|lease| !lease.is_held())
             || self.observer.as_ref().is_some_and(PortObserver::has_missed_deadline)
         {
-            return LEASE_LOST.to_owned();
+            return RunError::LeaseLost;
         }
         if self.setup.as_ref().is_some_and(ProgramSetup::has_run_out_of_memory) {
-            return format!("it needs more memory than resources.memory allows: {reason}");
+            return RunError::OutOfMemory(Box::new(reason));
         }
         reason
     }

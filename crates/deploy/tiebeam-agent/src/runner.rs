@@ -48,7 +48,8 @@ async fn restart_until_stopped(instance: Arc<Instance>, starter: Starter, exits:
     loop {
         let began = now();
         lock(&instance.crashes).record_start(began);
-        let Err(reason) = run::once(&instance, starter.clone(), &exits).await else { break };
+        let Err(error) = run::once(&instance, starter.clone(), &exits).await else { break };
+        let reason = error.to_string();
 
         #[cfg(feature = "wasm")]
         crate::module::note_end(&instance, &reason);

@@ -7,8 +7,9 @@ use serde_json::Value;
 use tiebeam_cluster::Fence;
 use tiebeam_kv::settings::{Settings, SettingsError};
 use tiebeam_secrets::{DEPLOYED_SECRETS, Secret};
-use tiebeam_world::{error_chain, lock, sleep, timeout};
+use tiebeam_world::{lock, sleep, timeout};
 
+use crate::error::{PrepareError, UnsetVariable};
 use crate::instance::Instance;
 
 /// How long a restart waits for the current value of a secret before it takes the one that it knows.
@@ -22,7 +23,7 @@ pub(crate) struct Variables(BTreeMap<String, Value>);
 
 impl Variables {
     /// Reads the secrets. Waits for the cores if the instance has never read them.
-    pub(crate) async fn read(instance: &Instance) -> Result<Self, String> {
+    pub(crate) async fn read(instance: &Instance) -> Result<Self, PrepareError> {
         let running = instance.running();
         let context = &instance.host.context;
         let assignment = &running.assignment;
@@ -41,7 +42,7 @@ impl Variables {
                     read.await
                 }
             };
-            let secret = secret.map_err(|error| format!("secret {name}: {}", error_chain(&error)))?;
+            let secret = secret.map_err(|error| PrepareError::Secret { name: name.clone(), error: Box::new(error) })?;
 
             lock(&instance.secrets).insert(name.clone(), secret.clone());
             if instance.spec.actor.is_some() {
@@ -69,18 +70,18 @@ impl Variables {
     }
 
     /// Replaces each string `${NAME}` in `args` by the value of that variable. `table` has the arguments.
-    pub(crate) fn substitute(&self, table: &str, args: &Value) -> Result<Value, String> {
+    pub(crate) fn substitute(&self, table: &'static str, args: &Value) -> Result<Value, UnsetVariable> {
         Ok(match args {
             Value::String(text) => match text.strip_prefix("${").and_then(|rest| rest.strip_suffix('}')) {
                 Some(name) => {
-                    self.0.get(name).ok_or_else(|| format!("{table}.args has {text}, which isn't set"))?.clone()
+                    self.0.get(name).ok_or_else(|| UnsetVariable { table, placeholder: text.clone() })?.clone()
                 }
                 None => args.clone(),
             },
             Value::Array(items) => items.iter().map(|item| self.substitute(table, item)).collect::<Result<_, _>>()?,
             Value::Object(fields) => {
                 let fields = fields.iter().map(|(key, value)| Ok((key.clone(), self.substitute(table, value)?)));
-                Value::Object(fields.collect::<Result<_, String>>()?)
+                Value::Object(fields.collect::<Result<_, UnsetVariable>>()?)
             }
             other => other.clone(),
         })
@@ -122,7 +123,7 @@ mod tests {
         let args = json!({ "key": "${KEY}", "list": ["${N}", "a ${N}", 1] });
         assert_eq!(variables.substitute("actor", &args), Ok(json!({ "key": "${N}", "list": [3, "a ${N}", 1] })));
         assert_eq!(
-            variables.substitute("actor", &json!(["${M}"])),
+            variables.substitute("actor", &json!(["${M}"])).map_err(|error| error.to_string()),
             Err("actor.args has ${M}, which isn't set".to_owned())
         );
     }

@@ -11,6 +11,7 @@ use tiebeam_world::{lock, now};
 
 use self::process::{Caller, Process, Requests};
 use crate::abi::{self, Event, Returned};
+use crate::error::{MigrationError, SandboxError, UpgradeFailure};
 use crate::members::Members;
 use crate::release::{Release, WithoutEffects};
 use crate::sandbox::Sandbox;
@@ -67,7 +68,7 @@ impl Actor for ModuleActor {
 
         let unknown = || ExitReason::Other(format!("the module has no actor {name}; hint: add it to tiebeam::export!"));
         let (index, _) = release.find(name).ok_or_else(unknown)?;
-        let mut sandbox = Box::pin(release.sandbox(SANDBOXES_SPARE)).await.map_err(ExitReason::Other)?;
+        let mut sandbox = Box::pin(release.sandbox(SANDBOXES_SPARE)).await.map_err(ExitReason::other)?;
 
         match sandbox.call(Event::Start(index), args, &mut Requests { process: &mut process, ctx }).await {
             Ok(Returned::Refused(reason)) => Err(serde_json::from_str(&reason).unwrap_or(ExitReason::Other(reason))),
@@ -75,7 +76,7 @@ impl Actor for ModuleActor {
                 process.end_handler(ctx);
                 Ok(Self { sandbox: Some(sandbox), process })
             }
-            Err(reason) => Err(process.crash(reason)),
+            Err(error) => Err(process.crash(&error)),
         }
     }
 
@@ -117,17 +118,17 @@ impl Deferred<JsonCall> for ModuleActor {
 }
 
 impl Handler<Swap> for ModuleActor {
-    type Reply = Result<Swapped, String>;
+    type Reply = Result<Swapped, UpgradeFailure>;
 
     async fn handle(&mut self, Swap { release, mut sandbox, upgrade }: Swap, _: &mut Ctx<Self>) -> Self::Reply {
         let began = now();
         let migrated = self.migrate(&release, &mut sandbox).await;
-        migrated.map_err(|reason| format!("{} can't be migrated: {reason}", self.process))?;
+        migrated.map_err(|cause| UpgradeFailure::Migration { actor: self.process.to_string(), cause })?;
 
         let membership = &self.process.membership;
         let mut members = lock(&membership.members.state);
         if members.upgrade != upgrade {
-            return Err("another upgrade has begun".to_owned());
+            return Err(UpgradeFailure::Superseded);
         }
         members.releases.insert(membership.pid, Arc::clone(&release));
         drop(members);
@@ -146,8 +147,8 @@ impl ModuleActor {
                 Some(Returned::Refused("its module has only durable actors; hint: tiebeam durable call".to_owned()))
             }
         };
-        if let Some(Err(reason)) = returned.map(|returned| self.process.end_call(returned)) {
-            self.crash(reason, ctx);
+        if let Some(Err(error)) = returned.map(|returned| self.process.end_call(returned)) {
+            self.crash(&error, ctx);
         }
     }
 
@@ -155,27 +156,26 @@ impl ModuleActor {
     async fn run(&mut self, event: Event, input: Vec<u8>, ctx: &mut Ctx<Self>) -> Option<Returned> {
         let returned =
             self.sandbox.as_mut()?.call(event, input, &mut Requests { process: &mut self.process, ctx }).await;
-        returned.inspect(|_| self.process.end_handler(ctx)).map_err(|reason| self.crash(reason, ctx)).ok()
+        returned.inspect(|_| self.process.end_handler(ctx)).map_err(|error| self.crash(&error, ctx)).ok()
     }
 
     /// The caller stays in the process, and so gets the reason of the exit.
-    fn crash(&mut self, reason: String, ctx: &mut Ctx<Self>) {
+    fn crash(&mut self, error: &SandboxError, ctx: &mut Ctx<Self>) {
         self.sandbox = None;
-        ctx.stop(self.process.crash(reason));
+        ctx.stop(self.process.crash(error));
     }
 
     /// An export only reads the state, so the old code can continue even if that traps.
-    async fn migrate(&mut self, to: &Release, sandbox: &mut Sandbox) -> Result<(), String> {
+    async fn migrate(&mut self, to: &Release, sandbox: &mut Sandbox) -> Result<(), MigrationError> {
         let (Some(old), Some(name)) = (&mut self.sandbox, &self.process.name) else {
-            let hint = "it had only durable actors, so there is no first actor; hint: delete the deployment first";
-            return if to.description.actors.is_empty() { Ok(()) } else { Err(hint.to_owned()) };
+            return if to.description.actors.is_empty() { Ok(()) } else { Err(MigrationError::NoFirstActor) };
         };
-        let (index, version) = to.find(name).ok_or("the new module has no actor of this name")?;
+        let (index, version) = to.find(name).ok_or(MigrationError::UnknownActor)?;
 
         let done = |returned| match returned {
             Returned::Done(output) => Ok(output),
-            Returned::Refused(reason) => Err(reason),
-            Returned::Deferred => Err("it has returned no result".to_owned()),
+            Returned::Refused(reason) => Err(MigrationError::Refused { reason }),
+            Returned::Deferred => Err(MigrationError::NoResult),
         };
         let state = done(old.export(version, &to.limits, &mut WithoutEffects(&self.process.release)).await?)?;
         done(sandbox.call(Event::Import(index), state, &mut WithoutEffects(to)).await?).map(drop)

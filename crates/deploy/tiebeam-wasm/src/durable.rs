@@ -11,7 +11,8 @@ use tiebeam_wire::codec;
 use tiebeam_world::now;
 
 use crate::abi::{CODEC_VERSION, Event, Returned};
-use crate::release::{Release, WithoutEffects, denied};
+use crate::error::Denied;
+use crate::release::{Release, WithoutEffects};
 use crate::sandbox::Sandbox;
 
 /// The longest time of one job, and the time after which no further one begins. An engine waits for ten seconds.
@@ -90,10 +91,10 @@ impl Release {
         let output = match sandbox.call_within(timeout, Event::DurableJob, input, &mut WithoutEffects(self)).await {
             Ok(Returned::Done(output)) => output,
             Ok(_) => Vec::new(),
-            Err(reason) => {
+            Err(error) => {
                 let reported = codec::decode::<(u32, Progress)>(CODEC_VERSION, &sandbox.take_output());
                 let (input, progress) = reported.unwrap_or((0, Progress::Loading(0)));
-                return Err(Trap { input: input as usize, progress, reason });
+                return Err(Trap { input: input as usize, progress, reason: error.to_string() });
             }
         };
 
@@ -101,7 +102,7 @@ impl Release {
             let outcome: Outcome =
                 codec::decode(CODEC_VERSION, &output).map_err(|error| format!("its outcome: {error}"))?;
             let bytes = outcome.check(job).map_err(|reason| format!("its outcome is not valid: {reason}"))?;
-            self.permit_effects(&outcome).map(|()| (outcome, bytes))
+            self.permit_effects(&outcome).map(|()| (outcome, bytes)).map_err(|denied| denied.to_string())
         };
         let (outcome, bytes) =
             checked().map_err(|reason| Trap { input: usize::MAX, progress: Progress::Calling, reason })?;
@@ -109,9 +110,9 @@ impl Release {
         Ok((outcome, bytes))
     }
 
-    fn permit_effects(&self, outcome: &Outcome) -> Result<(), String> {
+    fn permit_effects(&self, outcome: &Outcome) -> Result<(), Denied> {
         let permit = |allowed: &[String], name: &String, what, list| {
-            if allowed.contains(name) { Ok(()) } else { Err(denied(what, name, list)) }
+            if allowed.contains(name) { Ok(()) } else { Err(Denied::new(what, name, list)) }
         };
 
         let grants = &self.grants;

@@ -8,6 +8,8 @@ use std::time::Duration;
 use tiebeam_api::deployment::ACTOR_MEMORY_BYTES_MAX;
 use wasmtime::Config;
 
+use crate::error::LoadError;
+
 /// The time after which a handler yields, and the unit in which its time is counted.
 const TICK: Duration = Duration::from_millis(1);
 
@@ -34,7 +36,7 @@ pub(crate) struct Engine {
     pub(crate) sandboxes_max: usize,
 }
 
-static ENGINE: LazyLock<Result<Engine, String>> = LazyLock::new(|| Engine::new().map_err(|error| format!("{error:#}")));
+static ENGINE: LazyLock<wasmtime::Result<Engine>> = LazyLock::new(Engine::new);
 
 /// Whether a handler has run since the clock last looked.
 static IS_USED: AtomicBool = AtomicBool::new(false);
@@ -42,8 +44,8 @@ static IS_USED: AtomicBool = AtomicBool::new(false);
 pub(crate) static SANDBOXES: AtomicUsize = AtomicUsize::new(0);
 
 impl Engine {
-    pub(crate) fn get() -> Result<&'static Self, String> {
-        ENGINE.as_ref().map_err(|error| format!("this node can't run WebAssembly: {error}"))
+    pub(crate) fn get() -> Result<&'static Self, LoadError> {
+        ENGINE.as_ref().map_err(|error| LoadError::NoEngine { reason: format!("{error:#}") })
     }
 
     fn new() -> wasmtime::Result<Self> {

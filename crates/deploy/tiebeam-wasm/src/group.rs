@@ -9,6 +9,7 @@ use tiebeam_actor::{CallError, Deadline, ExitReason, Pid, Starter, System};
 use tiebeam_world::{lock, now};
 
 use crate::actor::{self, JsonCall, JsonReply, ModuleActor, Start, Swap};
+use crate::error::UpgradeError;
 use crate::members::Members;
 use crate::release::Release;
 
@@ -32,11 +33,6 @@ pub struct Upgraded {
     /// The longest time for which one of them handled no message.
     pub longest_pause: Duration,
 }
-
-/// Says which actor has kept its code, and why.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct UpgradeError(String);
 
 impl ActorGroup {
     /// Makes a group without actors. All that it will have end at `deadline`.
@@ -164,7 +160,7 @@ impl ActorGroup {
         // Sandboxes are made outside of their actors, and one at a time, so that this thread serves others in between.
         let mut worked = turn.lock().await;
         let began = now();
-        let sandbox = release.warm_sandbox().await.map_err(UpgradeError)?;
+        let sandbox = release.warm_sandbox().await.map_err(UpgradeError::of_sandbox)?;
         *worked += now().since(began);
         if *worked > WORK_TIME_MAX {
             *worked = Duration::ZERO;

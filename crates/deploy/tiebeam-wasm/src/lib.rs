@@ -17,6 +17,7 @@ mod abi;
 mod actor;
 mod durable;
 mod engine;
+mod error;
 mod group;
 mod members;
 mod module;
@@ -27,6 +28,7 @@ pub mod testkit;
 
 pub use abi::{Answer, ClusterRequest};
 pub use actor::JsonReply;
-pub use group::{ActorGroup, UpgradeError, Upgraded};
+pub use error::UpgradeError;
+pub use group::{ActorGroup, Upgraded};
 pub use module::{InvalidModule, Module};
 pub use release::{Environment, Release};

@@ -9,6 +9,7 @@ use tiebeam_durable_code::actor::HttpMethod;
 use tiebeam_world::lock;
 
 use crate::abi::{Answer, ClusterRequest, Description, Event, Request, Returned, answer};
+use crate::error::{Denied, LoadError, SandboxError, UpgradeError, UpgradeFailure};
 use crate::module::{InvalidModule, Module};
 use crate::sandbox::{Limits, Sandbox, Serve, text};
 
@@ -63,17 +64,17 @@ impl Release {
         Ok(Arc::new(release))
     }
 
-    async fn describe(&self) -> Result<Description, String> {
+    async fn describe(&self) -> Result<Description, LoadError> {
         let returned = self.sandbox(0).await?.call(Event::Describe, Vec::new(), &mut WithoutEffects(self)).await?;
-        let Returned::Done(json) = returned else { return Err("it doesn't describe itself".to_owned()) };
-        let description: Description =
-            serde_json::from_slice(&json).map_err(|error| format!("its description can't be read: {error}"))?;
+        let Returned::Done(json) = returned else { return Err(LoadError::NoDescription) };
+        let description: Description = serde_json::from_slice(&json)
+            .map_err(|error| LoadError::UnreadableDescription { reason: error.to_string() })?;
 
         if let Some(kind) = description.durable.iter().find(|kind| !self.grants.durable.contains(kind)) {
-            return Err(format!("it has durable actors of the kind {kind:?}; hint: add that to module.allow.durable"));
+            return Err(LoadError::KindNotAllowed { kind: kind.clone() });
         }
         if description.actors.is_empty() && description.durable.is_empty() {
-            return Err("it has no actors".to_owned());
+            return Err(LoadError::NoActors);
         }
         Ok(description)
     }
@@ -83,19 +84,19 @@ impl Release {
     ///
     /// # Errors
     /// If it has another first actor, or that takes other arguments.
-    pub async fn check_start(&self, before: &Self, args: &serde_json::Value) -> Result<(), String> {
+    pub async fn check_start(&self, before: &Self, args: &serde_json::Value) -> Result<(), UpgradeError> {
         let (Some(old), Some(new)) = (before.description.actors.first(), self.description.actors.first()) else {
             return Ok(());
         };
         if old.name != new.name {
-            let hint = "keep the first actor of tiebeam::export!, or delete the deployment first";
-            return Err(format!("its first actor is {} instead of {}; hint: {hint}", new.name, old.name));
+            return Err(UpgradeError(UpgradeFailure::OtherFirstActor { new: new.name.clone(), old: old.name.clone() }));
         }
 
-        let mut sandbox = self.sandbox(0).await?;
+        let mut sandbox = self.sandbox(0).await.map_err(UpgradeError::of_sandbox)?;
         let args = args.to_string().into_bytes();
-        match sandbox.call(Event::CheckArguments(0), args, &mut WithoutEffects(self)).await? {
-            Returned::Refused(reason) => Err(format!("it couldn't start again with module.args: {reason}")),
+        let returned = sandbox.call(Event::CheckArguments(0), args, &mut WithoutEffects(self)).await;
+        match returned.map_err(UpgradeError::of_sandbox)? {
+            Returned::Refused(reason) => Err(UpgradeError(UpgradeFailure::Arguments { reason })),
             _ => Ok(()),
         }
     }
@@ -125,12 +126,12 @@ impl Release {
         self.limits.used_bytes.load(Ordering::Relaxed)
     }
 
-    pub(crate) async fn sandbox(&self, spare: usize) -> Result<Sandbox, String> {
+    pub(crate) async fn sandbox(&self, spare: usize) -> Result<Sandbox, SandboxError> {
         Sandbox::new((self.module.engine, &self.module.code), &self.limits, spare).await
     }
 
     /// Returns a sandbox whose first pages are in memory, so that an actor doesn't pause for them.
-    pub(crate) async fn warm_sandbox(&self) -> Result<Sandbox, String> {
+    pub(crate) async fn warm_sandbox(&self) -> Result<Sandbox, SandboxError> {
         let mut sandbox = self.sandbox(0).await?;
         sandbox.call(Event::Describe, Vec::new(), &mut WithoutEffects(self)).await?;
         Ok(sandbox)
@@ -150,23 +151,23 @@ impl Release {
     }
 
     /// Serves the requests that change nothing outside the module.
-    pub(crate) fn serve_plain(&self, request: &Request, body: &[u8]) -> Result<Answer, String> {
+    pub(crate) fn serve_plain(&self, request: &Request, body: &[u8]) -> Result<Answer, SandboxError> {
         match request {
             Request::Log => {
                 text(body).lines().for_each(|line| self.environment.log(line));
                 Ok(answer(()))
             }
-            Request::Panic => Err(text(body)),
+            Request::Panic => Err(SandboxError::Panic { message: text(body) }),
             Request::Now => Ok(answer(tiebeam_world::wall_clock_ms())),
             Request::Random => Ok(answer(tiebeam_world::random())),
             // The state that a failed migration drops is still the old code's.
             Request::DropReply(_) => Ok(answer(())),
-            _ => Err("only the handlers of a plain actor can send messages, use keys or topics, or wait".to_owned()),
+            _ => Err(SandboxError::EffectOutsideHandler),
         }
     }
 
     /// Checks that the grants cover a request.
-    pub(crate) fn permit(&self, request: &ClusterRequest) -> Result<(), String> {
+    pub(crate) fn permit(&self, request: &ClusterRequest) -> Result<(), Denied> {
         let Grants { keys, read_keys, topics, services, durable, .. } = &self.grants;
         let covers = |prefixes: &[String], key: &str| prefixes.iter().any(|prefix| key.starts_with(prefix));
         let (is_allowed, what, name, list) = match request {
@@ -180,19 +181,15 @@ impl Release {
             ClusterRequest::CallService { name, .. } => (services.contains(name), "call the service", name, "services"),
             ClusterRequest::CallDurable { kind, .. } => (durable.contains(kind), "call the kind", kind, "durable"),
         };
-        if is_allowed { Ok(()) } else { Err(denied(what, name, list)) }
+        if is_allowed { Ok(()) } else { Err(Denied::new(what, name, list)) }
     }
-}
-
-pub(crate) fn denied(what: &str, name: &str, list: &str) -> String {
-    format!("the module may not {what} {name:?}; see module.allow.{list}")
 }
 
 /// Serves a module that describes itself, migrates a state or runs a durable method. Each of those may be discarded.
 pub(crate) struct WithoutEffects<'a>(pub(crate) &'a Release);
 
 impl Serve for WithoutEffects<'_> {
-    fn serve(&mut self, request: Request, body: Vec<u8>) -> BoxFuture<'_, Result<Answer, String>> {
+    fn serve(&mut self, request: Request, body: Vec<u8>) -> BoxFuture<'_, Result<Answer, SandboxError>> {
         Box::pin(std::future::ready(self.0.serve_plain(&request, &body)))
     }
 }

@@ -19,6 +19,7 @@ use wasmtime::{
 
 use crate::abi::{Answer, ENTRY, Event, IMPORTS, Request, Returned};
 use crate::engine::{Engine, SANDBOXES};
+use crate::error::SandboxError;
 
 /// The largest head of a request.
 const HEAD_BYTES_MAX: usize = 128 * 1024;
@@ -33,7 +34,7 @@ const SLICE_TICKS: u64 = 2;
 
 /// Serves the requests of a module during a call. An error ends the call, with that reason.
 pub(crate) trait Serve: Send {
-    fn serve(&mut self, request: Request, body: Vec<u8>) -> BoxFuture<'_, Result<Answer, String>>;
+    fn serve(&mut self, request: Request, body: Vec<u8>) -> BoxFuture<'_, Result<Answer, SandboxError>>;
 }
 
 /// The limits of the sandboxes of one release, and the memory that they have together.
@@ -94,7 +95,7 @@ impl Sandbox {
         (engine, code): (&'static Engine, &InstancePre<State>),
         limits: &Arc<Limits>,
         spare: usize,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, SandboxError> {
         let exchange = Arc::default();
         let timeout = limits.timeout;
         let others = SANDBOXES.fetch_add(1, Ordering::Relaxed);
@@ -112,18 +113,20 @@ impl Sandbox {
         };
 
         if others + spare >= engine.sandboxes_max {
-            return Err(format!("the node runs {others} actors of modules, its limit; hint: raise vm.max_map_count"));
+            return Err(SandboxError::TooManyActors { running: others });
         }
-        state.take(OVERHEAD_BYTES).map_err(reason)?;
+        state.take(OVERHEAD_BYTES).map_err(trap)?;
 
         let mut store = Store::new(&engine.wasmtime, state);
         store.limiter(|state| state);
         store.epoch_deadline_callback(|mut store| store.data_mut().tick());
         begin(&mut store, timeout, SLICE_TICKS);
 
-        let instance = code.instantiate_async(&mut store).await.map_err(reason)?;
-        store.data_mut().memory = Some(instance.get_memory(&mut store, "memory").ok_or("it exports no memory")?);
-        let entry = instance.get_typed_func(&mut store, ENTRY).map_err(|error| format!("{ENTRY}: {error:#}"))?;
+        let instance = code.instantiate_async(&mut store).await.map_err(trap)?;
+        store.data_mut().memory = Some(instance.get_memory(&mut store, "memory").ok_or(SandboxError::NoMemory)?);
+        let entry = instance
+            .get_typed_func(&mut store, ENTRY)
+            .map_err(|error| SandboxError::InvalidEntry { reason: format!("{error:#}") })?;
         Ok(Self { store, entry, exchange })
     }
 
@@ -133,7 +136,7 @@ impl Sandbox {
         event: Event,
         input: Vec<u8>,
         server: &'a mut impl Serve,
-    ) -> impl Future<Output = Result<Returned, String>> + Send + 'a {
+    ) -> impl Future<Output = Result<Returned, SandboxError>> + Send + 'a {
         let timeout = self.store.data().limits.timeout;
         self.call_within(timeout, event, input, server)
     }
@@ -144,7 +147,7 @@ impl Sandbox {
         version: u32,
         next: &Arc<Limits>,
         server: &mut impl Serve,
-    ) -> Result<Returned, String> {
+    ) -> Result<Returned, SandboxError> {
         let state = self.store.data_mut();
         state.next_limits = Some(Arc::clone(next));
         let timeout = state.limits.timeout.max(next.timeout);
@@ -159,11 +162,11 @@ impl Sandbox {
         event: Event,
         input: Vec<u8>,
         server: &mut impl Serve,
-    ) -> Result<Returned, String> {
+    ) -> Result<Returned, SandboxError> {
         // An actor pauses while it migrates, so that yields later.
         let slice_ticks = if matches!(event, Event::Export(_) | Event::Import(_)) { 10 } else { SLICE_TICKS };
         let (event, number, id) = event.parameters();
-        let length = u32::try_from(input.len()).map_err(|_| "its input exceeds 4 GiB")?;
+        let length = u32::try_from(input.len()).map_err(|_| SandboxError::InputTooLarge)?;
 
         let state = self.store.data_mut();
         state.input = input;
@@ -180,7 +183,7 @@ impl Sandbox {
                     }
                 });
                 match next.await {
-                    Ok(status) => break status.map_err(reason)?,
+                    Ok(status) => break status.map_err(trap)?,
                     Err(request) => {
                         let (head, body) = *request;
                         let mut served = server.serve(head, body);
@@ -201,7 +204,7 @@ impl Sandbox {
             (0, output) => Ok(Returned::Done(output)),
             (1, output) => Ok(Returned::Refused(text(&output))),
             (2, _) => Ok(Returned::Deferred),
-            _ => Err(format!("it has returned the unknown status {status}")),
+            _ => Err(SandboxError::UnknownStatus(status)),
         }
     }
 
@@ -225,10 +228,11 @@ pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(&bytes[..bytes.len().min(REASON_BYTES_MAX)]).into_owned()
 }
 
-fn reason(error: wasmtime::Error) -> String {
+fn trap(error: wasmtime::Error) -> SandboxError {
     // Rust keeps a stack at the start of the memory, so that an overflow leaves it.
     let is_outside = error.downcast_ref::<Trap>() == Some(&Trap::MemoryOutOfBounds);
-    format!("{}{}", error.root_cause(), if is_outside { ", such as by an overflow of its stack" } else { "" })
+    let hint = if is_outside { ", such as by an overflow of its stack" } else { "" };
+    SandboxError::Trap { reason: format!("{}{hint}", error.root_cause()) }
 }
 
 impl State {

@@ -6,8 +6,9 @@ use tiebeam_api::deployment::PullPolicy;
 use tiebeam_deployments::InstanceState;
 use tiebeam_docker::{DockerError, Image, PullProgress, RegistryLogin};
 use tiebeam_kv::settings::Settings;
-use tiebeam_world::{error_chain, lock, now, timeout};
+use tiebeam_world::{lock, now, timeout};
 
+use crate::error::{ImageError, PULL_TIMEOUT_HINT};
 use crate::instance::Instance;
 use crate::variables::read_secret;
 
@@ -21,18 +22,17 @@ const LOGIN_WAIT: Duration = Duration::from_secs(3);
 const LOGIN_KEY: &str = "image.login";
 const PASSWORD_KEY: &str = "image.password";
 
-const TIMEOUT_HINT: &str = "hint: raise image.pull_timeout";
 const LOGIN_HINT: &str = "hint: a private image needs image.login, or docker login as the node's user";
 
 /// Pulls the image if necessary, and reports its digest. Returns the name from which the container is created.
-pub(super) async fn prepare(instance: &Instance, mut image: Image) -> Result<String, String> {
+pub(super) async fn prepare(instance: &Instance, mut image: Image) -> Result<String, ImageError> {
     let tagged = image.clone();
     let pinned = instance.running().assignment.terms.image_digest.clone().or_else(|| instance.image_digest());
     if let Some(digest) = &pinned {
         image = image.at_digest(digest);
     }
 
-    let exists = image.exists().await.map_err(|error| error.to_string())?;
+    let exists = image.exists().await?;
     let digest = match pinned {
         // A restart needs neither the cores nor the registry.
         Some(digest) if exists => Some(digest),
@@ -53,31 +53,31 @@ pub(super) async fn prepare(instance: &Instance, mut image: Image) -> Result<Str
 
 /// Lets a node that can't pull the version's digest run what `docker load` has put under the tag. Such an image has
 /// lost its digest. One with another digest is known to differ, and doesn't run.
-async fn use_loaded_image(instance: &Instance, tagged: Image, pull_error: String) -> Result<String, String> {
+async fn use_loaded_image(instance: &Instance, tagged: Image, pull_error: ImageError) -> Result<String, ImageError> {
     if instance.spec.image.pull != PullPolicy::Missing || tagged.exists().await != Ok(true) {
         return Err(pull_error);
     }
 
     let name = tagged.name().to_owned();
     if local_digest(instance, tagged).await?.is_some() {
-        return Err(format!("this node's {name} has another digest than the version: {pull_error}"));
+        return Err(ImageError::OtherDigest { image: name, pull_error: Box::new(pull_error) });
     }
 
-    let reason = instance.public_reason(pull_error);
+    let reason = instance.public_reason(pull_error.to_string());
     instance.note(&format!("runs this node's {name}, whose digest is unknown: {reason}"));
     Ok(name)
 }
 
-async fn local_digest(instance: &Instance, mut image: Image) -> Result<Option<String>, String> {
+async fn local_digest(instance: &Instance, mut image: Image) -> Result<Option<String>, ImageError> {
     if let Ok(found) = timeout(LOGIN_WAIT, find_login(instance, &image)).await
         && let Ok(login) = found?
     {
         image = image.login(login);
     }
-    image.digest().await.map_err(|error| error.to_string())
+    Ok(image.digest().await?)
 }
 
-async fn pull(instance: &Instance, mut image: Image) -> Result<Option<String>, String> {
+async fn pull(instance: &Instance, mut image: Image) -> Result<Option<String>, ImageError> {
     let login = find_login(instance, &image).await?;
     if let Ok(login) = &login {
         image = image.login(login.clone());
@@ -87,7 +87,7 @@ async fn pull(instance: &Instance, mut image: Image) -> Result<Option<String>, S
 
     // After a timeout the instance stays failed, so that an update doesn't wait for a second one.
     let has_timed_out =
-        matches!(instance.report().state, InstanceState::Failed(reason) if reason.ends_with(TIMEOUT_HINT));
+        matches!(instance.report().state, InstanceState::Failed(reason) if reason.ends_with(PULL_TIMEOUT_HINT));
 
     instance.note(&format!("pulls the image {name}"));
     let mut report_due = now();
@@ -100,9 +100,11 @@ async fn pull(instance: &Instance, mut image: Image) -> Result<Option<String>, S
     report(&PullProgress::default());
 
     image.pull(&mut report).await.map_err(|error| match (&error, login) {
-        (DockerError::PullTimedOut { .. }, _) => format!("{error}; {TIMEOUT_HINT}"),
-        (DockerError::Refused { .. }, Err(NoLogin(why))) => format!("{error}; {why}"),
-        _ => error.to_string(),
+        (DockerError::PullTimedOut { .. }, _) => ImageError::PullTimedOut { error },
+        (DockerError::Refused { .. }, Err(NoLogin(why_no_login))) => {
+            ImageError::RefusedWithoutLogin { error: Box::new(error), why_no_login }
+        }
+        _ => ImageError::Docker(error),
     })
 }
 
@@ -110,7 +112,7 @@ async fn pull(instance: &Instance, mut image: Image) -> Result<Option<String>, S
 struct NoLogin(String);
 
 /// Takes the login from the deployment's secret, or else from Docker's configuration on the node.
-async fn find_login(instance: &Instance, image: &Image) -> Result<Result<RegistryLogin, NoLogin>, String> {
+async fn find_login(instance: &Instance, image: &Image) -> Result<Result<RegistryLogin, NoLogin>, ImageError> {
     if let Some(path) = &instance.spec.image.login {
         return read_login(instance, path).await.map(Ok);
     }
@@ -121,15 +123,16 @@ async fn find_login(instance: &Instance, image: &Image) -> Result<Result<Registr
     })
 }
 
-async fn read_login(instance: &Instance, path: &str) -> Result<RegistryLogin, String> {
+async fn read_login(instance: &Instance, path: &str) -> Result<RegistryLogin, ImageError> {
     let context = &instance.host.context;
     let settings = Settings::new(context.kv.clone(), &*context.name);
     let known = lock(&instance.secrets).get(LOGIN_KEY).cloned();
-    let secret =
-        read_secret(&settings, path, known).await.map_err(|error| format!("image.login: {}", error_chain(&error)))?;
+    let secret = read_secret(&settings, path, known)
+        .await
+        .map_err(|error| ImageError::UnreadableLogin { error: Box::new(error) })?;
 
     let Some((user, password)) = secret.trim_start_matches('\u{feff}').trim().split_once(':') else {
-        return Err(format!("image.login: the secret {path} isn't USER:PASSWORD"));
+        return Err(ImageError::MalformedLogin { path: path.to_owned() });
     };
 
     let mut secrets = lock(&instance.secrets);

@@ -7,14 +7,16 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tiebeam_actor::{ExitReason, Pid, System};
+use tiebeam_api::deployment::TimeSpan;
 use tiebeam_gateway::Backend;
-use tiebeam_wasm::{ActorGroup, Release};
+use tiebeam_wasm::{ActorGroup, Release, UpgradeError};
 use tiebeam_wire::Instant;
 use tiebeam_world::{now, sleep, timeout};
 
 use super::{load, suspect};
 use crate::assignment_file::Assigned;
-use crate::check;
+use crate::check::{self, FailedCheck};
+use crate::error::ModuleError;
 use crate::instance::Instance;
 
 /// How far back the crashes of the running version count as its usual rate.
@@ -37,6 +39,23 @@ pub(super) struct Upgrader {
     durable: Option<DurableHost>,
 }
 
+/// Why an instance hasn't reached a version.
+#[derive(Debug, thiserror::Error)]
+enum UpgradeFailed {
+    #[error(transparent)]
+    Module(#[from] ModuleError),
+    #[error(transparent)]
+    Actors(#[from] UpgradeError),
+    #[error(transparent)]
+    Check(#[from] FailedCheck),
+    #[error("its durable actors can't be offered: {0}")]
+    DurableHost(ExitReason),
+    #[error("crashes have risen to {crashes}; {last}")]
+    Crashes { crashes: u64, last: String },
+    #[error("it wasn't upgraded within {limit}; see update.timeout")]
+    TimedOut { limit: TimeSpan },
+}
+
 /// Runs the durable actors of a release until it is dropped. Engines repeat the jobs that it leaves.
 struct DurableHost {
     system: System,
@@ -55,7 +74,7 @@ impl Upgrader {
         instance.host.modules.add_group(&instance.assignment.deployment, &group);
         let samples = [(now(), 0)].into();
         let mut upgrader = Self { instance, group, backend, good: Arc::clone(&good), args, samples, durable: None };
-        upgrader.host_durable_actors(&good).await.map_err(ExitReason::Other).map(|()| upgrader)
+        upgrader.host_durable_actors(&good).await.map_err(ExitReason::other).map(|()| upgrader)
     }
 
     /// Never returns. Dropping it ends the actors.
@@ -77,9 +96,9 @@ impl Upgrader {
                 tried = timeout(limit.duration(), self.try_version(&wanted)) => tried,
                 _ = replaced => continue,
             };
-            match tried.unwrap_or_else(|_| Err(format!("it wasn't upgraded within {limit}; see update.timeout"))) {
+            match tried.unwrap_or(Err(UpgradeFailed::TimedOut { limit })) {
                 Ok(release) => self.accept(&wanted, release),
-                Err(reason) => self.give_up(&wanted, reason).await,
+                Err(error) => self.give_up(&wanted, error.to_string()).await,
             }
         }
     }
@@ -102,7 +121,7 @@ impl Upgrader {
         (self.good.crashes().0 - before) as f64 / now().since(*since).max(SAMPLE_INTERVAL).as_secs_f64()
     }
 
-    async fn try_version(&mut self, version: &Arc<Assigned>) -> Result<Arc<Release>, String> {
+    async fn try_version(&mut self, version: &Arc<Assigned>) -> Result<Arc<Release>, UpgradeFailed> {
         let usual_rate = self.usual_rate();
         let is_running = version.version_id() == self.instance.running().version_id();
         let release = if is_running { Arc::clone(&self.good) } else { load(&self.instance, version).await? };
@@ -126,7 +145,7 @@ impl Upgrader {
 
         let steps = async {
             for percent in [canary, 100] {
-                let done = self.group.upgrade(&release, percent).await.map_err(|error| error.to_string())?;
+                let done = self.group.upgrade(&release, percent).await?;
                 if done.actors == 0 && percent > canary {
                     break;
                 }
@@ -142,14 +161,14 @@ impl Upgrader {
                 // The first actor comes last, and its old code may not know the new check.
                 if self.group.outdated(&release) == 0 {
                     suspect(&self.instance, version);
-                    check::call(&version.spec, &self.backend).await.map_err(|failed| failed.reason)?;
+                    check::call(&version.spec, &self.backend).await?;
                 }
                 sleep(version.spec.update.healthy_after.duration()).await;
                 if canary == 100 {
                     break;
                 }
             }
-            check::call(&version.spec, &self.backend).await.map_err(|failed| failed.reason)?;
+            check::call(&version.spec, &self.backend).await?;
             judge(release.crashes(), usual_rate, now().since(began))
         };
 
@@ -188,21 +207,19 @@ impl Upgrader {
 
         // Those that got to a good version stay there. After a failure here, the orchestrator's return tries again.
         let was_on_trial = version.assignment.module.is_some_and(|module| module.canary_percent.is_some());
-        if was_on_trial
-            && timeout(version.spec.update.timeout.duration(), self.restore(&Arc::clone(&self.good))).await
-                == Ok(Ok(()))
-        {
+        let limit = version.spec.update.timeout.duration();
+        if was_on_trial && matches!(timeout(limit, self.restore(&Arc::clone(&self.good))).await, Ok(Ok(()))) {
             self.instance.versions.send_modify(|versions| versions.is_mixed = false);
         }
     }
 
-    async fn restore(&mut self, release: &Arc<Release>) -> Result<(), String> {
+    async fn restore(&mut self, release: &Arc<Release>) -> Result<(), UpgradeFailed> {
         self.host_durable_actors(release).await?;
-        self.group.restore(release).await.map_err(|error| error.to_string())
+        Ok(self.group.restore(release).await?)
     }
 
     /// Starts the new host before it stops the old one, so that calls always find one.
-    async fn host_durable_actors(&mut self, release: &Arc<Release>) -> Result<(), String> {
+    async fn host_durable_actors(&mut self, release: &Arc<Release>) -> Result<(), UpgradeFailed> {
         let context = &self.instance.host.context;
         let kinds = release.durable_kinds().to_vec();
         let code = Arc::clone(release);
@@ -217,7 +234,7 @@ impl Upgrader {
             });
             let code = tiebeam_durable::HostedCode { kinds, http_methods: release.http_methods().to_vec(), run };
             let started = code.start(context.system.starter(), context.cluster.clone()).await;
-            let pid = started.map_err(|reason| format!("its durable actors can't be offered: {reason}"))?;
+            let pid = started.map_err(UpgradeFailed::DurableHost)?;
             self.durable = Some(DurableHost { system: context.system.clone(), pid, release: Arc::clone(release) });
         }
         Ok(())
@@ -238,13 +255,9 @@ impl Drop for DurableHost {
 
 /// Fails if new code has crashed more than twice as often as the code before usually does in that time. After code that
 /// didn't crash, one crash is too many.
-fn judge((crashes, last): (u64, String), usual_rate: f64, time: Duration) -> Result<(), String> {
+fn judge((crashes, last): (u64, String), usual_rate: f64, time: Duration) -> Result<(), UpgradeFailed> {
     let expected = usual_rate * time.max(SAMPLE_INTERVAL).as_secs_f64();
-    if crashes as f64 <= (2.0 * expected).ceil() {
-        Ok(())
-    } else {
-        Err(format!("crashes have risen to {crashes}; {last}"))
-    }
+    if crashes as f64 <= (2.0 * expected).ceil() { Ok(()) } else { Err(UpgradeFailed::Crashes { crashes, last }) }
 }
 
 #[cfg(test)]

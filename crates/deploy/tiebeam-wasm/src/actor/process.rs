@@ -12,8 +12,9 @@ use tiebeam_wire::codec::VALUE_BYTES_MAX;
 
 use super::{JsonReply, ModuleActor, Start, spawn};
 use crate::abi::{Answer, ClusterRequest, Request, Returned, answer};
+use crate::error::{Denied, SandboxError};
 use crate::members::Membership;
-use crate::release::{Release, denied};
+use crate::release::Release;
 use crate::sandbox::Serve;
 
 /// The most timers, monitors and deferred calls of an actor, each.
@@ -88,7 +89,7 @@ impl Process {
         self.last_id
     }
 
-    pub(super) fn end_call(&mut self, returned: Returned) -> Result<(), String> {
+    pub(super) fn end_call(&mut self, returned: Returned) -> Result<(), SandboxError> {
         let Some((id, caller)) = self.caller.take() else { return Ok(()) };
         match (returned, caller) {
             (Returned::Done(reply), caller) => caller.reply(reply),
@@ -127,7 +128,8 @@ impl Process {
         ctx.stop(*reason);
     }
 
-    pub(super) fn crash(&self, reason: String) -> ExitReason {
+    pub(super) fn crash(&self, error: &SandboxError) -> ExitReason {
+        let reason = error.to_string();
         self.release.record_crash(self, &reason);
         ExitReason::Panic(reason)
     }
@@ -147,12 +149,12 @@ impl fmt::Display for Process {
     }
 }
 
-fn check_open(count: usize, what: &str) -> Result<(), String> {
-    if count <= OPEN_MAX { Ok(()) } else { Err(format!("it has more than {OPEN_MAX} {what}")) }
+fn check_open(count: usize, what: &'static str) -> Result<(), SandboxError> {
+    if count <= OPEN_MAX { Ok(()) } else { Err(SandboxError::TooManyOpen { limit: OPEN_MAX, what }) }
 }
 
 impl Serve for Requests<'_> {
-    fn serve(&mut self, request: Request, body: Vec<u8>) -> BoxFuture<'_, Result<Answer, String>> {
+    fn serve(&mut self, request: Request, body: Vec<u8>) -> BoxFuture<'_, Result<Answer, SandboxError>> {
         Box::pin(async move {
             match request {
                 Request::Sleep(ms) => tiebeam_world::sleep(Duration::from_millis(ms)).await,
@@ -170,7 +172,7 @@ impl Serve for Requests<'_> {
 }
 
 impl Requests<'_> {
-    fn serve_at_once(&mut self, request: Request, body: Vec<u8>) -> Result<Answer, String> {
+    fn serve_at_once(&mut self, request: Request, body: Vec<u8>) -> Result<Answer, SandboxError> {
         match request {
             Request::Pid => return Ok(answer(self.ctx.pid())),
             Request::Stop(reason) => _ = self.process.stop.get_or_insert_with(|| Box::new(reason)),
@@ -211,7 +213,7 @@ impl Requests<'_> {
             Request::Instances(service) => {
                 let Process { membership, release, .. } = &*self.process;
                 if !release.grants.services.contains(&service) {
-                    return Ok(Err(self.refuse(denied("reach the service", &service, "services")).into()));
+                    return Ok(Err(self.refuse(Denied::new("reach the service", &service, "services")).into()));
                 }
                 return Ok(answer(membership.members.instances(release, &service)));
             }
@@ -238,7 +240,7 @@ impl Requests<'_> {
         reply.await.map_err(|error| json!(error))
     }
 
-    async fn cast(&mut self, to: Pid, message: Encoded, wait: bool) -> Result<Answer, String> {
+    async fn cast(&mut self, to: Pid, message: Encoded, wait: bool) -> Result<Answer, SandboxError> {
         let is_own = to == self.ctx.pid();
         while wait && message.body.len() > OVERLOADED_BYTES_MAX && self.ctx.system().is_overloaded() {
             tiebeam_world::sleep(OVERLOADED_PAUSE).await;
@@ -254,8 +256,8 @@ impl Requests<'_> {
 
         match sent {
             // Waiting would never end, and the sender takes the message for sent.
-            Err(CallError::Overloaded) if wait => Err("it has cast to its own full mailbox".to_owned()),
-            Err(CallError::TooLarge) if wait => Err(format!("it has cast more than {VALUE_BYTES_MAX} bytes")),
+            Err(CallError::Overloaded) if wait => Err(SandboxError::OwnMailboxFull),
+            Err(CallError::TooLarge) if wait => Err(SandboxError::CastTooLarge),
             sent => Ok(sent.map_or_else(|error| Err(json!(error)), answer)),
         }
     }
@@ -279,18 +281,18 @@ impl Requests<'_> {
     }
 
     /// A member that has ended can't be told from other actors that have, and a signal harms none of them.
-    fn permit_signal(&self, to: Pid) -> Result<(), String> {
+    fn permit_signal(&self, to: Pid) -> Result<(), SandboxError> {
         let own = self.ctx.pid();
         let has_ended = || (to.node, to.incarnation) == (own.node, own.incarnation) && !self.ctx.system().is_alive(to);
         if self.process.membership.members.may_reach(&self.process.release, to) || has_ended() {
             return Ok(());
         }
-        Err(format!("the module may not reach the actor {to}; see module.allow.services and module.allow.any_actor"))
+        Err(SandboxError::Unreachable(to))
     }
 
     /// Logs a refusal, since the module may ignore it.
-    fn refuse(&self, reason: String) -> String {
+    fn refuse(&self, reason: impl fmt::Display) -> String {
         self.process.release.environment.log(&format!("tiebeam: {reason}"));
-        reason
+        reason.to_string()
     }
 }
