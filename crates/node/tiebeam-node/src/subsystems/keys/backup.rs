@@ -86,7 +86,7 @@ impl<'a> Pieces<'a> {
             return Ok(());
         }
         let piece = codec::encode(VERSION, &std::mem::take(&mut self.entries));
-        self.written = self.written + 1;
+        self.written += 1;
         self.bytes = 0;
         self.to.put(format!("{}{:08}", self.prefix, self.written), piece.into()).await
     }
