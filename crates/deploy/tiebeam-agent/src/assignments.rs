@@ -29,6 +29,10 @@ pub(crate) async fn follow(host: Arc<Host>) {
     let fallback = saved.clone();
     let fall_back = async {
         sleep(CORES_WAIT).await;
+        if host.assignments.borrow().is_none() {
+            let assignments = fallback.assigned.len();
+            tracing::debug!(assignments, "no core has answered, so the node starts from its saved assignments");
+        }
         host.assignments.send_modify(|assignments| _ = assignments.get_or_insert(fallback));
     };
 
@@ -67,6 +71,7 @@ async fn update_and_wait(host: &Host, saved: &mut AssignmentFile) -> Result<(), 
     let file = AssignmentFile { has_used_docker, assigned };
     // Save first, so that the node knows of each container that it starts.
     if file != *saved {
+        tracing::debug!(before = saved.assigned.len(), now = file.assigned.len(), "assignments have changed");
         let dir = host.node.dir.clone();
         let written = file.clone();
         match uninterrupted(blocking_io(move || written.write(&dir))).await {
@@ -89,6 +94,10 @@ async fn read_new(kv: &Kv, key: &str, value: &[u8]) -> Result<Option<Assigned>, 
 
     // A version is missing only if its deployment is being deleted.
     let version = kv.get(&keys::version(&assignment.deployment, assignment.version)).await?;
+    if version.is_none() {
+        let Assignment { deployment, instance, version, .. } = &assignment;
+        tracing::debug!(%deployment, instance, version, "assignment is ignored: its version is no longer stored");
+    }
     Ok(version.and_then(|pair| {
         let spec = serde_json::from_slice::<Version>(&pair.value).inspect_err(unreadable).ok()?.spec;
         Some(Assigned { assignment, spec, revision: pair.created.0 })

@@ -122,7 +122,12 @@ async fn sweep(host: &Host) -> Result<(), DockerError> {
         let networks = assigned.clone().flat_map(|kept| &kept.spec.container).flat_map(|spec| spec.networks.clone());
         assigned.map(|kept| name(host, &kept.assignment)).chain(networks).collect()
     };
-    engine(host).docker.remove_orphans(&keep).await.map(drop)
+
+    let removed = engine(host).docker.remove_orphans(&keep).await?;
+    if !removed.is_empty() {
+        tracing::debug!(?removed, "removed containers that have no assignment");
+    }
+    Ok(())
 }
 
 fn describe(instance: &Instance, container: &ContainerSpec, variables: &Variables) -> tiebeam_docker::ContainerSpec {

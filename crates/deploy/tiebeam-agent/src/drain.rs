@@ -30,6 +30,8 @@ pub(crate) async fn finish_calls(instance: &Instance, endpoint: &mut Endpoint) {
         let calls =
             Calls { unanswered: endpoint.unanswered(), uploads: endpoint.uploads(), downloads: endpoint.transfers() };
         if !drain.continues(now().since(began), calls) {
+            let Calls { unanswered, uploads, downloads } = calls;
+            tracing::debug!(%instance, unanswered, uploads, downloads, "stop no longer waits for the running calls");
             return;
         }
     }

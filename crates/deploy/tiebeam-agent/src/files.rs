@@ -78,6 +78,7 @@ impl FileCache {
             let Ok(mut unpacked) = entry.try_lock() else { continue };
             // The map has one reference, and this loop the other.
             if Arc::strong_count(&entry) == 2 {
+                tracing::debug!(%sha256, "removing files that no assignment has needed for a while");
                 unpacked.clear();
                 remove_dir(&root.join(sha256))?;
             }
@@ -166,6 +167,7 @@ async fn download(instance: &Instance, root: &Path, sha256: &str) -> io::Result<
         return Ok(cached.len());
     }
 
+    tracing::debug!(%instance, sha256, "downloading files, since parts are missing or damaged");
     let store = FileStore::new(&instance.host.context.kv, &instance.host.clients.topics);
     let archive: StoredArchive = retry(|| store.get(sha256)).await?;
     if archive.manifest().sha256() != sha256 {
@@ -201,7 +203,10 @@ async fn retry<T, F: Future<Output = Result<T, FilesError>>>(request: impl Fn() 
     let began = now();
     loop {
         match request().await {
-            Err(FilesError::Unavailable(_)) if now().since(began) < RETRY_TIME_MAX => sleep(RETRY_PAUSE).await,
+            Err(error @ FilesError::Unavailable(_)) if now().since(began) < RETRY_TIME_MAX => {
+                tracing::debug!(%error, "files can't be downloaded, retrying");
+                sleep(RETRY_PAUSE).await;
+            }
             result => return result.map_err(io::Error::other),
         }
     }

@@ -180,7 +180,10 @@ async fn write(instance: &Instance, revision: Revision, head: &Head, bytes: &[u8
 async fn retry<T, F: Future<Output = Result<T, KvError>>>(attempt: impl Fn() -> F) -> Result<T, KvError> {
     loop {
         match attempt().await {
-            Err(error) if error.is_retryable() => sleep(RETRY_PAUSE).await,
+            Err(error) if error.is_retryable() => {
+                tracing::debug!(%error, "the key of a handed-over state can't be reached, retrying");
+                sleep(RETRY_PAUSE).await;
+            }
             result => return result,
         }
     }

@@ -123,6 +123,7 @@ impl Instance {
             is_changed
         });
         if is_changed {
+            tracing::debug!(instance = %self, version = assigned.assignment.version, "assignment has changed");
             lock(&self.crashes).forgive();
             self.host.changes.send_replace(());
         }
@@ -177,6 +178,7 @@ impl Instance {
 
     pub(crate) fn advance(&self, phase: Phase) {
         if self.phase.send_if_modified(|current| std::mem::replace(current, phase.max(*current)) < phase) {
+            tracing::debug!(instance = %self, assignment = %self.assignment.id, ?phase, "instance enters a phase");
             self.host.changes.send_replace(());
         }
     }

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tiebeam_actor::{ChildError, ChildSpec};
-use tiebeam_deployments::{AssignmentId, InstanceReport};
+use tiebeam_deployments::{Assignment, AssignmentId, InstanceReport};
 use tiebeam_subsystem::{Subtree, uninterrupted};
 use tiebeam_world::{lock, timeout};
 
@@ -76,6 +76,7 @@ impl Instances {
     /// Starts no more instances. Those that run stay until [`stop_all`](Self::stop_all).
     pub(crate) async fn drain(&self) {
         let _changing = self.changing.lock().await;
+        tracing::debug!("the node is stopping, so it starts no more instances");
         self.is_draining.store(true, Ordering::Relaxed);
         self.host.changes.send_replace(());
     }
@@ -99,6 +100,9 @@ impl Instances {
             if instance.phase() == Phase::Stopped {
                 self.remove(branch, &instance).await?;
             } else if !wanted.contains(&instance.assignment.id) {
+                if instance.phase() < Phase::Stopping {
+                    tracing::debug!(%instance, "instance stops, because its assignment is gone");
+                }
                 instance.advance(Phase::Stopping);
             }
         }
@@ -114,10 +118,15 @@ impl Instances {
 
             // The end of the other one is a change, which leads here again.
             if self.all().iter().any(|other| other.phase() >= Phase::Stopping && other.has_state_of(&assigned)) {
+                let Assignment { deployment, instance, .. } = &assigned.assignment;
+                tracing::debug!(%deployment, instance, "instance waits until a stopping one has freed its data");
                 continue;
             }
 
             let instance = Arc::new(Instance::new(Arc::clone(&self.host), assigned));
+            let Assignment { version, cause, .. } = &instance.assignment;
+            tracing::debug!(%instance, assignment = %id, version, ?cause, "starting an instance for a new assignment");
+
             let prefetch = lock(&self.prefetches).remove(&id);
             if let Some(prefetch) = prefetch {
                 prefetch.hand_over(&instance);
@@ -166,6 +175,7 @@ impl Instances {
 async fn wait_until_stopped(instance: &Instance) {
     let limit = instance.stop_timeout() * 2 + crate::handover::STORE_TIMEOUT + STOP_MARGIN;
     if timeout(limit, instance.reached(Phase::Stopped)).await.is_err() {
+        tracing::debug!(%instance, ?limit, "instance hasn't stopped in time: waiting once more, after its calls");
         drop(instance.finishing_calls.lock().await);
         let _ = timeout(limit, instance.reached(Phase::Stopped)).await;
     }

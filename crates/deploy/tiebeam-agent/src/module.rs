@@ -12,6 +12,7 @@ use serde_json::Value;
 use tiebeam_actor::{Deadline, Pid, Starter, System};
 use tiebeam_gateway::{Backend, Failure};
 use tiebeam_wasm::{ActorGroup, Release};
+use tracing::Instrument as _;
 
 use self::environment::Surroundings;
 use self::upgrade::Upgrader;
@@ -37,7 +38,8 @@ pub(crate) async fn launch(
             let pid = group.start(starter, Arc::clone(&release), &args).await?;
             let backend = backend(system, pid);
             let upgrader = Upgrader::new(instance, group, release, args, backend.clone()).await?;
-            let background = Some(tiebeam_world::spawn("agent.module", Box::pin(upgrader.run())).into_guard());
+            let upgrades = Box::pin(upgrader.run()).in_current_span();
+            let background = Some(tiebeam_world::spawn("agent.module", upgrades).into_guard());
             Ok(Started { pid, backend, listens_at: None, background })
         }
         .boxed()

@@ -94,7 +94,10 @@ async fn read(kv: &Kv, key: &str) -> Result<Vec<u8>, ModuleError> {
         match kv.list(key).await {
             Ok(parts) if parts.is_empty() => return Err(ModuleError::Missing),
             Ok(parts) => return Ok(parts.iter().map(|part| &*part.value).collect::<Vec<_>>().concat()),
-            Err(error) if error.is_retryable() => sleep(RETRY_PAUSE).await,
+            Err(error) if error.is_retryable() => {
+                tracing::debug!(key, %error, "module can't be read, retrying");
+                sleep(RETRY_PAUSE).await;
+            }
             Err(error) => return Err(ModuleError::Unreadable { error }),
         }
     }

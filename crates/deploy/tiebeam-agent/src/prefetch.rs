@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tiebeam_deployments::{InstanceReport, InstanceState};
 use tiebeam_world::{TaskGuard, random, sleep};
+use tracing::Instrument as _;
 
 use crate::error::PrepareError;
 use crate::files;
@@ -20,7 +21,10 @@ pub(crate) struct Prefetch {
 impl Prefetch {
     pub(crate) fn start(instance: Instance) -> Self {
         let instance = Arc::new(instance);
-        let task = tiebeam_world::spawn("agent.prefetch", fetch_until_done(Arc::clone(&instance))).into_guard();
+        tracing::debug!(%instance, "assignment waits for its predecessor, and fetches its image or files meanwhile");
+        let span = tracing::debug_span!("deployment", deployment = %instance.assignment.deployment);
+        let fetch = fetch_until_done(Arc::clone(&instance)).instrument(span);
+        let task = tiebeam_world::spawn("agent.prefetch", fetch).into_guard();
         Self { instance, _task: task }
     }
 
@@ -39,11 +43,14 @@ async fn fetch_until_done(instance: Arc<Instance>) {
     let mut failures = 0;
     while let Err(error) = fetch(&instance).await {
         instance.set_state(InstanceState::Failed(error.to_string()));
-        sleep(BACKOFF.delay(failures, random())).await;
+        let pause = BACKOFF.delay(failures, random());
+        tracing::debug!(%instance, failures, ?pause, "prefetch has failed, retrying");
+        sleep(pause).await;
         failures += 1;
         instance.count_restart();
     }
 
+    tracing::debug!(%instance, "prefetch is complete");
     instance.set_preparing(None);
     instance.set_state(InstanceState::Starting);
     instance.update_details(|details| details.is_fetched = true);

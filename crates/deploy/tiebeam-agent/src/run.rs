@@ -105,6 +105,7 @@ async fn prepare(instance: &Arc<Instance>, guard: &mut RunGuard) -> Result<Launc
         // A node that restarts runs its instances also without the cores.
         if !spec.exclusive && !instance.is_restored() && may_follow_exclusive(instance).await? {
             // Its predecessor may still run on a node that is split off, until the lease ends.
+            tracing::debug!(%instance, "an earlier version is exclusive, so the start waits for its lease to end");
             drop(acquire_lease(instance).await?);
         }
         host.context.resources.admit()?;
@@ -149,7 +150,10 @@ async fn may_follow_exclusive(instance: &Instance) -> Result<bool, PrepareError>
         match instance.host.context.kv.list(&prefix).await {
             Ok(versions) => break versions,
             // An outage of the cores is no failure of this version.
-            Err(error) if error.is_retryable() => sleep(READ_RETRY_PAUSE).await,
+            Err(error) if error.is_retryable() => {
+                tracing::debug!(%instance, %error, "start waits: versions of the deployment can't be read");
+                sleep(READ_RETRY_PAUSE).await;
+            }
             Err(error) => return Err(PrepareError::Versions(error)),
         }
     };
@@ -164,7 +168,10 @@ async fn acquire_lease(instance: &Instance) -> Result<Lease, PrepareError> {
     let mut has_noted = false;
     loop {
         match leases.acquire(&resource, LEASE_WAIT).await {
-            Ok(lease) => return Ok(lease),
+            Ok(lease) => {
+                tracing::debug!(%instance, fence = lease.fence().0, "instance has got its lease");
+                return Ok(lease);
+            }
             Err(error @ LeaseError::Timeout { .. }) if !std::mem::replace(&mut has_noted, true) => {
                 instance.note(&format!("waits for its lease: {error}"));
             }
@@ -258,11 +265,15 @@ async fn follow_health(
 
         let Some(result) = check_unless_busy(spec, started, readiness, endpoint, &mut probe).await else {
             if !health.record_busy(now()) {
+                tracing::debug!(%instance, "checks time out behind running calls, so the instance gets no new ones");
                 lock(endpoint).deregister();
             }
             sleep(POLL_INTERVAL).await;
             continue;
         };
+        if let Err(failed) = &result {
+            tracing::debug!(%instance, reason = %instance.public_reason(failed.to_string()), "health check has failed");
+        }
 
         let state = match health.record(now(), result.map_err(|failed| failed.reason)) {
             Ok(state) if health.takes_calls() => {
@@ -327,6 +338,7 @@ async fn stop(instance: &Instance, pid: Pid, mut endpoint: Endpoint) {
         (Duration::ZERO, CLEANUP_WAIT)
     };
 
+    tracing::debug!(%instance, ?stop_timeout, "instance gets no more calls, and ends after the running ones");
     let finishing_calls = instance.finishing_calls.lock().await;
     join(drain::finish_calls(instance, &mut endpoint), sleep(deregistration.min(stop_timeout))).await;
     drop(finishing_calls);
@@ -334,7 +346,9 @@ async fn stop(instance: &Instance, pid: Pid, mut endpoint: Endpoint) {
     handover::leave_state(instance, pid).await;
     // A stop goes to any actor, whatever the type of the address.
     let actor = system.addr::<Supervisor>(pid);
-    let _ = timeout(stop_timeout + cleanup, actor.stop(ExitReason::Shutdown)).await;
+    if timeout(stop_timeout + cleanup, actor.stop(ExitReason::Shutdown)).await.is_err() {
+        tracing::debug!(%instance, ?stop_timeout, "instance hasn't ended in time, so it is killed");
+    }
 }
 
 /// The name by which a run finds its actor, even one whose `init` hasn't returned.

@@ -5,6 +5,7 @@ use tiebeam_actor::{Actor, Ctx, ExitReason, Info, Starter};
 use tiebeam_deployments::InstanceState;
 use tiebeam_resilience::Backoff;
 use tiebeam_world::{lock, now, random, timeout};
+use tracing::Instrument as _;
 
 use crate::instance::{Instance, Phase};
 use crate::run::{self, Exits};
@@ -30,7 +31,8 @@ impl Actor for Runner {
         ctx.trap_exit();
         let starter = ctx.starter();
         let exits = Exits::default();
-        ctx.spawn_task(Box::pin(restart_until_stopped(instance, starter, exits.clone())));
+        let span = tracing::debug_span!("deployment", deployment = %instance.assignment.deployment);
+        ctx.spawn_task(Box::pin(restart_until_stopped(instance, starter, exits.clone())).instrument(span));
         Ok(Self { exits })
     }
 
@@ -56,12 +58,15 @@ async fn restart_until_stopped(instance: Arc<Instance>, starter: Starter, exits:
         instance.fail(reason);
         failures = if now().since(began) < STABLE_AFTER { failures + 1 } else { 1 };
 
+        let pause = BACKOFF.delay(failures - 1, random());
+        tracing::debug!(%instance, failures, lasted = ?now().since(began), ?pause, "instance restarts after a pause");
+
         // Another version of a module may mend it.
         let mut versions = instance.versions.subscribe();
         tokio::select! {
             biased;
             () = instance.reached(Phase::Stopping) => break,
-            _ = timeout(BACKOFF.delay(failures - 1, random()), versions.changed()) => {}
+            _ = timeout(pause, versions.changed()) => {}
         }
         instance.count_restart();
     }

@@ -38,8 +38,8 @@ pub(crate) async fn wait(instances: &Instances) {
 
     tokio::select! {
         biased;
-        () = served_elsewhere => {}
-        () = no_other_node => {}
+        () = served_elsewhere => tracing::debug!("handover ends: no deployment depends on this node any longer"),
+        () = no_other_node => tracing::debug!("handover ends: no other node could take over"),
     }
 }
 

@@ -96,13 +96,19 @@ pub(crate) async fn read_secret(
     let read = async {
         loop {
             match settings.secret(path).await {
-                Err(error) if error.is_retryable() => sleep(RETRY_PAUSE).await,
+                Err(error) if error.is_retryable() => {
+                    tracing::debug!(path, %error, "secret can't be read, retrying");
+                    sleep(RETRY_PAUSE).await;
+                }
                 result => return result.map(Secret::into_stored),
             }
         }
     };
     match known {
-        Some(known) => timeout(READ_TIMEOUT, read).await.unwrap_or(Ok(known)),
+        Some(known) => timeout(READ_TIMEOUT, read).await.unwrap_or_else(|_| {
+            tracing::debug!(path, "no core has answered, so the restart uses the last value of the secret");
+            Ok(known)
+        }),
         None => read.await,
     }
 }

@@ -91,10 +91,15 @@ impl Upgrader {
             }
 
             let replaced = async { changes.wait_for(|versions| !Arc::ptr_eq(&versions.wanted, &wanted)).await.is_ok() };
+            let version = wanted.assignment.version;
+            tracing::debug!(instance = %self.instance, version, "upgrading the actors to the assigned version");
             let limit = wanted.spec.update.timeout;
             let tried = tokio::select! {
                 tried = timeout(limit.duration(), self.try_version(&wanted)) => tried,
-                _ = replaced => continue,
+                _ = replaced => {
+                    tracing::debug!(instance = %self.instance, version, "upgrade is dropped: the assignment changed");
+                    continue;
+                }
             };
             match tried.unwrap_or(Err(UpgradeFailed::TimedOut { limit })) {
                 Ok(release) => self.accept(&wanted, release),
@@ -111,7 +116,8 @@ impl Upgrader {
         // Nothing supervises the host, and an administrator may kill it.
         if let Some(host) = self.durable.as_ref().filter(|host| !host.is_alive()) {
             let release = Arc::clone(&host.release);
-            let _ = self.host_durable_actors(&release).await;
+            let result = self.host_durable_actors(&release).await;
+            tracing::debug!(instance = %self.instance, ?result, "host of durable actors had ended, starting it again");
         }
     }
 
