@@ -46,7 +46,8 @@ pub(crate) enum Decision {
 impl Usage {
     /// Returns zero while it is in use.
     pub(crate) fn idle_time(&self, now: Instant) -> Duration {
-        Some(now.since(self.used)).filter(|time| self.requests == 0 && *time >= IDLE_AFTER).unwrap_or_default()
+        let unused_for = now.since(self.used);
+        if self.requests == 0 && unused_for >= IDLE_AFTER { unused_for } else { Duration::ZERO }
     }
 
     pub(crate) const fn is_urgent(&self) -> bool {
@@ -74,6 +75,7 @@ pub(crate) fn decide(waiter: &Usage, replicas: &[Usage], budget_bytes: u64, now:
     if !fits_beside(&|of| of.is_pinned && of.state != Draining) {
         return Decision::NoRoom;
     }
+
     let first = replicas.iter().filter(|of| of.state == Waiting).min_by_key(|of| (!of.is_urgent(), of.since, of.id));
     if first.is_some_and(|first| first.id != waiter.id) {
         return Decision::Wait(Vec::new());
@@ -81,6 +83,7 @@ pub(crate) fn decide(waiter: &Usage, replicas: &[Usage], budget_bytes: u64, now:
     if fits_beside(&|_| true) {
         return Decision::Load;
     }
+
     let mut candidates: Vec<_> = replicas.iter().filter(|of| of.yields_to(waiter, now)).collect();
     candidates.sort_by_key(|of| (of.idle_time(now), of.since.nanos.wrapping_neg()));
     let mut drained = Vec::new();

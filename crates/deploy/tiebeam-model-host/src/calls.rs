@@ -58,12 +58,14 @@ impl Calls {
     pub(crate) async fn next(&self, id: u64, wait: Duration) -> Reply<PartHead> {
         let taken = lock(&self.open).get_mut(&id).and_then(|call| call.parts.take());
         let Some(mut parts) = taken else { return Ok((PartHead::Absent, Bytes::new())) };
+
         let mut next = timeout(wait, parts.next()).await.ok();
         let mut bytes = Vec::new();
         while let Some(Some(Ok(Part::More(more)))) = &next {
             bytes.extend_from_slice(more);
             next = if bytes.len() < PART_BYTES_MAX { parts.next().now_or_never() } else { None };
         }
+
         let Some(end) = next else {
             if let Some(call) = lock(&self.open).get_mut(&id) {
                 call.parts = Some(parts);
@@ -71,6 +73,7 @@ impl Calls {
             }
             return Ok((PartHead::More, bytes.into()));
         };
+
         drop(parts);
         let build = lock(&self.open).remove(&id).map(|call| call.build).unwrap_or_default();
         let Some(Part::More(last) | Part::Last(last)) = end.transpose()? else {
@@ -82,7 +85,9 @@ impl Calls {
 
     pub(crate) fn close(&self, id: u64) {
         let call = lock(&self.open).remove(&id);
-        call.into_iter().for_each(|call| call.abort.abort());
+        if let Some(call) = call {
+            call.abort.abort();
+        }
     }
 
     /// Ends the calls whose callers have gone.
@@ -100,18 +105,22 @@ async fn answer(mut used: Use, head: CallHead, body: Bytes) -> Result<Parts, Mod
     let time = time - RETURN_TIME_MAX.min(time / 10);
     let deadline = now() + time;
     let wait_max = if head.has_alternative { time / 2 } else { time };
+
     let loading = || ModelErrorKind::Overloaded.because("it is being loaded, and won't be ready by the deadline");
     if is_fast && used.load_time_left > wait_max {
         return Err(loading());
     }
+
     let status = async { used.status.wait_for(Status::is_settled).await.map(|status| status.clone()) };
     let replica = match timeout(wait_max, status).await.map_err(|_| loading())? {
         Ok(Status::Ready(replica)) => replica,
         Ok(Status::Refused(error)) => return Err(error),
         Ok(Status::Starting) | Err(_) => return Ok(stream::empty().boxed()),
     };
+
     let request = Request { endpoint: head.endpoint, is_stream: head.is_stream, body };
     let parts = replica.submit(request, Some(deadline).filter(|_| is_fast)).await?;
+
     // This future keeps the replica loaded as long as the stream lives.
     let interrupted = async move {
         if is_fast || used.interrupt.wait_for(|is_due| *is_due).await.is_err() {

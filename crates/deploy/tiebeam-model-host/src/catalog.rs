@@ -67,12 +67,15 @@ impl Catalog {
             let version = self.context.cluster.version();
             version.require(ClusterVersion::V4, "models with placement or env").map_err(StoreError::from)?;
         }
+
         self.check(&spec).await.map_err(not_valid)?;
         let entry = store.read(&name).await?;
         store.check_put(&entry).await?;
+
         let not_added = |error: ModelError| error.kind().because(format!("model {name} isn't changed: {error}"));
         let snapshot = self.resolve(spec.clone()).await.map_err(not_added)?;
         let build = build(&spec, snapshot.as_ref());
+
         let by = by.to_owned();
         let at_ms = self.context.cluster.clock().now_ms();
         let uses_own_layers = spec.onnx.is_some()
@@ -80,6 +83,7 @@ impl Catalog {
             && self.context.cluster.version() >= ClusterVersion::V4
             && !entry.decode::<Declaration>()?.is_some_and(|former| former.keeps_embeddings(&spec));
         let mut declaration = Declaration { build, snapshot, load_ms: 0, by, at_ms, spec, uses_own_layers };
+
         let replicas = self.wait_for_load(&declaration).await.map_err(not_added)?;
         let progress = progress(&replicas);
         if progress.done {
@@ -108,6 +112,7 @@ impl Catalog {
             {
                 return Ok(());
             }
+
             let author = store.author(&declaration.by);
             declaration.at_ms = author.at_ms;
             if store.commit(Write::put(&entry, declaration.encode()).by(author)).await?.is_some() {
@@ -171,11 +176,15 @@ impl Catalog {
         let pending = tiebeam_world::timeout(REPORT_TIMEOUT, self.models.jobs().pending());
         let (declarations, reports, pending) = futures::join!(stored::list(&store), self.reports(), pending);
         let reports = reports.with_drains(&self.context.kv).await;
+
         let mut list = ModelList::default();
         list.models = declarations?.into_iter().map(|declaration| view(declaration, &reports)).collect();
         if let Ok(Ok(pending)) = pending {
-            list.models.iter_mut().for_each(|of| of.pending_jobs = pending.get(&of.name).copied().unwrap_or(Some(0)));
+            for model in &mut list.models {
+                model.pending_jobs = pending.get(&model.name).copied().unwrap_or(Some(0));
+            }
         }
+
         for (_, report) in reports.by_node {
             let mut node = ModelNode::default();
             node.node = report.node;
@@ -184,18 +193,21 @@ impl Catalog {
             list.nodes.push(node);
         }
         list.nodes.sort_by(|a, b| a.node.cmp(&b.node));
+
         list.unanswered = reports.unanswered.into_iter().map(|(_, node)| node).collect();
         Ok(list)
     }
 
     async fn check(&self, spec: &ModelSpec) -> Result<(), ModelError> {
         spec.check().map_err(|error| Invalid.because(error))?;
+
         let mut others = stored::list(&self.store()).await?;
         others.retain(|other| other.spec.name != spec.name);
         let alike = || others.iter().filter(|other| other.spec.task == spec.task);
         if let Some(fallback) = spec.fallback.as_ref().filter(|name| alike().all(|other| other.spec.name != **name)) {
             return Err(Invalid.because(format!("fallback: there is no model {fallback} with the task {}", spec.task)));
         }
+
         // An unreadable model may still answer, so it counts too.
         let records = self.store().list_untyped().await.map_err(|error| Unavailable.because(error_chain(&error)))?;
         let task = spec.task.to_string();
@@ -216,6 +228,7 @@ impl Catalog {
         if source(&spec).is_none() {
             return Ok(None);
         }
+
         match Declaration::get(&self.context.kv, &spec.name).await {
             Ok(former) if former.build == build(&spec, former.snapshot.as_ref()) => return Ok(former.snapshot),
             Ok(former) if source(&former.spec) == source(&spec) => {
@@ -224,10 +237,12 @@ impl Catalog {
             Err(error) if error.is_retryable() => return Err(error),
             _ => {}
         }
+
         let mut reports = self.reports().await.by_node;
         if reports.is_empty() {
             return Err(Unavailable.because(placement::NO_NODE));
         }
+
         // An earlier release would leave out the files that describe a model's layers.
         reports.sort_by_key(|(_, report)| report.attributes.is_none());
         let Some((node, _)) = reports.into_iter().find(|(_, report)| placement::mismatch(&spec, report).is_none())
@@ -267,6 +282,7 @@ impl Catalog {
     async fn drain(&self, name: &str) -> Result<(), ModelError> {
         let cluster = &self.context.cluster;
         let deadline = now() + DRAIN_TIMEOUT;
+
         let Reports { by_node, unanswered } = self.reports().await;
         let unload = Control::Unload { model: name.to_owned(), build: None };
         try_join_all(by_node.iter().map(|(node, _)| control::ask::<()>(cluster, *node, &unload, REPLY_TIMEOUT)))
@@ -274,6 +290,7 @@ impl Catalog {
         if let Some((_, silent)) = unanswered.first() {
             return Err(Unavailable.because(format!("{} doesn't answer: {}", silent.node, silent.reason)));
         }
+
         let is_draining = |replica: &ReplicaReport| replica.model == name && replica.state == Draining;
         while let Some((_, busy)) =
             self.reports().await.by_node.iter().find(|(_, of)| of.replicas.iter().any(is_draining))
@@ -316,6 +333,7 @@ pub(crate) fn view(declaration: Declaration, reports: &Reports) -> ModelView {
     if reports.unanswered.is_empty() {
         view.unplaced = placement::unplaced(&declaration, &reports.by_node);
     }
+
     let Declaration { build, snapshot, by, at_ms, spec, .. } = declaration;
     for (_, report) in &reports.by_node {
         view.replicas.extend(report.replicas.iter().filter(|of| of.model == spec.name).map(|of| of.view(&report.node)));
@@ -327,6 +345,7 @@ pub(crate) fn view(declaration: Declaration, reports: &Reports) -> ModelView {
             view.failures.push(failure);
         }
     }
+
     view.task = spec.task.to_string();
     view.engine = spec.engine().to_owned();
     view.commit = snapshot.map(|of| of.commit);

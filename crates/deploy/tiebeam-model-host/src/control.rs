@@ -137,12 +137,13 @@ pub(crate) async fn ask<A: DeserializeOwned>(
 
 /// Asks all nodes that are up, each for as long as `timeout` says.
 pub(crate) async fn reports(cluster: &Cluster, timeout: impl Fn(NodeId) -> Duration) -> Reports {
-    let one = |member: Member| {
+    let ask_member = |member: Member| {
         let cluster = cluster.clone();
         let timeout = timeout(member.node);
         async move { (ask::<Option<Report>>(&cluster, member.node, &Control::Report, timeout).await, member) }
     };
-    let requests: Vec<_> = cluster.members().into_iter().filter(|member| member.live).map(one).collect();
+    let requests: Vec<_> = cluster.members().into_iter().filter(|member| member.live).map(ask_member).collect();
+
     let mut reports = Reports::default();
     for (report, Member { node, name, .. }) in futures::stream::iter(requests).buffered(128).collect::<Vec<_>>().await {
         match report {

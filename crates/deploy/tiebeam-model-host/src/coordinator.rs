@@ -62,6 +62,7 @@ impl Coordinator {
         if plan.load.is_empty() && plan.unload.is_empty() {
             return location(declaration, &plan, &reports);
         }
+
         let _placing = self.placing.lock().await;
         let (declaration, reports) = futures::join!(self.read(model), self.reports(now()));
         let declaration = declaration?;
@@ -100,15 +101,18 @@ impl Coordinator {
             if protocol::coordinators(&self.cluster).first() != Some(&self.cluster.node()) {
                 continue;
             }
+
             let declarations = stored::list(&store).await.unwrap_or_default();
             if declarations.is_empty() || drill::is_active(&self.kv).await.unwrap_or(true) {
                 continue;
             }
+
             for Declaration { spec, .. } in declarations.iter().filter(|of| of.spec.pinned) {
                 if let Err(error) = self.refresh(&spec.name, Priority::Fast).await {
                     tracing::debug!(model = spec.name, %error, "pinned model can't be checked");
                 }
             }
+
             if self.kv.list(keys::DRAINED).await.is_ok_and(|nodes| !nodes.is_empty()) {
                 for declaration in &declarations {
                     Box::pin(self.evacuate(declaration)).await;
@@ -147,6 +151,7 @@ impl Coordinator {
         let unload =
             |build: &String| Control::Unload { model: declaration.spec.name.clone(), build: Some(build.clone()) };
         let load = Control::Load { declaration: declaration.clone(), priority, is_trial };
+
         let unloads: Vec<_> = plan.unload.iter().map(|(node, build)| (*node, unload(build))).collect();
         join_all(unloads.iter().map(|(node, unload)| self.send(*node, unload))).await;
         join_all(plan.load.iter().map(|node| self.send(*node, &load))).await;
@@ -166,10 +171,12 @@ impl Coordinator {
         if let Some((_, reports)) = last.as_ref().filter(|(at, _)| *at > since) {
             return Arc::clone(reports);
         }
+
         let began = now();
         lock(&self.silent_since).retain(|_, since| began.since(*since) < SILENT_FOR);
         let timeout = |node| if lock(&self.silent_since).contains_key(&node) { SILENT_TIMEOUT } else { REPLY_TIMEOUT };
         let reports = Arc::new(control::reports(&self.cluster, timeout).await.with_drains(&self.kv).await);
+
         let mut silent_since = lock(&self.silent_since);
         let since = |node: &NodeId| (*node, silent_since.get(node).copied().unwrap_or_else(now));
         *silent_since = reports.unanswered.iter().map(|(node, _)| since(node)).collect();
@@ -194,6 +201,7 @@ fn location(mut declaration: Declaration, plan: &Plan, reports: &Reports) -> Res
         let reason = format!("{} doesn't answer, and no other node can load it", silent.node);
         return Err(ModelErrorKind::Unavailable.because(reason));
     }
+
     let replicas = plan.replicas.iter().map(|(node, of)| Replica {
         node: *node,
         is_ready: of.state == ModelReplicaState::Ready,
@@ -203,6 +211,7 @@ fn location(mut declaration: Declaration, plan: &Plan, reports: &Reports) -> Res
         none if none.is_empty() => Err(placement::explain(&declaration, Purpose::Serve, &reports.by_node)),
         replicas => Ok(replicas),
     };
+
     // Callers don't need these keys, and those of an earlier release would refuse them.
     declaration.spec.placement = PlacementSpec::default();
     declaration.spec.env.clear();

@@ -73,19 +73,23 @@ impl FileCache {
         if !is_hash(&snapshot.commit, 40) || !snapshot.files.iter().all(|file| is_relative_path(&file.path)) {
             return Err("its files lie outside its folder".to_owned());
         }
+
         let _fetching = self.deleting.read().await;
         for file in &snapshot.files {
             let path = self.folder(snapshot).join(&file.path);
             let entry = Arc::clone(lock(&self.verified).entry(path.clone()).or_default());
             let mut verified = entry.lock().await;
+
             let expected = file.clone();
-            let at = path.clone();
+            let checked = path.clone();
             let known = *verified;
             let verify = move || {
-                let (bytes, changed) = fs::metadata(&at).and_then(|of| Ok((of.len(), of.modified()?)))?;
-                Ok((bytes == expected.bytes && (known == Some(changed) || matches(&at, &expected)?)).then_some(changed))
+                let (bytes, changed) = fs::metadata(&checked).and_then(|stat| Ok((stat.len(), stat.modified()?)))?;
+                Ok((bytes == expected.bytes && (known == Some(changed) || matches(&checked, &expected)?))
+                    .then_some(changed))
             };
             *verified = blocking_io(verify).await.unwrap_or(None);
+
             if verified.is_none() {
                 let done = self.download(repository, &snapshot.commit, file, path, downloaded).await;
                 let failed =
@@ -120,6 +124,7 @@ impl FileCache {
             if let Some(changed) = blocking_io(move || finish(&partial, &path, &expected)).await? {
                 return Ok(changed);
             }
+
             if kept == 0 {
                 return Err(io::Error::other(format!("its {bytes} bytes don't have the checksum {}", file.checksum)));
             }
@@ -143,6 +148,7 @@ impl FileCache {
         let dir = self.dir.clone();
         let used = used();
         lock(&self.verified).retain(|path, _| used.iter().any(|commit| path.starts_with(dir.join(commit))));
+
         let delete = move || {
             let mut has_files = false;
             for entry in fs::read_dir(dir).into_iter().flatten() {
@@ -156,6 +162,7 @@ impl FileCache {
             }
             Ok(has_files)
         };
+
         let deleted = blocking_io(delete).await;
         deleted.inspect_err(|error| tracing::warn!(%error, "files of removed models can't be deleted")).unwrap_or(false)
     }
@@ -185,6 +192,7 @@ impl Download<'_> {
             self.downloaded.fetch_sub(self.bytes, Ordering::Relaxed);
             self.bytes = 0;
         }
+
         let mut body = response.into_body();
         let mut buffer = Vec::new();
         let received = loop {
@@ -200,6 +208,7 @@ impl Download<'_> {
                 self.append(std::mem::take(&mut buffer)).await?;
             }
         };
+
         self.append(buffer).await?;
         received.map_err(HubError::transient)
     }
@@ -237,6 +246,7 @@ fn matches(path: &Path, expected: &SnapshotFile) -> io::Result<bool> {
     if !is_large {
         digest.update(format!("blob {}\0", expected.bytes).as_bytes());
     }
+
     let mut file = File::open(path)?;
     let mut buffer = vec![0; BUFFER_BYTES];
     while let read @ 1.. = file.read(&mut buffer)? {

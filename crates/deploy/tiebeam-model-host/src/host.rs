@@ -40,9 +40,9 @@ pub struct ModelHost {
 /// What a node needs to load models.
 #[derive(Clone, Copy, Debug)]
 pub struct Serving<'a> {
-    /// Its settings.
+    /// The section `[models]` of the node's configuration.
     pub section: &'a ModelsSection,
-    /// Its data directory.
+    /// The node's data directory. Downloaded files go into `models` below it.
     pub dir: &'a Path,
     /// The patterns of the programs that it allows.
     pub allow_programs: &'a [String],
@@ -63,6 +63,7 @@ impl ModelHost {
             let attributes = NodeAttributes { zone: zone.to_owned(), labels: labels.clone() };
             Local::new(LifeCycle { context: context.clone(), section: section.clone(), allowed, attributes, files })
         });
+
         let server = Server { coordinator: Coordinator::new(context.cluster.clone(), context.kv.clone()), local };
         server.clone().serve_on(&context.cluster);
         let workers = Workers::new(models.clone(), context.store(&MODELS), context.kv.clone());
@@ -86,12 +87,14 @@ impl Subsystem for ModelHost {
         if let Some(local) = &self.server.local {
             branch.child(local.child());
         }
+
         if self.is_core() {
             let coordinator = self.server.coordinator.clone();
             let workers = self.workers.clone();
             branch.child(task("coordinator", move || coordinator.clone().maintain()));
             branch.child(task("jobs", move || workers.clone().run()));
         }
+
         let catalog = self.catalog.clone();
         let local = self.server.local.clone();
         branch.child(task("counters", move || declare_metrics(catalog.clone(), local.clone())));

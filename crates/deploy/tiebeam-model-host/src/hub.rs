@@ -76,6 +76,7 @@ impl Hub {
         let Some((files, repository)) = spec.files.as_ref().and_then(|of| Some((of, of.repository.as_ref()?))) else {
             return Ok(None);
         };
+
         let api = format!("{}/api/models/{repository}", self.url);
         let revision = files.revision.as_deref().unwrap_or("main");
         let mut retries = Retries::within(LIST_RETRY_TIME);
@@ -84,12 +85,13 @@ impl Hub {
         if !is_hash(&commit, 40) {
             return Err(format!("the hub names no commit for {revision}"));
         }
+
         let mut all = BTreeMap::new();
         let mut next = Some(format!("{api}/tree/{commit}?recursive=true"));
         for _ in 0..PAGES_MAX {
             let Some(url) = next else { break };
-            let entries: Vec<TreeEntry>;
-            (entries, next) = self.json(&url, &mut retries).await?;
+            let (entries, next_page) = self.json::<Vec<TreeEntry>>(&url, &mut retries).await?;
+            next = next_page;
             for TreeEntry { path, oid, size, lfs, .. } in entries.into_iter().filter(|entry| entry.kind == "file") {
                 all.insert(
                     path.clone(),
@@ -97,26 +99,8 @@ impl Hub {
                 );
             }
         }
-        let mut needed = files.include.clone();
-        if let Some(onnx) = &spec.onnx {
-            needed.extend([onnx.file.clone(), "tokenizer.json".to_owned()]);
-            needed.extend((spec.task == ModelTask::Classification).then(|| "config.json".to_owned()));
-            // The weights of a large model are beside its graph.
-            let is_weights = |path: &&String| {
-                path.strip_prefix(&onnx.file)
-                    .is_some_and(|rest| rest.get(1..).is_some_and(|rest| rest.starts_with("data")))
-            };
-            needed.extend(all.keys().filter(is_weights).cloned());
-            if spec.task == ModelTask::Embedding {
-                let describes_layers = |path: &&String| {
-                    matches!(path.as_str(), "modules.json" | "sentence_bert_config.json")
-                        || path.ends_with("Pooling/config.json")
-                };
-                needed.extend(all.keys().filter(describes_layers).cloned());
-            }
-        }
-        needed.sort();
-        needed.dedup();
+
+        let needed = needed_files(spec, files.include.clone(), &all);
         let find = |path: &String| match all.get(path) {
             Some(file) if is_hash(&file.checksum, 40) || is_hash(&file.checksum, 64) => Ok(file.clone()),
             Some(_) => {
@@ -159,6 +143,7 @@ impl Hub {
         let links = head.headers.get(header::LINK).and_then(|links| links.to_str().ok()).unwrap_or_default();
         let next = links.split(',').find(|link| link.contains("rel=\"next\""));
         let next = next.and_then(|link| Some(link.split_once('<')?.1.split_once('>')?.0.to_owned()));
+
         let body = timeout(SILENCE_MAX, Limited::new(body, PAGE_BYTES_MAX).collect()).await;
         let body = body.map_err(|_| silent(url))?.map_err(|error| HubError::transient(format!("{url}: {error}")))?;
         Ok((body.to_bytes(), next))
@@ -175,6 +160,7 @@ impl Hub {
                 return Err(HubError::transient(format!("{TOKEN_SETTING} can't be read: {}", error_chain(&error))));
             }
         };
+
         let hub: Uri = self.url.parse().map_err(|error| failed(&error))?;
         let mut at: Uri = url.parse().map_err(|error| failed(&error))?;
         for _ in 0..=REDIRECTS_MAX {
@@ -189,9 +175,11 @@ impl Hub {
                 request = request.header(header::RANGE, format!("bytes={offset}-"));
             }
             let request = request.body(Full::new(Bytes::new())).map_err(|error| failed(&error))?;
+
             let client = self.client.get_or_init(HttpClient::from_environment);
             let response = timeout(SILENCE_MAX, client.request(request)).await;
             let response = response.map_err(|_| silent(url))?.map_err(|error| HubError::transient(describe(&error)))?;
+
             let status = response.status();
             let location = response.headers().get(header::LOCATION);
             match location.and_then(|location| location.to_str().ok()).filter(|_| status.is_redirection()) {
@@ -202,6 +190,35 @@ impl Hub {
         }
         Err(HubError::Permanent(format!("{url} redirects more than {REDIRECTS_MAX} times")))
     }
+}
+
+/// Adds the files that a model's engine reads to those that its spec has `included`, and sorts them.
+fn needed_files(spec: &ModelSpec, included: Vec<String>, all: &BTreeMap<String, SnapshotFile>) -> Vec<String> {
+    let mut needed = included;
+    if let Some(onnx) = &spec.onnx {
+        needed.extend([onnx.file.clone(), "tokenizer.json".to_owned()]);
+        if spec.task == ModelTask::Classification {
+            needed.push("config.json".to_owned());
+        }
+
+        // The weights of a large model are beside its graph.
+        let is_weights = |path: &&String| {
+            path.strip_prefix(&onnx.file).is_some_and(|rest| rest.get(1..).is_some_and(|rest| rest.starts_with("data")))
+        };
+        needed.extend(all.keys().filter(is_weights).cloned());
+
+        if spec.task == ModelTask::Embedding {
+            let describes_layers = |path: &&String| {
+                matches!(path.as_str(), "modules.json" | "sentence_bert_config.json")
+                    || path.ends_with("Pooling/config.json")
+            };
+            needed.extend(all.keys().filter(describes_layers).cloned());
+        }
+    }
+
+    needed.sort();
+    needed.dedup();
+    needed
 }
 
 fn silent(url: &str) -> HubError {

@@ -57,6 +57,7 @@ impl Retries {
             HubError::Permanent(reason) => return Err(reason),
             HubError::Transient { reason, retry_after } => (reason, retry_after),
         };
+
         let pause = PAUSE.delay(self.count, tiebeam_world::random()).max(retry_after.unwrap_or_default());
         self.count += 1;
         if self.count > RETRIES_MAX || pause > self.deadline.since(now) {

@@ -60,6 +60,7 @@ impl LifeCycle {
         if !self.reserve(owner).await? {
             return Ok(());
         }
+
         let began = now();
         match (&spec.onnx, &spec.server) {
             (Some(onnx), _) => self.serve_onnx(owner, onnx, folder).await?,
@@ -81,6 +82,7 @@ impl LifeCycle {
         let snapshot = owner.declaration.snapshot.as_ref();
         let own = spec.files.as_ref().and_then(|files| files.folder.as_ref()).map(PathBuf::from);
         let folder = own.clone().or_else(|| snapshot.map(|snapshot| self.files.folder(snapshot))).unwrap_or_default();
+
         if let Some(server) = &spec.server {
             if spec.files.is_none() && spec.env.values().any(|value| value.contains("${FILES}")) {
                 return Err("its [env] has ${FILES}, but it has no [files]".to_owned());
@@ -91,6 +93,7 @@ impl LifeCycle {
         } else if cfg!(not(feature = "onnx")) {
             return Err("its program was built without the feature onnx".to_owned());
         }
+
         if own.as_deref().is_some_and(|folder| !Path::is_dir(folder)) {
             return Err(format!("it has no folder {}", folder.display()));
         }
@@ -113,6 +116,7 @@ impl LifeCycle {
                 owner.refuse(ModelErrorKind::Overloaded.because("models of the fast path need its room"));
                 return Ok(false);
             }
+
             match owner.reserve(self.budget_bytes()) {
                 Decision::Load => return Ok(true),
                 Decision::NoRoom => return Err("pinned models or its former version leave no room for it".to_owned()),
@@ -136,6 +140,7 @@ impl LifeCycle {
             cores,
             checks_limit: owner.is_trial,
         };
+
         let began = now();
         let engine = Box::pin(Onnx::start(&self.context.system, setup)).await?;
         serve(owner, engine, began).await;
@@ -155,6 +160,7 @@ async fn serve(owner: &Owner, engine: impl Engine, began: Instant) {
     let scheduler = Arc::new(Scheduler::new(engine, Arc::clone(&owner.metrics)));
     owner.set_ready(Arc::<Scheduler<_>>::clone(&scheduler), load_time);
     tracing::info!(model = spec.name, version = spec.version, ?load_time, "model is loaded");
+
     let drained = async {
         wait_until(owner, |usage| usage.state == Draining).await;
         scheduler.shed_slow();
@@ -164,6 +170,7 @@ async fn serve(owner: &Owner, engine: impl Engine, began: Instant) {
         error = scheduler.run() => fail(owner, error),
         () = drained => {}
     }
+
     scheduler.engine.stop().await;
     tracing::info!(model = spec.name, version = spec.version, "model is unloaded");
 }

@@ -48,6 +48,7 @@ pub(crate) fn measure(models: &BTreeMap<String, Arc<ModelMetrics>>, scrape: &mut
     histograms("tiebeam_model_batch_size", "The inputs of a batch.", |of| &of.batch_size);
     histograms("tiebeam_model_queue_seconds", "The time until a request's first batch began.", |of| &of.queue_seconds);
     histograms("tiebeam_model_load_seconds", "The time that a load took, without its download.", |of| &of.load_seconds);
+
     let mut counters = |name, help, of: fn(&ModelMetrics) -> &AtomicU64| {
         scrape.counters(
             name,

@@ -87,14 +87,17 @@ async fn call(
         }
         _ => invalid(error.body_text()),
     })?;
+
     let (request, model) = Request::for_endpoint(endpoint, body)?;
     if let Err(refusal) = rights.check(Callee::Model, &model) {
         return Ok(forbidden(&refusal));
     }
+
     let timeout = headers.get(TIMEOUT_HEADER).map(|value| {
         let ms = value.to_str().ok().and_then(|text| text.parse().ok()).map(Duration::from_millis);
         ms.ok_or_else(|| invalid(format!("header {TIMEOUT_HEADER} is {value:?}, expected a number")))
     });
+
     // RFC 7240: the server may answer later, with status 202.
     let preferences =
         headers.get_all("prefer").iter().filter_map(|value| value.to_str().ok()).flat_map(|value| value.split(','));
@@ -104,6 +107,7 @@ async fn call(
     if may_be_job && request.is_stream {
         return Err(invalid("a job can't stream its answer; hint: remove `stream`, or the header Prefer".to_owned()));
     }
+
     let options = CallOptions { priority: Priority::Fast, timeout: timeout.transpose()?, has_alternative: may_be_job };
     match models.respond(&model, request.clone(), options).await {
         Ok(answer) => respond(answer).await,

@@ -60,8 +60,11 @@ async fn remove(catalog: Catalog, _: Call, request: RemoveModel) -> Result<(), P
 }
 
 async fn call(catalog: Catalog, _: Call, request: CallModel) -> Result<Value, Problem> {
-    let model = catalog.models.get(&request.name);
-    let model = request.timeout_ms.into_iter().fold(model, |model, ms| model.timeout(Duration::from_millis(ms)));
+    let mut model = catalog.models.get(&request.name);
+    if let Some(timeout_ms) = request.timeout_ms {
+        model = model.timeout(Duration::from_millis(timeout_ms));
+    }
+
     let answer = model.call_bytes(request.request).await.map_err(problem)?;
     serde_json::from_slice(&answer).map_err(|error| Problem::internal(format!("the answer is no JSON: {error}")))
 }

@@ -47,6 +47,7 @@ pub(crate) fn plan(declaration: &Declaration, purpose: Purpose, reports: &[(Node
             plan.unload.push((node, replica.build.clone()));
         }
     }
+
     let is_drained = |node: NodeId| reports.iter().any(|(id, report)| *id == node && report.is_drained);
     let leaving: Vec<_> =
         plan.replicas.extract_if(.., |(node, _)| purpose == Purpose::Serve && is_drained(*node)).collect();
@@ -55,6 +56,7 @@ pub(crate) fn plan(declaration: &Declaration, purpose: Purpose, reports: &[(Node
         let extra = plan.replicas.split_off(plan.replicas.len().min(spec.replicas as usize));
         plan.unload.extend(extra.into_iter().map(|(node, replica)| (node, replica.build)));
     }
+
     let needs_update = |of: &ReplicaReport| purpose == Purpose::Try || of.is_trial || of.is_pinned != spec.pinned;
     plan.load = plan.replicas.iter().filter(|(_, replica)| needs_update(replica)).map(|(node, _)| *node).collect();
 
@@ -69,6 +71,7 @@ pub(crate) fn plan(declaration: &Declaration, purpose: Purpose, reports: &[(Node
             plan.load.push(node);
         }
     }
+
     // The replica of a drained node serves until another one does.
     if plan.replicas.iter().any(|(_, replica)| replica.state == Ready) {
         plan.unload.extend(leaving.into_iter().map(|(node, replica)| (node, replica.build)));
@@ -96,10 +99,12 @@ pub(crate) fn stop_obstacle(declaration: &Declaration, node: NodeId, reports: &[
     let serves =
         |report: &Report| report.replicas.iter().any(|replica| replica.model == *model && replica.state == Ready);
     let (_, own) = reports.iter().find(|(id, report)| *id == node && serves(report))?;
+
     let others: Vec<_> = reports.iter().filter(|(id, _)| *id != node).cloned().collect();
     if others.iter().any(|(_, report)| serves(report)) {
         return None;
     }
+
     let outlook = if plan(declaration, Purpose::Serve, &others).replicas.is_empty() {
         format!("{}add a node that can load it, or accept the pause", StopCheck::NEEDS_ACTION)
     } else if !declaration.spec.pinned {
@@ -184,19 +189,23 @@ fn room(declaration: &Declaration, purpose: Purpose, report: &Report) -> Result<
     if declaration.uses_own_layers && report.attributes.is_none() {
         return Err("its release ignores a model's pooling and last layers".to_owned());
     }
+
     // A trial gives each node one attempt, so that it ends.
     let excludes = |of: &&FailureReport| of.build == *build && (of.is_paused || purpose == Purpose::Try);
     if let Some(failure) = report.failures.iter().find(excludes) {
         return Err(failure.error.clone());
     }
+
     let is_replaced = |of: &ReplicaReport| purpose == Purpose::Serve && of.model == spec.name && !of.is_trial;
     let mut staying: Vec<_> = report.replicas.iter().filter(|of| of.state != Draining && !is_replaced(of)).collect();
     let free_bytes =
         i128::from(report.budget_bytes) - staying.iter().map(|of| i128::from(of.memory_bytes)).sum::<i128>();
+
     let is_former = |of: &ReplicaReport| of.model == spec.name && !of.is_trial && (of.is_called || of.is_pinned);
     let has_former = staying.iter().any(|replica| is_former(replica));
     staying.retain(|replica| !replica.is_pinned && !is_former(replica));
     staying.sort_by_key(|replica| replica.idle_ms);
+
     let draining: i128 =
         report.replicas.iter().filter(|of| of.state == Draining).map(|of| i128::from(of.memory_bytes)).sum();
     let mut room = Room { idle_ms: u64::MAX, free_bytes: free_bytes - draining };
@@ -216,8 +225,9 @@ fn room(declaration: &Declaration, purpose: Purpose, report: &Report) -> Result<
             };
             return Err(format!("it needs {}, and models.memory_bytes is {budget}{pinned}", spec.memory));
         };
+
         room.idle_ms = evicted.idle_ms;
-        bytes = bytes + i128::from(evicted.memory_bytes);
+        bytes += i128::from(evicted.memory_bytes);
     }
     Ok(room)
 }

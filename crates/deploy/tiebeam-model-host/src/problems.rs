@@ -25,6 +25,7 @@ pub(crate) async fn stop_obstacles(context: &Context, node: NodeId) -> Result<Ve
     if !is_silent && !reports.by_node.iter().any(|(id, report)| *id == node && !report.replicas.is_empty()) {
         return Ok(Vec::new());
     }
+
     let declarations = stored::list(&context.store(&MODELS)).await?;
     if is_silent && !declarations.is_empty() {
         return Err("the node doesn't say which models it has loaded".into());
@@ -38,6 +39,7 @@ async fn find(context: Context) -> Checked {
     if declarations.is_empty() {
         return Ok(Vec::new());
     }
+
     let reports = reports(&context).await;
     let assess = |declaration: Declaration| {
         let selected =
@@ -46,6 +48,7 @@ async fn find(context: Context) -> Checked {
         problem(&catalog::view(declaration, &reports), budget_bytes)
     };
     let problems: Vec<_> = declarations.into_iter().filter_map(assess).collect();
+
     match reports.unanswered.first() {
         // It may have the budget or the replicas that seem to be missing.
         Some((_, silent)) if !problems.is_empty() => {
@@ -73,10 +76,12 @@ fn problem(model: &ModelView, budget_bytes: Option<u64>) -> Option<ClusterProble
             None => problem,
         });
     }
+
     let ready = model.replicas.iter().filter(|replica| replica.state == ModelReplicaState::Ready).count();
     if ready >= *replicas_wanted as usize {
         return None;
     }
+
     let remedy = format!("tiebeam model load {name}");
     if let Some(failure) = model.failures.iter().find(|failure| failure.unresolved) {
         let kind = if ready == 0 { FAILED } else { DEGRADED };

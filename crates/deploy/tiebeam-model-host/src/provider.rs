@@ -44,6 +44,7 @@ impl Provider for ModelProvider {
                     )));
                 }
             }
+
             let reports = self.0.reports().await;
             let has_node = reports.by_node.iter().any(|(_, report)| placement::mismatch(&spec, report).is_none());
             if !has_node && reports.unanswered.is_empty() {

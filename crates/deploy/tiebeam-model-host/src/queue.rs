@@ -131,8 +131,15 @@ impl<T> Entry<T> {
 
 impl<T: Clone> Queue<T> {
     pub(crate) fn new(limits: Limits) -> Self {
-        let (speed, fast, slow, running) = Default::default();
-        Self { limits, speed, fast, slow, running, last_id: 0, refusing_since: None }
+        Self {
+            limits,
+            speed: Speed::default(),
+            fast: VecDeque::new(),
+            slow: VecDeque::new(),
+            running: Vec::new(),
+            last_id: 0,
+            refusing_since: None,
+        }
     }
 
     /// Notes that inputs with this cost, those of a batch, took `time`.
@@ -164,6 +171,7 @@ impl<T: Clone> Queue<T> {
             self.slow.push_back(entry);
             return Ok(());
         }
+
         let position = self.fast.partition_point(|other| other.deadline <= entry.deadline);
         if let Err(refusal) = self.check(&entry, position, now) {
             let is_idle = self.running.is_empty() && self.fast.is_empty();
@@ -172,6 +180,7 @@ impl<T: Clone> Queue<T> {
             }
             self.speed = Speed::default();
         }
+
         self.refusing_since = None;
         self.fast.insert(position, entry);
         Ok(())
@@ -183,21 +192,25 @@ impl<T: Clone> Queue<T> {
         let speed = &self.speed;
         // A request whose deadline is near runs in a batch of its own, so each counts as one.
         let alone = |entry: &Entry<T>| speed.cautious(entry.cost_left + batch_cost);
+
         let running = self.running.iter().filter(|batch| batch.preemptible.is_none());
         // A batch that is overdue is expected to take as much longer again.
         let left = |batch: &Batch<T>| speed.cautious(batch.cost).abs_diff(now.since(batch.began));
         let busy = running.clone().count();
         let mut ahead: Duration = running.map(left).sum();
+
         let finish = |entry: &Entry<T>, position: usize, ahead: Duration| {
             let wait = if busy + position < concurrency { Duration::ZERO } else { ahead / concurrency as u32 };
             let is_batched = !wait.is_zero() && !is_preemptible;
             wait + if is_batched { alone(entry) } else { self.least_time(entry) }
         };
+
         ahead += speed.cautious(self.fast.range(..position).map(|other| other.cost_left + batch_cost).sum());
         let needed = finish(entry, position, ahead);
         if needed > entry.time_left(now) {
             return Err(Refusal::TooLate(needed));
         }
+
         let added = alone(entry);
         for (position, later) in self.fast.iter().enumerate().skip(position) {
             if finish(later, position + 1, ahead + added) > later.time_left(now) {
@@ -219,10 +232,12 @@ impl<T: Clone> Queue<T> {
         if self.running.len() >= self.limits.concurrency {
             return self.preempt();
         }
+
         let is_late = self.fast.front().is_some_and(|first| self.least_time(first) / 2 >= first.time_left(now));
         if let Some(late) = self.fast.pop_front_if(|_| is_late) {
             return Step::Expire(late.payload);
         }
+
         let line = if self.fast.is_empty() { &mut self.slow } else { &mut self.fast };
         let Some(first) = line.front() else { return Step::Wait(None) };
         let Limits { batch_size_max, batch_wait, batch_cost, is_preemptible, .. } = self.limits;
@@ -230,6 +245,7 @@ impl<T: Clone> Queue<T> {
         // Later requests join the first one only as far as that stays in time.
         let cost_in_time = self.speed.cost_within(time_left).max(batch_cost + first.cost_left);
         let cost_max = self.speed.cost_within(BATCH_TIME_MAX).max(BATCH_COST_MIN).min(cost_in_time);
+
         let (inputs, cost) = line
             .iter()
             .take(batch_size_max)
@@ -242,6 +258,7 @@ impl<T: Clone> Queue<T> {
         {
             return Step::Wait(Some(due));
         }
+
         self.last_id += 1;
         let mut batch = Batch { id: self.last_id, cost: batch_cost, began: now, preemptible: None };
         let may_preempt = is_preemptible && first.deadline.is_none() && first.preemptions < PREEMPTIONS_MAX;
@@ -256,7 +273,9 @@ impl<T: Clone> Queue<T> {
         let last = self.running.iter().rposition(|batch| batch.preemptible.is_some());
         let Some(index) = last.filter(|_| !self.fast.is_empty()) else { return Step::Wait(None) };
         let batch = self.running.remove(index);
-        batch.preemptible.into_iter().for_each(|entry| self.slow.push_front(entry));
+        if let Some(entry) = batch.preemptible {
+            self.slow.push_front(entry);
+        }
         Step::Preempt(batch.id)
     }
 
@@ -293,11 +312,12 @@ fn take<T: Clone>(
             if size > 0 && (size >= size_max || *cost + input > cost_max) {
                 break;
             }
-            size = size + 1;
-            *cost = *cost + input;
-            entry.next = entry.next + 1;
-            entry.cost_left = entry.cost_left - input;
+            size += 1;
+            *cost += input;
+            entry.next += 1;
+            entry.cost_left -= input;
         }
+
         if entry.next > first {
             pieces.push((entry.payload.clone(), first..entry.next, now.since(entry.arrived)));
         }

@@ -110,7 +110,9 @@ impl Status {
 impl Slot {
     fn touch(&mut self, priority: Priority) {
         self.usage.used = now();
-        self.usage.used_fast = Some(now()).filter(|_| priority == Priority::Fast).or(self.usage.used_fast);
+        if priority == Priority::Fast {
+            self.usage.used_fast = Some(now());
+        }
     }
 
     fn is_called(&self) -> bool {
@@ -149,10 +151,12 @@ impl Replicas {
             let downloaded = Arc::<AtomicU64>::default();
             let usage = Usage { id, since: now(), memory_bytes: declaration.spec.memory.bytes, ..Usage::default() };
             let status = watch::Sender::new(Status::Starting);
+
             let metrics = table.metrics.entry(declaration.spec.name.clone()).or_default();
             let replicas = self.clone();
             let metrics = Arc::clone(metrics);
             let declaration = declaration.clone();
+
             let slot = Slot {
                 declaration: declaration.clone(),
                 usage,
@@ -165,6 +169,7 @@ impl Replicas {
             table.slots.insert(id, slot);
             owner = Some(Owner { replicas, id, declaration, is_trial, downloaded, metrics });
         }
+
         let slot = table.find(&declaration.build).expect("it was there, or was just added");
         slot.touch(priority);
         if !is_trial {
@@ -181,6 +186,7 @@ impl Replicas {
         slot.touch(priority);
         slot.usage.requests += 1;
         slot.usage.fast_requests += u64::from(priority == Priority::Fast);
+
         let load_time = Duration::from_millis(slot.declaration.load_ms);
         let load_time_left = match slot.usage.state {
             Ready => Duration::ZERO,
@@ -237,13 +243,17 @@ impl Replicas {
         let now = now();
         for slot in slots.range_mut(..=last_id).map(|(_, slot)| slot) {
             match declared.iter().find(|of| of.build == slot.declaration.build) {
-                Some(declaration) => (slot.is_trial, slot.usage.is_pinned) = (false, declaration.spec.pinned),
+                Some(declaration) => {
+                    slot.is_trial = false;
+                    slot.usage.is_pinned = declaration.spec.pinned;
+                }
                 None if unreadable.contains(&slot.declaration.spec.name) => {}
                 // It may have been stored since the declarations were read.
                 None if now.since(slot.usage.used) < TRIAL_KEPT_FOR => {}
                 None => slot.drain(),
             }
         }
+
         failures.retain(|_, failure| now.since(failure.paused_until) < FAILURE_KEPT_FOR);
         let names = || declared.iter().chain(slots.values().map(|slot| &slot.declaration)).map(|of| &of.spec.name);
         metrics.retain(|model, _| names().any(|name| name == model));
@@ -276,12 +286,14 @@ impl Replicas {
             downloaded_bytes: downloaded.load(Ordering::Relaxed),
             load_ms: usage.load_time.as_millis() as u64,
         };
+
         let failure = |(build, of): (&String, &Failure)| {
             let model = of.model.clone();
             let build = build.clone();
             let error = of.error.clone();
             FailureReport { model, build, error, is_paused: now < of.paused_until, is_unresolved: of.count > 0 }
         };
+
         Report {
             is_drained: false,
             attributes: None,
@@ -309,6 +321,7 @@ impl Replicas {
                 *sums = [1, sums[1] + fast, sums[2] + slow];
             }
         }
+
         let loaded = gauges.iter().map(|(model, sums)| ([model], sums[0]));
         scrape.gauges("tiebeam_model_loaded", "1 if this node has loaded the model.", ["model"], loaded);
         let waiting =
@@ -342,6 +355,7 @@ impl Owner {
         let all: Vec<_> =
             slots.values().map(|of| Usage { is_pinned: of.usage.is_pinned || is_former(of), ..of.usage }).collect();
         let decision = budget::decide(&waiter, &all, budget_bytes, now());
+
         for (id, slot) in slots {
             match &decision {
                 Decision::Load if *id == self.id => {
@@ -359,6 +373,7 @@ impl Owner {
                 }
                 _ => {}
             }
+
             if waiter.is_urgent() && decision != Decision::Load && slot.usage.state == Draining {
                 slot.drain();
             }
@@ -388,10 +403,12 @@ impl Owner {
         self.metrics.failures.fetch_add(1, Ordering::Relaxed);
         let was_ready = self.with(|slot| matches!(*slot.status.borrow(), Status::Ready(_)));
         let build = &self.declaration.build;
+
         let table = &mut *lock(&self.replicas.table);
         let count = if was_ready { 0 } else { table.failures.get(build).map_or(0, |former| former.count) + 1 };
         let pause = count.checked_sub(1).map(|attempt| FAILURE_PAUSE.delay(attempt, tiebeam_world::random()));
         let paused_until = now() + pause.unwrap_or_default();
+
         let model = self.declaration.spec.name.clone();
         table.failures.insert(build.clone(), Failure { model, error, count, paused_until });
         table.slots.entry(self.id).and_modify(|slot| slot.enter(Draining));

@@ -44,13 +44,17 @@ struct Closer<'a, E: Engine>(&'a Scheduler<E>);
 impl<E: Engine> Scheduler<E> {
     pub(crate) fn new(engine: E, metrics: Arc<ModelMetrics>) -> Self {
         let mut queue = Queue::new(engine.limits());
-        engine.warm_up().into_iter().for_each(|(cost, time)| queue.record(cost, time));
+        if let Some((cost, time)) = engine.warm_up() {
+            queue.record(cost, time);
+        }
         Self { engine, queue: Mutex::new(Some(queue)), changed: Notify::new(), metrics }
     }
 
     /// Lets the requests of the slow path that haven't begun go to another replica.
     pub(crate) fn shed_slow(&self) {
-        lock(&self.queue).iter_mut().for_each(Queue::shed_slow);
+        if let Some(queue) = &mut *lock(&self.queue) {
+            queue.shed_slow();
+        }
     }
 
     /// Runs batches until the engine ends. Then fails those that it had, and returns the reason.
@@ -59,6 +63,7 @@ impl<E: Engine> Scheduler<E> {
         let mut ended = self.engine.ended();
         let mut batches = FuturesUnordered::new();
         let mut running = BTreeMap::<u64, (AbortHandle, Vec<Errors>)>::new();
+
         loop {
             let wake_at = match self.step() {
                 Step::Run(id, pieces) => {
@@ -71,7 +76,9 @@ impl<E: Engine> Scheduler<E> {
                     continue;
                 }
                 Step::Preempt(id) => {
-                    running.remove(&id).into_iter().for_each(|(abort, _)| abort.abort());
+                    if let Some((abort, _)) = running.remove(&id) {
+                        abort.abort();
+                    }
                     continue;
                 }
                 Step::Expire((_, errors)) => {
@@ -83,6 +90,7 @@ impl<E: Engine> Scheduler<E> {
                 }
                 Step::Wait(until) => until,
             };
+
             tokio::select! {
                 biased;
                 reason = &mut ended => {
@@ -109,10 +117,17 @@ impl<E: Engine> Scheduler<E> {
     }
 
     fn finish(&self, id: u64, result: Result<(), ModelError>, requests: &[Errors]) {
-        let note = if result.is_ok() { Queue::complete } else { Queue::abandon };
-        lock(&self.queue).iter_mut().for_each(|queue| note(queue, id, now()));
+        if let Some(queue) = &mut *lock(&self.queue) {
+            match &result {
+                Ok(()) => queue.complete(id, now()),
+                Err(_) => queue.abandon(id, now()),
+            }
+        }
+
         if let Some(error) = result.err().filter(|error| error.kind() != ModelErrorKind::Unavailable) {
-            requests.iter().for_each(|errors| drop(errors.send(error.clone())));
+            for errors in requests {
+                drop(errors.send(error.clone()));
+            }
         }
     }
 }
@@ -125,11 +140,13 @@ impl<E: Engine> Submit for Scheduler<E> {
             let (errors, mut failure) = mpsc::unbounded_channel();
             let now = now();
             let entry = Entry::new((Arc::new(work), errors), costs, deadline, now);
+
             if let Some(queue) = &mut *lock(&self.queue) {
                 queue.retain(|(_, errors)| !errors.is_closed());
                 let admitted = queue.admit(if is_stream { entry.streamed() } else { entry }, now);
                 admitted.map_err(|refusal| overloaded(&refusal))?;
             }
+
             self.changed.notify_one();
             Ok(stream::select(answer, stream::poll_fn(move |context| failure.poll_recv(context)).map(Err)).boxed())
         })

@@ -56,7 +56,9 @@ impl Server {
             }
             (Message::Next(id), Some(local)) => part(local, local.calls.next(id, POLL_INTERVAL).await),
             (Message::Close(id), local) => {
-                local.iter().for_each(|local| local.calls.close(id));
+                if let Some(local) = local {
+                    local.calls.close(id);
+                }
                 reply(&Ok(()))
             }
             (_, None) => reply(&Ok(PartHead::Absent)),
@@ -79,7 +81,9 @@ impl Server {
             }
             Control::Load { declaration, priority, is_trial } => {
                 let local = local()?;
-                local.replicas.add(declaration, priority, is_trial).into_iter().for_each(|owner| local.start(owner));
+                if let Some(owner) = local.replicas.add(declaration, priority, is_trial) {
+                    local.start(owner);
+                }
             }
             Control::Unload { model, build } => {
                 local()?
@@ -88,6 +92,7 @@ impl Server {
             }
             Control::Forget(model) => local()?.replicas.forget_failures(&model),
         }
+
         Ok(reply(&Ok(())))
     }
 }

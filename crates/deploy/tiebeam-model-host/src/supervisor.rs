@@ -67,7 +67,8 @@ impl Local {
                 Some(()) = running.next() => {}
                 owner = starts.recv() => {
                     let Some(owner) = owner else { break };
-                    let (life_cycle, (sender, ended)) = (Arc::clone(&self.life_cycle), oneshot::channel::<()>());
+                    let life_cycle = Arc::clone(&self.life_cycle);
+                                        let (sender, ended) = oneshot::channel::<()>();
                     let replica = async move {
                         Box::pin(life_cycle.run(owner)).await;
                         drop(sender);
@@ -77,6 +78,7 @@ impl Local {
                 }
             }
         }
+
         self.replicas.drain(|_| true);
         running.count().await;
     }
@@ -92,10 +94,12 @@ impl Local {
             if self.replicas.is_empty() && !has_files {
                 continue;
             }
+
             let last_id = self.replicas.last_id();
             let Ok(listing) = store.list::<Declaration>().await else { continue };
             let declared: Vec<Declaration> = listing.readable.into_values().collect();
             self.replicas.reconcile(&declared, &listing.unreadable, last_id);
+
             if !listing.unreadable.is_empty() {
                 // Any file may belong to an unreadable model.
                 has_files = true;
@@ -115,6 +119,7 @@ impl Actor for ReplicaSupervisor {
         let (sender, starts) = mpsc::unbounded_channel();
         let (running, ended) = oneshot::channel();
         *lock(&local.starts) = Some(sender);
+
         let run = local.clone().run(starts);
         ctx.spawn_task(async move {
             run.await;

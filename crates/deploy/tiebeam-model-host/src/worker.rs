@@ -50,6 +50,7 @@ impl Workers {
                 // After an error, the update tries again.
                 let _ = timeout(EXPIRY_INTERVAL, self.models.jobs().wait_for_queue()).await;
             }
+
             tick(POLL_INTERVAL).await;
             if let Err(error) = self.update(&mut workers).await {
                 tracing::debug!(%error, "jobs of models can't be taken, trying again");
@@ -69,6 +70,7 @@ impl Workers {
         let pending = self.models.jobs().pending().await?;
         workers.retain(|model, _| pending.contains_key(model));
         *lock(&self.pending) = pending.iter().filter_map(|(model, jobs)| Some((model.clone(), (*jobs)?))).collect();
+
         let declarations = if pending.is_empty() { Vec::new() } else { crate::stored::list(&self.store).await? };
         for (model, jobs) in pending {
             let concurrency = declarations.iter().find(|of| of.spec.name == model).map_or(CONCURRENCY_MAX, concurrency);
@@ -113,6 +115,7 @@ async fn handle(models: &Models, model: String, job: Job) -> Result<(), ModelErr
     if job.deliveries > 1 && jobs.is_finished(&id).await? {
         return Ok(());
     }
+
     loop {
         let outcome = models.get(&id.model).slow().call_bytes(job.value.clone().unwrap_or_default()).await;
         match outcome.as_ref().map_err(ModelError::kind) {

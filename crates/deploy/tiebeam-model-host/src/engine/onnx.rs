@@ -98,6 +98,7 @@ impl Setup {
         if self.uses_own_layers {
             return Ok((own?, Vec::new()));
         }
+
         let kept = onnx_head::of_setting(self.onnx.pooling);
         if own != Ok(kept) {
             tracing::warn!(
@@ -125,6 +126,7 @@ impl Onnx {
         let files = Arc::clone(&setup);
         let tokenizer = blocking(move || files.check_size().and_then(|()| files.read_tokenizer()));
         let tokenizer = tokenizer.await.map_err(|error| error.to_string())??;
+
         let threads = if onnx.threads == 0 { setup.cores } else { onnx.threads as usize };
         let outputs = runtime.load(&setup.library, &setup.folder.join(&onnx.file), threads).await?;
         let files = Arc::clone(&setup);
@@ -137,6 +139,7 @@ impl Onnx {
         let tokens = tokens_max.min(32);
         probe(&runtime, head, token, tokens).await?;
         let warm_up = (tokens as u64, now().since(began));
+
         if setup.checks_limit {
             let longest = probe(&runtime, head, token, tokens_max).await;
             longest.map_err(|error| format!("{error}; hint: lower onnx.tokens_max"))?;
@@ -144,6 +147,7 @@ impl Onnx {
         if spec.task == ModelTask::Classification && labels.len() != width {
             return Err(format!("config.json has {} labels, and the model {width} classes", labels.len()));
         }
+
         let batch_size_max = onnx.batch.size_max as usize;
         let batch_wait = onnx.batch.wait.duration();
         let limits =
@@ -172,6 +176,7 @@ impl Engine for Onnx {
             let turn = if is_small { None } else { Some(Arc::clone(&texts.reading).lock_owned().await) };
             let read = move || (reader.read(&request), turn).0;
             let (tokens, format) = if is_small { read()? } else { blocking(read).await.map_err(failed)?? };
+
             let count = tokens.len();
             let total = tokens.iter().map(Vec::len).sum();
             let (sender, mut receiver) = mpsc::unbounded_channel();
@@ -184,6 +189,7 @@ impl Engine for Onnx {
                 let bytes = if count <= INLINE_VECTORS_MAX { Ok(write()) } else { blocking(write).await };
                 Some(bytes.map(|bytes| Part::Last(bytes.into())).map_err(failed))
             };
+
             let costs = tokens.iter().map(|text| text.len() as u32).collect();
             let answer = answer.map(stream::iter);
             Ok(Prepared { work: Work { tokens, vectors: sender }, costs, answer: answer.flatten_stream().boxed() })
@@ -197,6 +203,7 @@ impl Engine for Onnx {
         for (work, inputs) in &batch {
             texts.extend_from_slice(&work.tokens[inputs.clone()]);
         }
+
         Box::pin(async move {
             let vectors = runtime.infer(head, texts).await;
             let mut vectors = vectors.map_err(failed)?.into_iter();

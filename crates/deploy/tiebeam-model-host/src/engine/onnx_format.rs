@@ -72,14 +72,17 @@ pub(super) fn read(request: &Request, width: usize) -> Result<(Vec<String>, Form
     if request.is_stream {
         return Err(Invalid.because("only a chat can be streamed"));
     }
+
     let dimensions = body.dimensions.unwrap_or(width);
     if !(1..=width).contains(&dimensions) {
         return Err(Invalid.because(format!("dimensions is {dimensions}, expected 1 to {width}")));
     }
+
     let inputs = if let Value::Array(inputs) = body.input { inputs } else { vec![body.input] };
     if !(1..=INPUTS_MAX).contains(&inputs.len()) {
         return Err(Invalid.because(format!("input has {} texts, expected 1 to {INPUTS_MAX}", inputs.len())));
     }
+
     let text = |(index, input)| match input {
         Value::String(text) => Ok(text),
         _ => Err(Invalid.because(format!(
@@ -94,9 +97,10 @@ pub(super) fn read(request: &Request, width: usize) -> Result<(Vec<String>, Form
 /// Writes the answer. A classifier has a label for each element of its vectors, and other models have none.
 pub(super) fn write(model: &str, labels: &[String], format: Format, vectors: Vec<Vec<f32>>, tokens: usize) -> Vec<u8> {
     let item = |(index, mut vector): (usize, Vec<f32>)| {
-        if let Some((label, _)) = labels.iter().zip(&vector).max_by(|a, b| a.1.total_cmp(b.1)) {
+        if let Some((label, _)) = labels.iter().zip(&vector).max_by(|(_, a), (_, b)| a.total_cmp(b)) {
             return Item::Class { index, label, num_classes: vector.len(), probs: vector };
         }
+
         if format.dimensions < vector.len() {
             vector.truncate(format.dimensions);
             tiebeam_onnx::normalize(&mut vector);
@@ -109,6 +113,7 @@ pub(super) fn write(model: &str, labels: &[String], format: Format, vectors: Vec
             }
         }
     };
+
     let data = vectors.into_iter().enumerate().map(item).collect();
     let usage = Usage { prompt_tokens: tokens, total_tokens: tokens };
     serde_json::to_vec(&List { object: "list", model, data, usage }).expect("it has no maps")

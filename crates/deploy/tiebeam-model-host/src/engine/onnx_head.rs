@@ -56,6 +56,7 @@ pub(super) fn of_embedding(folder: &Path, outputs: &[String], setting: Option<Po
             layers.unsupported.join(" and ")
         ));
     }
+
     if setting.is_some() && layers.pooling != Some(mode_of(setting)) {
         if is_complete {
             return Err(format!("its output {SENTENCE_EMBEDDING} is pooled already; hint: remove onnx.pooling"));
@@ -64,6 +65,7 @@ pub(super) fn of_embedding(folder: &Path, outputs: &[String], setting: Option<Po
             return Err(format!("its files ask for another pooling, {own:?}; hint: remove onnx.pooling"));
         }
     }
+
     if is_complete {
         return Ok(Head::SentenceEmbedding { normalizes: layers.normalizes.unwrap_or(false) });
     }
@@ -106,6 +108,7 @@ impl Layers {
             }
             return Ok(layers);
         }
+
         layers.normalizes = Some(false);
         for (index, Module { path, class }) in read_json::<Vec<Module>>(&list)?.into_iter().enumerate() {
             let name = class.strip_prefix("sentence_transformers.").and_then(|rest| rest.rsplit('.').next());
@@ -134,6 +137,7 @@ impl Layers {
                 set.filter_map(|(key, _)| key.strip_prefix("pooling_mode_")).collect()
             }
         };
+
         self.pooling = match modes[..] {
             ["mean" | "mean_tokens"] => Some(PoolingMode::Mean),
             ["cls" | "cls_token"] => Some(PoolingMode::Cls),

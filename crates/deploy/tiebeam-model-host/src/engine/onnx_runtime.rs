@@ -147,6 +147,7 @@ fn port_config(program: &Path, model: &str) -> PortConfig {
         .protocol(Protocol::Frames)
         .message_bytes_max(FRAME_BYTES)
         .hang_timeout(EXIT_WAIT / 2);
+
     for (name, value) in std::env::vars_os() {
         if LIBRARY_VARIABLES.iter().any(|prefix| name.to_string_lossy().starts_with(*prefix)) {
             config = config.env(name, value);

@@ -99,6 +99,7 @@ impl Server {
         let name = model.name.as_str();
         let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
         let address = address.map_err(|error| format!("no TCP port is free: {error}"))?;
+
         let mut words =
             command(name, &spec, folder).into_iter().map(|word| word.replace("${PORT}", &address.port().to_string()));
         let observer = PortObserver::new();
@@ -108,16 +109,19 @@ impl Server {
         for (name, value) in variables(model, folder) {
             config = config.env(name, value.replace("${PORT}", &address.port().to_string()));
         }
+
         let port = system.spawn::<Port>(config.observer(observer)).await.map_err(|reason| reason.to_string())?;
         let exit = system.wait(port.pid()).map(|reason| match reason {
             ExitReason::Normal | ExitReason::NoProc => "its server has ended".to_owned(),
             reason => reason.to_string(),
         });
+
         let client = HttpClient::for_local_instance(IDLE_TIMEOUT);
         let name = name.to_owned();
         let url = format!("http://{address}");
         let system = system.clone();
         let server = Self { name, spec, url, client, system, port, exit: exit.boxed().shared() };
+
         let ready = async {
             while !server.is_healthy().await {
                 sleep(START_POLL_INTERVAL).await;
@@ -130,6 +134,7 @@ impl Server {
                 ready.err().map(|_| format!("its server gave no success at {health} within {start_timeout}"))
             }
         };
+
         let Some(reason) = failure else { return Ok(server) };
         server.stop().await;
         Err(reason)
@@ -219,6 +224,7 @@ fn name_model(name: &str, request: Request) -> Result<(Request, u32), ModelError
         Endpoint::Chat | Endpoint::Completions | Endpoint::Responses => 16 + limit.unwrap_or(u32::MAX).min(240),
         Endpoint::Embeddings | Endpoint::Classify => 16 + request.body.len() as u32 / 4,
     };
+
     let name = to_raw_value(name).map_err(invalid)?;
     members.insert("model".to_owned(), &name);
     Ok((Request { body: serde_json::to_vec(&members).map_err(invalid)?.into(), ..request }, cost))
@@ -233,6 +239,7 @@ async fn forward(client: &HttpClient, url: &str, work: &Work) -> Result<Result<(
         // OpenAI has no classifiers, so servers differ. This is vLLM's route.
         response = post(client, format!("{url}/classify"), body.clone()).await?;
     }
+
     let (head, mut body) = response.into_parts();
     let mut last = Bytes::new();
     if work.request.is_stream && head.status.is_success() {
@@ -243,6 +250,7 @@ async fn forward(client: &HttpClient, url: &str, work: &Work) -> Result<Result<(
     } else {
         last = Limited::new(body, ANSWER_BYTES_MAX).collect().await.map_err(|error| failed(&*error))?.to_bytes();
     }
+
     if !head.status.is_success() {
         return Ok(Err(refusal(head.status, &last)));
     }
@@ -272,6 +280,7 @@ fn refusal(status: StatusCode, body: &[u8]) -> ModelError {
         _ if status.is_client_error() => ModelErrorKind::Invalid,
         _ => ModelErrorKind::Engine,
     };
+
     // Some servers have no member `error`, and some repeat the status as a number in `code`.
     let object = json.get("error").unwrap_or(&json);
     let text = |name: &str| object[name].as_str().map(|text| text.chars().take(200).collect::<String>());
