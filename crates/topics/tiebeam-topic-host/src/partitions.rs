@@ -112,9 +112,9 @@ impl Partitions {
                 select(pin!(self.layout.changed_from(Some(&layout))), pin!(until_topics_change(&meta, revision))).await;
             };
             if is_complete && has_opened {
-                changed.await
+                changed.await;
             } else {
-                drop(tiebeam_world::timeout(RETRY_PAUSE, changed).await)
+                let _ = tiebeam_world::timeout(RETRY_PAUSE, changed).await;
             }
         }
     }
