@@ -104,9 +104,9 @@ impl NotAllowed {
 #[error("{pattern:?} is not a pattern: {reason}")]
 #[non_exhaustive]
 pub struct InvalidPattern {
-    /// The pattern.
+    /// The entry of the allow list, as the configuration has it.
     pub pattern: String,
-    /// The problem.
+    /// Why the entry is refused, for the error about the node's configuration.
     pub reason: &'static str,
 }
 
@@ -168,6 +168,7 @@ impl Allowed {
         if spec.files.is_some() {
             return if self.files { Ok(()) } else { Err(NotAllowed::Files) };
         }
+
         let mut refusal = NotAllowed::Program(command.first().cloned().unwrap_or_default());
         for pattern in self.programs.iter().filter(|pattern| matches_command(pattern, command)) {
             match permit_environment(pattern, spec) {
@@ -184,6 +185,7 @@ fn permit_environment(pattern: &str, spec: &ServiceSpec) -> Result<(), NotAllowe
     if pattern.trim() == "*" {
         return Ok(());
     }
+
     let variables = pattern.split_whitespace().map_while(|word| word.split_once('='));
     // The value of a secret or of the data directory is unknown here, so it needs `NAME=*`.
     let is_allowed = |name: &str, value: Option<&String>| {
@@ -192,11 +194,13 @@ fn permit_environment(pattern: &str, spec: &ServiceSpec) -> Result<(), NotAllowe
         variables.clone().any(|(known, word)| known == name && (word == "*" || accepts(word)))
     };
     let is_limited = |name: &str| loads_code(name) || variables.clone().any(|(known, _)| known == name);
+
     for name in spec.env.keys().chain(spec.secrets.keys()).chain(spec.data.iter().map(|data| &data.variable)) {
         if is_limited(name) && !is_allowed(name, spec.env.get(name)) {
             return Err(NotAllowed::Variable(name.clone()));
         }
     }
+
     match &spec.process.directory {
         Some(path) if !is_allowed(DIRECTORY_VARIABLE, Some(path)) => Err(NotAllowed::Directory(path.clone())),
         _ => Ok(()),

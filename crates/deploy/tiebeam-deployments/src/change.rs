@@ -17,7 +17,7 @@ pub enum Change {
     Update {
         /// The revision on which the decision rests.
         revision: u64,
-        /// The new record.
+        /// The whole record, which replaces the stored one.
         deployment: Box<Deployment>,
     },
     /// Deletes a deployment with its versions, modules and states, if its key still has this revision.

@@ -12,7 +12,7 @@ pub const VERSIONS_KEPT: u64 = 10;
 /// The desired state of a deployment. It is stored at [`keys::deployment`](crate::keys::deployment).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deployment {
-    /// Its name.
+    /// The name from its spec, which is also the last part of its key.
     pub name: String,
     /// How many instances it has. A roll-back leaves this as it is, if the earlier version works with it.
     pub scaling: Scaling,
@@ -139,7 +139,7 @@ pub struct FailedUpdate {
 /// Records that an instance has failed on a node, which is avoided for some time or until it restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeFailure {
-    /// The node.
+    /// The node that new instances of the deployment avoid.
     pub node: NodeId,
     /// Its incarnation at that time.
     pub incarnation: Incarnation,

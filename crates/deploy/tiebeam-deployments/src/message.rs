@@ -55,6 +55,6 @@ pub struct LogLine {
     pub instance: u32,
     /// The version of the instance.
     pub version: u64,
-    /// The line.
+    /// The text with its secrets hidden, cut to 4,096 bytes.
     pub text: String,
 }

@@ -55,9 +55,9 @@ pub struct Planner {
 pub struct LagSource {
     /// The name of the deployment.
     pub deployment: String,
-    /// The topic.
+    /// The topic in `scale.topic`. The lags of its partitions are added up.
     pub topic: String,
-    /// The consumer group.
+    /// The consumer group in `scale.group`, whose committed offsets the lag counts from.
     pub group: String,
 }
 
@@ -102,7 +102,9 @@ impl Planner {
             gone.remove(&deployment.name);
             self.set_deployment(deployment, revision);
         }
-        gone.iter().for_each(|name| self.remove_deployment(name));
+        for name in &gone {
+            self.remove_deployment(name);
+        }
     }
 
     /// Sets one stored deployment with the revision of its key, unless a later revision is known.
@@ -187,6 +189,7 @@ impl Planner {
         for (_, mut instances) in self.orphans.extract_if(.., |name, _| !self.frozen.contains(name)) {
             instances.truncate(0, &mut self.hosts, now, &mut changes);
         }
+
         let due = self.deployments.iter().filter(|(_, tracked)| have_hosts_changed || tracked.due <= now);
         let due = due.filter(|(_, tracked)| self.pause.is_none() || tracked.record.is_deleted);
         let due: Vec<String> = due.map(|(name, _)| name.clone()).collect();
@@ -197,6 +200,7 @@ impl Planner {
                 Pass::new(tracked, &mut self.hosts, now, &mut changes).reconcile();
             }
         }
+
         if now >= self.next_balance && self.pause.is_none() && self.hosts.is_informed() {
             self.next_balance = now + BALANCE_INTERVAL;
             let mut moving = vec![false; self.hosts.len()];

@@ -44,17 +44,17 @@ pub struct Report {
 /// The properties of a node that decide what it can run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeProfile {
-    /// Its name.
+    /// The name by which views and messages refer to the node.
     pub name: String,
     /// Its zone; empty for none.
     pub zone: String,
-    /// Its labels.
+    /// The labels from the node's configuration, which `placement.labels` must match.
     pub labels: BTreeMap<String, String>,
     /// When it started, in milliseconds since 1970. Of equal nodes, the newer one is preferred.
     pub started_at_ms: i64,
     /// The resources that its instances may reserve together.
     pub capacity: Resources,
-    /// Its allow lists.
+    /// What the node may run. The planner places nothing else there.
     pub allowed: Allowed,
     /// Whether it has reached a Docker engine.
     pub has_docker: bool,
@@ -79,11 +79,11 @@ impl NodeProfile {
 pub struct InstanceReport {
     /// The assignment for which it was started.
     pub assignment: Assignment,
-    /// Its state.
+    /// The state by which the planner judges its health, and so updates and moves.
     pub state: InstanceState,
     /// How often the agent has started it again, or tried to.
     pub restarts: u32,
-    /// Its load.
+    /// The last measurement, by which its deployment may scale. Zero between two runs.
     pub load: Load,
     /// Why it last ended, while it keeps crashing. It may be healthy between its crashes.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -87,9 +87,11 @@ impl<W: Write> Packer<W> {
     fn add(&mut self, path: &Path, name: &Path, metadata: &Metadata) -> io::Result<()> {
         let size = if metadata.is_file() { metadata.len() } else { 0 };
         self.totals.add(size)?;
+
         let mut header = Header::new_gnu();
         header.set_size(size);
         header.set_mode(plain_mode(metadata.permissions().mode()));
+
         if metadata.is_dir() {
             header.set_entry_type(EntryType::Directory);
             self.builder.append_data(&mut header, name, io::empty())
@@ -129,10 +131,12 @@ fn unpack_entry(entry: &mut Entry<'_, impl Read>, root: &Path, name: &Path) -> i
             _ => return Err(io::Error::other("it lies outside of the archive")),
         }
     }
+
     let Some(parent) = path.parent().filter(|_| path != root) else { return Ok(()) };
     if parent.canonicalize()? != parent {
         return Err(io::Error::other("it lies behind a symbolic link"));
     }
+
     // Each of these fails if the path exists, so none follows a link of an earlier entry.
     match entry.header().entry_type() {
         EntryType::Directory => create_dir(&path),

@@ -35,6 +35,7 @@ impl Excludes {
         } else {
             (trimmed, Rule::Name(trimmed.to_owned()))
         };
+
         let is_inside =
             !text.contains('/') || Path::new(text).components().all(|part| matches!(part, Component::Normal(_)));
         if text.is_empty() || text.contains(['*', '?', '[', '!']) || !is_inside {
@@ -42,6 +43,7 @@ impl Excludes {
                 "{pattern:?} is no name, PREFIX*, *SUFFIX or path within the directory"
             )));
         }
+
         self.0.push(rule);
         Ok(())
     }

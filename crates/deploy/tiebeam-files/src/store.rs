@@ -90,12 +90,14 @@ impl FileStore {
         };
         let head = serde_json::to_vec(&head).map_err(unavailable)?;
         commit(&self.kv, &Txn::put_if(key(&sha256)?, Revision(0), head)).await?;
+
         let mut archive = touch(&self.kv, &sha256).await?;
         if self.topics.find_latest(&archive.head.topic).await.is_err() {
             let name = archive.head.topic.clone();
             let topic = NewTopic { name, partitions: 1, replicas: None, retention: Retention::default() };
             self.topics.admin().create_internal(topic, SettingChanges::new()).await.map_err(unavailable)?;
         }
+
         if self.has_lost_parts(&archive).await? {
             let key = &archive.pair.key;
             self.kv.delete(Keys::Range(format!("{key}0"), format!("{key}~"))).await?;

@@ -30,7 +30,7 @@ const LOST_NODES_MAX: u32 = 2;
 /// How a request is sent.
 #[derive(Clone, Copy, Debug)]
 pub struct CallOptions {
-    /// Its path.
+    /// Whether it takes the fast path, which has a deadline and a fallback, or the slow one.
     pub priority: Priority,
     /// The time until its deadline. Default: the model's on the fast path, and an hour on the slow one.
     pub timeout: Option<Duration>,
@@ -44,7 +44,7 @@ pub struct Answer {
     pub model: String,
     /// Whether its parts are server-sent events. Otherwise there is one part, in JSON.
     pub is_stream: bool,
-    /// Its bytes.
+    /// The body: a part for each piece of a stream, and otherwise one for all of it.
     pub parts: BoxStream<'static, Result<Bytes, ModelError>>,
 }
 
@@ -79,11 +79,14 @@ impl Caller {
         if time.is_zero() || time > TIMEOUT_MAX {
             return Err(Invalid.because(format!("the timeout is {time:?}, expected more than 0 and at most 1 h")));
         }
+
         let located = self.locate(model, options.priority, time).await.map_err(|error| error.of_model(model))?;
-        let spec = &located.1.declaration.spec;
-        let request = read(spec).inspect_err(|_| located.0.count(Invalid.as_str()));
+        let (entry, location) = &located;
+        let spec = &location.declaration.spec;
+        let request = read(spec).inspect_err(|_| entry.count(Invalid.as_str()));
         let time = if is_fast && options.timeout.is_none() { spec.timeout.duration() } else { time };
         let attempt = Attempt { request: &request.map_err(|error| error.of_model(model))?, options, began, time };
+
         let Some(fallback) = spec.fallback.clone().filter(|_| is_fast) else {
             return self.send(located, attempt).await;
         };
@@ -136,6 +139,7 @@ impl Caller {
             let version = self.locations.cluster.known_version().await;
             version.require(ClusterVersion::V4, "the route /v1/responses").map_err(|error| Invalid.because(error))?;
         }
+
         let priority = attempt.options.priority;
         let is_patient = priority == Priority::Slow;
         let mut lost = 0;
@@ -150,11 +154,12 @@ impl Caller {
                 Err(Interruption::Refused(error)) if is_patient && error.kind() == Overloaded => round = round.max(6),
                 Err(error) => return Err(error.into()),
             }
+
             let failed_at = now();
             if round > 0 {
                 sleep(RETRY.delay(round, tiebeam_world::random())).await;
             }
-            location = self.locations.get(&location.declaration.spec.name, priority, failed_at).await?.1;
+            (_, location) = self.locations.get(&location.declaration.spec.name, priority, failed_at).await?;
             round = round.saturating_add(1);
         }
     }
@@ -170,6 +175,7 @@ impl Caller {
         let mut tried = Vec::new();
         let CallOptions { priority, has_alternative, .. } = attempt.options;
         let mut interruption = Interruption::Absent;
+
         while let Some(in_flight) = entry.choose(location, &tried) {
             tried.push(in_flight.node);
             let permit = self.permits.acquire(in_flight.node, &location.declaration.spec.name, priority);
@@ -177,6 +183,7 @@ impl Caller {
                 interruption = Interruption::Refused(Overloaded.because("too many requests wait for it"));
                 continue;
             };
+
             let id = tiebeam_world::random();
             let build = location.declaration.build.clone();
             let timeout_us = attempt.left().as_micros() as u64;

@@ -22,7 +22,7 @@ pub struct Declaration {
     pub by: String,
     /// When that was.
     pub at_ms: i64,
-    /// Its file.
+    /// The spec as it was added.
     pub spec: ModelSpec,
     /// Whether an ONNX model's embeddings pass its own pooling and last layers. Set from cluster version 4.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -32,9 +32,9 @@ pub struct Declaration {
 /// The files of a model at one commit of its repository.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Snapshot {
-    /// The commit.
+    /// The hash of the commit, as 40 hexadecimal digits. It names the folder of the files on a node.
     pub commit: String,
-    /// The files.
+    /// The files that the model needs, in the order of their paths. A node downloads no others.
     pub files: Vec<SnapshotFile>,
 }
 
@@ -43,7 +43,7 @@ pub struct Snapshot {
 pub struct SnapshotFile {
     /// Its path in the repository.
     pub path: String,
-    /// Its size.
+    /// The size that the hub lists. A download continues until it has this many bytes.
     pub bytes: u64,
     /// Its SHA-256 if it is a large file, and otherwise the SHA-1 by which Git names it.
     pub checksum: String,

@@ -56,7 +56,7 @@ pub struct JobId {
     pub submitted_ms: i64,
     /// The offset of its record.
     pub offset: Offset,
-    /// Its model.
+    /// The name of the model, whose topic of jobs has the request.
     pub model: String,
 }
 
@@ -125,10 +125,12 @@ impl Jobs {
             let hint = "a route sends a topic to a model without this limit";
             return Err(Overloaded.because(format!("it has had {JOBS_MAX} jobs in 7 days, the limit; hint: {hint}")));
         }
+
         if kept.end == Offset::ZERO {
             self.create_queue(model).await?;
             self.kv.put(&queue_key(model), Vec::new()).await.map_err(unavailable)?;
         }
+
         let submitted_ms = self.topics.timestamp_ms().await.map_err(unavailable)?;
         let record = Record { timestamp_ms: submitted_ms, ..Record::new(request) };
         let positions =

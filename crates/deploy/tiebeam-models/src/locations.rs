@@ -86,8 +86,10 @@ impl Locations {
         check_model_name("name", name).map_err(|_| not_found(name))?;
         let new = || Arc::new(Entry { state: Mutex::default(), asking: Arc::default(), seconds: Histogram::seconds() });
         let entry = Arc::clone(lock(&self.by_name).entry(name.to_owned()).or_insert_with(new));
+
         let began = now();
         let known = lock(&entry.state).known.clone().filter(|(at, _)| *at >= since && began.since(*at) < AGE_MAX);
+
         let ask = |is_refresh| {
             let this = self.clone();
             let entry = Arc::clone(&entry);
@@ -96,6 +98,7 @@ impl Locations {
             // In a task, so that callers with short deadlines don't keep each other from ever getting an answer.
             tiebeam_world::spawn("models.locate", async move { this.ask(&entry, &model, request, began).await })
         };
+
         let location = match known {
             Some((at, Ok(location))) if location.replicas.is_ok() => {
                 if began.since(at) > REFRESH_AGE && entry.asking.try_lock().is_ok() {
@@ -133,6 +136,7 @@ impl Locations {
         let entries = lock(&self.by_name).clone();
         let is_known = |entry: &Entry| matches!(lock(&entry.state).known, Some((_, Ok(_))));
         let entries: Vec<_> = entries.iter().filter(|(_, entry)| is_known(entry)).collect();
+
         let declared = lock(&self.declared).clone();
         let mut outcomes = BTreeMap::new();
         // An alert sees the first failure only as an increase from 0.
@@ -145,6 +149,7 @@ impl Locations {
                 outcomes.insert([name.as_str(), *outcome], *count);
             }
         }
+
         let help = "Requests to models that came to this node, by how they have ended.";
         scrape.counters("tiebeam_model_requests_total", help, ["model", "outcome"], outcomes);
         let seconds = entries.iter().map(|(name, entry)| ([name], &entry.seconds));

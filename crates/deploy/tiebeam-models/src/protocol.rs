@@ -26,7 +26,7 @@ const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(8);
 pub enum Message {
     /// Asks the coordinator for a [`Location`]. It loads the model if necessary.
     Locate {
-        /// The model.
+        /// The name under which the model is declared.
         model: String,
         /// The priority of the request that needs it.
         priority: Priority,
@@ -62,7 +62,7 @@ pub struct CallHead {
     pub endpoint: Endpoint,
     /// Whether the answer is a stream of events.
     pub is_stream: bool,
-    /// Its path.
+    /// The queue of the replica in which it waits. The slow one runs only while the fast one is empty.
     pub priority: Priority,
     /// The time until the deadline.
     pub timeout_us: u64,
@@ -85,7 +85,7 @@ pub enum PartHead {
 /// Where a model is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Location {
-    /// The model.
+    /// The stored declaration, without `placement` and `env`, which callers don't need.
     pub declaration: Declaration,
     /// Its replicas, or why it has none.
     pub replicas: Result<Vec<Replica>, String>,
@@ -94,7 +94,7 @@ pub struct Location {
 /// A replica that takes requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replica {
-    /// Its node.
+    /// The node that takes the calls of this replica.
     pub node: NodeId,
     /// Whether it has loaded the model.
     pub is_ready: bool,

@@ -34,7 +34,7 @@ pub struct Request {
     pub endpoint: Endpoint,
     /// Whether its answer is a stream of events.
     pub is_stream: bool,
-    /// The object.
+    /// The JSON object in the format of OpenAI's API.
     pub body: Bytes,
 }
 
@@ -107,6 +107,7 @@ impl Request {
             };
             body = request.to_string().into();
         }
+
         let head = Head::read(&body)?;
         if let Some(other) = head.model.filter(|model| *model != spec.name) {
             return Err(Invalid.because(format!("the request names another model, {other:?}")));
@@ -114,6 +115,7 @@ impl Request {
         if head.stream == Some(true) {
             return Err(Invalid.because("only the routes below /v1/ can stream an answer"));
         }
+
         let endpoint = match endpoint {
             Endpoint::Chat if head.input.is_some() && head.messages.is_none() => Endpoint::Responses,
             Endpoint::Chat if head.prompt.is_some() => Endpoint::Completions,

@@ -10,9 +10,9 @@ pub enum OnnxError {
     /// A file of the model is missing or invalid.
     #[error("{} can't be loaded: {reason}", path.display())]
     File {
-        /// The file.
+        /// The path that the node has tried to load.
         path: PathBuf,
-        /// The problem.
+        /// What is wrong with the file, as the end of the message.
         reason: String,
     },
     /// A text has more tokens than the model takes.

@@ -93,10 +93,12 @@ impl Model {
         };
         let inputs = self.session.inputs().iter().map(|input| tensor(input.name()));
         let inputs = inputs.collect::<Result<Vec<_>, OnnxError>>()?;
+
         let outputs = self.session.run(inputs)?;
         let output =
             if matches!(head, Head::SentenceEmbedding { .. }) { &outputs[SENTENCE_EMBEDDING] } else { &outputs[0] };
         let (shape, values) = output.try_extract_tensor::<f32>()?;
+
         let shape: Vec<_> = shape.iter().map(|size| *size as usize).collect();
         let mode = match (head, &*shape) {
             (Head::Pooled { mode, .. }, [rows, tokens, (1..)]) if (*rows, *tokens) == (texts.len(), length) => {
@@ -109,6 +111,7 @@ impl Model {
                 )));
             }
         };
+
         let width = shape[shape.len() - 1];
         let vector = |(row, text): (&[f32], &&[u32])| {
             let mut vector = match mode {

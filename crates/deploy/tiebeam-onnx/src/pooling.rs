@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 pub enum PoolingMode {
     /// The mean of all tokens.
     Mean,
-    /// The first token.
+    /// The vector of the first token, which BERT and its relatives train for the whole text.
     Cls,
-    /// The last token.
+    /// The vector of the last token, the only one that has seen the whole text in a decoder.
     LastToken,
     /// The highest value of each element.
     Max,

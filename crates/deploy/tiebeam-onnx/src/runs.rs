@@ -10,6 +10,7 @@ const PADDING_MAX: usize = 16;
 pub(crate) fn divide(lengths: &[usize]) -> Vec<Vec<usize>> {
     let mut order: Vec<_> = (0..lengths.len()).collect();
     order.sort_by_key(|index| lengths[*index]);
+
     let mut runs = Vec::<Vec<usize>>::new();
     let mut tokens = 0;
     for index in order {

@@ -107,9 +107,12 @@ impl Context {
         let api = self.api::<K>(&text("namespace"));
         let name = text("name");
         let kind = K::kind(&());
-        (wanted["apiVersion"], wanted["kind"]) = (json!(K::api_version(&())), json!(kind));
+
+        wanted["apiVersion"] = json!(K::api_version(&()));
+        wanted["kind"] = json!(kind);
         wanted = json::without_nulls(wanted);
         wanted["metadata"]["annotations"][APPLIED] = json!(json::hash(&wanted));
+
         match live {
             None if api.get_opt(&name).await?.is_some() => {
                 return Err(Error::Invalid(format!("{kind} {name} exists, and belongs to something else")));
@@ -123,6 +126,7 @@ impl Context {
                 }
             }
         }
+
         self.metrics.count_write(&kind);
         let written = api.patch(&name, &PatchParams::apply(OPERATOR).force(), &Patch::Apply(&wanted)).await?;
         if !json::contains(&json!(written), &wanted) {
@@ -197,11 +201,13 @@ impl Context {
         if old == Some(&status) {
             return Ok(());
         }
+
         self.metrics.count_write(&kind);
         let metadata = json!({ "uid": resource.uid() });
         let patch = json!({ "apiVersion": K::api_version(&()), "kind": kind, "metadata": metadata, "status": status });
         let parameters = PatchParams::apply(OPERATOR).force();
         self.api::<K>(&namespace).patch_status(&name, &parameters, &Patch::Apply(patch)).await?;
+
         let reason = pending.map_or("Ready", |pending| pending.reason);
         if old.and_then(|old| old.condition("Ready")).is_none_or(|old| old.reason != reason) {
             match pending {

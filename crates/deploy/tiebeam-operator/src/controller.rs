@@ -51,12 +51,14 @@ pub(crate) async fn run<K: Object + Send + Sync + 'static>(
                 let Some(resource) = api.get_opt(&name).await? else { return Ok(RETRY_INTERVAL) };
                 reconcile(resource, shared).await
             };
+
             let late = |_| Err(Error::Waiting(format!("reconciliation took longer than {TIMEOUT:?}")));
             let result = tiebeam_world::timeout(TIMEOUT, work).await.unwrap_or_else(late);
             context.metrics.count_reconciliation(&kind, &result, tiebeam_world::now().since(begun));
             result.map(Action::requeue)
         }
     };
+
     let progress = Progress::default();
     let has_resources = async || {
         let first = context.watched::<K>().list_metadata(&ListParams::default().limit(1)).await;
@@ -64,6 +66,7 @@ pub(crate) async fn run<K: Object + Send + Sync + 'static>(
     };
     let results = controller.run(reconcile, |_, _, _| Action::requeue(RETRY_INTERVAL), Arc::clone(context));
     let mut results = results.take_until(progress.stalled(has_resources)).boxed_local();
+
     while let Some(result) = results.next().await {
         match result {
             Ok(_) => progress.record(),
@@ -85,5 +88,6 @@ pub(crate) async fn run<K: Object + Send + Sync + 'static>(
             }
         }
     }
+
     tracing::error!(kind = %K::kind(&()), "resources exist, but none has been reconciled for minutes");
 }

@@ -58,6 +58,7 @@ impl Election {
         if self.pods.get_opt(&self.identity).await?.is_some_and(|pod| !is_ready(&pod)) {
             return Ok(false);
         }
+
         let Some(mut lease) = self.leases.get_opt(LEASE).await? else {
             let metadata = ObjectMeta { name: Some(LEASE.to_owned()), ..ObjectMeta::default() };
             self.leases.create(&PostParams::default(), &Lease { metadata, spec: Some(self.claim()) }).await?;
@@ -65,12 +66,14 @@ impl Election {
             sleep(VALIDITY + MARGIN).await;
             return Ok(true);
         };
+
         let holder = holder(&lease).map(str::to_owned);
         if let Some(holder) = holder.as_ref().filter(|holder| **holder != self.identity)
             && self.pods.get_opt(holder).await?.is_some_and(|pod| is_ready(&pod))
         {
             return Ok(false);
         }
+
         if holder.as_ref() != Some(&self.identity) {
             lease.spec = Some(self.claim());
             self.leases.replace(LEASE, &PostParams::default(), &lease).await?;

@@ -83,6 +83,7 @@ impl Metrics {
                 tiebeam_world::sleep(Duration::from_millis(100)).await;
                 continue;
             };
+
             let metrics = Arc::clone(&self);
             let answer = hyper::service::service_fn(move |request| {
                 let (status, text) = match request.uri().path() {
@@ -96,6 +97,7 @@ impl Metrics {
                 response.headers_mut().insert(header::CONTENT_TYPE, text_format);
                 std::future::ready(Ok::<_, Infallible>(response))
             });
+
             let connection = hyper::server::conn::http1::Builder::new()
                 .keep_alive(false)
                 .serve_connection(TokioIo::new(stream), answer);

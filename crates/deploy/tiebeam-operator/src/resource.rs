@@ -31,6 +31,7 @@ pub(crate) fn definitions() -> Value {
         TiebeamBackup::crd(),
     ];
     let mut list = json!({ "apiVersion": "v1", "kind": "List", "items": items });
+
     // The name becomes part of certificates and Services. Rules see it only if the schema's root has them.
     list["items"][0]["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["x-kubernetes-validations"] = json!([{
         "rule": "self.metadata.name.matches('^[a-z]([a-z0-9-]{0,14}[a-z0-9])?$')",

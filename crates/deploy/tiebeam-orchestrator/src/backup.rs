@@ -53,13 +53,16 @@ impl DeploymentBackup {
             if deployment.is_deleted {
                 continue;
             }
+
             let versions: Result<Vec<Version>, DamagedRecord> = below(keys::versions_of(&name)).map(decode).collect();
             let versions = versions.map_err(|_| unreadable(&name))?;
             deployment.failures.clear();
+
             for sha256 in hashes(&versions) {
                 let module = below(keys::module(&name, sha256)).map(|part| &*part.value).collect::<Vec<_>>().concat();
                 to.put(format!("{name}/{sha256}"), module.into()).await?;
             }
+
             for sha256 in archive_hashes(&versions) {
                 to.report(format!("files of the deployment {name}"));
                 let is_current = deployment.target.spec.files.as_ref().is_some_and(|files| files.sha256 == sha256);
@@ -75,9 +78,11 @@ impl DeploymentBackup {
                     result => result?,
                 }
             }
+
             to.count("deployments", 1);
             to.put(name, encode(&Saved { deployment, versions })?.into()).await?;
         }
+
         for locations in below(keys::REMAINING_DATA.to_owned()) {
             let name = &locations.key[keys::REMAINING_DATA.len()..];
             to.put(format!("{REMAINING_DATA}{name}"), locations.value.clone()).await?;
@@ -94,12 +99,14 @@ impl DeploymentBackup {
             let required = self.context.cluster.version().require(ClusterVersion::V4, "data locations in backups");
             required.map_err(|error| BackupError::Refused(error.to_string()))?;
         }
+
         for name in names(from) {
             for version in read(from, &name).await?.versions {
                 let checked = check_version(&version.spec, self.context.cluster.version());
                 checked.map_err(|problem| BackupError::Refused(problem.to_string()))?;
             }
         }
+
         let page = self.context.kv.range(&Keys::Prefix(keys::DEPLOYMENTS.to_owned()), "", 1).await.map_err(failed)?;
         let Some(record) = page.pairs.first() else { return Ok(()) };
         let name = &record.key[keys::DEPLOYMENTS.len()..];
@@ -115,6 +122,7 @@ impl DeploymentBackup {
                     .await
                     .map_err(failed)?;
             }
+
             let mut restored = Vec::new();
             for sha256 in archive_hashes(&saved.versions) {
                 if !archives::is_saved(sha256, from) {
@@ -128,6 +136,7 @@ impl DeploymentBackup {
                     FileStore::reserve(&self.context.kv, sha256).await.map_err(archives::failed)?;
                 }
             }
+
             // The comparison fails if an interrupted restore has written it.
             let mut txn = Txn::put_if(keys::deployment(name), Revision(0), encode(&saved.deployment)?);
             for version in &saved.versions {
@@ -136,6 +145,7 @@ impl DeploymentBackup {
             txn.then.push(Op::Delete(Keys::One(keys::remaining_data(name))));
             self.context.kv.txn(&txn).await.map_err(failed)?;
         }
+
         for piece in from.list(REMAINING_DATA) {
             let name = &piece.name[REMAINING_DATA.len()..];
             let mut txn = Txn::put_if(keys::remaining_data(name), Revision(0), from.get(&piece.name).await?);

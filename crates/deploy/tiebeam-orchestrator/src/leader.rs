@@ -53,6 +53,7 @@ async fn lead(context: &Context, meta: Group<KvState>, inbox: &Inbox) -> RoundEr
     if let Err(error) = confirm(&meta).await {
         return error;
     }
+
     let mut leader = Leader::new(context, meta.clone(), inbox);
     let mut logged = String::new();
     loop {
@@ -62,6 +63,7 @@ async fn lead(context: &Context, meta: Group<KvState>, inbox: &Inbox) -> RoundEr
             result = leader.round() => result,
             error = until_deposed(&meta) => Err(error),
         };
+
         match result {
             Ok(()) => {
                 logged.clear();
@@ -138,16 +140,19 @@ impl<'a> Leader<'a> {
         if self.meta.leader() != Some(self.context.cluster.node()) {
             return Err(RoundError::Deposed(None));
         }
+
         let events: Vec<_> = std::iter::from_fn(|| self.events.try_recv().ok()).take(EVENTS_MAX).collect();
         let is_asked = events.iter().any(|event| matches!(event, Event::Question(..)));
         if is_asked || (!events.is_empty() && now() >= self.confirmed_at + CONFIRM_INTERVAL) {
             confirm(&self.meta).await?;
             self.confirmed_at = now();
         }
+
         self.read().await?;
         for event in events {
             self.receive(event);
         }
+
         let cluster = &self.context.cluster;
         self.planner.retire_hosts(|node| cluster.tier_of(node).is_some_and(|tier| tier < Tier::Node));
         let mut changes = self.planner.step(now());
@@ -159,6 +164,7 @@ impl<'a> Leader<'a> {
             self.log(&changes);
             self.read().await?;
         }
+
         self.answer_questions()?;
         if now() >= self.summary_due {
             self.summary_due = now() + SUMMARY_INTERVAL;
@@ -184,6 +190,7 @@ impl<'a> Leader<'a> {
             self.known.values_mut().for_each(|revision| *revision = Revision(0));
             self.fence = Some(fence);
         }
+
         let records = if self.fence.is_some() { list(keys::DEPLOYMENTS) } else { Vec::new() };
         for record in records.iter().filter(|record| self.known.get(&record.key) != Some(&record.revision)) {
             match decode_deployment(record) {
@@ -194,11 +201,13 @@ impl<'a> Leader<'a> {
                 }
             }
         }
+
         let found: BTreeMap<_, _> = records.into_iter().map(|record| (record.key, record.revision)).collect();
         for key in self.known.keys().filter(|key| !found.contains_key(*key)) {
             self.planner.remove_deployment(&key[keys::DEPLOYMENTS.len()..]);
         }
         self.known = found;
+
         self.planner.set_pause(self.meta.read(|state| state.get(drill::KEY)).map(|_| END_OF_DRILL));
         self.planner.set_drained(list(keys::DRAINED).iter().filter_map(|pair| keys::drained_node(&pair.key)).collect());
         Ok(())
@@ -219,9 +228,12 @@ impl<'a> Leader<'a> {
         for (question, reply) in std::mem::take(&mut self.questions) {
             if is_warming_up && (question == Question::Hosts || !self.known.is_empty()) {
                 let has_room = self.questions.len() < EVENTS_MAX;
-                self.questions.extend((has_room && !reply.is_closed()).then_some((question, reply)));
+                if has_room && !reply.is_closed() {
+                    self.questions.push((question, reply));
+                }
                 continue;
             }
+
             let answer = match question {
                 Question::Deployments => serde_json::to_vec(&self.planner.views()),
                 Question::Details(name) => serde_json::to_vec(&self.planner.details(&name)),
@@ -251,8 +263,8 @@ impl<'a> Leader<'a> {
         for change in changes {
             record_placement(self.context, change);
             match change {
-                Change::Assign(of) if !of.is_waiting => {
-                    *placed.entry((&of.deployment, of.version, of.cause.to_string())).or_default() += 1;
+                Change::Assign(new) if !new.is_waiting => {
+                    *placed.entry((&new.deployment, new.version, new.cause.to_string())).or_default() += 1;
                 }
                 Change::Update { deployment, .. } => {
                     let Some(failed @ FailedUpdate { version, reason }) = &deployment.failed_update else { continue };
@@ -265,6 +277,7 @@ impl<'a> Leader<'a> {
                 _ => {}
             }
         }
+
         for ((deployment, version, cause), instances) in placed {
             tracing::info!(deployment, version, instances, cause, "instances are assigned");
         }

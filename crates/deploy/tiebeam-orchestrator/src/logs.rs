@@ -106,6 +106,7 @@ impl Merger {
             time = time.max(at_ms);
             self.lines.insert((time, host.node, sequence), line);
         }
+
         while self.lines.len() > self.limit {
             if !self.is_tail {
                 self.lines.pop_last();

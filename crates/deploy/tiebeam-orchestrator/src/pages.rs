@@ -75,6 +75,7 @@ async fn detail(client: Client, context: &Context, address: &Address) -> Result<
     let name = address.require("name")?;
     let details = client.details(name).await.map_err(|problem| PageError::Unavailable(problem.to_string()))?;
     let details = details.ok_or_else(|| PageError::NotFound(format!("There is no deployment {name:?}.")))?;
+
     let instance: Option<u32> = address.number("instance")?;
     let lines = context.ask(GetDeploymentLogs::new(name).instance(instance).limit(LOG_LINES));
     let logs = match tiebeam_world::timeout(LOG_TIMEOUT, lines).await {
@@ -83,6 +84,7 @@ async fn detail(client: Client, context: &Context, address: &Address) -> Result<
         Ok(Err(error)) => html! { p.problem { (error) } },
         Err(_) => html! { p.problem { "The nodes haven't answered in time." } },
     };
+
     let spec = resource::spec(context, address, GetServiceSpec::new(name)).await;
     let view = resource::view(context, "deployments", name).await;
     Ok(view
@@ -119,6 +121,7 @@ fn actions(context: &Context, details: &DeploymentDetails) -> Markup {
         button.main { "Scale this deployment" }
     };
     actions.offer::<ScaleDeployment>("scale", "Scale", scale);
+
     let restart = html! { p { "Replaces the instances as an update does." } button.main { "Restart this deployment" } };
     actions.offer::<RestartDeployment>("restart", "Restart", restart);
     if details.versions.len() > 1 {
@@ -128,6 +131,7 @@ fn actions(context: &Context, details: &DeploymentDetails) -> Markup {
         };
         actions.offer::<RollBackDeployment>("roll-back", "Roll back", roll_back);
     }
+
     let delete = html! { p { "Stops all its instances." } (resource::delete_button("deployment")) };
     actions.offer::<DeleteDeployment>("delete", "Delete", delete);
     actions.render()
@@ -155,6 +159,7 @@ fn table(deployments: &[DeploymentView]) -> Markup {
             html! { code { "tiebeam deploy apply FILE" } " runs a service on the cluster." },
         );
     }
+
     html! {
         div.scroll { table {
             thead { tr { th { "Name" } th { "State" } th.n { "Healthy" } th.n { "Version" } th { "Runs" } th { "Count" } } }
@@ -202,6 +207,7 @@ fn instances(address: &Address, details: &DeploymentDetails) -> Markup {
         "unhealthy" | "failed" | "lost" => Tone::Bad,
         _ => Tone::Busy,
     };
+
     html! {
         h2 { "Instances" }
         @if details.instances.is_empty() { p.soft { "No node has an instance." } } @else {

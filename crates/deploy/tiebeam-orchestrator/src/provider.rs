@@ -63,10 +63,12 @@ impl Provider for DeploymentProvider {
             if let Some(mut stored) = context.store(&DEPLOYMENTS).read(draft.name).await?.decode::<Deployment>()? {
                 stored.apply(spec.clone(), "", 0).map_err(Problem::conflict)?;
             }
+
             if !draft.has_upload {
                 modules::check_stored(&context.kv, &spec).await?;
                 files::check_stored(&FileStore::new(&context.kv, &self.topics), &spec).await?;
             }
+
             if spec.expose.is_some() || spec.tcp.is_some() {
                 // An address stays taken until the instances of its former deployment have stopped.
                 let mut others = context.store(&DEPLOYMENTS).list::<Deployment>().await?.into_records();

@@ -58,6 +58,7 @@ impl<'a> Records<'a> {
             let before: Option<Deployment> = entry.decode()?;
             modules::check_stored(self.kv(), spec).await?;
             files::reserve(self.kv(), spec).await?;
+
             let at_ms = self.0.cluster.clock().now_ms();
             let (mut after, version) = match before {
                 Some(mut deployment) => {
@@ -69,6 +70,7 @@ impl<'a> Records<'a> {
                     (deployment.clone(), Some(deployment.target))
                 }
             };
+
             let mut extra = self.claim(&mut after).await?;
             if !entry.exists()
                 && let Some(pair) = self.kv().get(&keys::remaining_data(&spec.name)).await?
@@ -79,6 +81,7 @@ impl<'a> Records<'a> {
             if let Some(version) = version {
                 extra.then.extend(self.version_ops(&after, &version).await?);
             }
+
             if let Some(applied) = self.replace(&entry, &after, extra, Author::new(by, at_ms)).await? {
                 return Ok(applied);
             }
@@ -118,6 +121,7 @@ impl<'a> Records<'a> {
                 Some(number) => number,
                 None => deployment.earlier_version().map_err(Problem::conflict)?,
             };
+
             let earlier = self.version(name, number).await?;
             if version.is_none() {
                 deployment.check_stays_private(&earlier).map_err(Problem::conflict)?;
@@ -126,6 +130,7 @@ impl<'a> Records<'a> {
             if deployment.version(number).is_none() {
                 files::check_stored(archives, &earlier.spec).await?;
             }
+
             deployment.roll_back(earlier).map_err(Problem::conflict)?;
             let extra = self.claim(&mut deployment).await?;
             if let Some(applied) = self.replace(&entry, &deployment, extra, self.store().author(by)).await? {
@@ -195,6 +200,7 @@ impl<'a> Records<'a> {
                 }
                 self.replace(&entry, &deployment, extra, self.store().author(by)).await?
             };
+
             if let Some(applied) = applied {
                 return Ok(applied);
             }

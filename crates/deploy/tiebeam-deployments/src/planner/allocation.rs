@@ -77,6 +77,7 @@ impl Allocation {
                 return self.observe_unhealthy(host, version.spec.update.timeout, now);
             }
         };
+
         self.unhealthy_since = None;
         self.failed_since = None;
     }
@@ -90,6 +91,7 @@ impl Allocation {
         {
             self.reason.clone_from(reason);
         }
+
         self.failed_since = matches!(state, Some(InstanceState::Failed(_))).then(|| self.failed_since.unwrap_or(now));
         let restarts = reported.map_or(0, |reported| {
             reported.restarts.saturating_sub(*self.forgiven_restarts.get_or_insert(reported.restarts))
@@ -97,11 +99,13 @@ impl Allocation {
         if self.preparing(host).is_some() {
             self.unhealthy_since = None;
         }
+
         let is_failing = self.health == Health::Failing
             || self.is_not_upgraded(host)
             || restarts >= RESTARTS_MAX
             || self.failed_since.is_some_and(|since| now.since(since) >= FAILED_MAX)
             || now.since(*self.unhealthy_since.get_or_insert(now)) >= timeout.duration();
+
         if is_failing && self.reason.is_empty() {
             self.reason = if restarts >= RESTARTS_MAX {
                 format!("it was restarted {restarts} times")
@@ -109,6 +113,7 @@ impl Allocation {
                 format!("it wasn't healthy within {timeout}")
             };
         }
+
         self.health = if is_failing {
             Health::Failing
         } else if self.assignment.is_waiting {

@@ -87,15 +87,18 @@ impl Autoscaler {
         if before < Some(count) {
             self.remember(count, now);
         }
+
         let calls = sample.loads.iter().fold(0, |sum: u64, load| sum.saturating_add(load.calls));
         if calls > std::mem::replace(&mut self.calls, calls) {
             self.note_activity(now);
         }
         let is_active = self.active_at.is_some_and(|at| now.since(at) < SAMPLE_AGE_MAX);
+
         let load = self.load(scale.by, count, sample, now);
         self.lag_unknown = load.is_none().then(|| (self.lag_unknown.map_or(now, |(first, _)| first), now));
         let needed = load.map_or(count, |load| needed(scale, count, load));
         let needed = needed.max(u32::from(is_active)).max(scale.min).min(scale.max);
+
         let highest = self.remember(needed, now);
         if needed <= count {
             self.too_low_since = None;
@@ -144,11 +147,13 @@ fn needed(scale: &ScaleSpec, count: u32, total: Total) -> u32 {
         Total::Exactly(load) => (u128::from(load), 0),
         Total::AtLeast(load) => (u128::from(load), count),
     };
+
     // Busyness ends at 100, which must be outside the tolerance of every target.
     let tolerance = match scale.by {
         ScaleBy::Busyness => TOLERANCE_PERCENT.min(100_u64.saturating_sub(scale.target) / 2),
         _ => TOLERANCE_PERCENT,
     };
+
     let target = u128::from(scale.target.max(1));
     let capacity = target * u128::from(count);
     let needed = match scale.by {

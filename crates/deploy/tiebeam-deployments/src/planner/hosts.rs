@@ -148,12 +148,15 @@ impl Hosts {
         if !host.is_lost() && (report.incarnation, report.sent_at) < (host.report.incarnation, host.report.sent_at) {
             return;
         }
+
         let continued = self.heard.filter(|(_, last)| now.since(*last) < REPORTS_WITHIN);
         self.heard = Some((continued.map_or(now, |(first, _)| first), now));
+
         report.instances.sort_unstable_by_key(|instance| instance.assignment.id);
         let was_busy = host.is_busy();
         let before = std::mem::replace(&mut host.report, report);
         host.heard_at = now;
+
         if !host.is_up() || before.incarnation != host.report.incarnation {
             host.presence = Presence::New;
             host.up_since = now;
@@ -166,16 +169,18 @@ impl Hosts {
             host.profile_revision = self.revision;
             self.has_changed = true;
         }
+
         self.revision += u64::from(was_busy != host.is_busy());
         self.has_changed |= before.is_draining != host.report.is_draining
             || before.overload.is_some() != host.report.overload.is_some();
+
         let old = &before.instances;
         let new = &host.report.instances;
         let is_unchanged = old.len() == new.len() && old.iter().zip(new).all(|(old, new)| is_same(old, new));
         if !is_unchanged {
             for (these, those) in [(old, new), (new, old)] {
                 let differs =
-                    |one: &&InstanceReport| !find(those, one.assignment.id).is_some_and(|it| is_same(one, it));
+                    |this: &&InstanceReport| !find(those, this.assignment.id).is_some_and(|that| is_same(this, that));
                 these.iter().filter(differs).for_each(|instance| changed(&instance.assignment.deployment));
             }
         }
@@ -189,6 +194,7 @@ impl Hosts {
         let is_informed =
             self.heard.is_some_and(|(_, last)| now.since(last) < REPORTS_WITHIN) && !self.is_warming_up(now);
         self.has_changed |= std::mem::replace(&mut self.is_informed, is_informed) != is_informed;
+
         // A node that has never reported to this planner is lost sooner than others. If the split that deposed the
         // previous orchestrator has also cut off this node, it was silent during the election too.
         let others_have_reported_since =
@@ -204,6 +210,7 @@ impl Hosts {
             };
             self.has_changed |= std::mem::replace(&mut host.presence, presence) != presence;
         }
+
         self.revision += u64::from(self.has_changed);
         std::mem::take(&mut self.has_changed)
     }

@@ -70,17 +70,19 @@ impl<'a> Pass<'a> {
         if let Some(fallback) = record.fallback() {
             suitability[Which::Fallback as usize].refresh(&fallback.spec, hosts);
         }
+
         let mut avoided = vec![false; hosts.len()];
         for failure in &record.failures {
             if let Some(host) = hosts.find(failure.node) {
                 avoided[host] |= hosts[host].report.incarnation == failure.incarnation;
             }
         }
+
         let mut stopping = BTreeMap::new();
         for (_, assignment) in hosts.stopping(&record.name) {
             *stopping.entry(assignment.instance).or_default() |= assignment.is_exclusive;
         }
-        let (is_proven, in_flight, refusals, will_have_room, blocked) = Default::default();
+
         Self {
             tracked,
             hosts,
@@ -88,11 +90,11 @@ impl<'a> Pass<'a> {
             changes,
             avoided,
             stopping,
-            is_proven,
-            in_flight,
-            refusals,
-            will_have_room,
-            blocked,
+            is_proven: false,
+            in_flight: 0,
+            refusals: [None, None],
+            will_have_room: None,
+            blocked: None,
         }
     }
 
@@ -104,6 +106,7 @@ impl<'a> Pass<'a> {
         if let Some(count) = count {
             self.tracked.instances.truncate(count, self.hosts, self.now, self.changes);
         }
+
         let is_proven = self.all().any(|it| self.which(it) == Some(Which::Target) && it.health == Health::Healthy);
         self.is_proven = is_proven;
         if self.record().is_deleted {
@@ -117,6 +120,7 @@ impl<'a> Pass<'a> {
         } else {
             self.wait_for_reports(count);
         }
+
         self.schedule(count);
     }
 
@@ -154,6 +158,7 @@ impl<'a> Pass<'a> {
         let is_moving = |it: &Allocation| it.assignment.cause == Cause::Balance && self.is_in_flight(it);
         let moves = instances.newest().filter(|it| is_moving(it));
         let moving = moves.flat_map(|it| instances.of(it.assignment.instance)).map(|it| it.host).collect();
+
         let is_current = |it: &Allocation| self.which(it) == Some(Which::Target);
         let is_complete = self.hosts.is_informed()
             && self.record().rollout == Rollout::Done
@@ -162,20 +167,25 @@ impl<'a> Pass<'a> {
             && instances.all().all(is_current);
         let may_balance =
             is_complete && count.is_some() && instances.newest().all(|it| is_moving(it) || !self.delays_balance(it));
+
         let is_at_rest = is_complete
             && instances.all().all(|it| it.health == Health::Healthy)
             && self.tracked.proposed_at.is_none()
             && !matches!(self.record().scaling, Scaling::ByLoad { .. });
-        let pause = match instances.all().any(|it| it.health == Health::Waiting) {
-            true => Duration::ZERO,
-            false if is_at_rest => IDLE_PAUSE,
-            false => BUSY_PAUSE,
+        let pause = if instances.all().any(|it| it.health == Health::Waiting) {
+            Duration::ZERO
+        } else if is_at_rest {
+            IDLE_PAUSE
+        } else {
+            BUSY_PAUSE
         };
+
         let on_each_node = || {
             let placed = instances.newest().filter(|it| it.health != Health::Lost).count() as u32;
             placed.max(self.nodes_that_need_one().count() as u32).max(1)
         };
         let desired = count.unwrap_or_else(on_each_node);
+
         let tracked = &mut *self.tracked;
         tracked.moving = moving;
         tracked.may_balance = may_balance;
@@ -261,6 +271,7 @@ impl<'a> Pass<'a> {
         let hands_over = version.spec.actor.as_ref().is_some_and(|actor| handovers.contains(&actor.offer));
         let has_download = version.spec.container.is_some() || version.spec.files.is_some();
         let can_prefetch = has_download && self.hosts[host].report.profile.can_prefetch;
+
         let assignment = Assignment {
             id: self.hosts.next_id(),
             node: self.hosts[host].id,
@@ -280,6 +291,7 @@ impl<'a> Pass<'a> {
                 prefetches: can_prefetch && cause == Cause::Update && version.spec.has_state(),
             },
         };
+
         self.tracked.instances.reserve(assignment.clone(), host, self.hosts);
         self.in_flight += 1;
         // The waiting assignment is stored before its predecessor is deleted, so that a successor knows the plan.

@@ -148,6 +148,7 @@ impl<'a> Placement<'a> {
             }
         }
         tally.sort_by_key(|(_, count)| Reverse(*count));
+
         let Some(((first, count), others)) = tally.split_first() else { return NO_NODES.to_owned() };
         let mut sentence = match self.up().count() {
             1 => format!("the only node {}", self.describe(first, 1)),
@@ -155,11 +156,14 @@ impl<'a> Placement<'a> {
         };
         sentence
             .extend(others.iter().map(|(obstacle, count)| format!(", {count} {}", self.describe(obstacle, *count))));
+
         let setting = tally.iter().find_map(|(obstacle, _)| match obstacle {
             Obstacle::NotAllowed(refusal) => refusal.setting(),
             _ => None,
         });
-        sentence.extend(setting.map(|setting| format!("; see {setting}")));
+        if let Some(setting) = setting {
+            sentence = format!("{sentence}; see {setting}");
+        }
         sentence
     }
 

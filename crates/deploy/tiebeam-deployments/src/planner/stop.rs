@@ -25,10 +25,12 @@ pub(super) fn obstacle(
         let newest = tracked.instances.of(allocation.assignment.instance).last();
         allocation.host == host || newest.is_some_and(|newest| newest.host == host)
     };
+
     let serving: Vec<&Allocation> = tracked.instances.all().filter(serves).collect();
     let first = *serving.iter().find(|first| serving.iter().all(|other| depends_on(other, first.host)))?;
     let host = &hosts[first.host];
     let node = host.name();
+
     let needs_action = |action: &str| format!("{}{action}", StopCheck::NEEDS_ACTION);
     let outlook = match outlook(tracked, hosts, first, is_reached) {
         Outlook::HandsOver => return None,
@@ -66,12 +68,14 @@ fn outlook(tracked: &Tracked, hosts: &Hosts, serving: &Allocation, is_reached: &
         matches!(allocation.health, Health::Waiting | Health::Unknown | Health::Pending)
             && allocation.crash_loop(&hosts[allocation.host]).is_none()
     };
+
     if instances.all().any(|other| other.host != serving.host && is_starting(other)) {
         return Outlook::Spreads;
     }
     if tracked.has_data(serving) {
         return Outlook::StaysWithData;
     }
+
     let placement = Placement::new(&record.target.spec, suitability, instances, hosts);
     let reached = || placement.candidates().filter(|(_, host)| is_reached(host.id));
     let others = || reached().filter(|(index, _)| *index != serving.host && instances.on(*index) == 0);
@@ -81,10 +85,12 @@ fn outlook(tracked: &Tracked, hosts: &Hosts, serving: &Allocation, is_reached: &
     if others().all(|(_, host)| tracked.has_failed_on(host)) {
         return Outlook::HasFailedOn(other.name());
     }
+
     // An exclusive instance pauses for each move, so a drain would be no better.
     if serving.assignment.is_exclusive {
         return Outlook::HandsOver;
     }
+
     let will_move = instances.end() > 1
         && instances.on(serving.host) == instances.end()
         && tracked.is_movable()
@@ -93,6 +99,7 @@ fn outlook(tracked: &Tracked, hosts: &Hosts, serving: &Allocation, is_reached: &
     if will_move {
         return Outlook::Spreads;
     }
+
     let starts_slowly = serving.reported(&hosts[serving.host]).is_some_and(|reported| reported.starts_slowly);
     if starts_slowly { Outlook::StartsSlowly } else { Outlook::HandsOver }
 }

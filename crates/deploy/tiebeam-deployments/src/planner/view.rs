@@ -23,6 +23,7 @@ pub(super) fn deployment(tracked: &Tracked, hosts: &Hosts) -> DeploymentView {
     let record = &tracked.record;
     let healthy = tracked.instances.all().filter(|allocation| allocation.health == Health::Healthy);
     let up_to_date = healthy.clone().filter(|allocation| allocation.assignment.version == record.target.number);
+
     let mut view = DeploymentView::default();
     view.name.clone_from(&record.name);
     view.runs = record.target.spec.workload().map(|workload| workload.to_string()).unwrap_or_default();
@@ -31,6 +32,7 @@ pub(super) fn deployment(tracked: &Tracked, hosts: &Hosts) -> DeploymentView {
     view.healthy = count_numbers(healthy);
     view.up_to_date = count_numbers(up_to_date);
     view.scaling = describe_scaling(&record.scaling);
+
     view.rolled_back = record.failed_update.as_ref().map(|failed| {
         let mut view = RollbackView::default();
         view.version = failed.version;
@@ -41,7 +43,10 @@ pub(super) fn deployment(tracked: &Tracked, hosts: &Hosts) -> DeploymentView {
     view.awaited_nodes = awaited_nodes(tracked, hosts);
     view.preparing =
         tracked.instances.all().any(|it| it.health != Health::Failing && it.preparing(&hosts[it.host]).is_some());
-    (view.state, view.waiting_for) = state(tracked, hosts, &view);
+
+    let (state, waiting_for) = state(tracked, hosts, &view);
+    view.state = state;
+    view.waiting_for = waiting_for;
     view
 }
 
@@ -49,12 +54,14 @@ pub(super) fn details(tracked: &Tracked, hosts: &Hosts) -> DeploymentDetails {
     let assigned = tracked.instances.all().map(|allocation| assigned(tracked, allocation, &hosts[allocation.host]));
     let stopping =
         hosts.stopping(&tracked.record.name).map(|(host, assignment)| instance(assignment, host, "stopping"));
+
     let mut details = DeploymentDetails::default();
     details.deployment = deployment(tracked, hosts);
     details.instances = assigned.chain(stopping).collect();
     details.instances.sort_by_key(|instance| instance.state == "healthy");
     details.instances.truncate(INSTANCES_SHOWN_MAX);
     details.instances.sort_by_key(|instance| (instance.instance, instance.version));
+
     for (reason, instances) in &tracked.unplaced {
         let mut view = UnplacedView::default();
         view.instances = *instances;
@@ -81,10 +88,12 @@ pub(super) fn hosts<'a>(deployments: impl Iterator<Item = &'a Instances>, hosts:
         host.stopping.iter().filter(|_| !host.is_lost()).for_each(|stopping| count(&mut view, &stopping.assignment));
         view
     };
+
     let mut views: Vec<HostView> = hosts.iter().map(describe).collect();
     for allocation in deployments.flat_map(Instances::all) {
         count(&mut views[allocation.host], &allocation.assignment);
     }
+
     let is_shown = |(view, host): &(HostView, &Host)| host.presence != Presence::Gone || !view.instances.is_empty();
     let mut views: Vec<HostView> = views.into_iter().zip(hosts.iter()).filter(is_shown).map(|(view, _)| view).collect();
     views.sort_by_key(|view| view.node);
@@ -117,6 +126,7 @@ fn state(tracked: &Tracked, hosts: &Hosts, view: &DeploymentView) -> (Deployment
     if record.is_deleted {
         return (DeploymentState::Deleting, format!("{} to stop", instances(stopping + allocations.count())));
     }
+
     if let Some(failing) = allocations.clone().find(|allocation| allocation.health == Health::Failing) {
         return (DeploymentState::Degraded, failing.describe_failure(&hosts[failing.host]));
     }
@@ -126,6 +136,7 @@ fn state(tracked: &Tracked, hosts: &Hosts, view: &DeploymentView) -> (Deployment
     if let Some((reason, count)) = tracked.unplaced.iter().next() {
         return (DeploymentState::Degraded, format!("a node for {}: {reason}", instances(*count as usize)));
     }
+
     let is_troubled = |allocation: &&Allocation| allocation.health == Health::Pending && !allocation.reason.is_empty();
     if let Some(troubled) = allocations.clone().find(is_troubled) {
         let number = troubled.assignment.instance;
@@ -142,12 +153,14 @@ fn state(tracked: &Tracked, hosts: &Hosts, view: &DeploymentView) -> (Deployment
             );
         }
     }
+
     if let Scaling::ByLoad { scale, .. } = &record.scaling
         && let Some(topic) = scale.topic.as_ref().filter(|_| tracked.autoscaler.lacks_lag())
     {
         let reason = format!("the lag of topic {topic}, which is deleted or has a partition that doesn't answer");
         return (DeploymentState::Degraded, reason);
     }
+
     if let Some(preparation) = preparation(tracked, hosts) {
         return (DeploymentState::Updating, preparation);
     }
@@ -179,6 +192,7 @@ fn assigned(tracked: &Tracked, allocation: &Allocation, host: &Host) -> Deployed
         Some(InstanceState::Stopping) => "stopping",
         Some(InstanceState::NotUpgraded(_)) => "not upgraded",
     };
+
     let mut view = instance(assignment, host, state);
     view.has_data = tracked.has_data(allocation);
     view.reason = match assignment.cause {
@@ -188,6 +202,7 @@ fn assigned(tracked: &Tracked, allocation: &Allocation, host: &Host) -> Deployed
         Cause::UpdateWithoutRoom => "it waits for its predecessor to stop, since no node has room for both".to_owned(),
         _ => "it waits for its turn, or for another instance to stop".to_owned(),
     };
+
     if let Some(reason) = allocation.crash_loop(host).filter(|_| view.reason.is_empty()) {
         view.reason = format!("it keeps crashing: {reason}");
     }

@@ -30,6 +30,7 @@ impl Run<'_> {
         if addresses.is_empty() {
             return Ok(None);
         }
+
         let period = self.now_ms / (i64::from(CERTIFICATE_HOURS) * 1_800_000);
         let inputs = json::hash(&(&addresses, credentials.revision(), &credentials.cookie, period));
         let connect = || {

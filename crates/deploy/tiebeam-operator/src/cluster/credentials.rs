@@ -61,6 +61,7 @@ impl Signer {
         let unusable = format!("Secret {} can't be used as the authority", secret.name_any());
         let signer = Self::read(secret, "tls");
         let signer = signer.ok_or_else(|| Error::Invalid(format!("{unusable}: it lacks tls.crt or tls.key")))?;
+
         let issued = signer
             .issue(identity(cluster, 0, "operator", Role::Admin), 1)
             .map_err(|error| invalid(&unusable, &error))?;
@@ -71,6 +72,7 @@ impl Signer {
         );
         let checked = credentials.map_err(|error| invalid(&unusable, &error))?.check_authority();
         checked.map_err(|_| Error::Invalid(format!("{unusable}: tls.key isn't the key of tls.crt")))?;
+
         let now_ms = tiebeam_world::wall_clock_ms();
         if Validity::of_pem(signer.certificate.as_bytes()).is_some_and(|validity| validity.contains(now_ms)) {
             Ok(signer)
@@ -142,6 +144,7 @@ impl Credentials {
         if given.is_none() && self.is_settled(None) && is_half_over(&self.own.certificate) {
             self.own = Signer::generate(cluster)?;
         }
+
         let wanted = given.unwrap_or(&self.own).clone();
         Ok(if self.is_settled(given) {
             None

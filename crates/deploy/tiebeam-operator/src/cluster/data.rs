@@ -23,6 +23,7 @@ impl Run<'_> {
         let Some(request) = restore_request(id, restore.drill, version) else {
             return Ok(Some(Pending::new("Waiting", "restore.drill needs cluster version 4")));
         };
+
         let restoring = Pending::new("Restoring", format!("restoring backup {id}"));
         let jobs = admin.send(ListBackupJobs::new()).await?;
         match jobs.iter().find(|job| job.kind == BackupJobKind::Restore && job.backup == *id) {
@@ -66,9 +67,11 @@ impl Run<'_> {
         // The release before cluster versions has version 2.
         let (version, newest) = view.as_ref().map_or((2, 2), |view| (view.version, view.newest));
         self.note_version(version);
+
         let Some(wanted) = wanted.filter(|wanted| *wanted != version && self.pending(None).is_none()) else {
             return Ok(version);
         };
+
         let invalid = |why: String| Err(Error::Invalid(format!("upgrade.clusterVersion is {wanted}, but {why}")));
         let outcome = match view.and_then(|view| view.obstacles.into_iter().next()) {
             _ if wanted < version => invalid(format!("the cluster has version {version}, which can't be lowered")),

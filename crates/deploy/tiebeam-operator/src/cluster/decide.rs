@@ -31,6 +31,7 @@ impl Run<'_> {
             }
             None => Ok(None),
         };
+
         let (mut credentials, given) = match (live.as_ref().and_then(Credentials::read), given) {
             (Some(credentials), Ok(given)) => (credentials, given),
             (Some(credentials), Err(error)) => {
@@ -44,9 +45,11 @@ impl Run<'_> {
                 (Credentials::generate(&self.name, given.clone(), of_node)?, given)
             }
         };
+
         let revision = credentials.revision();
         let is_spread = self.observed.pods.values().all(|pod| pod.annotations().get(TRUST) == Some(&revision));
         let step = if is_spread { credentials.advance(&self.name, given.as_ref())? } else { None };
+
         let manifest = json!({ "metadata": self.durable_metadata(&name), "data": credentials.data() });
         self.context.apply::<Secret>(live.as_ref(), manifest).await?;
         if let Some(step) = step {
@@ -80,13 +83,16 @@ impl Run<'_> {
         }
         let nodes = rollout::progress(&self.state, &pods, &self.pod_states, rules, self.now_ms);
         self.note_rollbacks(&nodes);
-        waits.into_iter().for_each(|(pool, pending)| self.note(pool.as_deref(), Ok(Some(pending))));
+        for (pool, pending) in waits {
+            self.note(pool.as_deref(), Ok(Some(pending)));
+        }
         Ok((pods, nodes))
     }
 
     fn choose_templates(&mut self, problem: Option<&String>, trust: String) -> Result<Pods> {
         let cluster = self.state.rollout.choose(ClusterTemplate::of(self.cluster), problem);
         let cluster = cluster.ok_or_else(|| Error::Invalid(problem.cloned().unwrap_or_default()))?;
+
         self.state.pool_rollouts.retain(|name, _| self.pools.contains_key(name));
         let mut pools = BTreeMap::new();
         for (name, pool) in &self.pools {
@@ -95,6 +101,7 @@ impl Run<'_> {
             let problem = wanted.problem();
             pools.extend(rollout.choose(wanted, problem.as_ref()).map(|template| (name.clone(), template)));
         }
+
         Ok(Pods {
             namespace: self.namespace.clone(),
             name: self.name.clone(),
@@ -134,6 +141,7 @@ impl Run<'_> {
         relocate_founders(&mut self.state, &cores, |node| {
             self.pod_states.get(&node.id).is_some_and(|pod| pod.is_unscheduled)
         });
+
         let mut groups = BTreeMap::from([(None, cores)]);
         // The edges of a deleted pool leave.
         let orphans =
@@ -147,6 +155,7 @@ impl Run<'_> {
                 locations(pool.spec.replicas, &pool.spec.zones, pool.spec.storage.as_ref()),
             );
         }
+
         let is_ready = |node: &Node| self.pod_states.get(&node.id).is_some_and(|pod| pod.is_ready());
         let resized = |(pool, wanted): (Option<String>, _)| {
             let pending = resize(&mut self.state, pool.as_deref(), wanted, &spec.replace_nodes, is_ready)?;

@@ -22,6 +22,7 @@ impl Run<'_> {
         let name = node.name();
         let admin = || admin.ok_or_else(|| Error::Waiting(format!("{name} waits until a core is ready")));
         let scaling = |message: String| Ok(Some(Pending::new("Scaling", message)));
+
         let pod = self.observed.pods.get(&node.pod_name(&self.name));
         let is_serving = |pod: &&Pod| pod.labels().get(SERVING_LABEL).is_some_and(|value| value == "true");
         if let Some(pod) = pod.filter(is_serving).filter(|_| node.is_core() && node.phase >= Phase::Leaving) {
@@ -29,6 +30,7 @@ impl Run<'_> {
             self.context.patch_metadata(pod, "labels", json!({ SERVING_LABEL: "false" })).await?;
             return scaling(format!("{name} is leaving"));
         }
+
         let next = match node.phase {
             Phase::Member => return Ok(None),
             // The status names the pod that isn't ready.
@@ -73,6 +75,7 @@ impl Run<'_> {
                 return scaling(format!("{name} was removed"));
             }
         };
+
         let stored = self.state.node_mut(node.id);
         stored.phase = next;
         stored.waits_since_ms = (next == Phase::Draining).then_some(self.now_ms);

@@ -50,6 +50,7 @@ impl Run<'_> {
         let http = json!({ "type": kind, "selector": cores, "ports": [{ "name": "http", "port": HTTP_PORT, "targetPort": "http" }] });
         let kafka =
             json!({ "selector": cores, "ports": [{ "name": "kafka", "port": KAFKA_PORT, "targetPort": "kafka" }] });
+
         let services = [
             (format!("{name}-nodes"), Some(nodes)),
             (name.clone(), (!self.is_restoring()).then_some(http)),
@@ -81,12 +82,14 @@ impl Run<'_> {
             format!("{}-cores", self.name),
             json!({ "selector": selector, "minAvailable": ids.len().saturating_sub(1) }),
         )];
+
         for name in self.pools.keys() {
             let members = self.state.group(Some(name)).filter(|edge| edge.phase == Phase::Member).count();
             let selector = json!({ "matchLabels": group_labels(&self.name, Some(name)) });
             let spec = json!({ "selector": selector, "minAvailable": members * 3 / 4, "unhealthyPodEvictionPolicy": "AlwaysAllow" });
             budgets.push((format!("{}-pool-{name}", self.name), spec));
         }
+
         for (name, spec) in &budgets {
             let manifest = json!({ "metadata": self.metadata(name), "spec": spec });
             self.context.apply(self.observed.budgets.get(name), manifest).await?;
@@ -130,6 +133,7 @@ impl Run<'_> {
             "selector": { "matchLabels": { CLUSTER_LABEL: self.name, NODE_LABEL: node.id.to_string() } },
             "template": template,
         });
+
         let live = self.observed.sets.get(&name);
         let written = self.context.apply(live, json!({ "metadata": metadata, "spec": spec })).await?;
         let is_observed = |set: &StatefulSet| {

@@ -95,6 +95,7 @@ impl Observed {
             let trouble = format!("doesn't exist yet; if that lasts, see the events of StatefulSet {name}");
             return PodState { revision, trouble, ..PodState::default() };
         };
+
         let status = pod.status.clone().unwrap_or_default();
         let condition = |kind: &str| status.conditions.iter().flatten().find(|condition| condition.type_ == kind);
         let container = status.container_statuses.iter().flatten().find(|container| container.name == CONTAINER);
@@ -104,6 +105,7 @@ impl Observed {
             claim.metadata.deletion_timestamp.is_some()
                 || claim.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Lost"))
         };
+
         let unscheduled = condition("PodScheduled").filter(|scheduled| scheduled.status == "False");
         let failure = container.and_then(failure);
         let trouble = match (&failure, unscheduled) {
@@ -114,6 +116,7 @@ impl Observed {
             }
             _ => "isn't ready".to_owned(),
         };
+
         PodState {
             revision: pod.annotations().get(REVISION).cloned(),
             is_terminating,
@@ -129,8 +132,8 @@ impl Observed {
                 .spec
                 .iter()
                 .flat_map(|spec| &spec.containers)
-                .find(|of| of.name == CONTAINER)
-                .and_then(|of| of.image.clone()),
+                .find(|container| container.name == CONTAINER)
+                .and_then(|container| container.image.clone()),
             address: status.pod_ip.as_ref().and_then(|address| address.parse().ok()),
         }
     }

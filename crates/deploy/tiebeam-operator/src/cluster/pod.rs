@@ -50,6 +50,7 @@ impl Pods {
         if node.phase == Phase::Stopping || (!node.is_core() && node.phase >= Phase::Leaving) {
             return None;
         }
+
         let ClusterTemplate { image, pull_policy, cores, .. } = &self.cluster;
         let (image, pull_policy, options) = match &node.pool {
             None => (image, *pull_policy, cores),
@@ -58,8 +59,11 @@ impl Pods {
                 (pool.image.as_ref().unwrap_or(image), pool.pull_policy.or(*pull_policy), &pool.edges)
             }
         };
+
         let mut container = self.container(node, options);
-        (container["image"], container["imagePullPolicy"]) = (json!(image), json!(pull_policy));
+        container["image"] = json!(image);
+        container["imagePullPolicy"] = json!(pull_policy);
+
         let user = (!self.platform.assigns_users).then_some(USER);
         let mut template = json!({
             "metadata": {
@@ -95,14 +99,17 @@ impl Pods {
                 },
             },
         });
+
         template["metadata"]["labels"][SERVING_LABEL] = json!("true");
         for (name, _) in self.listener_secrets(node) {
             let mount = json!({ "name": name, "mountPath": format!("/etc/tiebeam/{name}"), "readOnly": true });
             json::merge(&mut template["spec"]["containers"][0]["volumeMounts"], &json!([mount]));
         }
+
         json::merge(&mut template, &json!(options.pod_template));
         // Kubernetes copies the name to this older field, and would copy it back after a rollback.
         template["spec"]["serviceAccount"] = template["spec"]["serviceAccountName"].clone();
+
         let mut template = json::without_nulls(template);
         template["metadata"]["annotations"][REVISION] = json!(json::hash(&template));
         Some(template)
@@ -113,11 +120,13 @@ impl Pods {
             let get = json!({ "path": path, "port": "http" });
             json!({ "httpGet": get, "periodSeconds": period, "timeoutSeconds": 5, "failureThreshold": failures })
         };
+
         let mut ports = vec![
             json!({ "name": "http", "containerPort": HTTP_PORT }),
             json!({ "name": "quic", "containerPort": QUIC_PORT, "protocol": "UDP" }),
         ];
         ports.extend(self.has_kafka(node).then(|| json!({ "name": "kafka", "containerPort": KAFKA_PORT })));
+
         let cookie = json!({ "secretKeyRef": { "name": node.object_name(&self.name), "key": "cookie" } });
         let requests = || json!({ "requests": { "cpu": "250m", "memory": "256Mi" } });
         json!({
@@ -179,6 +188,7 @@ impl Pods {
         let service = format!("{name}-nodes.{namespace}.svc");
         let address = |id: u64| (id.to_string(), format!("{name}-core-{id}-0.{service}:{QUIC_PORT}"));
         let cores: BTreeMap<String, String> = founders(state, node).into_iter().map(address).collect();
+
         let mut managed = json!({
             "node": {
                 "id": node.id,
@@ -199,6 +209,7 @@ impl Pods {
             // The seed finds the cluster when its founders were replaced.
             "cluster": { "name": name, "cores": cores, "seeds": [format!("{service}:{QUIC_PORT}")] },
         });
+
         if self.has_kafka(node) {
             let advertise = format!("{}.{service}:{KAFKA_PORT}", node.pod_name(name));
             managed["kafka"] = json!({ "listen": self.platform.any_address(KAFKA_PORT), "advertise": advertise });
@@ -208,6 +219,7 @@ impl Pods {
             managed[section]["key"] = json!(format!("/etc/tiebeam/{section}/tls.key"));
             managed[section]["enabled"] = json!((section == "https").then_some(true));
         }
+
         let mut all = json!(self.cluster.settings);
         json::merge(&mut all, &json!(options.settings));
         json::merge(&mut all, &json::without_nulls(managed));

@@ -39,6 +39,7 @@ impl Run<'_> {
                 Err(error) => (due, Err(error)),
             },
         };
+
         let pending = outcome.unwrap_or_else(|error| error.pending());
         if due.node.pool.is_some() && self.state.rollout.stable.as_ref() != Some(&pods.cluster) {
             self.note(None, Ok(Some(pending.clone())));
@@ -53,6 +54,7 @@ impl Run<'_> {
         if is_idle_edge || node.phase == Phase::Joining || (is_only_core && !pod.has_lost_volume) {
             return Ok(None);
         }
+
         let Some(admin) = admin else {
             // No core is ready, so a restart takes nothing away. But this volume may have the last copy of some data.
             return if pod.has_lost_volume {
@@ -61,6 +63,7 @@ impl Run<'_> {
                 Ok(None)
             };
         };
+
         let check = admin::can_stop(admin, node.id).await?;
         let offline_max = if self.cluster.spec.upgrade.allow_offline_partitions && !pod.has_lost_volume {
             // Only a group whose one replica is on this node may go offline.
@@ -74,6 +77,7 @@ impl Run<'_> {
         if let Some(pending) = delay(&node.name(), &check, offline_max) {
             return Ok(Some(pending));
         }
+
         // Otherwise one service with a single instance would hold up each upgrade for ever.
         if let Some(obstacle) = check.obstacles.first() {
             self.report("ServicePauses", format!("restarting {}, although {obstacle}", node.name())).await;
@@ -89,11 +93,13 @@ impl Run<'_> {
             self.state.node_mut(node.id).waits_since_ms = None;
             self.save().await?;
         }
+
         let is_observed = self.apply_set(pods, node).await?;
         let Some(pod) = self.observed.pods.get(&name).filter(|_| is_observed) else { return Ok(restarting) };
         if state.has_lost_volume {
             self.context.delete(self.observed.claims.get(&node.object_name(&self.name))).await?;
         }
+
         if state.is_ready() {
             // Unlike a deletion, an eviction can't coincide with that of another core by somebody else.
             self.context.metrics.count_write("Pod");
@@ -107,6 +113,7 @@ impl Run<'_> {
         } else {
             self.context.delete(Some(pod)).await?;
         }
+
         let why = if state.has_lost_volume { "its volume is lost" } else { "its pod is outdated" };
         self.report("Restarting", format!("restarting {}, because {why}", node.name())).await;
         Ok(restarting)

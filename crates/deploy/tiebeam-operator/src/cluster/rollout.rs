@@ -45,6 +45,7 @@ pub(super) fn progress(
     let stable_cluster = state.rollout.stable.clone().map(|cluster| Pods { cluster, ..pods.clone() });
     let stable = state.pool_rollouts.iter().filter_map(|(pool, rollout)| Some((pool.clone(), rollout.stable.clone()?)));
     let stable_pools = Pods { pools: stable.collect(), ..pods.clone() };
+
     let of_node = |node: &Node| {
         let revision = pods.revision(state, node)?;
         let pod = states.get(&node.id).cloned().unwrap_or_default();
@@ -104,10 +105,12 @@ pub(super) fn judge(state: &mut State, pods: &Pods, nodes: &[Progress], rules: &
 pub(super) fn next(nodes: &[Progress], leader: Option<u64>) -> Next<'_> {
     let mut due: Vec<&Progress> = nodes.iter().filter(|node| node.is_outdated || node.pod.has_lost_volume).collect();
     due.sort_by_key(|due| (due.pod.is_ready(), due.node.is_core(), Some(due.node.id) == leader, due.node.id));
+
     let is_idle = |pod: &PodState| !pod.is_running && !pod.is_terminating && !pod.has_lost_volume;
     if let Some(idle) = due.iter().find(|due| is_idle(&due.pod)) {
         return Next::Replace(idle);
     }
+
     let obstacle = |due: &Progress| {
         nodes.iter().find(|other| {
             let is_related = other.node.is_core() || other.node.pool == due.node.pool || other.has_cluster_change;
@@ -119,6 +122,7 @@ pub(super) fn next(nodes: &[Progress], leader: Option<u64>) -> Next<'_> {
                 && (other.pod.is_terminating || (due.pod.is_ready() && is_needed && other.node.id != due.node.id))
         })
     };
+
     match (due.iter().find(|due| obstacle(due).is_none()), due.first()) {
         (Some(free), _) => Next::Restart(free),
         (None, Some(first)) => obstacle(first).map_or(Next::Nothing, |other| Next::Wait(first, other)),

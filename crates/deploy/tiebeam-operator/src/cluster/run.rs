@@ -115,22 +115,25 @@ fn stored_state(observed: &Observed, cluster: &str, uid: &str) -> Result<State> 
     let name = format!("{cluster}-state");
     let unusable =
         |why: &str| Error::Invalid(format!("ConfigMap {name} {why}; the operator changes nothing without it"));
+
     let has_data = !observed.claims.is_empty() || !observed.sets.is_empty();
     let Some(map) = observed.config_maps.get(&name) else {
         let is_going = |claim: &PersistentVolumeClaim| claim.metadata.deletion_timestamp.is_some();
-        return match has_data {
-            false => Ok(State::default()),
-            true if observed.sets.is_empty() && observed.claims.values().all(is_going) => {
-                Err(Error::Waiting("the volumes of the deleted cluster with this name still exist".to_owned()))
-            }
-            true => Err(unusable("is missing, although the cluster has volumes")),
+        return if !has_data {
+            Ok(State::default())
+        } else if observed.sets.is_empty() && observed.claims.values().all(is_going) {
+            Err(Error::Waiting("the volumes of the deleted cluster with this name still exist".to_owned()))
+        } else {
+            Err(unusable("is missing, although the cluster has volumes"))
         };
     };
+
     let text = map.data.as_ref().and_then(|data| data.get(STATE_KEY)).ok_or_else(|| unusable("is empty"))?;
     let value: Value = serde_json::from_str(text).map_err(|error| unusable(&format!("is damaged: {error}")))?;
     if value["format"].as_u64() > Some(FORMAT.into()) {
         return Err(unusable("was written by a newer operator"));
     }
+
     let state: State = serde_json::from_value(value).map_err(|error| unusable(&format!("is damaged: {error}")))?;
     // If a cluster and its volumes were deleted, the next one with its name is new.
     Ok(if state.owner == uid || has_data { state } else { State::default() })

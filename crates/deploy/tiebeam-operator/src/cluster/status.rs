@@ -14,18 +14,17 @@ impl Run<'_> {
     pub(super) fn note_unfinished(&mut self, pods: &Pods, nodes: &[Progress]) {
         for Progress { node, pod, is_outdated, .. } in nodes.iter().filter(|node| node.node.phase <= Phase::Member) {
             let name = node.pod_name(&self.name);
-            let pending = match pod.is_ready() {
-                true => is_outdated.then(|| Pending::new("Restarting", format!("pod {name} waits for its restart"))),
-                false if pod.trouble.is_empty() => {
-                    Some(Pending::new("Starting", format!("pod {name} doesn't exist yet")))
-                }
-                false => Some(Pending::new(
-                    if pod.is_failing { "Failed" } else { "Starting" },
-                    format!("pod {name} {}", pod.trouble),
-                )),
+            let pending = if pod.is_ready() {
+                is_outdated.then(|| Pending::new("Restarting", format!("pod {name} waits for its restart")))
+            } else if pod.trouble.is_empty() {
+                Some(Pending::new("Starting", format!("pod {name} doesn't exist yet")))
+            } else {
+                let reason = if pod.is_failing { "Failed" } else { "Starting" };
+                Some(Pending::new(reason, format!("pod {name} {}", pod.trouble)))
             };
             self.note(node.pool.as_deref(), Ok(pending));
         }
+
         let proving = || Ok(Some(Pending::new("Restarting", "nodes must be ready for a while with the new spec")));
         if self.state.rollout.stable.as_ref() != Some(&pods.cluster) {
             self.note(None, proving());

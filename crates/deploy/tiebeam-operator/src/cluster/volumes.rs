@@ -30,6 +30,7 @@ impl Run<'_> {
         let Some(storage) = storage.filter(|_| node.location.has_volume && node.phase <= Phase::Member) else {
             return Ok(None);
         };
+
         // A volume that is to be replaced stays as it is.
         let is_replaced =
             storage.class_name != node.location.storage_class || self.cluster.spec.replace_nodes.contains(&node.id);
@@ -50,11 +51,14 @@ impl Run<'_> {
             }
             _ => {}
         }
+
         let mut metadata = self.durable_metadata(&name);
-        (metadata["labels"], metadata["annotations"]) = (node_labels(&self.name, node), json!({ LOCATION: location }));
+        metadata["labels"] = node_labels(&self.name, node);
+        metadata["annotations"] = json!({ LOCATION: location });
         let resources = json!({ "requests": { "storage": storage.size } });
         let class = &node.location.storage_class;
         let spec = json!({ "accessModes": ["ReadWriteOnce"], "storageClassName": class, "resources": resources });
+
         match self.context.apply(live, json!({ "metadata": metadata, "spec": spec })).await {
             Err(error) if live.is_some() && error.is_refusal() => {
                 let hint = "hint: take the size back, or add the nodes to replaceNodes";
@@ -65,6 +69,7 @@ impl Run<'_> {
             }
             applied => drop(applied?),
         }
+
         if is_lost {
             self.report("VolumeReplaced", format!("{} has lost its volume, and gets an empty one", node.name())).await;
         }

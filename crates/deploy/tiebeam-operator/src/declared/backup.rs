@@ -30,6 +30,7 @@ impl Declared for TiebeamBackup {
                 None => Some(Pending::new("Expired", format!("backup {id} is no longer in the repository"))),
             });
         }
+
         let jobs = admin.send(ListBackupJobs::new()).await?;
         if let Some(id) = details.attempt.clone() {
             let job = jobs.iter().find(|job| job.kind == BackupJobKind::Backup && job.backup == id);
@@ -44,6 +45,7 @@ impl Declared for TiebeamBackup {
                 return Ok(Some(Pending::new("Failed", format!("backup {id} {}: {}", job.status, job.error))));
             }
         }
+
         if let Some(job) = jobs.iter().find(|job| job.status == BackupJobStatus::Running) {
             return Ok(Some(Pending::new("Waiting", format!("waiting for {} {}", job.kind, job.backup))));
         }
@@ -53,6 +55,7 @@ impl Declared for TiebeamBackup {
             }
             job => job?,
         };
+
         context.report(self, "Started", format!("started backup {}", job.backup)).await;
         let running = Pending::new("Running", format!("backup {} is being written", job.backup));
         details.attempt = Some(job.backup);

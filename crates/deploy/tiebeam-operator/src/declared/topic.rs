@@ -34,15 +34,18 @@ impl Declared for TiebeamTopic {
             context.report(self, "Created", format!("created topic {name}")).await;
             return Ok(None);
         };
+
         let Some(settings) = optional(admin.send(GetTopicSettings::new(name)).await)? else {
             return Err(Error::Invalid("the cluster's image is too old to correct topics".to_owned()));
         };
         let Some((update, changes)) = difference(&self.spec, &topic, &settings) else { return Ok(None) };
+
         let topic = admin.send(UpdateTopic::new(name, update)).await?;
         let settings = admin.send(GetTopicSettings::new(name)).await?;
         if let Some((_, left)) = difference(&self.spec, &topic, &settings) {
             return Err(Error::Invalid(format!("the cluster has accepted the spec, but has another value of {left}")));
         }
+
         context.report(self, "Corrected", format!("changed {changes} of topic {name}")).await;
         Ok(None)
     }

@@ -60,11 +60,13 @@ impl TiebeamUser {
         let Target { context, admin, name } = target;
         let wanted: Vec<Acl> = self.spec.acls.iter().flat_map(|rule| acls(name, rule)).collect();
         let stored = admin.send(ListAcls::new().user(name)).await?;
+
         let missing = wanted.iter().filter(|acl| !stored.contains(acl)).map(|acl| (acl, true));
         let undeclared = stored.iter().filter(|acl| !wanted.contains(acl)).map(|acl| (acl, false));
         let mut changes: Vec<(&Acl, bool)> = missing.chain(undeclared).collect();
         // Rights are taken away first, so that a change that fails never leaves the user more than either spec gives.
         changes.sort_by_key(|(acl, is_missing)| ((acl.effect == Effect::Allow) == *is_missing, !is_missing));
+
         for (acl, is_missing) in changes {
             if is_missing {
                 let add = AddAcl::new(name, acl.action, acl.resource, &acl.name);
@@ -115,11 +117,13 @@ impl TiebeamUser {
         let namespace = self.namespace();
         let secret_name = self.secret_name();
         let old_token = live.as_ref().and_then(|secret| secret::text(secret, "token"));
+
         // Only the stored hashes show whether somebody has replaced a credential.
         let stored = admin.send(GetKey::new(user_key(name))).await?.bytes().unwrap_or_default();
         let user: User = serde_json::from_slice(&stored).map_err(|_| {
             Error::Invalid(format!("user {name} is stored in an unknown format; hint: upgrade the operator"))
         })?;
+
         let manifest = |token: Option<&str>| {
             let values =
                 [("username", &**name), ("password", &password)].into_iter().chain(token.map(|token| ("token", token)));
@@ -129,16 +133,19 @@ impl TiebeamUser {
                 json!({ "name": secret_name, "namespace": namespace, "labels": labels, "ownerReferences": owners });
             json!({ "metadata": metadata, "data": secret::data(values) })
         };
+
         let mut token = old_token.filter(|token| user.has_only_token(token));
         if token.is_none() && live.is_some() {
             live = context.apply(live.as_ref(), manifest(None)).await?.or(live);
         }
+
         let wanted = password.clone();
         let has_password = tiebeam_world::blocking(move || user.has_only_password(&wanted)).await.unwrap_or(false);
         if !has_password {
             admin.send(SetUser::new(name, NewPassword { password: Some(password.clone()) })).await?;
             context.report(self, "Corrected", format!("set the password of user {name}")).await;
         }
+
         if token.is_none() {
             token = Some(admin.send(IssueToken::new(name)).await?.token);
             context.report(self, "Corrected", format!("gave user {name} a new token")).await;
@@ -165,6 +172,9 @@ fn acls<'a>(user: &'a str, rule: &'a AclRule) -> impl Iterator<Item = Acl> + 'a 
 
 async fn remove_acl(target: &Target<'_>, acl: &Acl) -> Result<()> {
     let remove = RemoveAcl::new(&acl.user, acl.action, acl.resource, &acl.name).pattern(acl.pattern).effect(acl.effect);
-    let remove = acl.host.into_iter().fold(remove, RemoveAcl::host);
+    let remove = match acl.host {
+        Some(host) => remove.host(host),
+        None => remove,
+    };
     optional(target.admin.send(remove).await).map(drop)
 }

@@ -8,8 +8,15 @@ use crate::assignment::Cause;
 use crate::planner::allocation::{Allocation, Health};
 use crate::planner::host::Presence;
 
-/// The instances of the deployment on a node, all instances on it, and its index.
-type Share = (u32, u32, usize);
+/// How full a node is. The order of the fields is that of the comparison.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Share {
+    /// The instances of this deployment on it.
+    own: u32,
+    /// The instances of all deployments that stay on it.
+    all: u32,
+    host: usize,
+}
 
 impl Pass<'_> {
     /// Begins moves between the nodes that aren't `moving`, so that each node takes part in one at a time.
@@ -18,18 +25,25 @@ impl Pass<'_> {
         let newest = self.tracked.instances.newest();
         let mut in_flight = newest.filter(|allocation| self.delays_balance(allocation)).count();
         let mut excluded = moving.to_vec();
+
         while in_flight < batch
             && self.tracked.is_movable()
             && let Some((from, to)) = self.best_move(&excluded)
         {
             excluded[from] = true;
-            let is_movable = |number: &u32| matches!(self.tracked.instances.of(*number), [it] if it.host == from && it.health == Health::Healthy);
+            let is_healthy_there = |only: &Allocation| only.host == from && only.health == Health::Healthy;
+            let is_movable =
+                |number: &u32| matches!(self.tracked.instances.of(*number), [only] if is_healthy_there(only));
             let Some(number) = (0..self.tracked.instances.end()).rev().find(is_movable) else { continue };
+
             self.assign(number, Which::Target, to, Cause::Balance);
-            (moving[from], moving[to], excluded[to]) = (true, true, true);
+            moving[from] = true;
+            moving[to] = true;
+            excluded[to] = true;
             self.tracked.due = self.now;
-            in_flight = in_flight + 1;
+            in_flight += 1;
         }
+
         self.tracked.balanced_at = (!moving.contains(&true)).then_some(self.hosts.revision());
     }
 
@@ -48,8 +62,10 @@ impl Pass<'_> {
     /// Returns the nodes between which a move helps most.
     fn best_move(&self, excluded: &[bool]) -> Option<(usize, usize)> {
         let placement = self.placement(Which::Target);
-        let share = |index: usize| (self.tracked.instances.on(index), self.hosts[index].booked.staying, index);
+        let share =
+            |host: usize| Share { own: self.tracked.instances.on(host), all: self.hosts[host].booked.staying, host };
         let by_zone = placement.by_zone();
+
         let mut fullest: Vec<Option<Share>> = vec![None; by_zone.len()];
         let mut emptiest = fullest.clone();
         for (index, host) in self.hosts.iter().enumerate() {
@@ -57,8 +73,9 @@ impl Pass<'_> {
                 fullest[host.zone] = fullest[host.zone].max(Some(share(index)));
             }
         }
+
         let count = self.tracked.instances.end();
-        let share_one_node = count > 1 && fullest.iter().flatten().any(|(instances, ..)| *instances == count);
+        let share_one_node = count > 1 && fullest.iter().flatten().any(|share| share.own == count);
         for (index, host) in placement.candidates() {
             // A busy second node is better than none.
             let has_room = share_one_node || !host.is_busy();
@@ -67,16 +84,18 @@ impl Pass<'_> {
                 emptiest[host.zone] = Some(emptiest[host.zone].map_or(share, |known| known.min(share)));
             }
         }
+
         let gain = |from: Share, to: Share| {
             let gap = |from: u32, to: u32| i64::from(from) - i64::from(to) - 1;
-            let from_zone = self.hosts[from.2].zone;
-            let to_zone = self.hosts[to.2].zone;
+            let from_zone = self.hosts[from.host].zone;
+            let to_zone = self.hosts[to.host].zone;
             let zones = if from_zone == to_zone { 0 } else { gap(by_zone[from_zone], by_zone[to_zone]) };
             // An exclusive instance is down while it moves, which only its own deployment's spread is worth.
-            (zones, gap(from.0, to.0), if placement.spec.exclusive { 0 } else { gap(from.1, to.1) })
+            (zones, gap(from.own, to.own), if placement.spec.exclusive { 0 } else { gap(from.all, to.all) })
         };
+
         let pairs = fullest.iter().flatten().flat_map(|from| emptiest.iter().flatten().map(move |to| (*from, *to)));
         let (from, to) = pairs.max_by_key(|(from, to)| gain(*from, *to))?;
-        (gain(from, to) > (0, 0, 0)).then_some((from.2, to.2))
+        (gain(from, to) > (0, 0, 0)).then_some((from.host, to.host))
     }
 }

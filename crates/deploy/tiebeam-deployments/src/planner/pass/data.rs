@@ -36,12 +36,14 @@ impl Pass<'_> {
         if spec.has_state() && !self.is_on_each_node() {
             placement.data_node = self.tracked.data_node(number);
         }
+
         let mounted = spec.container.iter().flat_map(|container| container.volumes.keys());
         let foreign = mounted.filter_map(|volume| self.tracked.foreign_volumes.get(volume));
         placement.volume_taken = foreign.flatten().copied().collect();
         if spec.unshared_volumes().next().is_none() {
             return placement;
         }
+
         let own_node = self.tracked.data_node(number);
         for (other, node) in self.tracked.data_nodes() {
             // Two instances that have shared a volume before may use it in turn.
@@ -106,6 +108,7 @@ impl Pass<'_> {
             let is_in_use = self.tracked.instances.of(number).iter().any(|it| self.tracked.has_data(it));
             let target = self.record().data.get(&number).and_then(|location| location.target);
             let used_storage = self.used_storage(number, node);
+
             if is_in_use || needs_numbers && !is_released {
                 next.data.insert(number, DataLocation { node, is_released, target, used_storage });
                 continue;
@@ -115,6 +118,7 @@ impl Pass<'_> {
                 next.data.insert(number, DataLocation { used_storage, ..DataLocation::new(target) });
                 continue;
             }
+
             next.data.remove(&number);
             // A released instance returns to its node only if no other one takes it.
             if let Some(host) = self.hosts.find(node).filter(|_| is_released)

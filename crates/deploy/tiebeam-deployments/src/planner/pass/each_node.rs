@@ -31,17 +31,20 @@ impl Pass<'_> {
         if nodes.is_empty() {
             self.note_blocked(self.placement(Which::Target).explain());
         }
+
         let mut free = 0;
         for host in nodes {
             if self.tracked.instances.on(host) > 0 {
                 continue;
             }
+
             let is_vacant = |number: u32| self.tracked.instances.of(number).is_empty();
             while !is_vacant(free) || self.record().data.contains_key(&free) {
                 free += 1;
             }
             let here = self.record().data.iter().filter(|(_, location)| location.node == self.hosts[host].id);
             let number = here.map(|(number, _)| *number).find(|number| is_vacant(*number)).unwrap_or(free);
+
             if self.tracked.is_released(number) {
                 continue;
             }
@@ -49,6 +52,7 @@ impl Pass<'_> {
                 self.note_blocked("all instance numbers are taken; release those of former nodes".to_owned());
                 continue;
             }
+
             let placement = self.placement_of(Which::Target, number);
             if placement.obstacle(host, self.hosts[host].room()).is_some() {
                 self.note_blocked(placement.explain_host(host));

@@ -46,6 +46,7 @@ impl Pass<'_> {
         if failure.is_none() && !is_recovering {
             self.record_failures(&mut next.failures);
         }
+
         self.record_data(&mut next);
         let has_pinned = self.pin_image(&mut next);
         match failure.or_else(|| self.reason_for_standstill(&next)) {
@@ -54,9 +55,11 @@ impl Pass<'_> {
             None if self.is_update_complete() && !has_pinned => next.finish_update(),
             None => self.watch_probation(&mut next),
         }
+
         if self.record().has_first_version_failed() && next.rollout == Rollout::Done {
             self.tracked.recovered_at = Some(self.now);
         }
+
         self.scale(&mut next);
         self.propose(next);
     }
@@ -146,10 +149,12 @@ impl Pass<'_> {
             // The stored list must change, or its time would never begin anew.
             return failures.clear();
         }
+
         failures.retain(|failure| {
             let host = self.hosts.find(failure.node).map(|host| &self.hosts[host]);
             host.is_none_or(|host| !host.is_up() || host.report.incarnation == failure.incarnation)
         });
+
         // On another node, an instance would become healthy with an empty volume.
         for failed in self.failing().filter(|it| {
             !self.is_on_each_node() && !self.tracked.has_data(it) && !it.is_not_upgraded(&self.hosts[it.host])
@@ -172,6 +177,7 @@ impl Pass<'_> {
                 failures.push(NodeFailure { node: host.id, incarnation: host.report.incarnation, instance });
             }
         }
+
         failures.drain(..failures.len().saturating_sub(FAILURES_MAX));
     }
 

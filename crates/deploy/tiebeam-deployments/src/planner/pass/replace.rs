@@ -20,6 +20,7 @@ impl Pass<'_> {
         let [old] = self.tracked.instances.of(number) else { return };
         let may_move = !self.is_on_each_node() && !self.stays(old);
         let which = self.which(old);
+
         match old.health {
             Health::Unknown | Health::Waiting => {}
             Health::Lost if may_move => self.relocate(number, Cause::Lost),
@@ -90,6 +91,7 @@ impl Pass<'_> {
         if self.record().target.spec.has_state() {
             return self.replace_with_data(number, cause);
         }
+
         let old = &self.tracked.instances.of(number)[0];
         let own = old.host;
         let placement = self.placement(Which::Target);
@@ -97,12 +99,14 @@ impl Pass<'_> {
         let fits_beside = placement.obstacle(own, host.room()).is_none();
         let fits_instead =
             placement.obstacle(own, host.capacity() - (host.booked.reserved - old.assignment.resources)).is_none();
+
         let stops_first = old.assignment.is_exclusive || placement.spec.exclusive || old.health == Health::Failing;
         let is_pinned = self.is_on_each_node();
         let prefers_own = is_pinned || !self.avoided[own] || old.health == Health::Healthy;
         if prefers_own && (fits_beside || stops_first && fits_instead) {
             return self.assign(number, Which::Target, own, cause);
         }
+
         let (refusal, is_room_coming) = if is_pinned {
             (placement.explain_host(own), placement.obstacle(own, host.future_room()).is_none())
         } else {
@@ -111,12 +115,17 @@ impl Pass<'_> {
                 Err(refusal) => (refusal, self.will_have_room()),
             }
         };
-        match fits_instead {
-            _ if self.in_flight > 0 => {}
+
+        if self.in_flight > 0 {
+            return;
+        }
+        if is_room_coming {
             // The status needn't mention a short wait, but the update's timeout must end a long one.
-            _ if is_room_coming => self.blocked = Some(refusal),
-            true => self.assign(number, Which::Target, own, Cause::UpdateWithoutRoom),
-            false => self.note_blocked(refusal),
+            self.blocked = Some(refusal);
+        } else if fits_instead {
+            self.assign(number, Which::Target, own, Cause::UpdateWithoutRoom);
+        } else {
+            self.note_blocked(refusal);
         }
     }
 
