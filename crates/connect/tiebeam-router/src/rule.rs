@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use tiebeam_api::route::{RouteSource, RouteSpec, RouteTarget};
 use tiebeam_api::{EventView, is_kind_within};
-use tiebeam_states::jsonata::{self, Environment, Expression, Relaxed};
-use tiebeam_states::random::Random;
-use tiebeam_states::value::{Fields, Value};
+use tiebeam_expressions::jsonata::{self, Environment, Expression, Relaxed};
+use tiebeam_expressions::random::Random;
+use tiebeam_expressions::value::{Fields, Value};
 use tiebeam_topics::batch::{Header, Record};
 use tiebeam_topics::catalog::{RESTORED_EVENT_HEADER, is_event_topic};
 use tiebeam_wire::checksum::crc32c;

@@ -1,7 +1,7 @@
 //! Does the tasks of workflows whose resource is `model:NAME`.
 
 use futures::future::BoxFuture;
-use tiebeam_states::value::Value;
+use tiebeam_expressions::value::Value;
 use tiebeam_workflow::{TaskCall, TaskError, TaskRunner, model_name};
 
 use crate::error::ModelErrorKind;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use tiebeam_admin::Problem;
-use tiebeam_states::jsonata::{self, Environment, Expression};
-use tiebeam_states::random::Random;
-use tiebeam_states::value::{Fields, Value};
+use tiebeam_expressions::jsonata::{self, Environment, Expression};
+use tiebeam_expressions::random::Random;
+use tiebeam_expressions::value::{Fields, Value};
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::{Page, Topics};
 

@@ -74,7 +74,8 @@ impl Call {
     }
 
     /// Parses a call, and adds the memory that this takes to `bytes`.
-    pub(crate) fn parse_counted(text: &str, bytes: &mut usize) -> Result<Self, SyntaxError> {
+    #[doc(hidden)]
+    pub fn parse_counted(text: &str, bytes: &mut usize) -> Result<Self, SyntaxError> {
         let mut cursor = Cursor::new(text);
         if text.len() > EXPRESSION_BYTES_MAX {
             return Err(cursor.error(format!("call has more than {EXPRESSION_BYTES_MAX} bytes")));
@@ -113,12 +114,8 @@ impl Call {
     }
 
     /// Calls the function, and adds the work of that to `work`.
-    pub(crate) fn evaluate_counted(
-        &self,
-        scope: Scope<'_>,
-        random: &mut Random,
-        work: &mut Work,
-    ) -> Result<Value, CallError> {
+    #[doc(hidden)]
+    pub fn evaluate_counted(&self, scope: Scope<'_>, random: &mut Random, work: &mut Work) -> Result<Value, CallError> {
         let mut arguments = Vec::with_capacity(self.arguments.len());
         for argument in &self.arguments {
             let value = match argument {

@@ -15,7 +15,9 @@ impl Random {
     }
 
     /// Returns the seed from which the further numbers follow.
-    pub(crate) const fn seed(&self) -> [u64; 2] {
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn seed(&self) -> [u64; 2] {
         [self.state, self.salt]
     }
 

@@ -9,7 +9,7 @@ use super::{Fields, Value};
 pub(crate) const ITEM_BYTES: usize = 24;
 
 /// The bytes of a field of an object, without the text of its key and what its value refers to.
-pub(crate) const FIELD_BYTES: usize = 64;
+pub const FIELD_BYTES: usize = 64;
 
 /// Returns the expanded size of an array with these items.
 pub(crate) fn items_bytes(items: &[Value]) -> usize {
@@ -25,7 +25,9 @@ pub(super) fn fields_bytes(fields: &Fields) -> usize {
 impl Value {
     /// Returns the size of the value if none of its parts were shared, in constant time. It bounds the work of
     /// everything that visits all parts.
-    pub(crate) fn expanded_bytes(&self) -> usize {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn expanded_bytes(&self) -> usize {
         match self {
             Self::String(text) => ITEM_BYTES + text.len(),
             Self::Array(array) => array.0.bytes,
@@ -61,7 +63,9 @@ impl Value {
     }
 
     /// Returns whether the JSON text has more than `bytes_max` bytes, without reading much more than that.
-    pub(crate) fn is_longer_than(&self, bytes_max: usize) -> bool {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_longer_than(&self, bytes_max: usize) -> bool {
         // No value is expanded to more than `ITEM_BYTES` for each byte of its text.
         self.expanded_bytes() / ITEM_BYTES > bytes_max || self.encoded_len() > bytes_max
     }
@@ -76,7 +80,9 @@ impl Value {
     }
 
     /// Returns the first `chars_max` characters of the JSON text, for messages.
-    pub(crate) fn abbreviated(&self, chars_max: usize) -> String {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn abbreviated(&self, chars_max: usize) -> String {
         let text = self.text_within((chars_max + 2) * 4).unwrap_or_else(|beginning| beginning);
         if text.chars().count() > chars_max { text.chars().take(chars_max).chain(['…']).collect() } else { text }
     }

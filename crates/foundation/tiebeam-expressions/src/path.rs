@@ -92,7 +92,9 @@ pub struct Scope<'a> {
 
 impl Path {
     /// Returns whether interpreters before cluster version 3 refuse the path.
-    pub(crate) const fn has_newer_syntax(&self) -> bool {
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn has_newer_syntax(&self) -> bool {
         self.has_newer_syntax
     }
 
@@ -105,7 +107,8 @@ impl Path {
     }
 
     /// Parses a path, and adds the memory that this takes to `bytes`.
-    pub(crate) fn parse_counted(text: &str, bytes: &mut usize) -> Result<Self, SyntaxError> {
+    #[doc(hidden)]
+    pub fn parse_counted(text: &str, bytes: &mut usize) -> Result<Self, SyntaxError> {
         parser::parse(text, bytes)
     }
 
@@ -136,7 +139,8 @@ impl Path {
     }
 
     /// Returns the value that the path selects, and adds the work of that to `work`.
-    pub(crate) fn find_counted(&self, scope: Scope<'_>, work: &mut Work) -> Result<Value, PathError> {
+    #[doc(hidden)]
+    pub fn find_counted(&self, scope: Scope<'_>, work: &mut Work) -> Result<Value, PathError> {
         let root = match &self.root {
             Root::Input => scope.input,
             Root::Context => scope.context,
@@ -183,7 +187,9 @@ impl Path {
     }
 
     /// Returns the bytes of the arrays and objects that [`Path::put`] copies or makes.
-    pub(crate) fn put_bytes(&self, root: &Value) -> usize {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn put_bytes(&self, root: &Value) -> usize {
         let depth = self.segments.len().min(PATH_DEPTH_MAX);
         let parents = (0..depth).map_while(|done| find_one(&self.segments[..done], root).ok());
         parents.map(Value::shallow_bytes).sum::<usize>() + depth * STEP_BYTES

@@ -36,30 +36,20 @@
 
 pub mod audit;
 pub mod aws_rules;
-mod cursor;
 pub mod definition;
 mod deprecated;
-mod distinct;
 mod encoding;
 mod evaluation;
 pub mod execution;
 pub mod failure;
-mod hash;
 pub mod history;
-pub mod intrinsic;
 mod items;
-pub mod jsonata;
 pub mod limits;
-pub mod path;
-pub mod random;
-mod regex;
 pub mod service_models;
 pub mod source;
-pub mod value;
-mod work;
 
+pub use tiebeam_expressions::{SyntaxError, intrinsic, jsonata, path, random, value};
 pub use tiebeam_units::{Moment, MomentError, format_timestamp, parse_timestamp};
 
-pub use self::cursor::SyntaxError;
 pub use self::items::page::ItemPage;
 pub use self::items::parts::split_items;

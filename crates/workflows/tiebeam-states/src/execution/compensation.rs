@@ -6,6 +6,8 @@
 
 use std::sync::Arc;
 
+use tiebeam_expressions::work::Work;
+
 use super::branch::BranchId;
 use super::{Event, Execution, Outcome, Output, Phase, TaskId, TaskRequest, TimerId};
 use crate::definition::{Compensation, State, StateKind, Task};
@@ -15,7 +17,6 @@ use crate::failure::Failure;
 use crate::history::{CompensationEvent, HistoryKind};
 use crate::limits::BRANCH_INPUT_BYTES_MAX;
 use crate::value::{Fields, Value};
-use crate::work::Work;
 
 /// A task that can be undone.
 #[derive(Debug)]

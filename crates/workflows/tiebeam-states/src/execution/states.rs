@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use tiebeam_expressions::work::Work;
 use tiebeam_units::timestamp;
 
 use super::branch::{Branch, BranchId, ChildExecution, Pending, Purpose};
@@ -13,7 +14,6 @@ use crate::evaluation::{ExpressionScope, wait_seconds, wait_timestamp};
 use crate::failure::{Failure, names};
 use crate::history::HistoryKind;
 use crate::value::{Fields, Value};
-use crate::work::Work;
 
 /// The values of an attempt that expressions can read besides the input of the state.
 #[derive(Clone, Copy, Default)]

@@ -11,8 +11,10 @@ use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde::ser::{Serialize, Serializer};
 use serde_json::Number;
 
+#[doc(hidden)]
+pub use self::size::FIELD_BYTES;
 use self::size::fields_bytes;
-pub(crate) use self::size::{FIELD_BYTES, ITEM_BYTES, items_bytes};
+pub(crate) use self::size::{ITEM_BYTES, items_bytes};
 use crate::limits::NESTING_MAX;
 
 /// A JSON value.
@@ -245,7 +247,9 @@ impl Value {
 }
 
 /// `number` as an integer, if it has no fraction and fits.
-pub(crate) fn whole(number: f64) -> Option<i64> {
+#[doc(hidden)]
+#[must_use]
+pub fn whole(number: f64) -> Option<i64> {
     const LIMIT: f64 = 9_223_372_036_854_775_808.0;
     #[expect(clippy::cast_possible_truncation, reason = "the range is checked")]
     (number.fract() == 0.0 && (-LIMIT..LIMIT).contains(&number)).then_some(number as i64)

@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use tiebeam_expressions::work::Work;
 use tiebeam_units::timestamp;
 
 use crate::definition::{Comparison, Condition, Operand, OperandValue, Selector, Source, Template, Test};
@@ -13,7 +14,6 @@ use crate::limits::{PAYLOAD_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::path::{Path, PathError, Scope};
 use crate::random::Random;
 use crate::value::{FIELD_BYTES, Fields, Value, whole};
-use crate::work::Work;
 
 /// The values that the expressions of one state can read.
 pub(crate) struct ExpressionScope<'a> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::problem::{Location, Problem, ProblemCode, Severity, Step};
-use crate::cursor::SyntaxError;
+use crate::SyntaxError;
 use crate::limits::{DEFINITION_BYTES_MAX, EXPRESSIONS_MEMORY_BYTES_MAX, PROBLEMS_MAX};
 use crate::value::{self, Value};
 

@@ -69,7 +69,8 @@ impl Expression {
     }
 
     /// Parses an expression, and adds the memory that this takes to `bytes`.
-    pub(crate) fn parse_counted(text: &str, bytes: &mut usize) -> Result<Self, Error> {
+    #[doc(hidden)]
+    pub fn parse_counted(text: &str, bytes: &mut usize) -> Result<Self, Error> {
         let tree = resolve::resolve(syntax::parse(text, JSONATA_NESTING_MAX, bytes)?, 0)?;
         Ok(Self { text: text.into(), tree: Arc::new(tree) })
     }
@@ -81,7 +82,9 @@ impl Expression {
     }
 
     /// Returns the beginnings of the paths at its top level, such as `$states.input`.
-    pub(crate) fn references(&self) -> Vec<String> {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn references(&self) -> Vec<String> {
         let mut found = Vec::new();
         references::collect(&self.tree.root, &mut found);
         found
@@ -126,7 +129,8 @@ impl Expression {
 
     /// Evaluates the expression of a state, and adds the work of that to `work`. The result can have any size, because
     /// its parts may be shared.
-    pub(crate) fn evaluate_in_state(
+    #[doc(hidden)]
+    pub fn evaluate_in_state(
         &self,
         variables: &Fields,
         environment: Environment<'_>,

@@ -7,7 +7,7 @@ pub(crate) const STEP_BYTES: usize = 64;
 
 /// The bytes that expressions have copied, compared or searched.
 #[derive(Debug)]
-pub(crate) struct Work {
+pub struct Work {
     bytes: usize,
     bytes_max: usize,
 }
@@ -15,7 +15,7 @@ pub(crate) struct Work {
 /// The work has exceeded this many bytes.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("The expressions of the state copy, compare or search more than {0} bytes")]
-pub(crate) struct TooMuchWork(usize);
+pub struct TooMuchWork(usize);
 
 impl Default for Work {
     fn default() -> Self {
@@ -29,12 +29,17 @@ impl Work {
     }
 
     /// Counts `bytes` of work before it is done.
-    pub(crate) const fn add(&mut self, bytes: usize) -> Result<(), TooMuchWork> {
+    ///
+    /// # Errors
+    /// [`TooMuchWork`] if the sum exceeds the limit, by default [`WORK_BYTES_MAX`].
+    pub const fn add(&mut self, bytes: usize) -> Result<(), TooMuchWork> {
         self.bytes = self.bytes.saturating_add(bytes);
         if self.bytes > self.bytes_max { Err(TooMuchWork(self.bytes_max)) } else { Ok(()) }
     }
 
-    pub(crate) const fn bytes(&self) -> usize {
+    /// Returns the work that was counted so far, in bytes.
+    #[must_use]
+    pub const fn bytes(&self) -> usize {
         self.bytes
     }
 
