@@ -16,9 +16,11 @@ pub(crate) fn check(all: &Bindings) -> Result<(), String> {
         let checked = pattern_problem(pattern).map_or_else(|| check_binding(binding, all), Err);
         checked.map_err(|problem| format!("binding {pattern:?} is not valid: {problem}"))?;
     }
+
     for (name, connection) in &all.connections {
         check_connection(name, connection).map_err(|problem| format!("connection {name:?} is not valid: {problem}"))?;
     }
+
     match all.substitutions.keys().find(|name| !is_placeholder_name(name)) {
         Some(name) => Err(format!("substitution {name:?} is not valid: write NAME for ${{NAME}}")),
         None => Ok(()),
@@ -41,13 +43,16 @@ fn check_binding(binding: &Binding, all: &Bindings) -> Result<(), String> {
     });
     let connection = connection.transpose()?;
     let has_key = connection.and_then(|found| found.auth.as_ref()).is_some_and(ConnectionAuth::is_for_storage);
+
     match &binding.to {
         BindingTarget::Storage(_) if !has_key => {
             Err("a storage needs a connection with auth.access_key, auth.session_key or auth = \"aws_environment\""
                 .to_owned())
         }
         BindingTarget::Storage(storage) => {
-            storage.bucket.iter().try_for_each(|bucket| check_name("bucket", &example(bucket)?, 63))?;
+            if let Some(bucket) = &storage.bucket {
+                check_name("bucket", &example(bucket)?, 63)?;
+            }
             check_url(&storage.endpoint)
         }
         _ if has_key => Err("only a storage takes a connection with an access key".to_owned()),
@@ -103,6 +108,7 @@ fn check_url(url: &str) -> Result<(), String> {
 fn check_connection(name: &str, connection: &Connection) -> Result<(), String> {
     check_name("connection", name, 64)?;
     AllowedHosts::new(&connection.hosts).map_err(|error| error.to_string())?;
+
     for header in connection.headers.keys().chain(connection.secrets.keys()) {
         HeaderName::try_from(header).map_err(|_| format!("{header:?} is not the name of a header"))?;
     }
@@ -112,11 +118,12 @@ fn check_connection(name: &str, connection: &Connection) -> Result<(), String> {
     if connection.secret_paths().any(|path| !path.starts_with(SECRETS_PREFIX)) {
         return Err(format!("each secret must be the path of a setting below {SECRETS_PREFIX}, not the secret itself"));
     }
-    let is_for_requests = [&connection.headers, &connection.secrets, &connection.query_secrets];
+
+    let request_parts = [&connection.headers, &connection.secrets, &connection.query_secrets];
     match &connection.auth {
         Some(ConnectionAuth::Oauth { url, .. }) => check_url(url),
         Some(ConnectionAuth::Basic { user, .. }) if user.contains(':') => Err("its user has a colon".to_owned()),
-        Some(auth) if auth.is_for_storage() && is_for_requests.iter().any(|given| !given.is_empty()) => {
+        Some(auth) if auth.is_for_storage() && request_parts.iter().any(|given| !given.is_empty()) => {
             Err("a connection with an access key has no headers or parameters".to_owned())
         }
         _ => Ok(()),

@@ -70,17 +70,19 @@ impl CredentialSource {
     }
 
     /// Returns the current credentials of a connection. `http` gets a token for `task`, if one is needed.
-    pub(crate) async fn of(
+    pub(crate) async fn for_connection(
         &self,
         connection: Option<&Connection>,
         task: &TaskCall,
         http: &dyn TaskRunner,
     ) -> Result<Credentials, TaskError> {
         let Some(connection) = connection else { return Ok(Credentials::default()) };
+
         let mut values = BTreeMap::new();
         for path in connection.secret_paths() {
             values.insert(path, until_available(|| self.secret(path)).await?);
         }
+
         let secret_headers = connection.secrets.iter().map(|(name, path)| (name.clone(), values[path].clone()));
         let pair = |(name, path): (&String, _)| format!("{}={}", percent_encoded(name), percent_encoded(&values[path]));
         let mut credentials = Credentials {
@@ -88,6 +90,7 @@ impl CredentialSource {
             query: connection.query_secrets.iter().map(pair).collect(),
             secrets: values.values().cloned().collect(),
         };
+
         let authorization = match &connection.auth {
             None => None,
             Some(ConnectionAuth::Basic { user, password }) => Some(basic(user, &values[password])),
@@ -99,6 +102,7 @@ impl CredentialSource {
             }
             Some(_) => return Err(binding_failed("the connection is not one for HTTP requests")),
         };
+
         credentials.secrets.extend(authorization.clone());
         credentials.headers.extend(authorization.map(|value| ("Authorization".to_owned(), value)));
         Ok(credentials)
@@ -110,16 +114,19 @@ impl CredentialSource {
         if let Some((token, _)) = lock(&self.tokens).get(&request).filter(|(_, renewal)| now < *renewal) {
             return Ok(token.clone());
         }
+
         // With the key of the task, an issuer could answer with the token that has just been refused.
         let resource = Resource::new(HTTP_INVOKE);
         let key = format!("{:016x}", tiebeam_world::random());
         let answer = http.run(TaskCall { key, resource, input, timeout_seconds: None, ..task.clone() }).await;
         let answer = answer.map_err(|error| binding_failed(format!("the connection got no token: {error}")))?;
+
         let field = |name: &str| answer.get("ResponseBody")?.get(name);
         let token = field("access_token").and_then(Value::as_str);
         let token = token.ok_or_else(|| binding_failed("the issuer of the connection sent no access_token"))?;
         let seconds = field("expires_in").and_then(Value::as_i64).and_then(|seconds| u32::try_from(seconds).ok());
         let lifetime = Duration::from_secs(seconds.map_or(TOKEN_SECONDS_DEFAULT, u64::from));
+
         let mut tokens = lock(&self.tokens);
         tokens.retain(|_, (_, renewal)| now < *renewal);
         // The margin keeps a token from expiring on its way.
@@ -160,8 +167,13 @@ fn token_request(url: &str, authorization: &str, scope: Option<&str>) -> Value {
 impl Credentials {
     /// Returns a URL or a path with the parameters of the connection.
     pub(crate) fn extend_url(&self, url: &str) -> String {
-        let url = url.split('#').next().unwrap_or_default().to_owned();
-        self.query.iter().fold(url, |url, pair| format!("{url}{}{pair}", if url.contains('?') { '&' } else { '?' }))
+        let mut url = url.split('#').next().unwrap_or_default().to_owned();
+        for pair in &self.query {
+            let separator = if url.contains('?') { '&' } else { '?' };
+            url.push(separator);
+            url.push_str(pair);
+        }
+        url
     }
 
     fn redact_error(&self, TaskError { error, cause }: TaskError) -> TaskError {

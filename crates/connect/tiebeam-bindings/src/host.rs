@@ -67,6 +67,7 @@ impl BindingHost {
         let credentials = CredentialSource::new(Settings::new(context.kv.clone(), &*context.name));
         let store = BindingStore::new(context.kv.clone());
         let http = Arc::new(HttpTasks::new(hosts));
+
         Self {
             context: context.clone(),
             store,
@@ -105,16 +106,21 @@ impl BindingHost {
             }
             return self.step_functions.run(call.clone()).await.map(Dispatched::Done);
         }
+
         let missing = || binding_failed(format!("{name} has no binding; hint: tiebeam workflow bind FILE"));
         let (_, found) = name.find(all).ok_or_else(missing)?;
         let parameters = call.input.as_object().into_iter().flat_map(|fields| fields.keys());
         let parameters: Vec<&str> = parameters.map(|name| &**name).collect();
-        binding::unserved(&found.to, name, &parameters).map_or(Ok(()), |reason| Err(binding_failed(reason)))?;
+        if let Some(reason) = binding::unserved(&found.to, name, &parameters) {
+            return Err(binding_failed(reason));
+        }
+
         let is_function = is_function(name);
         let is_dry_run = task.text("InvocationType") == Some("DryRun");
         if is_function && is_dry_run && matches!(call.resource, Resource::Service { .. }) {
             return Err(binding_failed("InvocationType can't be DryRun, since the target would do the task"));
         }
+
         let connection = found.connection.as_ref().and_then(|name| all.connections.get(name));
         let outcome = match &found.to {
             BindingTarget::Activity(activity) => {
@@ -125,6 +131,7 @@ impl BindingHost {
             BindingTarget::Url(url) => requests::post(task, &task.fill(url)?, (&self.credentials, connection)).await,
             target => within(task.timeout(), self.call(task, target, connection)).await,
         };
+
         let output = outcome.map_err(|error| if is_function { requests::lambda_error(error) } else { error })?;
         Ok(Dispatched::Done(binding::result(&call.resource, &call.input, output)))
     }
@@ -194,6 +201,7 @@ impl BoundRunner for BindingHost {
             if let Some(method) = durable_method(&call.resource) {
                 return tiebeam_durable::run_task(&host.actors, method, &call).await.map(Dispatched::Done);
             }
+
             let all = until_available(|| host.store.read()).await?;
             match TaskName::of(&call.resource, &call.input) {
                 Some(name) => host.dispatch(&BoundTask::new(call, name, role, http), &all).await,

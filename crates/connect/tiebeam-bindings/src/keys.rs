@@ -60,34 +60,40 @@ pub(crate) async fn run(
 ) -> Result<Value, TaskError> {
     let kv = &context.kv;
     let invalid = |cause| dynamo_error(task, None, cause);
+
     let given = task.parameter(if task.name.action == "putItem" { "Item" } else { "Key" }).and_then(Value::as_object);
     let given = given.ok_or_else(|| invalid("the task needs the object Item or Key".to_owned()))?;
     let given = &normalized(given).map_err(invalid)?;
     if task.name.action != "putItem" {
         check_complete(key, given).map_err(binding_failed)?;
     }
+
     let is_ambiguous = may_mistake_item(task, key);
     let key = fill(key, |name| key_part(given, name)).map_err(invalid)?;
     check_writable(&key).map_err(binding_failed)?;
+
     let mut has_new_lease = false;
     loop {
         let receipt = match &*task.name.action {
             "getItem" => None,
-            _ => receipts.of(context, &task.call.key, &key).await.map_err(|error| failed(&error))?,
+            _ => receipts.for_task(context, &task.call.key, &key).await.map_err(|error| failed(&error))?,
         };
         let pair = kv.get(&key).await.map_err(|error| failed(&error))?;
         let parse = |value: &[u8]| Value::parse(std::str::from_utf8(value).ok()?).ok()?.as_object().cloned();
+
         // The receipt is read after the item, so that no condition is checked against the task's own change.
         if let Some(receipt) = &receipt
             && let Some(stored) = kv.get(&receipt.key).await.map_err(|error| failed(&error))?
         {
             return Ok(result(task, "Attributes", parse(&stored.value)));
         }
+
         let before = pair.as_ref().map(|pair| parse(&pair.value).ok_or_else(|| format!("key {key:?} holds no item")));
         let before = before.transpose().map_err(invalid)?;
         if task.name.action == "getItem" {
             return Ok(result(task, "Item", before));
         }
+
         let (after, returned) = change(task, given, before.as_ref())?;
         let op = write_item(&key, after).map_err(invalid)?;
         let compare = vec![Compare::changed(&key, pair.map(|pair| pair.revision).unwrap_or_default())];
@@ -95,6 +101,7 @@ pub(crate) async fn run(
         if let Some(receipt) = &receipt {
             receipt.add_to(&mut txn, returned.clone());
         }
+
         match kv.txn(&txn).await.map_err(|error| failed(&error))? {
             TxnReply::Done(_) => {
                 if let Some(receipt) = receipt {
@@ -171,6 +178,7 @@ fn change(
     {
         return Err(dynamo_error(task, Some("ConditionalCheckFailed"), "The conditional request failed".to_owned()));
     }
+
     let mut updated = Vec::new();
     let after = match &*task.name.action {
         "putItem" => Some(given.clone()),
@@ -185,6 +193,7 @@ fn change(
         }
         _ => None,
     };
+
     let only_updated = |mut item: Fields| {
         item.retain(|name, _| updated.contains(name));
         item

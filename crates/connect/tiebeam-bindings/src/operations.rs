@@ -36,25 +36,32 @@ async fn get(host: BindingHost, call: Call, _: GetBindings) -> Result<Bindings, 
     let entry = host.context.store(&BINDINGS).read(ENTRIES).await?;
     let mut all = decode(&entry)?.readable;
     if call.caller().role() < Some(AccessRole::Administrator) {
-        let shorten = |url: &mut String| url.truncate(origin(url).len());
-        for binding in all.bindings.values_mut() {
-            if let BindingTarget::Url(url) = &mut binding.to {
-                shorten(url);
-            }
-        }
-        for Connection { headers, auth, .. } in all.connections.values_mut() {
-            headers.clear();
-            if let Some(ConnectionAuth::Oauth { url, .. }) = auth {
-                shorten(url);
-            }
-        }
+        hide_keys(&mut all);
     }
     Ok(all)
+}
+
+/// Removes the headers and the paths of URLs, which may hold keys.
+fn hide_keys(all: &mut Bindings) {
+    let shorten = |url: &mut String| url.truncate(origin(url).len());
+    for binding in all.bindings.values_mut() {
+        if let BindingTarget::Url(url) = &mut binding.to {
+            shorten(url);
+        }
+    }
+
+    for Connection { headers, auth, .. } in all.connections.values_mut() {
+        headers.clear();
+        if let Some(ConnectionAuth::Oauth { url, .. }) = auth {
+            shorten(url);
+        }
+    }
 }
 
 pub(crate) async fn apply(host: BindingHost, call: Call, request: ApplyBindings) -> Result<Bindings, Problem> {
     let store = host.context.store(&BINDINGS);
     store.check_version().await?;
+
     // A secret that was given in place of its path must be refused before an error quotes that path.
     let mut connections = Bindings::default();
     connections.connections.clone_from(&request.entries.connections);
@@ -63,6 +70,7 @@ pub(crate) async fn apply(host: BindingHost, call: Call, request: ApplyBindings)
     for path in connections.connections.values().flat_map(Connection::secret_paths) {
         host.credentials.secret(path).await?;
     }
+
     let mut attempts = Attempts::new(&BINDINGS, ENTRIES);
     loop {
         let entry = store.read(ENTRIES).await?;
@@ -70,8 +78,10 @@ pub(crate) async fn apply(host: BindingHost, call: Call, request: ApplyBindings)
         if let Some(name) = record.obstacle(&request.entries) {
             return Err(StoreError::unreadable(&BINDINGS, name).into());
         }
+
         record.readable.merge(request.entries.clone());
         check(&record.usable()).map_err(Problem::invalid)?;
+
         if replace(&store, &entry, &record, call.caller().name()).await? {
             return Ok(record.readable);
         }
@@ -103,9 +113,11 @@ fn remove(record: &mut Record, name: &str) -> Result<(), Problem> {
         record.unreadable.remove(index);
         return check(&record.usable()).map_err(Problem::conflict);
     }
+
     if let Some(user) = record.unreadable_user(name) {
         return Err(StoreError::unreadable(&BINDINGS, user).into());
     }
+
     let all = &mut record.readable;
     let removed = [
         all.bindings.remove(name).is_some(),

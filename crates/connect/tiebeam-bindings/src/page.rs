@@ -17,8 +17,8 @@ struct Row {
 }
 
 pub(crate) fn pages() -> Pages {
-    let page = Page::new("bindings", Access::VIEWER, |context, at| view(context, at).boxed())
-        .on_submit(Access::ADMINISTRATOR, |context, at, fields| change(context, at, fields).boxed());
+    let page = Page::new("bindings", Access::VIEWER, |context, address| view(context, address).boxed())
+        .on_submit(Access::ADMINISTRATOR, |context, address, fields| change(context, address, fields).boxed());
     Pages::from_iter([page.in_navigation(Group::Workflows, "Bindings", None)])
 }
 

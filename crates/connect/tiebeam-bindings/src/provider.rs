@@ -58,6 +58,7 @@ impl Provider for SectionProvider {
                     entries.connections.insert(connection, planned);
                 }
             }
+
             check(&entries).map_err(Problem::invalid)?;
             check_version(&entries, self.host.context.cluster.version()).map_err(Problem::conflict)?;
             Ok(json!(entries)[self.section.key()][draft.name].clone())
@@ -91,8 +92,10 @@ impl Provider for SectionProvider {
                 if let Some(user) = record.unreadable_user(name) {
                     return Err(StoreError::unreadable(&BINDINGS, user).into());
                 }
+
                 self.section.remove(&mut record.readable, name);
                 check(&record.usable()).map_err(Problem::conflict)?;
+
                 if replace(&store, &entry, &record, call.caller().name()).await? {
                     return Ok(());
                 }

@@ -78,11 +78,13 @@ impl Record {
         let is_unreadable = |section: &str, name: &str| {
             self.unreadable.iter().any(|entry| entry.section == section && entry.name == name)
         };
+
         let mut all = former.clone();
         all.bindings.retain(|name, _| is_unreadable("bindings", name) || self.readable.bindings.contains_key(name));
         all.connections.retain(|name, _| is_unreadable("connections", name));
         all.substitutions.retain(|name, _| is_unreadable("substitutions", name));
         all.merge(self.usable());
+
         // A former binding must not send its requests without its credentials.
         for name in all.bindings.values().filter_map(|binding| binding.connection.as_ref()) {
             if let Some(connection) = former.connections.get(name) {

@@ -36,6 +36,7 @@ pub(crate) async fn invoke(
     let name = connection_name(arn.ok_or_else(|| binding_failed("the connection needs the text ConnectionArn"))?);
     let connection =
         all.connections.get(name).ok_or_else(|| binding_failed(format!("there is no connection {name:?}")))?;
+
     let url = input.get("ApiEndpoint").and_then(Value::as_str).unwrap_or_default();
     // AWS takes an endpoint without a scheme for HTTPS.
     let url = if url.contains("://") { url.to_owned() } else { format!("https://{url}") };
@@ -45,6 +46,7 @@ pub(crate) async fn invoke(
         let cause = format!("ApiEndpoint isn't among the hosts of connection {name:?}; http:// needs HOST:PORT there");
         return Err(TaskError::new(names::PERMISSIONS, cause));
     }
+
     input.insert("ApiEndpoint".into(), url.into());
     call.input = input.into();
     send(call, (source, Some(connection)), http).await
@@ -52,8 +54,9 @@ pub(crate) async fn invoke(
 
 /// Adds the credentials of a connection to an `http:invoke`, and runs it.
 async fn send(mut call: TaskCall, (source, connection): Access<'_>, http: &dyn TaskRunner) -> Result<Value, TaskError> {
-    let credentials = source.of(connection, &call, http).await?;
+    let credentials = source.for_connection(connection, &call, http).await?;
     let mut input = call.input.as_object().cloned().unwrap_or_default();
+
     let mut headers: Fields = input.get("Headers").and_then(Value::as_object).cloned().unwrap_or_default();
     // A server that hosts several names would pass the credentials to the one that the definition chooses.
     headers.retain(|name, _| !name.eq_ignore_ascii_case("host"));
@@ -61,6 +64,7 @@ async fn send(mut call: TaskCall, (source, connection): Access<'_>, http: &dyn T
         headers.retain(|other, _| !other.eq_ignore_ascii_case(name));
         headers.insert((&**name).into(), (&**value).into());
     }
+
     let url = credentials.extend_url(input.get("ApiEndpoint").and_then(Value::as_str).unwrap_or_default());
     input.extend([("Headers".into(), headers.into()), ("ApiEndpoint".into(), url.into())]);
     call.input = input.into();
@@ -87,8 +91,10 @@ pub(crate) async fn post(task: &BoundTask, url: &str, access: Access<'_>) -> Res
         ("Headers", Value::object(own_headers(task).map(|(name, value)| (name, value.into())))),
         ("RequestBody", payload(resource, input).to_string().into()),
     ]);
+
     let resource = Resource::new(if resource.waits_for_token() { HTTP_INVOKE_WITH_TOKEN } else { HTTP_INVOKE });
     let response = send(TaskCall { resource, input, ..task.call.clone() }, access, &*task.http).await?;
+
     let body = response.get("ResponseBody").cloned().unwrap_or_default();
     match response.get("Headers").and_then(|headers| headers.get(FUNCTION_ERROR)) {
         Some(_) => Err(function_error(&body)),
@@ -118,7 +124,7 @@ pub(crate) async fn call_service(
     service: &str,
     (source, connection): Access<'_>,
 ) -> Result<Value, TaskError> {
-    let credentials = source.of(connection, &task.call, &*task.http).await?;
+    let credentials = source.for_connection(connection, &task.call, &*task.http).await?;
     source.finish(&credentials, request_service(task, gateway, service, &credentials).await)
 }
 
@@ -132,17 +138,19 @@ async fn request_service(
     let (name, path) = service.split_once('/').unwrap_or((service, ""));
     let request = Request::post(credentials.extend_url(&format!("/{path}")));
     let mut request = request.body(payload(resource, input).to_string().into()).map_err(binding_failed)?;
-    let of_call = [
+
+    let call_headers = [
         ("idempotency-key", header_text(key)),
         ("tiebeam-state", header_text(state)),
         ("tiebeam-attempt", attempt.to_string()),
     ];
-    let own = own_headers(task).chain(of_call).map(|(name, value)| (name.to_owned(), value));
+    let own = own_headers(task).chain(call_headers).map(|(name, value)| (name.to_owned(), value));
     for (name, value) in own.chain(credentials.headers.iter().cloned()) {
         let value = HeaderValue::try_from(value)
             .map_err(|_| binding_failed(format!("header {name} has a control character")))?;
         request.headers_mut().insert(HeaderName::try_from(name).map_err(binding_failed)?, value);
     }
+
     let response = gateway.client(name).timeout(task.timeout()).request(request).await;
     let response = response.map_err(|error| TaskError::new(NO_RESPONSE, tiebeam_world::error_chain(&error)))?;
     let (head, body) = response.into_parts();

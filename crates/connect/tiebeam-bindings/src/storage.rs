@@ -52,6 +52,7 @@ pub(crate) async fn run(
 ) -> Result<Value, TaskError> {
     let builder = configure(task, storage, access, http).await?;
     let bucket = builder.clone().build().map_err(binding_failed)?;
+
     let is_for_map = matches!(&task.call.resource, Resource::Service { service, .. } if &**service == "s3");
     match (&*task.name.action, is_for_map) {
         ("listObjectsV2", true) if task.cursor.is_some() => list_items(task, &bucket).await,
@@ -84,14 +85,17 @@ async fn configure(
     let bucket_url = format!("{endpoint}/{name}");
     let url = bucket_url.parse::<http::Uri>();
     let url = url.map_err(|error| refused(format!("the endpoint with the bucket is not a URL: {error}")))?;
+
     let connector = http.client().object_connector(&url, OBJECT_BYTES_MAX);
     let connector = connector.map_err(|error| refused(error.to_string()))?;
+
     let region = storage.region.as_deref().unwrap_or("us-east-1");
     let credentials = access.credentials(&bucket_url).await?;
     let mut connector = ExactKeys::new(connector, credentials.clone(), region);
     if let Some(key) = task.text("Key") {
         connector = connector.for_object(&bucket_url, key);
     }
+
     Ok(AmazonS3Builder::new()
         // Without credentials, the builder would ask the metadata address of AWS.
         .with_credentials(credentials)
@@ -179,6 +183,7 @@ async fn put(task: &BoundTask, builder: AmazonS3Builder, body: Option<String>) -
         .insert(Attribute::ContentType, task.text("ContentType").unwrap_or("application/json").to_owned().into());
     let path = path(task)?;
     let payload = PutPayload::from(body.unwrap_or_default());
+
     let bucket = builder.clone().build().map_err(binding_failed)?;
     let mut written = bucket.put_opts(&path, payload.clone(), options.clone()).await;
     if written.as_ref().is_err_and(may_need_checksum) {
@@ -216,6 +221,7 @@ async fn list_page(task: &BoundTask, bucket: &AmazonS3) -> Result<Value, TaskErr
     let objects: Vec<Value> = page.result.objects.iter().map(|meta| listed(meta, "ETag", modified(meta))).collect();
     let described = |prefix: &Path| Value::object([("Prefix", Value::from(ExactKeys::listed_key(prefix)))]);
     let prefixes: Vec<Value> = page.result.common_prefixes.iter().map(described).collect();
+
     let counted =
         [("IsTruncated", page.page_token.is_some().into()), ("KeyCount", (objects.len() + prefixes.len()).into())];
     let lists = [("Contents", objects), ("CommonPrefixes", prefixes)].into_iter().filter(|(_, list)| !list.is_empty());
@@ -249,6 +255,7 @@ async fn list_all(task: &BoundTask, bucket: &AmazonS3) -> Result<Value, TaskErro
             bytes += object.encoded_len();
             objects.push(object);
         }
+
         if bytes > OBJECT_BYTES_MAX {
             return Err(too_large("the list of objects"));
         }

@@ -56,6 +56,7 @@ impl BindingStore {
         if known == revision {
             return Ok(bindings);
         }
+
         let pair = self.kv.get(&BINDINGS.key(ENTRIES)).await?;
         let bindings = match decode(&Entry::new(&BINDINGS, ENTRIES, pair.as_ref())) {
             Ok(record) => {
@@ -74,6 +75,7 @@ impl BindingStore {
                 bindings
             }
         };
+
         *lock(&self.cached) = (revision, Arc::clone(&bindings));
         Ok(bindings)
     }
@@ -118,6 +120,7 @@ pub(crate) async fn replace(store: &Store, entry: &Entry, record: &Record, by: &
         let reason = format!("the bindings would have {} bytes, more than {VALUE_BYTES_MAX}", value.len());
         return Err(Problem::too_large(format!("{reason}; hint: one pattern with * can replace many")));
     }
+
     let is_stored = commit(store, Write::put(entry, value).discarding_unreadable().by(store.author(by))).await?;
     if is_stored {
         let former = decode(entry).unwrap_or_default();

@@ -30,14 +30,16 @@ pub(crate) fn check_writable(topic: &str) -> Result<(), String> {
 /// Publishes the messages of a task, and returns the result that its service gives.
 pub(crate) async fn publish(task: &BoundTask, topics: &Topics, topic: &str) -> Result<Value, TaskError> {
     check_writable(topic).map_err(binding_failed)?;
+
     let input = &task.call.input;
     let id = &task.call.key;
     let entries = |field: &str| {
         let entries = task.parameter(field).and_then(Value::as_array);
         let entries = entries.ok_or_else(|| binding_failed(format!("{} needs the array {field}", task.name)))?;
-        Ok::<_, TaskError>(entries.iter().enumerate().map(|(at, entry)| (format!("{id}/{at}"), entry)))
+        Ok::<_, TaskError>(entries.iter().enumerate().map(|(index, entry)| (format!("{id}/{index}"), entry)))
     };
     let with_id = |field: &str, id: &str| Value::object([(field, Value::from(id))]);
+
     let (records, result): (Vec<_>, _) = match (&*task.name.service, &*task.name.action) {
         ("sqs", "sendMessage") | ("sns", "publish") => (vec![message(input, id)?], with_id("MessageId", id)),
         ("kinesis", "putRecord") => (vec![message(input, id)?], with_id("SequenceNumber", id)),
@@ -57,6 +59,7 @@ pub(crate) async fn publish(task: &BoundTask, topics: &Topics, topic: &str) -> R
         }
         _ => (vec![(Duration::ZERO, json(&payload(&task.call.resource, input), id))], Value::empty_object()),
     };
+
     for batch in records.chunk_by(|(delay, _), (other, _)| delay == other) {
         let mut records: Vec<_> = batch.iter().map(|(_, record)| (None, record.clone())).collect();
         topics.encode_json(topic, &mut records).await.map_err(|error| failed(&error))?;
@@ -81,6 +84,7 @@ fn message(message: &Value, id: &str) -> Result<(Duration, Record), TaskError> {
     let id = first(&["MessageDeduplicationId"]).unwrap_or_else(|| id.to_owned());
     let mut record =
         Record { key: first(&KEY_FIELDS).map(Into::into), ..Record::new(value) }.with_header(KEY_HEADER, id);
+
     for field in ["Subject", "MessageStructure"] {
         if let Some(text) = first(&[field]) {
             record = record.with_header(field, text);
@@ -90,6 +94,7 @@ fn message(message: &Value, id: &str) -> Result<(Duration, Record), TaskError> {
         let value = attribute.get("StringValue").or_else(|| attribute.get("BinaryValue")).unwrap_or(attribute);
         record = record.with_header(&**name, plain_text(value));
     }
+
     let seconds = first(&["DelaySeconds"]).map_or(Ok(0), |seconds| seconds.parse());
     Ok((Duration::from_secs(seconds.map_err(|_| binding_failed("DelaySeconds is no number of seconds"))?), record))
 }

@@ -90,9 +90,11 @@ impl Activity {
         let mut failures = lock(&self.failures);
         failures.review(&self.progress.counts());
         self.progress.disconnected();
-        failures.total = failures.total + 1;
-        failures.in_a_row = failures.in_a_row + 1;
+
+        failures.total += 1;
+        failures.in_a_row += 1;
         failures.run = None;
+
         let failure = failures.last.insert(BridgeFailure::default());
         failure.at_ms = at_ms;
         failure.node = node.to_owned();
@@ -104,6 +106,7 @@ impl Activity {
         let counts = self.progress.counts();
         let mut failures = lock(&self.failures);
         failures.review(&counts);
+
         let state = match failures.in_a_row {
             FAILURES_MAX.. => BridgeState::Failing,
             0 if counts.is_connected => BridgeState::Running,
@@ -111,6 +114,7 @@ impl Activity {
             _ if is_idle(&counts) => BridgeState::Running,
             _ => BridgeState::Retrying,
         };
+
         // Without a connection nobody knows how many records the other system has.
         let lag = counts.is_connected.then(|| counts.lags.values().sum());
         let Counts { copied, skipped, dead_letters, .. } = counts;
@@ -135,16 +139,22 @@ impl Activities {
         let each = |value: fn(&Snapshot) -> Option<u64>| {
             all.iter().filter_map(move |(name, snapshot)| Some(([name], value(snapshot)?)))
         };
+
         let mut counters = |name, help, value| scrape.counters(name, help, ["bridge"], each(value));
-        counters("tiebeam_bridge_copied_records_total", "Records that have arrived.", |of| Some(of.copied));
-        counters("tiebeam_bridge_skipped_records_total", "Duplicates and loops left out.", |of| Some(of.skipped));
-        counters("tiebeam_bridge_dead_letters_total", "Records that can't be copied.", |of| Some(of.dead_letters));
-        counters("tiebeam_bridge_failures_total", "Runs that have failed.", |of| Some(of.failures));
-        let mut gauges = |name, help, value| scrape.gauges(name, help, ["bridge"], each(value));
-        gauges("tiebeam_bridge_up", "1 if the bridge is running.", |of| {
-            Some((of.state == BridgeState::Running).into())
+        counters("tiebeam_bridge_copied_records_total", "Records that have arrived.", |bridge| Some(bridge.copied));
+        counters("tiebeam_bridge_skipped_records_total", "Duplicates and loops left out.", |bridge| {
+            Some(bridge.skipped)
         });
-        gauges("tiebeam_bridge_lag_records", "Records that wait in the bridge's source.", |of| of.lag);
+        counters("tiebeam_bridge_dead_letters_total", "Records that can't be copied.", |bridge| {
+            Some(bridge.dead_letters)
+        });
+        counters("tiebeam_bridge_failures_total", "Runs that have failed.", |bridge| Some(bridge.failures));
+
+        let mut gauges = |name, help, value| scrape.gauges(name, help, ["bridge"], each(value));
+        gauges("tiebeam_bridge_up", "1 if the bridge is running.", |bridge| {
+            Some((bridge.state == BridgeState::Running).into())
+        });
+        gauges("tiebeam_bridge_lag_records", "Records that wait in the bridge's source.", |bridge| bridge.lag);
     }
 }
 

@@ -35,13 +35,16 @@ impl Bridges {
         let name = &spec.name;
         self.store().check_version().await?;
         let remote = self.check(&spec).await?;
+
         // Of two callers that create a bridge, the second one would otherwise reset the position of the first.
         let lock = self.store().lock(&format!("tiebeam/bridge.{name}"), name).await?;
         let stored = Box::pin(self.put(&spec, &remote, by)).await;
         lock.release().await;
         let (applied, revision) = stored?;
+
         // This also waits if nothing has changed, since the caller may be trying again.
-        self.wait_for_stop(name, revision, "stored").await.map(|()| applied)
+        self.wait_for_stop(name, revision, "stored").await?;
+        Ok(applied)
     }
 
     /// Returns the revision up to which claims are for a former version.
@@ -51,6 +54,7 @@ impl Bridges {
         loop {
             let (entry, mark) = self.read(name).await?;
             let former: Option<StoredBridge> = entry.decode()?;
+
             let mut applied = AppliedBridge::default();
             applied.paused = former.is_some() && mark.is_none();
             applied.version = former.as_ref().map_or(0, |former| former.version);
@@ -62,6 +66,7 @@ impl Bridges {
                     self.begin(spec).await?;
                 }
             }
+
             applied.changed = true;
             applied.version += 1;
             let author = self.store().author(by);
@@ -73,6 +78,7 @@ impl Bridges {
                 remote: remote.to_owned(),
                 spec: spec.clone(),
             };
+
             let mut write = Write::put(&entry, bridge.encode()).by(author);
             if !applied.paused {
                 write = write.with_ops(vec![put_mark(spec)]);
@@ -98,6 +104,7 @@ impl Bridges {
             }
             attempts.back_off().await?;
         }
+
         // No claim can follow, unless the bridge is resumed.
         let Some(owner) = self.0.context.kv.get(&owner_key(name)).await? else { return Ok(()) };
         self.wait_for_stop(name, owner.created, "paused").await
@@ -111,6 +118,7 @@ impl Bridges {
             if mark.is_some() {
                 return Ok(());
             }
+
             let write = Write::keep(&entry).by(self.store().author(by)).with_ops(vec![put_mark(&bridge.spec)]);
             if self.commit(name, None, write).await?.is_some() {
                 return Ok(());
@@ -130,6 +138,7 @@ impl Bridges {
                 let reason = format!("its position remains: {reason}; hint: try again");
                 Problem::unavailable(format!("bridge {name} is paused, but {reason}"))
             })?;
+
             let state = Keys::Prefix(format!("{STATE_PREFIX}{name}/"));
             let write = Write::delete(&entry).with_ops(vec![Op::Delete(state)]);
             if self.commit(name, None, write).await?.is_some() {
@@ -156,6 +165,7 @@ impl Bridges {
         if let Some(topic) = stored::topic(&spec.to) {
             check_writable(topic).map_err(|error| invalid(format!("to.topic: {error}")))?;
         }
+
         if let Some(topic) = stored::topic(ends(spec).0) {
             if is_internal(topic) {
                 return Err(invalid(format!("the topic {topic} belongs to the cluster")));
@@ -171,6 +181,7 @@ impl Bridges {
     async fn begin(&self, spec: &BridgeSpec) -> Result<(), Problem> {
         let not_stored = |reason: String| Problem::unavailable(format!("bridge {} isn't stored: {reason}", spec.name));
         let Some(topic) = stored::topic(&spec.from) else { return Ok(()) };
+
         // An earlier attempt may have left offsets behind.
         self.remove_offsets(&spec.name, Some(&spec.from)).await.map_err(not_stored)?;
         if spec.start == Some(RouteStart::End) {
@@ -183,6 +194,7 @@ impl Bridges {
                 commits.map(|(partition, end)| topics.commit_offset(partition, &group, None, end, STOP_TIMEOUT));
             try_join_all(commits.collect::<Vec<_>>()).await.map_err(|error| not_stored(error_chain(&error)))?;
         }
+
         ensure_position(&self.0.topics, &spec.name, topic).await.map_err(|error| not_stored(error.0))
     }
 
@@ -195,6 +207,7 @@ impl Bridges {
             let bridge = connectors.prepare(spec).map_err(|error| error.0);
             return Ok(bridge.map(|bridge| Checked { remote: bridge.remote(), secrets: bridge.secrets() }));
         }
+
         let reports = peers::reports(cluster, |member| member.live).await;
         let Some((member, _)) = reports.iter().find(|(_, report)| report.kinds.contains(kind)) else {
             let kinds: BTreeSet<_> = reports.iter().flat_map(|(_, report)| &report.kinds).collect();
@@ -202,6 +215,7 @@ impl Bridges {
                 if kind == "kafka" { "; hint: build a node's program with the feature kafka-bridge" } else { "" };
             return Ok(Err(format!("no node has a connector {kind:?}, only {kinds:?}{hint}")));
         };
+
         let unanswered = |reason| Problem::unavailable(format!("{} can't check the bridge: {reason}", member.name));
         peers::check(cluster, member, spec).await.map_err(unanswered)
     }
@@ -230,7 +244,8 @@ impl Bridges {
     /// Waits until no node holds the bridge by a claim up to `revision`, after it was `done`.
     async fn wait_for_stop(&self, name: &str, revision: Revision, done: &str) -> Result<(), Problem> {
         let deadline = tiebeam_world::now() + STOP_TIMEOUT;
-        while let Some(owner) = self.0.context.kv.get(&owner_key(name)).await?.filter(|of| of.created <= revision) {
+        while let Some(owner) = self.0.context.kv.get(&owner_key(name)).await?.filter(|owner| owner.created <= revision)
+        {
             if tiebeam_world::now() >= deadline {
                 let reason = format!("still runs as before on {}", String::from_utf8_lossy(&owner.value));
                 return Err(Problem::unavailable(format!("bridge {name} is {done}, but {reason}; hint: try again")));
@@ -252,6 +267,7 @@ impl Bridges {
             }
             None => Vec::new(),
         };
+
         for topic in sources {
             match topics.delete_group(&topic, &group).await {
                 Ok(())

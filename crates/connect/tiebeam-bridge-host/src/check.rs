@@ -29,12 +29,14 @@ async fn check(runner: Runner, state: ClusterState) -> Checked {
     if bridges.is_empty() {
         return Ok(Vec::new());
     }
+
     let runs = Runs::read(&context.kv).await?;
     let reports =
         peers::reports(&context.cluster, |member| runs.owners.values().any(|owner| *owner == member.name)).await;
     let are_all_owned = runs.marks.keys().all(|name| runs.owners.contains_key(name));
     let candidates = if are_all_owned { Vec::new() } else { placement::candidates(&context.cluster, false).await };
     let about_to_start = placement::assign(&runs, &candidates);
+
     let reported = ReportedOffsets::new(&state);
     let mut found = Vec::new();
     for bridge in &bridges {
@@ -48,13 +50,14 @@ async fn check(runner: Runner, state: ClusterState) -> Checked {
         }
         let redrive = dead_letters(topics, &view.name).done_consumer();
         view.dead_letters = reported.lag(&view.dead_letter_topic, &redrive).ok();
-        found.extend(of_state(&view));
-        found.extend(of_dead_letters(&view));
+
+        found.extend(state_problem(&view));
+        found.extend(dead_letter_problem(&view));
     }
     Ok(found)
 }
 
-fn of_state(bridge: &BridgeView) -> Option<ClusterProblem> {
+fn state_problem(bridge: &BridgeView) -> Option<ClusterProblem> {
     let name = &bridge.name;
     let error = bridge.last_error.as_ref().map_or("", |failure| &failure.error);
     let status = format!("tiebeam bridge status {name}");
@@ -76,7 +79,7 @@ fn of_state(bridge: &BridgeView) -> Option<ClusterProblem> {
     })
 }
 
-fn of_dead_letters(bridge: &BridgeView) -> Option<ClusterProblem> {
+fn dead_letter_problem(bridge: &BridgeView) -> Option<ClusterProblem> {
     let BridgeView { name, dead_letter_topic, .. } = bridge;
     let letters = bridge.dead_letters.filter(|letters| *letters > 0)?;
     let remedy = format!("tiebeam topic consume {dead_letter_topic} shows why; then tiebeam bridge redrive {name}");
@@ -92,10 +95,10 @@ mod tests {
         let mut view = BridgeView::default();
         view.state = BridgeState::Paused;
         view.from = "topic orders at kafka:9092".to_owned();
-        assert_eq!(of_state(&view), None);
+        assert_eq!(state_problem(&view), None);
         view.from = "topic orders".to_owned();
-        assert_eq!(of_state(&view).unwrap().kind, "bridge_lag_unknown");
+        assert_eq!(state_problem(&view).unwrap().kind, "bridge_lag_unknown");
         view.lag = Some(LAG_MAX);
-        assert_eq!(of_state(&view).unwrap().kind, "bridge_behind");
+        assert_eq!(state_problem(&view).unwrap().kind, "bridge_behind");
     }
 }

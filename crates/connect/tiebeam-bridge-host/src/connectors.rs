@@ -38,9 +38,11 @@ impl Connectors {
             local: topic(local).map_or_else(topics, |topic| Local::Topic(topic.to_owned())),
             settings: remote.value().clone(),
         };
+
         let connector = self.0.get(remote.kind());
-        let bridge = connector.ok_or_else(|| declaration.invalid("", "this node has no such connector"))?;
-        let bridge = bridge.prepare(&declaration)?;
+        let connector = connector.ok_or_else(|| declaration.invalid("", "this node has no such connector"))?;
+        let bridge = connector.prepare(&declaration)?;
+
         // The error doesn't quote the path, which may be a password that was put in its place.
         if bridge.secrets().iter().any(|path| !path.starts_with(SECRETS_PREFIX)) {
             let reason =

@@ -62,16 +62,19 @@ impl Subsystem for BridgeHost {
             if members.len() == 1 {
                 return Ok(Vec::new());
             }
+
             let may_get_successor = members
                 .iter()
                 .any(|other| other.node != node && other.live && other.info.readiness != Readiness::Ready);
             let outlook = if may_get_successor { "; " } else { StopCheck::NEEDS_ACTION };
+
             let member = members.into_iter().find(|member| member.node == node && member.live);
             let Some(member) = member else { return Ok(Vec::new()) };
             let runs = Runs::read(kv).await?;
             if runs.marks.is_empty() {
                 return Ok(Vec::new());
             }
+
             let candidates = placement::candidates(cluster, false).await;
             let obstacle = |bridge: &str| {
                 let remedy = format!("start another one that has it, or run tiebeam bridge pause {bridge}");

@@ -18,11 +18,13 @@ const NOTICES: &[(&str, &str)] =
 
 pub(crate) fn pages(store: &Store) -> Pages {
     Pages::from_iter([
-        Page::with_state("bridges", Access::VIEWER, store, |store, context, at| list(store, context, at).boxed())
-            .in_navigation(Group::Data, "Bridges", None)
-            .in_application(|context| components(context).boxed()),
-        Page::new("bridge", Access::VIEWER, |context, at| detail(context, at).boxed())
-            .on_submit(Access::OPERATOR, |context, at, _| change(context, at).boxed()),
+        Page::with_state("bridges", Access::VIEWER, store, |store, context, address| {
+            list(store, context, address).boxed()
+        })
+        .in_navigation(Group::Data, "Bridges", None)
+        .in_application(|context| components(context).boxed()),
+        Page::new("bridge", Access::VIEWER, |context, address| detail(context, address).boxed())
+            .on_submit(Access::OPERATOR, |context, address, _| change(context, address).boxed()),
     ])
     .with_notices(NOTICES)
 }
@@ -95,7 +97,7 @@ fn row(bridge: &BridgeView) -> Markup {
             td { (bridge.node.as_deref().unwrap_or_default()) }
             td.n { (bridge.lag.map_or_else(unknown, count)) (lost(&bridge.lost)) }
             td.n { (dead_letters(bridge.dead_letters, &bridge.dead_letter_topic)) }
-            td { @if let Some(of) = &bridge.last_error { (of.error) div.soft { (time(of.at_ms)) } } }
+            td { @if let Some(last) = &bridge.last_error { (last.error) div.soft { (time(last.at_ms)) } } }
         }
     }
 }

@@ -35,7 +35,10 @@ pub(crate) fn has_edge(candidates: &[Candidate], kind: &str) -> bool {
 /// Returns a node for each bridge without an owner: an edge if there is one, and the one with the fewest bridges.
 pub(crate) fn assign<'a>(runs: &'a Runs, candidates: &'a [Candidate]) -> BTreeMap<&'a str, &'a str> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    runs.owners.values().for_each(|node| *counts.entry(node).or_default() += 1);
+    for node in runs.owners.values() {
+        *counts.entry(node).or_default() += 1;
+    }
+
     let mut assigned = BTreeMap::new();
     for (name, mark) in runs.marks.iter().filter(|(name, _)| !runs.owners.contains_key(*name)) {
         let able = candidates.iter().filter(|node| node.kinds.contains(&mark.kind));

@@ -47,6 +47,7 @@ impl Runner {
             Ok(lease) => lease,
             Err(error) => return tracing::debug!(bridge = name, %error, "bridge can't be claimed"),
         };
+
         match self.claim(&name, mark, &lease).await {
             Ok(Some(bridge)) => tokio::select! {
                 biased;
@@ -56,6 +57,7 @@ impl Runner {
             Ok(None) => {}
             Err(error) => tracing::warn!(bridge = name, %error, "bridge can't be claimed"),
         }
+
         // If this fails, the lease expires.
         let _ = tiebeam_world::timeout(LEASE / 3, lease.revoke()).await;
     }
@@ -70,6 +72,7 @@ impl Runner {
         let key = stored::owner_key(name);
         // A later declaration comes with a later mark.
         let bridge = stored::get(&self.context, name).await?;
+
         let compare = vec![Compare::changed(stored::mark_key(name), mark), Compare::changed(&key, Revision(0))];
         let put = Op::Put { key, value: self.context.name.to_string().into(), lease: Some(lease.id()) };
         let reply = kv.txn(&Txn { compare, ..Txn::of(vec![put]) }).await?;
@@ -81,16 +84,19 @@ impl Runner {
         let activity = Arc::new(Activity::new(bridge.version));
         let _listed = self.local.activities.list(name, Arc::clone(&activity));
         tracing::info!(bridge = name, version = bridge.version, "bridge starts");
+
         // Only once, since a connector may remember something of its earlier runs.
         let prepared = self.local.connectors.prepare(&bridge.spec).map_err(|error| BridgeError(error.0));
         loop {
             activity.begin_run();
             let run = async { self.run(prepared.clone()?, bridge, &activity, stop.clone()).await };
             let Err(error) = run.await else { return };
+
             let failures = activity.fail(&self.context.name, self.context.cluster.clock().now_ms(), &error.0);
             if failures <= FAILURES_MAX {
                 tracing::warn!(bridge = name, %error, failures, "bridge has failed, and will run again");
             }
+
             let pause =
                 if failures < FAILURES_MAX { RETRY.delay(failures - 1, tiebeam_world::random()) } else { OPEN_PAUSE };
             if tiebeam_world::timeout(pause, stop.wait_for(|is_stopped| *is_stopped)).await.is_ok() {
@@ -110,6 +116,7 @@ impl Runner {
         if let Some(topic) = stored::topic(&stored.spec.from) {
             ensure_position(&self.topics, &stored.spec.name, topic).await?;
         }
+
         let context = BridgeContext {
             name: stored.spec.name.clone(),
             id: stored.id,
@@ -120,10 +127,12 @@ impl Runner {
             progress: activity.progress.clone(),
             stop,
         };
+
         // In a task of its own, a bridge that is busy or panics affects no other.
         let run = Arc::clone(&bridge).run(context.clone());
         let (sender, result) = tokio::sync::oneshot::channel();
         let _task = tiebeam_world::spawn("bridge.run", async move { drop(sender.send(run.await)) }).into_guard();
+
         let direction = if stored.spec.from.is_local() { Direction::Outbound } else { Direction::Inbound };
         let topic = stored::topic(stored::ends(&stored.spec).0);
         let drained = async {
@@ -133,6 +142,7 @@ impl Runner {
                 () = Box::pin(redrive(&context, &*bridge, direction, topic)) => {}
             }
         };
+
         let error = tokio::select! {
             result = result => match result {
                 Ok(Ok(())) if *context.stop.borrow() => return Ok(()),

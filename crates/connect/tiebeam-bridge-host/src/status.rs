@@ -32,6 +32,7 @@ pub(crate) fn describe(bridge: &StoredBridge, runs: &Runs, reports: &[(Member, R
         Some(name) => format!("{} {name}", end.kind()),
         None => remote.clone(),
     };
+
     let mut view = BridgeView::default();
     let name = &spec.name;
     view.name = name.clone();
@@ -42,15 +43,17 @@ pub(crate) fn describe(bridge: &StoredBridge, runs: &Runs, reports: &[(Member, R
     view.at_ms = *at_ms;
     view.group = group(name);
     view.dead_letter_topic = dead_letter_topic(name);
+
     let owner = reports.iter().find(|(member, _)| runs.owners.get(name) == Some(&member.name));
     view.node = owner.map(|(member, _)| member.name.clone());
     view.state = if owner.is_some() { BridgeState::Starting } else { BridgeState::Unplaced };
-    if let Some(of) = owner.and_then(|(_, report)| report.bridges.get(name)).filter(|of| of.version == *version) {
-        view.state = of.state;
-        view.lag = of.lag;
-        view.copied = of.copied;
-        view.skipped = of.skipped;
-        view.last_error.clone_from(&of.last_error);
+    let snapshot = owner.and_then(|(_, report)| report.bridges.get(name));
+    if let Some(snapshot) = snapshot.filter(|snapshot| snapshot.version == *version) {
+        view.state = snapshot.state;
+        view.lag = snapshot.lag;
+        view.copied = snapshot.copied;
+        view.skipped = snapshot.skipped;
+        view.last_error.clone_from(&snapshot.last_error);
     }
     if !runs.marks.contains_key(name) {
         view.state = BridgeState::Paused;
@@ -66,6 +69,7 @@ async fn view(topics: &Topics, bridge: &StoredBridge, runs: &Runs, reports: &[(M
         view.lag = lag.ok().flatten().filter(|_| lost.is_complete);
         view.lost = lost.found;
     }
+
     let letters = dead_letters(topics, &view.name);
     let lost = loss_views::of_dead_letters(topics, &view.dead_letter_topic, Reader::group(&view.group));
     let (count, lost) = futures::future::join(letters.count(), lost).await;

@@ -60,8 +60,9 @@ impl Actor for BridgeSupervisor {
     async fn init(runner: Runner, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         ctx.trap_exit();
         let (stop, stopped) = watch::channel(false);
-        let (held, unplaced, holds) = Default::default();
-        ctx.spawn_task(Holdings { runner, held, unplaced, holds }.run(stopped));
+        let holdings =
+            Holdings { runner, held: BTreeMap::new(), unplaced: BTreeMap::new(), holds: FuturesUnordered::new() };
+        ctx.spawn_task(holdings.run(stopped));
         Ok(Self { stop })
     }
 
@@ -73,13 +74,13 @@ impl Actor for BridgeSupervisor {
 
 impl Holdings {
     async fn run(mut self, mut stop: watch::Receiver<bool>) {
-        let mut next = look(self.runner.clone(), Duration::ZERO);
+        let mut next = read_runs_after(self.runner.clone(), Duration::ZERO);
         loop {
             tokio::select! {
                 biased;
                 _ = stop.changed() => break,
                 Some(name) = self.holds.next() => {
-                    // A changed bridge can start again at once. A claim that has failed waits for the next look.
+                    // A changed bridge can start again at once. A claim that has failed waits for the next poll.
                     if self.held.remove(&name).is_some_and(|held| *held.stop.borrow()) {
                         self.runner.local.changed.notify_one();
                     }
@@ -88,11 +89,14 @@ impl Holdings {
                     self.release(&runs, &candidates);
                     self.claim(&runs, &candidates);
                     let pause = if runs.marks.is_empty() { IDLE_POLL_INTERVAL } else { POLL_INTERVAL };
-                    next = look(self.runner.clone(), pause);
+                    next = read_runs_after(self.runner.clone(), pause);
                 }
             }
         }
-        self.held.values().for_each(|held| _ = held.stop.send_replace(true));
+
+        for held in self.held.values() {
+            held.stop.send_replace(true);
+        }
         self.holds.count().await;
     }
 
@@ -112,9 +116,11 @@ impl Holdings {
         let node = Arc::clone(&self.runner.context.name);
         let former = std::mem::take(&mut self.unplaced);
         let is_edge = self.runner.context.cluster.role() == Role::Edge;
+
         for (name, mark) in runs.marks.iter().filter(|(name, _)| !runs.owners.contains_key(*name)) {
             let since = former.get(name).copied().unwrap_or_else(now);
             self.unplaced.insert(name.clone(), since);
+
             // A core would give the bridge up again.
             let is_overdue =
                 now().since(since) >= CLAIM_DELAY && (is_edge || !placement::has_edge(candidates, &mark.kind));
@@ -134,10 +140,11 @@ impl Holdings {
 }
 
 /// Waits for `pause` or a change. Then returns the marks and owners, and the nodes that matter for a decision.
-fn look(runner: Runner, pause: Duration) -> BoxFuture<'static, (Runs, Vec<Candidate>)> {
+fn read_runs_after(runner: Runner, pause: Duration) -> BoxFuture<'static, (Runs, Vec<Candidate>)> {
     Box::pin(async move {
         let context = &runner.context;
         let _ = tiebeam_world::timeout(pause, runner.local.changed.notified()).await;
+
         let runs = loop {
             match Runs::read(&context.kv).await {
                 Ok(runs) => break runs,
@@ -145,6 +152,7 @@ fn look(runner: Runner, pause: Duration) -> BoxFuture<'static, (Runs, Vec<Candid
             }
             tiebeam_world::sleep(POLL_INTERVAL).await;
         };
+
         let can_claim = |name: &String, kind| !runs.owners.contains_key(name) && runner.local.connectors.contains(kind);
         let has_unplaced = runs.marks.iter().any(|(name, mark)| can_claim(name, &mark.kind));
         let may_hand_over =

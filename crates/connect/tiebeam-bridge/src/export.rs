@@ -45,6 +45,7 @@ pub async fn export(context: &BridgeContext, topic: &str, sink: &dyn Sink) -> Re
     let epoch = context.kv.epoch().await.map_err(|error| BridgeError::new("epoch can't be read", &error))?;
     let recovery = last_recovery(epoch);
     let export = Export { context, topic: topic.into(), group: group(&context.name), incarnation, recovery };
+
     let (pages, read) = mpsc::channel(1);
     let (written, to_commit) = mpsc::channel(1);
     let (end, ended) = watch::channel(());
@@ -96,7 +97,7 @@ impl Span {
             self.from.0.entry(partition).or_insert(offset);
         }
         self.to = later.to;
-        self.records = self.records + later.records;
+        self.records += later.records;
     }
 }
 
@@ -110,6 +111,7 @@ fn split(mut from: Cursor, page: Page) -> Vec<(Cursor, Page)> {
         next.0.extend(records.iter().map(|(partition, record)| (*partition, record.offset.advance(1))));
         parts.push((std::mem::replace(&mut from, next.clone()), Page { records, next }));
     }
+
     if from != page.next {
         parts.push((from, Page { records: records.collect(), next: page.next }));
     }
@@ -154,8 +156,10 @@ impl Export<'_> {
                 _ = ended.changed() => return Ok(()),
                 page = self.read(&mut cursor) => page?,
             };
+
             let next_read = is_small(&page).then(|| tiebeam_world::now() + LINGER);
-            for part in split(std::mem::replace(&mut cursor, page.next.clone()), page) {
+            let from = std::mem::replace(&mut cursor, page.next.clone());
+            for part in split(from, page) {
                 if pages.send(part).await.is_err() {
                     return Ok(());
                 }
@@ -180,12 +184,14 @@ impl Export<'_> {
         });
         let new: Vec<_> = new.collect();
         cursor.0.extend(try_join_all(new).await?);
+
         let page = topics.read(&self.topic, cursor, &PAGE).await;
         let page = page.map_err(|error| BridgeError::new("topic can't be read", &error))?;
         if last_recovery(self.context.kv.known_epoch()) > self.recovery {
             return Err(BridgeError("the cluster was recovered, so the position is read again".to_owned()));
         }
-        self.report_deleted(&partitions, cursor, &page).await.map(|()| page)
+        self.report_deleted(&partitions, cursor, &page).await?;
+        Ok(page)
     }
 
     /// Leaves a dead letter without a value for each partition in which `page` has skipped deleted records. From
@@ -199,6 +205,7 @@ impl Export<'_> {
         if self.context.topics.cluster_version(COMMIT_TIMEOUT).await.map_err(BridgeError)? >= ClusterVersion::V4 {
             return Ok(());
         }
+
         let mut firsts = page.next.0.clone();
         firsts.extend(page.records.iter().rev().map(|(number, record)| (*number, record.offset)));
         // Compaction and transactions leave gaps too.
@@ -207,6 +214,7 @@ impl Export<'_> {
             let marks = self.context.topics.watermarks(partition).await;
             let start =
                 marks.map_err(|reason| BridgeError(format!("topic can't be read: {reason}")))?.start.min(*first);
+
             if start > *offset {
                 let reason =
                     format!("{} records from here on were deleted before they were copied", start.since(*offset));
@@ -238,6 +246,7 @@ impl Export<'_> {
                 }
                 page = pages.recv() => page,
             };
+
             let Some((from, Page { records, next })) = page else { return Ok(()) };
             let span = Span { from, to: next, records: records.len() };
             let incarnation = for_sink(self.incarnation, self.recovery);
@@ -245,6 +254,7 @@ impl Export<'_> {
                 let origin = Origin { topic: Arc::clone(&self.topic), incarnation, partition };
                 Outbound { origin: Some(origin), record }
             });
+
             self.write(sink, &outbound.collect::<Vec<_>>()).await?;
             if written.send(span).await.is_err() {
                 return Ok(());
@@ -270,6 +280,7 @@ impl Export<'_> {
                 }
             }
         }
+
         lock(retries).forget(records);
         Ok(())
     }
@@ -316,6 +327,7 @@ impl Export<'_> {
             };
             // At the timeout, the commit has what there is.
             let _ = tiebeam_world::timeout(COMMIT_DELAY, gather).await;
+
             let Span { from, to, .. } = span;
             let partitions = self.partitions().await?;
             let mut commits = Vec::new();
@@ -327,6 +339,7 @@ impl Export<'_> {
                     commits.push(topics.commit_offset(partition, &self.group, expected, *offset, COMMIT_TIMEOUT));
                 }
             }
+
             try_join_all(commits).await.map_err(|error| BridgeError::new("position can't be stored", &error))?;
         }
         Ok(())

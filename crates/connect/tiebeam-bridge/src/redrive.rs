@@ -66,6 +66,7 @@ impl Redrive<'_> {
                 Err(error) => self.keep(topic, letter, &error.0).await,
             }
         }
+
         let outcomes = self.context.topics.publish_each(topic, records).await;
         for (index, letter) in sent.into_iter().enumerate() {
             match outcomes.as_ref().and_then(|outcomes| outcomes[index].as_ref()) {
@@ -81,12 +82,14 @@ impl Redrive<'_> {
         if exports.is_empty() {
             return Err(not_running());
         }
+
         let Some(export) = exports.get(topic) else {
             for letter in letters {
                 self.keep(topic, letter, &format!("the bridge doesn't read the topic {topic}")).await;
             }
             return Ok(());
         };
+
         let topic: Arc<str> = topic.into();
         let records = letters.iter().map(|letter| {
             let origin = Origin {
@@ -96,6 +99,7 @@ impl Redrive<'_> {
             };
             Outbound { origin: Some(origin), record: letter.record.clone() }
         });
+
         let (done, is_done) = oneshot::channel();
         let resend = Resend { records: records.collect(), done };
         export.send(resend).await.map_err(|_| not_running())?;

@@ -38,6 +38,7 @@ impl Retries {
         if self.0.is_empty() {
             return Step::Write(records.len());
         }
+
         let state = self.state(&records[0]);
         let alike = records.iter().take_while(|record| self.state(record) == state);
         match state {

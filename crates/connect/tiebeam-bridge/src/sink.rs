@@ -10,12 +10,12 @@ use crate::error::BridgeError;
 /// The partition that holds a record. With the record's offset it identifies the record in its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// The topic.
+    /// The topic of this cluster from which the record was read.
     pub topic: Arc<str>,
     /// A number that differs for a topic which was deleted and created again, and after a recovery of the cluster. A dead
     /// letter that is sent again has a number of its own.
     pub incarnation: u64,
-    /// The partition.
+    /// The number of the partition in that topic, from 0. Offsets are in order only within one partition.
     pub partition: u32,
 }
 
@@ -24,7 +24,7 @@ pub struct Origin {
 pub struct Outbound {
     /// Where it is stored; `None` for an event of a pipeline.
     pub origin: Option<Origin>,
-    /// The record.
+    /// The key, value and headers to write. Its offset is a position in a topic only if there is an `origin`.
     pub record: Record,
 }
 

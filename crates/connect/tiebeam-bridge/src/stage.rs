@@ -54,12 +54,14 @@ where
             Some(sink) => sink,
             None => open().await?,
         };
+
         let records: Vec<_> = events.iter().cloned().map(Into::into).collect();
         let mut rejected = RejectedEvents::default();
         for rejection in sink.write(&records).await? {
             on_rejected(&events[rejection.index], &rejection.reason);
             rejected.add(rejection.index, rejection.reason);
         }
+
         self.sink = Some(sink);
         rejected.into_result()
     }

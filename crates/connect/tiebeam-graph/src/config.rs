@@ -75,6 +75,7 @@ impl DatabaseSetting {
     /// Names the field that is wrong or would have no effect, and quotes no value.
     pub fn check(&self) -> Result<(), String> {
         let require = |holds: bool, problem: &str| if holds { Ok(()) } else { Err(problem.to_owned()) };
+
         let (scheme, address) = self.url.split_once("://").unwrap_or_default();
         require(
             matches!(scheme, "bolt" | "bolt+s"),
@@ -82,6 +83,7 @@ impl DatabaseSetting {
         )?;
         require(!address.contains('@'), "url: has credentials; hint: use `user` and `password`")?;
         require(is_address(address), "url: expected only a host and a port; hint: `database` names the database")?;
+
         require(self.user.is_some() == self.password.is_some(), "user and password: expected both or neither")?;
         require(self.tls.is_none() || scheme == "bolt+s", "tls: has no effect unless the url begins with bolt+s://")?;
         let tls = self.tls.clone().unwrap_or_default();
@@ -90,6 +92,7 @@ impl DatabaseSetting {
             let problem = format!("{field}: expected the path of a setting below {SECRETS_PREFIX}, not the secret");
             require(path.as_ref().is_none_or(|path| path.starts_with(SECRETS_PREFIX)), &problem)?;
         }
+
         let is_in_range = !self.timeout().is_zero() && self.timeout() <= TIMEOUT_MAX;
         require(is_in_range, &format!("timeout: expected 1ms to {TIMEOUT_MAX:?}"))?;
         let is_in_range = (1..=CONNECTIONS_MAX).contains(&self.connections());
@@ -124,11 +127,13 @@ impl Config {
         check_name(name).map_err(GraphError::Invalid)?;
         let path = format!("{DATABASES_PATH}/{name}");
         let invalid = |problem| GraphError::Invalid(format!("setting {path}: {problem}"));
+
         let value = required(source, &path).await?;
         // The error of serde may quote a value, and callers needn't be administrators.
         let setting: DatabaseSetting =
             serde_path_to_error::deserialize(value).map_err(|error| invalid(format!("{} is wrong", error.path())))?;
         setting.check().map_err(invalid)?;
+
         let tls = setting.tls.clone().unwrap_or_default();
         Ok(Self {
             password: text(source, setting.password.as_deref()).await?,

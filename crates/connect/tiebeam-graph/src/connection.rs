@@ -69,6 +69,7 @@ fn client(config: &Config) -> io::Result<neo4rs::Graph> {
     if let Some(database) = &setting.database {
         builder = builder.db(database.as_str());
     }
+
     let ca = pem_file::<CertificateDer<'_>>("tls.ca", ca.as_deref())?;
     let certificate = pem_file::<CertificateDer<'_>>("tls.certificate", certificate.as_deref())?;
     let key = pem_file::<PrivateKeyDer<'_>>("tls.key", key.as_deref())?;
@@ -78,6 +79,7 @@ fn client(config: &Config) -> io::Result<neo4rs::Graph> {
         (Some(ca), None) => builder.with_client_certificate(ca),
         (None, None) => builder,
     };
+
     builder.build().and_then(neo4rs::Graph::connect).map_err(|error| match error {
         neo4rs::Error::ConnectionError => io::Error::other("tls.key doesn't belong to tls.certificate"),
         other => io::Error::other(other),

@@ -8,9 +8,9 @@ use serde_json::{Map, Value};
 pub struct Node<P = Map<String, Value>> {
     /// The database's own id. It may be used again after the node is deleted.
     pub id: i64,
-    /// Its labels.
+    /// The labels by which a pattern such as `(:Airport)` matches the node, without their colons.
     pub labels: Vec<String>,
-    /// Its properties.
+    /// The node's properties by name. `P` may be a struct with a field for each one that is needed.
     pub properties: P,
 }
 
@@ -19,13 +19,13 @@ pub struct Node<P = Map<String, Value>> {
 pub struct Relation<P = Map<String, Value>> {
     /// The database's own id.
     pub id: i64,
-    /// Its type.
+    /// The type by which a pattern such as `[:ROUTE]` matches the relation, without its colon.
     pub r#type: String,
     /// The id of the node from which it points.
     pub start: i64,
     /// The id of the node to which it points.
     pub end: i64,
-    /// Its properties.
+    /// The relation's properties by name. `P` may be a struct with a field for each one that is needed.
     pub properties: P,
 }
 

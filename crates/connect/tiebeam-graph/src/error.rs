@@ -45,7 +45,7 @@ pub enum GraphError {
     /// A result exceeds a limit.
     #[error("result has more than {limit} {unit}; hint: add a LIMIT, or return fewer properties")]
     ResultTooLarge {
-        /// The limit.
+        /// The most rows or bytes that the result may have, as `unit` says.
         limit: usize,
         /// `rows` or `bytes`.
         unit: &'static str,
@@ -72,6 +72,7 @@ impl GraphError {
             neo4rs::Error::UnknownType(_) => return Self::Invalid("result has a value of an unknown type".to_owned()),
             other => return Self::Unavailable(shorten(&other.to_string())),
         };
+
         let code = shorten(failure.code());
         let message = shorten(failure.message());
         match failure.kind() {

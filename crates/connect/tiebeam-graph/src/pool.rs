@@ -48,8 +48,13 @@ impl Pool {
         let guard = Guard::new(format!("graph.{name}"))
             .bulkhead(BulkheadConfig { running_max, waiting_max: WAITING_MAX, wait_max })
             .breaker(BreakerConfig { successes_to_close: 1, ..BreakerConfig::default() });
-        let (idle, unused, failure) = Default::default();
-        Self { config: Arc::new(config), guard, idle, unused, failure }
+        Self {
+            config: Arc::new(config),
+            guard,
+            idle: Mutex::default(),
+            unused: Mutex::default(),
+            failure: Mutex::default(),
+        }
     }
 
     /// Runs `work` in a transaction, and repeats it while that is safe and may help.
@@ -58,6 +63,7 @@ impl Pool {
         let left = || deadline.since(tiebeam_world::now());
         let mut attempts = 0;
         let mut unconfirmed = None;
+
         loop {
             let is_committing = AtomicBool::new(false);
             let guard = self.guard.clone().timeout(left());
@@ -66,6 +72,7 @@ impl Pool {
                 self.set_failure(None);
                 return Ok(());
             };
+
             let may_repeat = match &error {
                 GuardError::Call(GraphError::UnknownCommit(_)) => unknown == UnknownCommit::Repeat,
                 GuardError::Call(GraphError::Transient { .. } | GraphError::Unavailable(_)) => true,
@@ -75,6 +82,7 @@ impl Pool {
             if matches!(error, GraphError::UnknownCommit(_)) {
                 unconfirmed = Some(error.clone());
             }
+
             let pause = BACKOFF.delay(attempts, tiebeam_world::random());
             attempts += 1;
             if !may_repeat || attempts == ATTEMPTS_MAX || pause >= left() {
@@ -91,6 +99,7 @@ impl Pool {
             Some(connection) => connection,
             None => Connection::new(Arc::clone(&self.config)).await?,
         };
+
         let transaction = Transaction::new(connection.begin().await?);
         let result = match (work(transaction.clone()).await, transaction.end().await) {
             (Ok(()), Ok(open)) => {
@@ -99,6 +108,7 @@ impl Pool {
             }
             (Err(error), _) | (_, Err(error)) => Err(error),
         };
+
         let is_reusable = match &result {
             Ok(()) => true,
             Err(error) if outcome(error) == Outcome::Failure => false,
@@ -130,6 +140,7 @@ impl Pool {
             }
             _ => return GraphError::Unavailable("all connections are busy".to_owned()),
         };
+
         if outcome(&error) != Outcome::Ignored {
             self.set_failure(Some(&error).filter(|error| outcome(error) == Outcome::Failure).cloned());
         }

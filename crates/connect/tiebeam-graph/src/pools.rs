@@ -26,6 +26,7 @@ impl Pools {
         if matches!(config, Err(GraphError::Invalid(_))) {
             open.remove(name);
         }
+
         let config = config?;
         if let Some(pool) = open.get(name).filter(|pool| *pool.config == config) {
             return Ok(Arc::clone(pool));

@@ -31,13 +31,16 @@ fn to_json(value: &BoltType) -> Option<Value> {
         BoltType::Bytes(bytes) => bytes.value.to_vec().into(),
         BoltType::List(items) => list(items)?,
         BoltType::Map(fields) => map(fields)?,
-        BoltType::Node(of) => node(of)?,
-        BoltType::Relation(of) => {
-            relation(of.id.value, &of.typ.value, (of.start_node_id.value, of.end_node_id.value), &of.properties)?
-        }
+        BoltType::Node(value) => node(value)?,
+        BoltType::Relation(value) => relation(
+            value.id.value,
+            &value.typ.value,
+            (value.start_node_id.value, value.end_node_id.value),
+            &value.properties,
+        )?,
         // It occurs only within a path.
         BoltType::UnboundedRelation(_) => return None,
-        BoltType::Path(of) => path(of)?,
+        BoltType::Path(value) => path(value)?,
         BoltType::Point2D(point) => json!({ "srid": point.sr_id.value, "x": point.x.value, "y": point.y.value }),
         BoltType::Point3D(point) => {
             json!({ "srid": point.sr_id.value, "x": point.x.value, "y": point.y.value, "z": point.z.value })
@@ -79,6 +82,7 @@ fn path(path: &BoltPath) -> Option<Value> {
     let mut last = all_nodes.first()?;
     let mut nodes = vec![node(last)?];
     let mut relations = Vec::new();
+
     for step in path.indices().chunks(2) {
         let [number, index] = step else { return None };
         let via = all_relations.get(usize::try_from(number.value.unsigned_abs()).ok()?.checked_sub(1)?)?;

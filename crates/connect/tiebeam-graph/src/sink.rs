@@ -58,11 +58,15 @@ impl GraphSink {
     /// If the database can't be reached, or refuses the statement even without records.
     pub async fn open(graph: &Graph, statement: &str) -> Result<Self, BridgeError> {
         check_statement(statement).map_err(|problem| BridgeError(format!("statement: {problem}")))?;
-        let graph = graph.clone();
-        let statement = statement.to_owned();
-        let batch_records = BATCH_RECORDS_DEFAULT;
-        let (positions, progress, is_proven) = Default::default();
-        let sink = Self { graph, statement, batch_records, positions, progress, is_proven };
+
+        let sink = Self {
+            graph: graph.clone(),
+            statement: statement.to_owned(),
+            batch_records: BATCH_RECORDS_DEFAULT,
+            positions: None,
+            progress: Progress::default(),
+            is_proven: AtomicBool::new(false),
+        };
         sink.try_without_records().await?;
         Ok(sink)
     }
@@ -149,28 +153,33 @@ impl Write<'_> {
         let mut suspect = None;
         let proof = &self.sink.is_proven;
         let is_proven = || proof.load(Ordering::Relaxed);
+
         while let Some(batch) = pending.pop() {
             let error = match self.commit(batch).await {
                 Ok(()) => continue,
                 Err(error) if may_be_fault_of_record(&error) => error,
                 Err(error) => return Err(BridgeError::new("records can't be written", &error)),
             };
-            if !std::mem::replace(&mut is_checked, true) {
+
+            if !is_checked {
+                is_checked = true;
                 self.sink.try_without_records().await?;
             }
             match batch {
                 // A race of two transactions that merge the same node also violates a constraint, but only once.
-                [one] if suspect.replace(one.index) != Some(one.index) => pending.push(batch),
-                [one] => self.refused.push(Rejection { index: one.index, reason: error.to_string() }),
+                [record] if suspect.replace(record.index) != Some(record.index) => pending.push(batch),
+                [record] => self.refused.push(Rejection { index: record.index, reason: error.to_string() }),
                 _ => pending.extend([&batch[batch.len() / 2..], &batch[..batch.len() / 2]]),
             }
             if self.refused.len() >= UNPROVEN_REFUSALS_MAX && !is_proven() {
                 break;
             }
         }
+
         if let Some(Rejection { reason, .. }) = self.refused.first().filter(|_| !is_proven()) {
             return Err(BridgeError(format!("statement has failed for every record so far: {reason}")));
         }
+
         self.rejections.append(&mut self.refused);
         self.rejections.sort_by_key(|rejection| rejection.index);
         Ok(self.rejections)
@@ -193,15 +202,23 @@ impl Write<'_> {
 
     async fn transact(&self, transaction: Transaction, batch: &[Parsed<'_>]) -> Result<Vec<Fate>, GraphError> {
         let Some(positions) = &self.sink.positions else {
-            transaction.run(self.sink.query(&batch.iter().map(|of| &of.element).collect::<Vec<_>>())).await?;
+            transaction.run(self.sink.query(&batch.iter().map(|parsed| &parsed.element).collect::<Vec<_>>())).await?;
             return Ok(vec![Fate::New; batch.len()]);
         };
-        let outbound: Vec<_> = batch.iter().map(|of| of.outbound).collect();
+
+        let outbound: Vec<_> = batch.iter().map(|parsed| parsed.outbound).collect();
         let mut locked = positions.lock(&transaction, &outbound).await?;
         let mut partitions = BTreeSet::new();
-        let firsts = self.records.iter().filter(|of| partitions.insert(of.origin.as_ref().map(|of| of.partition)));
-        firsts.for_each(|first| locked.forget_before(first));
-        self.refused.iter().for_each(|rejection| locked.refuse(&self.records[rejection.index]));
+        for record in self.records {
+            let is_first = partitions.insert(record.origin.as_ref().map(|origin| origin.partition));
+            if is_first {
+                locked.forget_before(record);
+            }
+        }
+        for rejection in &self.refused {
+            locked.refuse(&self.records[rejection.index]);
+        }
+
         let fates: Vec<_> = outbound.iter().map(|outbound| locked.advance(outbound)).collect();
         let new = batch.iter().zip(&fates).filter(|(_, fate)| **fate == Fate::New);
         let new: Vec<_> = new.map(|(parsed, _)| &parsed.element).collect();

@@ -48,6 +48,7 @@ async fn run(graph: Graph, task: &TaskCall) -> Result<Value, GraphError> {
     let invalid = |problem: String| GraphError::Invalid(format!("input of the task: {problem}"));
     let input = serde_json::to_value(&task.input).map_err(|error| invalid(error.to_string()))?;
     let input: Input = serde_path_to_error::deserialize(input).map_err(|error| invalid(error.to_string()))?;
+
     let query = |Statement { statement, parameters }| {
         let query = Query::new(statement).param("idempotency_key", &task.key);
         parameters.into_iter().flatten().fold(query, |query, (name, value)| query.param(name, value))
@@ -57,6 +58,7 @@ async fn run(graph: Graph, task: &TaskCall) -> Result<Value, GraphError> {
         (None, None, Some(statements)) => Queries::Many(statements.into_iter().map(query).collect()),
         _ => return Err(invalid("expected either Statement with optional Parameters, or Statements".to_owned())),
     };
+
     let graph = if input.idempotent { graph.idempotent() } else { graph };
     graph.transaction(|transaction| queries.run(transaction)).await
 }

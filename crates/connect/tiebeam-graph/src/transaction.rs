@@ -80,6 +80,7 @@ impl fmt::Debug for Transaction {
 
 async fn fetch(open: &mut neo4rs::Txn, query: &Query) -> Result<Vec<Value>, GraphError> {
     let mut stream = open.execute(query.to_driver()?).await.map_err(GraphError::of_driver)?;
+
     let mut rows = Vec::new();
     let mut bytes = 0;
     while let Some(row) = stream.next(&mut *open).await.map_err(GraphError::of_driver)? {

@@ -77,6 +77,7 @@ impl Brokers {
             (Some(_), None) => "sasl_plaintext",
             (Some(_), Some(_)) => "sasl_ssl",
         };
+
         let mut config = ClientConfig::new();
         config
             .set_log_level(RDKafkaLogLevel::Debug)
@@ -88,6 +89,7 @@ impl Brokers {
             .set("reconnect.backoff.max.ms", "2000")
             .set("allow.auto.create.topics", "false")
             .set("enable.metrics.push", "false");
+
         if let Some((mechanism, user, password)) = &self.sasl {
             let mechanism = match mechanism {
                 Mechanism::Plain => "PLAIN",
@@ -96,6 +98,7 @@ impl Brokers {
             };
             config.set("sasl.mechanism", mechanism).set("sasl.username", user).set("sasl.password", password);
         }
+
         if let Some(ca) = self.tls.as_ref().and_then(|tls| tls.ca.as_ref()) {
             config.set("ssl.ca.pem", ca);
         }

@@ -61,6 +61,7 @@ impl<T: FromClientConfigAndContext<Reports> + Send + Sync + 'static> Client<T> {
                     return Err(BridgeError(format!("{what} at {}: {reason}", self.brokers.addresses)));
                 }
             };
+
             match result {
                 Ok(value) => return Ok(value),
                 Err(error) if deadline.since(tiebeam_world::now()) <= 2 * RETRY_PAUSE => {
@@ -127,6 +128,7 @@ pub(crate) fn partition_counts<C: ClientContext>(
 pub(crate) async fn topic_settings(brokers: &Brokers, topic: &str) -> Result<Vec<(String, String)>, BridgeError> {
     let what = format!("settings of topic {topic} can't be read");
     let admin = Client::<AdminClient<Reports>>::open(brokers, brokers.config()).await?;
+
     let name = topic.to_owned();
     // Any broker knows them. By default, librdkafka waits for a controller.
     let broker = admin.call(&what, move |native, left| {
@@ -134,6 +136,7 @@ pub(crate) async fn topic_settings(brokers: &Brokers, topic: &str) -> Result<Vec
         Ok(metadata.brokers().first().map(rdkafka::metadata::MetadataBroker::id))
     });
     let broker = broker.await?;
+
     let options = AdminOptions::new().request_timeout(Some(brokers.timeout)).broker_id(broker);
     let resource = ResourceSpecifier::Topic(topic);
     let described = match admin.describe_configs([&resource], &options).await {
@@ -141,6 +144,7 @@ pub(crate) async fn topic_settings(brokers: &Brokers, topic: &str) -> Result<Vec
         Err(KafkaError::AdminOp(RDKafkaErrorCode::UnsupportedFeature)) => return Ok(Vec::new()),
         Err(error) => return Err(admin.failure(&what, &error)),
     };
+
     let entries = described.into_iter().flatten().flat_map(|resource| resource.entries);
     Ok(entries.filter_map(|entry| Some((entry.name, entry.value?))).collect())
 }

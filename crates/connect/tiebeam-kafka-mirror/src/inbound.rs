@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!             Reader ─ records ─▶ Copier of a partition ─▶ Appender ─▶ the local partition
-//! Mirror::look ─ end, groups ─┘          └─ Checkpoint, in a key
+//! Mirror::refresh ─ survey ───┘          └─ Checkpoint, in a key
 //! ```
 
 mod appender;
@@ -58,27 +58,32 @@ struct Running {
 pub(crate) async fn run(settings: Arc<Settings>, context: BridgeContext) -> Result<(), BridgeError> {
     let brokers = settings.brokers(&context.secrets)?;
     let (reader, polling) = Reader::open(&brokers, &tiebeam_bridge::group(&context.name)).await?;
+
     let copy = async {
         let cluster = reader.client.call("no broker answers", |native, left| cluster_id(native.client(), left));
         let cluster = tokio::select! {
             () = context.stopped() => return Ok(()),
             cluster = cluster => cluster?,
         };
+
         let run = Arc::new(Run { settings, context: context.clone(), reader, cluster });
         let groups = Arc::new(GroupOffsets::default());
         let (failures, mut failed) = mpsc::channel(1);
         let copiers = BTreeMap::new();
         let mut mirror = Mirror { run: Arc::clone(&run), groups: Arc::clone(&groups), copiers, failures };
+
         tokio::select! {
             () = context.stopped() => {}
             Some(error) = failed.recv() => return Err(error),
             error = mirror.follow() => return Err(error),
             error = groups.follow(&run) => return Err(error),
         }
+
         // Each copier finishes its append and stores its checkpoint.
         drop(mirror.failures);
         failed.recv().await.map_or(Ok(()), Err)
     };
+
     tokio::select! {
         result = Box::pin(copy) => result,
         error = polling.run() => Err(error),
@@ -88,7 +93,7 @@ pub(crate) async fn run(settings: Arc<Settings>, context: BridgeContext) -> Resu
 impl Mirror {
     async fn follow(&mut self) -> BridgeError {
         loop {
-            if let Err(error) = self.look().await {
+            if let Err(error) = self.refresh().await {
                 return error;
             }
             self.run.context.progress.connected();
@@ -97,7 +102,7 @@ impl Mirror {
     }
 
     /// Starts and ends copiers as the topics have changed, and tells each the state of its partition at the source.
-    async fn look(&mut self) -> Result<(), BridgeError> {
+    async fn refresh(&mut self) -> Result<(), BridgeError> {
         let run = Arc::clone(&self.run);
         let counts = self.source_topics().await?;
         self.copiers.retain(|source, _| {
@@ -107,6 +112,7 @@ impl Mirror {
             }
             exists
         });
+
         for (topic, count) in counts {
             let target = self.local_topic(&topic, count).await?;
             let topic = Arc::<str>::from(topic);
@@ -117,10 +123,14 @@ impl Mirror {
                 }
             }
         }
+
         self.groups.set_partitions(self.copiers.keys().cloned().collect());
         let lags = run.context.progress.counts().lags.into_keys();
         let names: BTreeSet<String> = self.copiers.keys().map(ToString::to_string).collect();
-        lags.filter(|name| !names.contains(name)).for_each(|name| run.context.progress.set_lag(&name, None));
+        for name in lags.filter(|name| !names.contains(name)) {
+            run.context.progress.set_lag(&name, None);
+        }
+
         self.survey().await
     }
 
@@ -134,6 +144,7 @@ impl Mirror {
         });
         let mut counts = listed.await?;
         selection.retain(&mut counts, template);
+
         match counts.values().map(|count| *count as usize).sum() {
             0 if selection.name().is_some() => {
                 Err(BridgeError(format!("there is no {selection} at {}", client.brokers.addresses)))
@@ -152,11 +163,13 @@ impl Mirror {
         if InternalTopic::of(&name).is_some() {
             return Err(BridgeError(format!("the topic {name} belongs to the cluster")));
         }
+
         let found = match topics.find(&name).await {
             Ok(topic) if topic.partitions.len() >= count as usize => return Ok(topic),
             // The answer may be a few seconds old.
             _ => topics.find_latest(&name).await,
         };
+
         let changed = match found {
             Ok(topic) if topic.partitions.len() < count as usize => topics.add_partitions(&name, count).await,
             Err(TopicError::NotFound(_)) => return self.create_copy(source, &name, count).await,
@@ -183,6 +196,7 @@ impl Mirror {
             let entry = topics.create_with_settings(topic, retention::for_local_copy(&settings)).await;
             entry.map(|entry| entry.meta.clone())
         };
+
         created.map_err(|error| BridgeError::new(format!("topic {name} can't get {partitions} partitions"), &error))
     }
 
@@ -198,6 +212,7 @@ impl Mirror {
                 let _ = failures.try_send(error);
             }
         };
+
         let task = tiebeam_world::spawn("kafka.copier", task).into_guard();
         self.copiers.insert(source, Running { target, surveys, _task: task });
     }
@@ -214,16 +229,18 @@ impl Mirror {
             let ends = client.offsets_for_times(ends, reader::END_TIMEOUT)?;
             Ok([offsets_of(&ends), offsets_of(&client.position()?)])
         };
+
         // One partition without a leader fails the whole question, and must not stop the others.
         let [ends, positions] = blocking(ask).await?.unwrap_or_else(|error| {
             tracing::debug!(bridge = self.run.context.name, %error, "ends of Kafka partitions aren't known");
             Default::default()
         });
+
         for (source, running) in &self.copiers {
             running.surveys.send_replace(Survey {
                 end: ends.get(source).map(|end| (asked_at, *end)),
                 polled: positions.get(source).copied(),
-                groups: self.groups.of(source),
+                groups: self.groups.in_partition(source),
             });
         }
         Ok(())

@@ -24,9 +24,9 @@ pub(crate) const POLL_BYTES_MAX: usize = 4 * 1024 * 1024;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Message {
-    /// Its topic there.
+    /// The name of the topic at the other brokers. It tells the topics of one subscription apart.
     pub topic: Arc<str>,
-    /// Its partition there.
+    /// The number of the partition at the other brokers, from 0. Messages are in order only within one partition.
     pub partition: u32,
     /// The record, with its offset there. A header whose name isn't UTF-8 has the name `U+FFFD` and no value.
     pub record: Record,
@@ -42,6 +42,7 @@ pub(crate) fn poll(consumer: &BaseConsumer<Reports>, count_max: usize) -> (Vec<M
             Some(Err(error)) => return (messages, Some(error)),
             None => break,
         };
+
         let last_topic = messages.last().map(|last| &last.topic).filter(|last| ***last == *message.topic());
         let topic = last_topic.map_or_else(|| message.topic().into(), Arc::clone);
         let record = to_record(&message);

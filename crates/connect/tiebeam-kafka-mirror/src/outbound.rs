@@ -55,6 +55,7 @@ pub(crate) async fn run(settings: Arc<Settings>, context: BridgeContext) -> Resu
     for topic in local_topics(&settings, &context).await?.into_keys() {
         ensure_position(&context.topics, &context.name, &topic).await?;
     }
+
     let writer = Writer::open(&settings.brokers(&context.secrets)?).await?;
     let producer = writer.producer().await?;
     let cluster = tokio::select! {
@@ -62,15 +63,17 @@ pub(crate) async fn run(settings: Arc<Settings>, context: BridgeContext) -> Resu
         cluster = producer.call("no broker answers", |native, left| cluster_id(native.client(), left)) => cluster?,
     };
     drop(producer);
+
     let (stop_exports, stop) = watch::channel(false);
     let run = Arc::new(Run { settings, context: BridgeContext { stop, ..context.clone() }, writer, cluster });
     let mut targets = BTreeMap::<String, (Arc<Target>, TaskGuard)>::new();
     let mut exports = FuturesUnordered::new();
     let mut pause = Duration::ZERO;
+
     let result = loop {
-        let looked = async {
+        let refreshed = async {
             tiebeam_world::sleep(pause).await;
-            run.look(&targets).await
+            run.refresh(&targets).await
         };
         tokio::select! {
             biased;
@@ -82,7 +85,7 @@ pub(crate) async fn run(settings: Arc<Settings>, context: BridgeContext) -> Resu
                     break result;
                 }
             }
-            new = looked => {
+            new = refreshed => {
                 let new = match new {
                     Ok(new) => new,
                     Err(error) => break Err(error),
@@ -100,6 +103,7 @@ pub(crate) async fn run(settings: Arc<Settings>, context: BridgeContext) -> Resu
             }
         }
     };
+
     // Each export finishes its records in progress. Otherwise a topic that fails in each run would multiply them.
     stop_exports.send_replace(true);
     let drained = exports.fold(Ok(()), async |all, (_, result)| all.and(result));
@@ -116,7 +120,9 @@ async fn local_topics(settings: &Settings, context: &BridgeContext) -> Result<BT
         None => context.topics.list().await,
     };
     let local = local.map_err(|error| BridgeError::new("topics of this cluster can't be looked up", &error))?;
-    let mut local: BTreeMap<_, _> = local.into_iter().map(|of| (of.name, of.partitions.len() as u32)).collect();
+
+    let mut local: BTreeMap<_, _> =
+        local.into_iter().map(|topic| (topic.name, topic.partitions.len() as u32)).collect();
     selection.retain(&mut local, template);
     if local.len() > TOPICS_MAX {
         let count = local.len();
@@ -128,32 +134,39 @@ async fn local_topics(settings: &Settings, context: &BridgeContext) -> Result<BT
 impl Run {
     /// Checks that the brokers answer and have all topics and partitions, and reports the lags. Returns the topics that
     /// are new.
-    async fn look(
+    async fn refresh(
         self: &Arc<Self>,
         known: &BTreeMap<String, (Arc<Target>, TaskGuard)>,
     ) -> Result<Vec<(String, Arc<Target>)>, BridgeError> {
         let Settings { selection, template, .. } = &*self.settings;
         let local = local_topics(&self.settings, &self.context).await?;
         let lags = self.context.progress.counts().lags.into_keys();
-        lags.filter(|topic| !local.contains_key(topic)).for_each(|topic| self.context.progress.set_lag(&topic, None));
+        for topic in lags.filter(|topic| !local.contains_key(topic)) {
+            self.context.progress.set_lag(&topic, None);
+        }
+
         let producer = self.writer.producer().await?;
         let only = selection.name().map(|topic| template.render(topic));
         let list = move |native: &rdkafka::producer::FutureProducer<Reports>, left| {
             partition_counts(native.client(), only.as_deref(), left)
         };
         let remote = producer.call("topics can't be listed", list).await?;
+
         let mut new = Vec::new();
         for (topic, partitions) in local {
-            let target = known.get(&topic).map(|(target, _)| Arc::clone(target)).unwrap_or_else(|| {
-                let target = Target {
+            let target = if let Some((target, _)) = known.get(&topic) {
+                Arc::clone(target)
+            } else {
+                let target = Arc::new(Target {
                     run: Arc::clone(self),
                     source: topic.clone(),
                     topic: template.render(&topic),
                     partitions: 0.into(),
-                };
-                new.push((topic.clone(), Arc::new(target)));
-                Arc::clone(&new[new.len() - 1].1)
-            });
+                });
+                new.push((topic.clone(), Arc::clone(&target)));
+                target
+            };
+
             target.partitions.store(remote.get(&target.topic).copied().unwrap_or(0), Ordering::Relaxed);
             target.grow(partitions).await?;
             if selection.name().is_none() {
@@ -194,6 +207,7 @@ impl Target {
         if self.partitions.load(Ordering::Relaxed) >= wanted {
             return Ok(());
         }
+
         let what = format!("topic {topic} can't get {wanted} partitions");
         let mut found = writer.partitions(topic).await?;
         if found < wanted {
@@ -206,6 +220,7 @@ impl Target {
             for (name, value) in retention::for_remote_copy(&config) {
                 new = new.set(name, value);
             }
+
             let results = match found {
                 0 => admin.create_topics([&new], &options).await,
                 _ => admin.create_partitions([&NewPartitions::new(topic, wanted as usize)], &options).await,
@@ -217,6 +232,7 @@ impl Target {
                 _ => tracing::info!(bridge = self.run.context.name, topic, wanted, "Kafka topic got its partitions"),
             }
         }
+
         let deadline = tiebeam_world::now() + writer.brokers.timeout;
         while found < wanted {
             if tiebeam_world::now() > deadline {
@@ -239,17 +255,21 @@ impl Sink for Target {
                 if Provenance::within(record, cluster, &self.topic).is_some() {
                     continue;
                 }
+
                 let mut record = record.clone();
                 if let Some(origin) = origin {
-                    let partition = origin.partition;
-                    let offset = record.offset;
-                    let generation = origin.incarnation;
-                    let cluster = &context.cluster;
-                    let topic = &origin.topic;
-                    record.headers.push(Provenance { cluster, topic, partition, offset, generation }.to_header());
+                    let provenance = Provenance {
+                        cluster: &context.cluster,
+                        topic: &origin.topic,
+                        partition: origin.partition,
+                        offset: record.offset,
+                        generation: origin.incarnation,
+                    };
+                    record.headers.push(provenance.to_header());
                 }
                 entries.push(Entry { index, partition: origin.as_ref().map(|origin| origin.partition), record });
             }
+
             let skipped = records.len() - entries.len();
             self.grow(entries.iter().filter_map(|entry| entry.partition).max().map_or(0, |last| last + 1)).await?;
             let rejections = writer.write(&self.topic, entries).await?;

@@ -68,16 +68,20 @@ impl Settings {
         if written.topic.is_some() && written.topics.is_some() {
             return Err(declaration.invalid("", "it has both `topic` and `topics`"));
         }
+
         let (selection, template) = match declaration.direction {
             Direction::Inbound => inbound_names(declaration, &written)?,
             Direction::Outbound => outbound_names(declaration, &written)?,
         };
         let groups = written.groups.as_deref().map(Pattern::new).transpose();
+
         let duration = |setting, span: Option<TimeSpan>, default, range: RangeInclusive<Duration>| {
             let outside =
                 || declaration.invalid(setting, format!("it must be {:?} to {:?}", range.start(), range.end()));
-            Some(span.map_or(default, TimeSpan::duration)).filter(|value| range.contains(value)).ok_or_else(outside)
+            let value = span.map_or(default, TimeSpan::duration);
+            if range.contains(&value) { Ok(value) } else { Err(outside()) }
         };
+
         Ok(Self {
             direction: declaration.direction,
             selection,
@@ -123,6 +127,7 @@ impl Written {
         if let Some(index) = self.brokers.iter().position(|address| !is_address(address)) {
             return refuse("brokers", &format!("entry {} isn't HOST:PORT, such as kafka.example:9092", index + 1));
         }
+
         match (self.user.as_deref(), &self.password, self.mechanism) {
             (Some(""), ..) => return refuse("user", "it is empty"),
             (Some(_), None, _) => return refuse("user", "it needs `password`, the path of a setting"),
@@ -130,6 +135,7 @@ impl Written {
             (None, _, Some(_)) => return refuse("mechanism", "it needs `user` and `password`"),
             _ => {}
         }
+
         match &self.tls {
             Some(tls) if tls.certificate.is_some() != tls.key.is_some() => {
                 refuse("tls", "`certificate` and `key` need each other")
@@ -157,6 +163,7 @@ fn inbound_names(declaration: &Declaration, written: &Written) -> Result<(Select
         }
         (None, None, _) => return Err(declaration.invalid("", "it needs `topic`, or `topics` with a pattern")),
     };
+
     let template = match &declaration.local {
         Local::Topic(topic) => Template::Fixed(topic.clone()),
         Local::Topics(text) => Template::new(text).map_err(|reason| InvalidBridge(format!("to.topics: {reason}")))?,
@@ -168,6 +175,7 @@ fn outbound_names(declaration: &Declaration, written: &Written) -> Result<(Selec
     if written.groups.is_some() {
         return Err(declaration.invalid("groups", "only a bridge from Kafka translates the offsets of groups"));
     }
+
     let template = match (&written.topic, &written.topics, &declaration.local) {
         (Some(topic), _, Local::Topic(_)) => Template::fixed(topic).map_err(|why| declaration.invalid("topic", why))?,
         (Some(_), _, Local::Topics(_)) => {
@@ -176,6 +184,7 @@ fn outbound_names(declaration: &Declaration, written: &Written) -> Result<(Selec
         (_, Some(text), _) => Template::new(text).map_err(|reason| declaration.invalid("topics", reason))?,
         (None, None, _) => Template::same(),
     };
+
     let selection = match &declaration.local {
         Local::Topic(topic) => Selection::One(topic.clone()),
         Local::Topics(pattern) => {

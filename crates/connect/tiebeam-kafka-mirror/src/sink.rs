@@ -49,7 +49,11 @@ impl KafkaSink {
 
 impl Sink for KafkaSink {
     fn write<'a>(&'a self, records: &'a [Outbound]) -> BoxFuture<'a, Result<Vec<Rejection>, BridgeError>> {
-        let records = (0..).zip(records).map(|(index, of)| Entry { index, partition: None, record: of.record.clone() });
+        let records = (0..).zip(records).map(|(index, outbound)| Entry {
+            index,
+            partition: None,
+            record: outbound.record.clone(),
+        });
         Box::pin(self.writer.write(&self.topic, records.collect()))
     }
 }
@@ -117,6 +121,7 @@ impl Writer {
                 Err(_) => break,
             }
         }
+
         let mut deliveries = deliveries.into_iter();
         let mut left = Vec::new();
         for entry in entries {
@@ -128,6 +133,7 @@ impl Writer {
                 Some(Err(_)) | None => left.push(entry),
             }
         }
+
         if left.is_empty() { Ok(Vec::new()) } else { self.write_singly(topic, left).await }
     }
 
@@ -178,6 +184,7 @@ async fn send(producer: &ProducerClient, topic: &str, entry: &Entry) -> Result<D
         timestamp: Some(record.timestamp_ms).filter(|ms| *ms > 0),
         headers: Some(to_native_headers(&record.headers)),
     };
+
     loop {
         match producer.send_result(message) {
             Err((KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull), returned)) => message = returned,

@@ -121,6 +121,7 @@ impl Producer for Source {
         while messages.is_empty() {
             messages = member.read(demand).await?;
         }
+
         let number = member.track(&messages);
         output.acknowledge_to(Ack::new(move |is_handled| {
             if is_handled {
@@ -156,6 +157,7 @@ impl Producer for SourceWithLetters {
             let is_responsible = move || member.upgrade().is_some_and(|member| member.is_first(&subscription));
             redrive::start(self.letters.clone(), is_responsible)
         });
+
         loop {
             if let Some(message) = self.polled.pop_front() {
                 let number = member.track(std::slice::from_ref(&message));
@@ -163,6 +165,7 @@ impl Producer for SourceWithLetters {
                 output.emit(message);
                 return Ok(());
             }
+
             self.writer.wait_until_stored().await;
             if let Ok(Redriven { message, done }) = redriven.try_recv() {
                 // Nobody listens if another record of its page was lost.
@@ -170,6 +173,7 @@ impl Producer for SourceWithLetters {
                 output.emit(message);
                 return Ok(());
             }
+
             self.polled = member.read(demand).await?.into();
         }
     }
@@ -182,6 +186,7 @@ impl Member {
         config.set("enable.auto.commit", "true").set("auto.commit.interval.ms", "1000");
         config.set("auto.offset.reset", "earliest");
         let client: Arc<ConsumerClient> = Client::open(brokers, config).await?;
+
         let subscriber = Arc::clone(&client);
         let topics = topics.clone();
         let subscribe = move || subscriber.subscribe(&topics.iter().map(String::as_str).collect::<Vec<_>>());
@@ -210,7 +215,9 @@ impl Member {
 
     /// Adds a batch and returns its number. One that is lost stays, and keeps all later offsets from being stored.
     fn track(&self, messages: &[Message]) -> usize {
-        let ends = messages.iter().map(|of| ((Arc::clone(&of.topic), of.partition), of.record.offset.get() + 1));
+        let ends = messages
+            .iter()
+            .map(|message| ((Arc::clone(&message.topic), message.partition), message.record.offset.get() + 1));
         let mut emitted = lock(&self.emitted);
         emitted.batches.push_back(Batch { ends: ends.collect(), is_handled: false });
         emitted.first + emitted.batches.len() - 1

@@ -35,6 +35,7 @@ impl Broker {
         if url.contains('?') {
             return Err(InvalidBridge("URL has a query, which would have no effect".into()));
         }
+
         let invalid = |reason| InvalidBridge(format!("expected amqp[s]://HOST[:PORT][/VHOST]: {reason}"));
         let mut uri: AMQPUri = url.parse().map_err(invalid)?;
         // By the specification a trailing slash names the empty virtual host, which nobody means.

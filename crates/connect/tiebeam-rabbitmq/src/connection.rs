@@ -60,6 +60,7 @@ impl Connection {
         let tls = tls_connector(broker).await?;
         let socket = Socket::default();
         let relay_failure = Arc::<OnceLock<io::Error>>::default();
+
         let connect = Box::pin(async {
             let runtime = lapin::runtime::default_runtime()?;
             let plain = AMQPUri { scheme: AMQPScheme::AMQP, ..uri(broker) };
@@ -68,9 +69,11 @@ impl Connection {
                 let connected = connected.get_ref().as_fd().try_clone_to_owned()?;
                 socket.0.get_or_init(|| connected.into());
             }
+
             if let Some(tls) = &tls {
                 stream = stream.into_rustls(tls, &plain.authority.host).await?;
             }
+
             if let Some(repair) = repair {
                 let (relay, address) = Relay::listen().await?;
                 let to_broker = std::mem::replace(&mut stream, address.connect_async(&runtime).await?);
@@ -78,6 +81,7 @@ impl Connection {
                 let client = client.get_ref().local_addr()?;
                 relay.start(client, to_broker, repair, Arc::clone(&relay_failure)).await?;
             }
+
             // The client doesn't reconnect, so it dials once.
             let stream = Mutex::new(Some(stream));
             let dial = async move |_, _| {
@@ -90,6 +94,7 @@ impl Connection {
                 _ => error,
             })
         });
+
         let amqp = within_timeout(broker, "can't connect", connect).await?;
         Ok(Self { inner: Arc::new(Inner { amqp, _socket: socket }), broker: broker.clone(), removed })
     }
@@ -118,6 +123,7 @@ impl Connection {
     pub(crate) async fn consume(&self, queue: &str, prefetch: u16) -> Result<(Channel, Consumer), BridgeError> {
         let name = short_string("queue", queue.as_bytes()).map_err(BridgeError)?;
         let channel = self.channel().await?;
+
         // The default priority, which only streams refuse. They ignore acknowledgements, so each new consumer would
         // miss what has arrived since the last one.
         let mut arguments = FieldTable::default();
@@ -126,6 +132,7 @@ impl Connection {
             channel.basic_qos(prefetch, BasicQosOptions::default()).await?;
             channel.basic_consume(name, ShortString::default(), BasicConsumeOptions::default(), arguments).await
         };
+
         let consumer = self.call("can't consume a classic or quorum queue", consume).await?;
         Ok((channel, consumer))
     }
@@ -197,8 +204,10 @@ impl Inner {
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        // An error means that it is closed already.
-        let _ = self.0.get().map(|socket| socket.shutdown(Shutdown::Both));
+        if let Some(socket) = self.0.get() {
+            // An error means that it is closed already.
+            let _ = socket.shutdown(Shutdown::Both);
+        }
     }
 }
 
@@ -243,6 +252,7 @@ async fn tls_connector(broker: &Broker) -> Result<Option<RustlsConnector>, Bridg
         let has_certificates = tls.ca.is_some() || tls.identity.is_some();
         return if has_certificates { Err(invalid("the URL must begin with amqps://".to_owned())) } else { Ok(None) };
     }
+
     let config = tiebeam_world::blocking(move || tls.config()).await.map_err(|error| invalid(error.to_string()))?;
     Ok(Some(config.map_err(|error| invalid(error.to_string()))?.into()))
 }

@@ -116,9 +116,11 @@ impl Destination {
                 return Err(self.alarm());
             }
         }
+
         let exchange = short_string("exchange", self.exchange.as_bytes()).map_err(BridgeError)?;
         let connection = Connection::open(&self.broker, name).await?;
         let channel = connection.channel().await?;
+
         if !exchange.is_empty() {
             let options = ExchangeDeclareOptions { passive: true, ..ExchangeDeclareOptions::default() };
             let find = channel.exchange_declare(exchange.clone(), ExchangeKind::Direct, options, FieldTable::default());
@@ -126,6 +128,7 @@ impl Destination {
         } else if let Some(queue) = &self.routing_key {
             connection.find_queue(&channel, queue).await?;
         }
+
         let queue = self.routing_key.clone().filter(|_| self.exchange.is_empty());
         let queue = queue.map(|name| OnlyQueue { name, full: Arc::clone(&self.full) });
         let publisher = Publisher::new(exchange, queue).into();
@@ -144,6 +147,7 @@ impl RabbitSink {
         let Destination { exchange, routing_key, impersonates, .. } = &self.destination;
         let own_key = record.header(ROUTING_KEY).or(record.key.as_ref()).map(Bytes::as_ref);
         let routing_key = routing_key.as_deref().map(str::as_bytes).or(own_key).unwrap_or_default();
+
         let mut via = None;
         let mut id = None;
         if let Some((context, place)) = &self.bridge {
@@ -158,6 +162,7 @@ impl RabbitSink {
             }
             via = Some(passed.header_after(place));
         }
+
         // A record that was a message keeps its properties as they were.
         let is_new = record.header(EXCHANGE).is_none();
         let added = [
@@ -166,6 +171,7 @@ impl RabbitSink {
             (DELIVERY_MODE, (is_new && record.header(DELIVERY_MODE).is_none()).then_some(PERSISTENT.as_bytes())),
             (KEY, record.key.as_deref().filter(|key| is_new && *key != routing_key && record.header(KEY).is_none())),
         ];
+
         let user = self.destination.broker.user().map(str::as_bytes);
         let kept = record.headers.iter().filter(|header| via.is_none() || header.key != VIA).map(|header| {
             let value = header.value.as_deref();
@@ -173,6 +179,7 @@ impl RabbitSink {
             (if is_other_user { OTHER_USER_ID } else { header.key.as_str() }, value)
         });
         let headers = kept.chain(added.into_iter().filter(|(_, value)| value.is_some()));
+
         let route = Route { key: routing_key, is_exclusive: self.destination.routing_key.is_some() };
         message::to_message(record, headers, route, self.connection.frame_bytes_max()).map(Some)
     }
@@ -187,6 +194,7 @@ impl RabbitSink {
                 Err(reason) => rejections.push(Rejection { index, reason }),
             }
         }
+
         match self.publisher.lock().await.publish_all(&self.connection, messages).await {
             Ok(more) => rejections.extend(more),
             Err(_) if self.connection.is_blocked() => {
@@ -195,6 +203,7 @@ impl RabbitSink {
             }
             Err(error) => return Err(error),
         }
+
         // The default exchange outlives a queue, and returns all of its messages.
         if let Destination { exchange, routing_key: Some(queue), .. } = &self.destination
             && exchange.is_empty()
@@ -202,6 +211,7 @@ impl RabbitSink {
         {
             self.connection.find_queue(&self.connection.channel().await?, queue).await?;
         }
+
         rejections.sort_by_key(|rejection| rejection.index);
         Ok(rejections)
     }

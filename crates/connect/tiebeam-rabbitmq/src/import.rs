@@ -63,12 +63,14 @@ impl Import {
         // A producer has a fixed number of partitions, so the bridge begins again when the topic grows.
         while context.stopped().now_or_never().is_none() {
             let connection = Connection::open_to_consume(broker, &format!("tiebeam bridge {}", context.name)).await?;
+
             // The topic's limit is the only one.
             let config = ProducerConfig { batch_bytes_max: LARGE_BATCH_BYTES_MAX, ..ProducerConfig::default() };
             let producer =
                 context.topics.named_producer(&self.topic, &format!("bridge/{}", context.name), config).await;
             let producer = producer.map_err(|error| BridgeError::new("topic can't be written", &error))?;
             let producer = producer.with_linger(LINGER);
+
             let run = Run { import: self, context, connection, producer, in_flight: AtomicU64::new(0) };
             let channel = run.connection.channel().await?;
             run.connection.find_queue(&channel, &self.queue).await?;
@@ -90,9 +92,11 @@ impl Run<'_> {
             window = self.take_over(status) => window?,
             () = self.context.stopped() => return Ok(()),
         };
+
         let Import { queue, prefetch, .. } = self.import;
         let (channel, consumer) = self.connection.consume(queue, *prefetch).await?;
         self.context.progress.connected();
+
         // The producer is flushed after each half of the prefetch, so lingering never stalls the broker.
         let wave = usize::from(prefetch / 2).max(1);
         // The prefetch limits its length.
@@ -105,6 +109,7 @@ impl Run<'_> {
                 () = self.topic_has_grown() => Ok(()),
             }
         };
+
         let (received, acknowledged) = tokio::join!(receive, self.acknowledge_all(&channel, wave, pending));
         received.and(acknowledged)
     }
@@ -116,6 +121,7 @@ impl Run<'_> {
         let fenced = tiebeam_world::timeout(FENCE_TIMEOUT, fences).await;
         let fenced = fenced.map_err(|_| BridgeError(format!("topic {topic} has a partition that doesn't answer")))?;
         let appended = fenced.map_err(|error| self.refused(&error))?;
+
         // The consumer of a lost node holds its messages until the broker misses its heartbeats. Later messages would
         // overtake them. A consumer that stays for longer belongs to somebody else.
         let deadline = tiebeam_world::now() + self.connection.broker.timeout;
@@ -125,6 +131,7 @@ impl Run<'_> {
         {
             tiebeam_world::sleep(POLL_INTERVAL / 4).await;
         }
+
         Window::recover(self.context, self.producer.topic(), &appended, *window).await
     }
 
@@ -141,9 +148,11 @@ impl Run<'_> {
         for number in 1..=u64::MAX {
             let (tag, mut record) = self.connection.receive(&mut consumer, &self.import.key).await?;
             self.in_flight.fetch_add(1, Ordering::Relaxed);
+
             let header = |name| record.header(name).map(|value| &value[..]).unwrap_or_default();
             let place = places.get(header(EXCHANGE), header(ROUTING_KEY));
             let identity = window::identity(&record);
+
             let mut receipt = None;
             let is_duplicate = identity.is_some_and(|identity| window.contains(identity));
             let has_returned = !is_duplicate && exporters.have_sent(&record).await?;
@@ -156,6 +165,7 @@ impl Run<'_> {
                 loops::add_place(&mut record, place);
                 receipt = self.send(record.with_header(BRIDGE, self.context.name.clone())).await?;
             }
+
             // A dead letter isn't remembered, so that it can be published again when the topic takes it.
             if let (Some(identity), Some(_)) = (identity, &receipt) {
                 window.insert(identity);
@@ -173,6 +183,7 @@ impl Run<'_> {
     async fn send(&self, mut record: Record) -> Result<Option<Receipt>, BridgeError> {
         let now_ms = self.context.topics.timestamp_ms().await;
         record.timestamp_ms = now_ms.map_err(|error| BridgeError::new("time of the cluster is unknown", &error))?;
+
         // Runs that overlap must choose the same partition for a message, where only one of them isn't fenced.
         let key = record.key.as_ref().or_else(|| record.header(MESSAGE_ID));
         let partition = key.map(|key| partition_of(key, self.producer.partitions()));
@@ -182,6 +193,7 @@ impl Run<'_> {
             Err(error) if error.is_retryable() => return Err(BridgeError::new("record can't be checked", &error)),
             Err(refusal) => error_chain(&refusal),
         };
+
         for letter in letters::split(record) {
             self.context.dead_letter(&self.import.topic, partition.unwrap_or(0), letter, &reason).await;
         }
@@ -202,10 +214,12 @@ impl Run<'_> {
             let count_max = ACK_MESSAGES_MAX.min(wave - in_wave);
             let count = pending.recv_many(&mut messages, count_max).await;
             let Some(&(last, _)) = messages.last() else { return Ok(()) };
+
             for receipt in messages.drain(..).filter_map(|(_, receipt)| receipt) {
                 receipt.wait().await.map_err(|error| self.refused(&error))?;
                 self.context.progress.copied(1);
             }
+
             let ack = channel.basic_ack(last, BasicAckOptions { multiple: true });
             self.connection.call("can't acknowledge", ack).await?;
             self.in_flight.fetch_sub(count as u64, Ordering::Relaxed);

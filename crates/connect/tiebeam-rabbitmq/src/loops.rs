@@ -140,14 +140,17 @@ impl<'a> Exporters<'a> {
         if let Some(known) = self.known.get(place) {
             return Ok(*known);
         }
+
         let is_valid = place.len() <= PLACE_BYTES_MAX && !place.contains(char::is_control);
         let bridge = place.split_once('/').filter(|_| is_valid);
         let Some((name, Ok(id))) = bridge.map(|(name, id)| (name.to_owned(), u64::from_str_radix(id, 16))) else {
             return Ok(false);
         };
+
         let stored = self.context.kv.get(&topic_key(&BridgeContext { name, id, ..self.context.clone() })).await;
         let stored = stored.map_err(|error| BridgeError::new("outbound bridges can't be looked up", &error))?;
         let reads_topic = stored.is_some_and(|pair| pair.value == self.topic.as_bytes());
+
         if self.known.len() >= KNOWN_MAX {
             self.known.clear();
         }

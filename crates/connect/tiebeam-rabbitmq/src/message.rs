@@ -79,6 +79,7 @@ pub(crate) fn to_record(delivery: Delivery, undecoded: Undecoded, key: &str) -> 
     let record = Record { headers: Vec::with_capacity(USUAL_HEADERS), ..Record::new(data) };
     let record = record.with_header(EXCHANGE, String::from(exchange));
     let mut record = record.with_header(ROUTING_KEY, String::from(routing_key));
+
     let texts = TEXT_PROPERTIES.iter().map(|(name, get, _)| (*name, get(&properties).clone().map(String::from)));
     let numbers = [
         (DELIVERY_MODE, properties.delivery_mode().map(|mode| mode.to_string())),
@@ -88,16 +89,20 @@ pub(crate) fn to_record(delivery: Delivery, undecoded: Undecoded, key: &str) -> 
     for (name, text) in texts.chain(numbers).filter_map(|(name, text)| Some((name, text?))) {
         record = record.with_header(name, text);
     }
+
     let mut types = Map::new();
     for (name, value) in properties.headers().iter().flatten() {
         let key = if name.as_str().starts_with(RESERVED) { format!("{ESCAPE}{name}") } else { name.to_string() };
         let (value, kind) = field::encode(value);
-        types.extend(kind.map(|kind| (key.clone(), kind)));
+        if let Some(kind) = kind {
+            types.insert(key.clone(), kind);
+        }
         record.headers.push(Header { key, value });
     }
     if !types.is_empty() {
         record = record.with_header(TYPES, Value::from(types).to_string());
     }
+
     for (name, value) in undecoded {
         record.headers.retain(|header| header.key != name);
         record = record.with_header(name, value);
@@ -118,6 +123,7 @@ pub(crate) fn to_message<'h>(
         Some(json) => serde_json::from_slice(json).map_err(|_| format!("header {TYPES} is not a JSON object"))?,
         None => Map::new(),
     };
+
     let mut properties = Properties::default();
     let mut headers = BTreeMap::<_, Vec<_>>::new();
     let mut flat_bytes_max = FRAME_OVERHEAD_BYTES;
@@ -143,14 +149,17 @@ pub(crate) fn to_message<'h>(
             }
         }
     }
+
     if !headers.is_empty() {
         let table: BTreeMap<_, _> = headers.into_iter().map(|(name, values)| (name, one_value(values))).collect();
         properties = properties.with_headers(table.into());
     }
+
     let is_nested = |value: &AMQPValue| matches!(value, AMQPValue::FieldArray(_) | AMQPValue::FieldTable(_));
     if flat_bytes_max > frame_bytes_max || properties.headers().iter().flatten().any(|(_, value)| is_nested(value)) {
         check_frame(&properties, frame_bytes_max)?;
     }
+
     let routing_key = short_string("routing key", route.key)?;
     let body = record.value.clone().unwrap_or_default();
     Ok(Message { routing_key, properties, body })

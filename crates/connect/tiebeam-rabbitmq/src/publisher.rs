@@ -67,6 +67,7 @@ impl Publisher {
         let mut count_max = usize::MAX;
         let mut progress_at = tiebeam_world::now();
         let mut refusals = Refusals::default();
+
         while !waiting.is_empty() {
             while self.is_still_full(connection).await? {
                 if tiebeam_world::now().since(progress_at) >= connection.broker.timeout {
@@ -74,9 +75,12 @@ impl Publisher {
                 }
                 tiebeam_world::sleep(FULL_PAUSE).await;
             }
-            let usual = waiting.iter().take(count_max).take_while(|(_, of)| of.body.len() <= self.body_bytes_taken);
+
+            let usual =
+                waiting.iter().take(count_max).take_while(|(_, message)| message.body.len() <= self.body_bytes_taken);
             let sent: Vec<_> = waiting.drain(..usual.count().max(1)).collect();
             let count = sent.len();
+
             let again = match self.publish(connection, &sent).await? {
                 Outcome::Invalid(reason) if count == 1 => {
                     rejections.push(Rejection { index: sent[0].0, reason });
@@ -101,12 +105,15 @@ impl Publisher {
                     refused
                 }
             };
+
             if again.len() < count {
                 progress_at = tiebeam_world::now();
             }
             // Begins again with one message, and doubles their number while the broker takes them.
             count_max = if again.is_empty() { count_max.saturating_mul(2) } else { 1 };
-            again.into_iter().rev().for_each(|message| waiting.push_front(message));
+            for message in again.into_iter().rev() {
+                waiting.push_front(message);
+            }
         }
         Ok(rejections)
     }
@@ -172,21 +179,23 @@ impl Publisher {
     async fn publish(&mut self, connection: &Connection, messages: &[Numbered]) -> Result<Outcome, BridgeError> {
         let channel = self.take_channel(connection).await?;
         let answers = connection.call("can't publish", async { Ok(self.send(&channel, messages).await) }).await?;
+
         let mut errors = answers.iter().filter_map(|answer| answer.as_ref().err());
         // Messages that were sent after the channel had closed have an error that doesn't say why.
-        match errors.clone().find(|error| error.is_amqp_error()).or_else(|| errors.next()) {
-            None => {}
-            Some(error) => match error.kind() {
+        if let Some(error) = errors.clone().find(|error| error.is_amqp_error()).or_else(|| errors.next()) {
+            return match error.kind() {
                 ErrorKind::ProtocolError(refusal)
                     if *refusal.kind() == AMQPErrorKind::Soft(AMQPSoftError::PRECONDITIONFAILED) =>
                 {
-                    return Ok(Outcome::Invalid(format!("broker refuses the message: {}", refusal.get_message())));
+                    Ok(Outcome::Invalid(format!("broker refuses the message: {}", refusal.get_message())))
                 }
-                _ => return Err(failed(&connection.broker, "can't publish", error)),
-            },
+                _ => Err(failed(&connection.broker, "can't publish", error)),
+            };
         }
+
         self.channel = Some(channel);
-        self.body_bytes_taken = messages.iter().map(|(_, of)| of.body.len()).fold(self.body_bytes_taken, usize::max);
+        self.body_bytes_taken =
+            messages.iter().map(|(_, message)| message.body.len()).fold(self.body_bytes_taken, usize::max);
         Ok(Outcome::Confirmed(answers.into_iter().flatten().collect()))
     }
 
@@ -202,6 +211,7 @@ impl Publisher {
             let _ = futures::poll!(&mut confirmed);
             in_flight.push(confirmed);
         }
+
         let mut answers = Vec::with_capacity(messages.len());
         for mut confirmed in in_flight {
             confirmed.as_mut().await;
@@ -238,10 +248,12 @@ fn settle(
         }
         returns.extend(confirmation.take_message());
     }
+
     // A return doesn't say which message it is, and the client attaches it to whichever confirmation comes next.
     for returned in returns {
         let unknown = || BridgeError("the broker has returned a message that was not sent".to_owned());
-        let (index, message) = find(&taken, &returned).and_then(|at| taken.remove(at)).ok_or_else(unknown)?;
+        let (index, message) =
+            find(&taken, &returned).and_then(|position| taken.remove(position)).ok_or_else(unknown)?;
         let exchange = returned.exchange.as_str();
         let routing_key = message.routing_key.as_str();
         let reason = format!("exchange {exchange:?} has no queue for routing key {routing_key:?}");
@@ -258,5 +270,5 @@ fn find(sent: &VecDeque<Numbered>, returned: &BasicReturnMessage) -> Option<usiz
             && message.body == returned.data
     });
     let equal = similar.clone().find(|(_, message)| message.properties == returned.properties);
-    equal.or_else(|| similar.next()).map(|(at, _)| at)
+    equal.or_else(|| similar.next()).map(|(position, _)| position)
 }

@@ -44,6 +44,7 @@ impl Relay {
                 break socket;
             }
         };
+
         socket.set_nodelay(true)?;
         let (from_client, mut to_client) = socket.into_split();
         let (from_broker, to_broker) = broker.split();

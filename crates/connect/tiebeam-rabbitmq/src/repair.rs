@@ -92,6 +92,7 @@ impl Repair {
             output.extend_from_slice(passed);
             self.passing -= passed.len();
             rest = later;
+
             let Some(&[kind, _, _, ref size @ ..]) = rest.first_chunk::<FRAME_PREFIX_BYTES>() else { break };
             let size = u32::from_be_bytes(*size) as usize;
             let frame_bytes = FRAME_PREFIX_BYTES + size + 1;
@@ -100,6 +101,7 @@ impl Repair {
                 self.passing = if kind > HEARTBEAT_FRAME { usize::MAX } else { frame_bytes };
                 continue;
             }
+
             let Some(frame) = rest.split_off(..frame_bytes) else { break };
             match self.repair(kind, &frame[FRAME_PREFIX_BYTES..][..size]) {
                 Some(payload) => {
@@ -110,6 +112,7 @@ impl Repair {
                 None => output.extend_from_slice(frame),
             }
         }
+
         let forwarded = received.len() - rest.len();
         received.drain(..forwarded);
     }
@@ -175,6 +178,7 @@ impl<'a> Payload<'a> {
             self.copy.extend_from_slice(table);
             return Some(());
         }
+
         let mut entries = &table[4..];
         let mut kept = Vec::new();
         let mut raw = Vec::new();
@@ -186,6 +190,7 @@ impl<'a> Payload<'a> {
         }
         // An entry of an unknown type hides where the next one begins.
         raw.extend_from_slice(entries);
+
         self.copy.extend(with_size(&kept));
         self.removed.push((RAW_HEADERS, raw.into()));
         Some(())

@@ -60,6 +60,7 @@ impl Settings {
         if self.tls.as_ref().is_some_and(|tls| tls.certificate.is_some() != tls.key.is_some()) {
             return Err(declaration.invalid("tls", "`certificate` and `key` must be set together"));
         }
+
         match self.timeout {
             None => Ok(broker),
             Some(timeout) if TIMEOUTS.contains(&timeout) => Ok(broker.with_timeout(timeout.duration())),
@@ -96,6 +97,7 @@ impl Settings {
         if let Some(setting) = unused.iter().find(|setting| declaration.settings.get(setting).is_some()) {
             return Err(declaration.invalid(setting, format!("has an effect only under `{side}`")));
         }
+
         let names = [("queue", &self.queue), ("exchange", &self.exchange), ("routing_key", &self.routing_key)];
         for (setting, name) in names.into_iter().filter_map(|(setting, name)| Some((setting, name.as_ref()?))) {
             short_string("it", name.as_bytes()).map_err(|reason| declaration.invalid(setting, reason))?;
@@ -110,6 +112,7 @@ impl Settings {
         let queue = self.queue.clone().ok_or_else(|| declaration.invalid("queue", "is required"))?;
         let prefetch = self.prefetch.unwrap_or(PREFETCH);
         let window = self.duplicate_window.unwrap_or(WINDOW);
+
         // To the broker, 0 means no limit.
         if prefetch == 0 {
             return Err(declaration.invalid("prefetch", format!("must be 1 to {}", u16::MAX)));
@@ -118,6 +121,7 @@ impl Settings {
             let reason = format!("must be 0, or from the prefetch of {prefetch} to {WINDOW_MAX}");
             return Err(declaration.invalid("duplicate_window", reason));
         }
+
         let key = self.key.as_deref().unwrap_or(ROUTING_KEY).to_owned();
         Ok(Import { queue, topic: declaration.topic()?.to_owned(), key, prefetch, window })
     }
@@ -137,9 +141,13 @@ impl Settings {
             (None, Some(_), Some(_)) => return Err(declaration.invalid("routing_key", "has no effect with `queue`")),
             _ => return Err(declaration.invalid("", "needs either `exchange` or `queue`")),
         };
+
         if let Some(routing_key) = &self.routing_key {
             destination = destination.with_routing_key(routing_key);
         }
-        Ok((if self.impersonate == Some(true) { destination.impersonating() } else { destination }, description))
+        if self.impersonate == Some(true) {
+            destination = destination.impersonating();
+        }
+        Ok((destination, description))
     }
 }

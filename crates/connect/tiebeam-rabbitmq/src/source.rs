@@ -72,8 +72,10 @@ impl Producer for Source {
     }
 
     async fn drain(&mut self, _: &mut Output<Record>) -> Result<(), BoxError> {
-        // An error means that the connection is closed already.
-        let _ = self.open.take().map(|open| open.drained.send(()));
+        if let Some(open) = self.open.take() {
+            // An error means that the connection is closed already.
+            let _ = open.drained.send(());
+        }
         Ok(())
     }
 }
@@ -87,6 +89,7 @@ impl Source {
         };
         let (tag, record) = connection.receive(consumer, ROUTING_KEY).await?;
         output.emit(record);
+
         let (notify, outcome) = oneshot::channel();
         output.acknowledge_to(Ack::with_outcome(move |outcome| drop(notify.send(outcome))));
         emitted
@@ -98,18 +101,19 @@ impl Source {
 async fn subscribe(broker: &Broker, queue: &str, prefetch: NonZeroU16) -> Result<Subscription, BridgeError> {
     let connection = Arc::new(Connection::open_to_consume(broker, "tiebeam source").await?);
     let (channel, consumer) = connection.consume(queue, prefetch.get()).await?;
+
     let (emitted, messages) = mpsc::unbounded_channel();
     let (drained, is_drained) = oneshot::channel();
-    let of_task = Arc::clone(&connection);
+    let task_connection = Arc::clone(&connection);
     // It outlives the worker, which a drain ends before its last events are handled.
     tiebeam_world::spawn("rabbitmq.source.acks", async move {
-        let mut settle = pin!(settle_all(&of_task, &channel, messages));
+        let mut settle = pin!(settle_all(&task_connection, &channel, messages));
         tokio::select! {
             _ = &mut settle => {}
             Err(_) = is_drained => drop(tiebeam_world::timeout(SETTLE_TIMEOUT, settle).await),
         }
         // The broker puts the remaining messages back.
-        of_task.close().await;
+        task_connection.close().await;
     });
     Ok(Subscription { connection, consumer, emitted, drained })
 }
@@ -124,11 +128,13 @@ async fn settle_all(
     let outcomes = stream::poll_fn(|context| messages.poll_recv(context))
         .then(|(tag, outcome)| async move { (tag, outcome.await.unwrap_or(AckOutcome::Dropped)) });
     let mut outcomes = pin!(outcomes.ready_chunks(SETTLE_MESSAGES_MAX));
+
     while let Some(ready) = outcomes.next().await {
         for (index, (tag, outcome)) in ready.iter().enumerate() {
             if ready.get(index + 1).is_some_and(|(_, next)| next == outcome) {
                 continue;
             }
+
             let reject = |requeue| channel.basic_nack(*tag, BasicNackOptions { multiple: true, requeue });
             let answer = async {
                 match outcome {

@@ -24,6 +24,7 @@ impl Tls {
             Some(ca) => certificates("ca", ca)?.into_iter().try_for_each(|certificate| roots.add(certificate))?,
             None => _ = roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs),
         }
+
         let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
         let builder = builder.with_safe_default_protocol_versions()?.with_root_certificates(roots);
         let Some((chain, key)) = &self.identity else { return Ok(builder.with_no_client_auth()) };

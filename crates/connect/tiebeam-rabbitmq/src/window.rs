@@ -66,6 +66,7 @@ impl Window {
             let unread = marks.start.get()..marks.end.get();
             tails.push(Tail { partition, unread, left, step: FIRST_STEP_RECORDS, oldest_ms: i64::MAX });
         }
+
         let mut newest = BinaryHeap::new();
         let mut bytes = 0;
         while !tails.is_empty() && bytes < RECOVERY_BYTES_MAX {
@@ -78,10 +79,12 @@ impl Window {
                 };
                 bytes += tail.step_back(context, found).await.map_err(unreadable)?;
             }
+
             let oldest = newest.peek().filter(|_| newest.len() == size);
             let since_ms = oldest.map_or(i64::MIN, |Reverse((timestamp_ms, _))| *timestamp_ms);
             tails.retain(|tail| tail.left > 0 && !tail.unread.is_empty() && tail.oldest_ms >= since_ms);
         }
+
         let recovered = newest.into_iter().filter_map(|Reverse((_, identity))| identity).collect();
         Ok(Self { size, recovered, ..Self::default() })
     }
@@ -119,6 +122,7 @@ impl Tail<'_> {
         let mut reader = context.topics.reader(self.partition, STEP_BYTES as u32);
         // The open transaction of another producer must not hide the records behind it.
         reader.read_log(Isolation::ReadUncommitted);
+
         let end = self.unread.end;
         let mut next = self.unread.end.saturating_sub(self.step).max(self.unread.start);
         let mut start = next;
@@ -128,17 +132,21 @@ impl Tail<'_> {
             let batches = fetched.map_err(|error| error.to_string())?;
             let behind = || format!("the replica that answered doesn't have offset {next} yet");
             next = batches.last().map(RecordBatch::end_offset).or_else(|| reader.trimmed()).ok_or_else(behind)?.get();
+
             // Steps begin and end between batches, so that none is read twice.
             for batch in batches.iter().filter(|batch| batch.base_offset().get() < end) {
                 start = start.min(batch.base_offset().get());
-                bytes = bytes + batch.uncompressed_size();
-                for record in batch.records().filter(|of| of.header(BRIDGE).is_some_and(|name| *name == context.name)) {
+                bytes += batch.uncompressed_size();
+                for record in
+                    batch.records().filter(|record| record.header(BRIDGE).is_some_and(|name| *name == context.name))
+                {
                     self.left = self.left.saturating_sub(1);
                     self.oldest_ms = self.oldest_ms.min(record.timestamp_ms);
                     found(&record);
                 }
             }
         }
+
         let records = end - start;
         self.step = (records * STEP_BYTES as u64 / bytes.max(1) as u64).clamp(1, 4 * records.max(1));
         self.unread.end = start;

@@ -98,9 +98,11 @@ impl Activities {
         let mut counters = |name, help, count: fn(&Activity) -> u64| {
             scrape.counters(name, help, ["route"], report.iter().map(|(route, activity)| ([route], count(activity))));
         };
-        counters("tiebeam_router_sent_records_total", "Records that the target has confirmed.", |of| of.sent);
-        counters("tiebeam_router_filtered_records_total", "Records that the route has left out.", |of| of.filtered);
-        counters("tiebeam_router_failed_attempts_total", "Attempts that have failed.", |of| of.failed);
+        counters("tiebeam_router_sent_records_total", "Records that the target has confirmed.", |route| route.sent);
+        counters("tiebeam_router_filtered_records_total", "Records that the route has left out.", |route| {
+            route.filtered
+        });
+        counters("tiebeam_router_failed_attempts_total", "Attempts that have failed.", |route| route.failed);
     }
 }
 

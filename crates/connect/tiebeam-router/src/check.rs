@@ -25,10 +25,12 @@ async fn check(context: Context, topics: Topics, state: ClusterState) -> Checked
     if routes.is_empty() {
         return Ok(Vec::new());
     }
+
     // A core that has just failed to give its status is a problem of its own, and would hold up this check.
     let mut members = context.cluster.members();
     members.retain(|member| state.view.members.iter().any(|seen| seen.id == member.node.0 && seen.status.is_some()));
     let (reports, _) = activity::gather_from(&context.cluster, members).await;
+
     let reported = ReportedOffsets::new(&state);
     let mut found = Vec::new();
     for route in &routes {
@@ -80,6 +82,7 @@ fn problems(route: &RouteView) -> Vec<ClusterProblem> {
         }
         _ => {}
     }
+
     if let Some(letters @ 1..) = route.dead_letters {
         let remedy = format!("mend the cause, then run tiebeam route redrive {name}");
         problems.push(DEAD_LETTERS.of(name, format!("route {name} has dead letters: {letters}"), remedy));

@@ -10,7 +10,9 @@ pub(crate) async fn decode(topics: &Topics, rule: &Rule, inputs: &mut Vec<Input>
     if rule.reads_values() {
         let decoded = topics.schemas().to_json(inputs.iter().map(|input| input.record.value.clone()).collect()).await?;
         inputs.truncate(decoded.len());
-        inputs.iter_mut().zip(decoded).for_each(|(input, decoded)| input.decoded = decoded);
+        for (input, decoded) in inputs.iter_mut().zip(decoded) {
+            input.decoded = decoded;
+        }
     }
     Ok(())
 }

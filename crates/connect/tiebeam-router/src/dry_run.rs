@@ -33,6 +33,7 @@ pub(crate) async fn run(
     now_ms: i64,
 ) -> Result<Vec<RouteTestResult>, Problem> {
     let rule = Rule::new(route, 0).map_err(|error| Problem::invalid(format!("the route is not valid: {error}")))?;
+
     let count = match (last, values.len()) {
         (None, 0) => RECORDS_DEFAULT,
         (Some(last), 0) => last as usize,
@@ -42,6 +43,7 @@ pub(crate) async fn run(
     if !(1..=RECORDS_MAX).contains(&count) {
         return Err(Problem::invalid(format!("a test takes 1 to {RECORDS_MAX} records, not {count}")));
     }
+
     let mut inputs = if values.is_empty() { recent(topics, &rule, count).await? } else { given(&rule, values, now_ms) };
     crate::decoding::decode(topics, &rule, &mut inputs).await.map_err(Problem::unavailable)?;
     let results = move || inputs.into_iter().map(|input| result(&rule, input, now_ms)).collect();
@@ -70,6 +72,7 @@ async fn recent(topics: &Topics, rule: &Rule, count: usize) -> Result<Vec<Input>
         for offset in cursor.0.values_mut() {
             *offset = Offset::ZERO.advance(offset.get().saturating_sub(depth as u64));
         }
+
         let records_max = depth * cursor.0.len();
         let options = ReadOptions { records_max, bytes_max: READ_BYTES_MAX, ..ReadOptions::default() };
         let records = topics.read(topic, &cursor, &options).await.map_err(read_problem)?.records;
@@ -77,6 +80,7 @@ async fn recent(topics: &Topics, rule: &Rule, count: usize) -> Result<Vec<Input>
             |(partition, record)| Input { topic: topic.to_owned(), incarnation: 0, partition, record, decoded: None };
         inputs.extend(records.into_iter().filter(|(_, record)| rule.has_kind(record)).map(input));
     }
+
     inputs.sort_by_key(|input| input.record.timestamp_ms);
     Ok(inputs.split_off(inputs.len().saturating_sub(count)))
 }
@@ -85,7 +89,8 @@ fn result(rule: &Rule, input: Input, now_ms: i64) -> RouteTestResult {
     let mut result = RouteTestResult::default();
     result.partition = input.partition;
     result.offset = input.record.offset.get();
-    (result.outcome, result.output) = match rule.apply(input, now_ms) {
+
+    let (outcome, output) = match rule.apply(input, now_ms) {
         Ok(Some(message)) => {
             let value = message.record.value.unwrap_or_default();
             (RouteOutcome::Sent, String::from_utf8_lossy(&value[..value.len().min(OUTPUT_BYTES_MAX)]).into_owned())
@@ -93,5 +98,7 @@ fn result(rule: &Rule, input: Input, now_ms: i64) -> RouteTestResult {
         Ok(None) => (RouteOutcome::Filtered, String::new()),
         Err(error) => (RouteOutcome::Failed, error.to_string()),
     };
+    result.outcome = outcome;
+    result.output = output;
     result
 }

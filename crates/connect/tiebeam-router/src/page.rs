@@ -16,11 +16,13 @@ const NOTICES: &[(&str, &str)] =
 
 pub(crate) fn pages(store: &Store) -> Pages {
     Pages::from_iter([
-        Page::with_state("routes", Access::VIEWER, store, |store, context, at| list(store, context, at).boxed())
-            .in_navigation(Group::Data, "Routes", None)
-            .in_application(|context| components(context).boxed()),
-        Page::new("route", Access::VIEWER, |context, at| detail(context, at).boxed())
-            .on_submit(Access::OPERATOR, |context, at, _| change(context, at).boxed()),
+        Page::with_state("routes", Access::VIEWER, store, |store, context, address| {
+            list(store, context, address).boxed()
+        })
+        .in_navigation(Group::Data, "Routes", None)
+        .in_application(|context| components(context).boxed()),
+        Page::new("route", Access::VIEWER, |context, address| detail(context, address).boxed())
+            .on_submit(Access::OPERATOR, |context, address, _| change(context, address).boxed()),
     ])
     .with_notices(NOTICES)
 }
@@ -95,7 +97,7 @@ fn row(route: &RouteView) -> Markup {
             td { (state(tone(route), route.state.as_str())) }
             td.n { (route.lag.map_or_else(unknown, count)) (lost(&route.lost)) }
             td.n { (dead_letters(route.dead_letters, &route.dead_letter_topic)) }
-            td { @if let Some(of) = &route.last_error { (of.error) div.soft { (of.node) ", " (time(of.at_ms)) } } }
+            td { @if let Some(last) = &route.last_error { (last.error) div.soft { (last.node) ", " (time(last.at_ms)) } } }
         }
     }
 }

@@ -70,12 +70,14 @@ impl Provider for RouteProvider {
             Rule::new(spec.clone(), 0).map_err(Problem::invalid)?;
             kinds::check(&spec.from).map_err(Problem::invalid)?;
             check_writable(&spec.to)?;
+
             let mut routes = Vec::new();
             for (name, planned) in draft.planned.of("routes") {
                 let other = if name == draft.name { draft.current } else { Some(planned) };
                 routes.extend(other.and_then(|other| validate(name, other).ok()));
             }
             check_change(&spec, &routes)?;
+
             // Routes change in the order of their names, and are pruned last, so some former ones still run by then.
             let mut former = stored::connections(&self.0.context).await?;
             former.retain(|route| route.name > spec.name || !draft.planned.of("routes").contains_key(&route.name));
@@ -83,11 +85,12 @@ impl Provider for RouteProvider {
             routes.extend(former);
             let hint = "change or prune the other route in an earlier run";
             check_change(&spec, &routes).map_err(|problem| Problem::conflict(format!("{problem}; hint: {hint}")))?;
+
             // The plan may still create the other targets, and a deployed node may bring the code of a workflow.
             let is_known_now = match spec.to {
                 RouteTarget::Webhook(_) => true,
                 RouteTarget::WorkflowCode(_) => {
-                    draft.planned.of("deployments").values().all(|it| it["process"]["node"] != true)
+                    draft.planned.of("deployments").values().all(|deployment| deployment["process"]["node"] != true)
                 }
                 _ => false,
             };
@@ -118,6 +121,7 @@ impl Provider for RouteProvider {
                 let current: Option<StoredRoute> = self.0.context.store(&ROUTES).read(name).await?.decode()?;
                 spec.paused = current.is_some_and(|route| route.spec.paused);
             }
+
             if matches!(spec.to, RouteTarget::WorkflowCode(_)) && !spec.paused {
                 // The deployment with the code may still be starting, so the caller should try again.
                 self.0.check_target(&spec).await.map_err(Problem::unavailable)?;

@@ -42,10 +42,12 @@ impl Routes {
         Rule::new(spec.clone(), 0).map_err(|error| Problem::invalid(format!("the route is not valid: {error}")))?;
         let warnings = kinds::check(&spec.from).map_err(Problem::invalid)?;
         check_writable(&spec.to)?;
+
         // A route can be paused while its source or its target is missing.
         if !spec.paused {
             self.check_existence(&spec).await?;
         }
+
         let mut applied = self.locked(&spec.name, self.store(&spec, by)).await?;
         applied.warnings.extend(warnings);
         Ok(applied)
@@ -80,6 +82,7 @@ impl Routes {
                 Err(_) => self.possible_sources(name).await?,
             };
             let sources: Vec<&str> = sources.iter().map(String::as_str).collect();
+
             // A core that joined the group after its offsets are gone would send the whole source again.
             self.wait_for_cores(name, &sources, |report| !report.routes.contains_key(name)).await.map_err(|cores| {
                 Problem::unavailable(format!("route {name} is deleted, but may still run on {cores}"))
@@ -145,7 +148,7 @@ impl Routes {
             // Cores with an older program offer no code to others.
             RouteTarget::WorkflowCode(name) => {
                 let (reports, _) = activity::gather(&self.context.cluster).await;
-                if let Some((core, report)) = reports.iter().find(|(_, of)| !of.workflow_code.contains(name)) {
+                if let Some((core, report)) = reports.iter().find(|(_, report)| !report.workflow_code.contains(name)) {
                     let known = &report.workflow_code;
                     let reason = format!("no application on {core} has registered a workflow {name:?}, only {known:?}");
                     return Err(Problem::not_found(format!("{reason}; hint: to.workflow takes a deployed definition")));
@@ -157,6 +160,7 @@ impl Routes {
             }
             _ => {}
         }
+
         try_join_all(spec.secrets.values().map(|path| self.targets.secret(path))).await.map(drop)
     }
 
@@ -177,11 +181,13 @@ impl Routes {
             if let Some(route) = former.clone().filter(|former| former.spec == *spec) {
                 return Ok(Committed { former, route, warning: None });
             }
+
             store.check_put(&entry).await?;
             let author = store.author(by);
             let id = former.as_ref().map_or_else(tiebeam_world::random, |former| former.id);
             let version = former.as_ref().map_or(1, |former| former.version + 1);
             let route = StoredRoute { id, version, by: by.to_owned(), at_ms: author.at_ms, spec: spec.clone() };
+
             let former_spec = former.as_ref().map(|former| &former.spec);
             let warning = self.prepare(former_spec, &route).await?;
             if store.commit(Write::put(&entry, route.encode()).by(author)).await?.is_some() {
@@ -198,12 +204,14 @@ impl Routes {
         let mut applied = AppliedRoute::default();
         applied.changed = former_spec != Some(spec);
         applied.warnings.extend(warning);
+
         let StoredRoute { id, version, spec: RouteSpec { name, .. }, .. } = &route;
         // This also waits if nothing has changed, since the caller may be trying again after the error below.
         if let Some(former) = former_spec.filter(|_| *version > 1) {
-            let has_it = |report: &Report| report.activity(name, *id).is_some_and(|of| of.version >= *version);
+            let has_version =
+                |report: &Report| report.activity(name, *id).is_some_and(|activity| activity.version >= *version);
             let sources: Vec<&str> = source_topics(&route.spec).into_iter().collect();
-            let confirmed = self.wait_for_cores(name, &sources, has_it).await;
+            let confirmed = self.wait_for_cores(name, &sources, has_version).await;
             // A core that joined the former group after its offsets are gone would send that whole source again.
             let unused = source_topics(former).difference(&source_topics(&route.spec)).copied().collect();
             self.remove_unused_offsets(name, unused, "changed").await?;
@@ -212,6 +220,7 @@ impl Routes {
                 Problem::unavailable(format!("version {version} of route {name} is stored, but {reason}"))
             })?;
         }
+
         // A pause or a new filter must work while the dead letters are offline.
         let keeps_sources = applied.changed && former_spec.map(source_topics) == Some(source_topics(&route.spec));
         if self.inherits_dead_letters() && !keeps_sources {
@@ -220,6 +229,7 @@ impl Routes {
                 Problem::unavailable(format!("version {version} of route {name} is stored, but {reason}"))
             })?;
         }
+
         applied.version = *version;
         Ok(applied)
     }
@@ -234,6 +244,7 @@ impl Routes {
         let topics = &self.targets.topics;
         let name = &route.spec.name;
         check_change(&route.spec, &stored::connections(&self.context).await?)?;
+
         let before = former.map(source_topics).unwrap_or_default();
         let after = source_topics(&route.spec);
         let not_stored = |reason: String| Problem::unavailable(format!("route {name} isn't stored: {reason}"));
@@ -244,6 +255,7 @@ impl Routes {
                 offsets::skip_dead_letters(topics, &route.spec, topic).await.map_err(not_stored)?;
             }
         }
+
         let mut left = 0;
         if let Some(former) = former.filter(|_| !self.inherits_dead_letters() && !before.is_subset(&after)) {
             let count = |spec| offsets::count_dead_letters(topics, spec);
@@ -267,7 +279,8 @@ impl Routes {
         let group = group(name);
         loop {
             let (reports, mut unanswered) = activity::gather(&self.context.cluster).await;
-            let mut late: Vec<_> = reports.into_iter().filter(|(_, of)| !confirms(of)).map(|(core, _)| core).collect();
+            let mut late: Vec<_> =
+                reports.into_iter().filter(|(_, report)| !confirms(report)).map(|(core, _)| core).collect();
             for topic in sources {
                 if unanswered.is_empty() {
                     break;
@@ -279,6 +292,7 @@ impl Routes {
                 };
                 late.extend(unanswered.extract_if(.., |core| may_be_member(&core.node)).map(|core| core.node));
             }
+
             if late.is_empty() {
                 return Ok(());
             }
@@ -315,13 +329,14 @@ pub(crate) fn check_writable(target: &RouteTarget) -> Result<(), Problem> {
 /// Checks a new or changed route against all that are stored.
 pub(crate) fn check_change(spec: &RouteSpec, stored: &[RouteSpec]) -> Result<(), Problem> {
     let name = &spec.name;
-    let (former, others): (Vec<_>, Vec<_>) = stored.iter().partition(|of| of.name == *name);
+    let (former, others): (Vec<_>, Vec<_>) = stored.iter().partition(|route| route.name == *name);
     if former.iter().any(|former| former.start != spec.start && source_topics(spec).is_subset(&source_topics(former))) {
         let hint = format!("to begin again, tiebeam route delete {name}");
         return Err(Problem::conflict(format!(
             "start can't change, since route {name} keeps its offsets; hint: {hint}"
         )));
     }
+
     match loops::find(spec, &others) {
         Some(topics) => Err(Problem::conflict(format!("route {name} would close a loop: {}", topics.join(" -> ")))),
         None => Ok(()),

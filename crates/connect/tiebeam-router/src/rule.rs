@@ -93,6 +93,7 @@ impl Rule {
         if is_event_topic(&input.topic) && input.record.header(RESTORED_EVENT_HEADER).is_some() {
             return Ok(None);
         }
+
         let mut idempotency_key = self.idempotency_key(&input);
         let starts_workflow = matches!(self.spec.to, RouteTarget::Workflow(_) | RouteTarget::WorkflowCode(_));
         if starts_workflow || self.spec.to.topic().is_some() {
@@ -105,10 +106,12 @@ impl Rule {
             }
             idempotency_key.push_str(FailureNotice::HANDLER_MARK);
         }
+
         // Only a topic can take the bytes of a schema.
         if input.decoded.is_some() && !matches!(self.spec.to, RouteTarget::Topic(_)) {
             input.record.value = input.decoded.take();
         }
+
         let partition = input.partition;
         // The filter may have let an earlier value of the deleted key through.
         let is_deletion = input.record.value.is_none() && input.record.key.is_some();
@@ -119,6 +122,7 @@ impl Rule {
         if !self.has_kind(&input.record) {
             return Ok(None);
         }
+
         let value = input.decoded.as_deref().or(input.record.value.as_deref()).map(parse).transpose()?;
         let variables = Fields::from_iter([("record".into(), describe(&input, &idempotency_key))]);
         // Each attempt gets the same numbers, since receivers may refuse a known key with another body.
@@ -128,12 +132,14 @@ impl Rule {
             let result = expression.evaluate(value.as_ref(), variables, Environment { now_ms, random: &mut random });
             result.map_err(|error| RuleError::Expression { key, error })
         };
+
         if let Some(filter) = &self.filter {
             let result = evaluate("filter", filter, &variables)?.map(|result| ("result".into(), result));
             if evaluate("filter", &self.to_boolean, &Fields::from_iter(result))? != Some(Value::Bool(true)) {
                 return Ok(None);
             }
         }
+
         let mut record = input.record;
         // In a compacted topic, a record without a value deletes its key, so it must stay as it is.
         let is_tombstone = value.is_none() && self.spec.to.topic().is_some();
@@ -154,7 +160,7 @@ impl Rule {
                 Err(error) if messages.is_empty() => return Err(error),
                 Err(_) => break,
             };
-            bytes += message.as_ref().and_then(|of| of.record.value.as_ref()).map_or(0, Bytes::len);
+            bytes += message.as_ref().and_then(|message| message.record.value.as_ref()).map_or(0, Bytes::len);
             messages.push(message);
             if bytes >= BATCH_BYTES {
                 break;
@@ -187,7 +193,8 @@ impl Rule {
     /// letter may lose them.
     fn idempotency_key(&self, input: &Input) -> String {
         let Input { incarnation, partition, record, .. } = input;
-        let [key, value] = [&record.key, &record.value].map(|of| u64::from(crc32c(of.as_deref().unwrap_or_default())));
+        let [key, value] =
+            [&record.key, &record.value].map(|field| u64::from(crc32c(field.as_deref().unwrap_or_default())));
         let origin = [self.id, *incarnation, record.timestamp_ms.cast_unsigned(), key, value].map(u64::to_le_bytes);
         format!("{}.{partition}.{}.{:08x}", self.spec.name, record.offset, crc32c(origin.as_flattened()))
     }
@@ -211,8 +218,9 @@ fn parse(bytes: &[u8]) -> Result<Value, RuleError> {
 
 /// Returns the variable `$record`.
 fn describe(Input { topic, partition, record, .. }: &Input, idempotency_key: &str) -> Value {
-    let text =
-        |bytes: &Option<Bytes>| bytes.as_ref().map_or(Value::Null, |of| Value::from(&*String::from_utf8_lossy(of)));
+    let text = |bytes: &Option<Bytes>| {
+        bytes.as_ref().map_or(Value::Null, |bytes| Value::from(&*String::from_utf8_lossy(bytes)))
+    };
     Value::object([
         ("topic", topic.as_str().into()),
         ("partition", u64::from(*partition).into()),
@@ -416,7 +424,7 @@ mod tests {
             key(7, |of| of.incarnation += 1),
             key(7, |of| of.record.timestamp_ms += 1),
             key(7, |of| of.record.key = Some("bob".into())),
-            key(7, |of| of.record.value = Some("tea".into())),
+            key(7, |message| message.record.value = Some("tea".into())),
         ];
         assert_eq!(keys.iter().collect::<BTreeSet<_>>().len(), keys.len());
     }

@@ -84,12 +84,14 @@ impl Runner {
                 Some(()) = running.next() => continue,
             };
             changes = read_after_change(self.context.clone(), wait);
+
             let mut routes: Vec<StoredRoute> = listing.readable.into_values().collect();
             for name in listing.unreadable {
                 tracing::warn!(route = name, "route can't be read, so it stays as it is on this core");
                 routes.extend(current.get(&name).map(|started| started.stored.clone()));
             }
             self.activities.set_routes(routes.iter().map(|route| (route.spec.name.as_str(), route.id)));
+
             let mut former = std::mem::take(&mut current);
             for stored in routes {
                 let started = match former.remove(&stored.spec.name) {
@@ -121,6 +123,7 @@ fn read_after_change(context: Context, wait: Wait) -> BoxFuture<'static, (Listin
         let kv = context.kv;
         let is_idle = matches!(wait, Wait::FirstRoute);
         let keys = Keys::Prefix(ROUTES_PREFIX.to_owned());
+
         // An error of a watch means that changes were missed, which reading all routes makes up for.
         match wait {
             Wait::FirstRoute => {}
@@ -131,6 +134,7 @@ fn read_after_change(context: Context, wait: Wait) -> BoxFuture<'static, (Listin
                 () = drill::ended(&kv) => {}
             },
         }
+
         let read = async || {
             // A watch makes its node read the changes of all keys, which a cluster without routes shouldn't pay for.
             if is_idle {
@@ -151,6 +155,7 @@ fn read_after_change(context: Context, wait: Wait) -> BoxFuture<'static, (Listin
             };
             Ok::<_, StoreError>((listing, next))
         };
+
         let mut attempt = 0_u32;
         loop {
             match read().await {
@@ -171,11 +176,16 @@ impl RunningRoute {
             Ok(rule) => Arc::new(rule),
             Err(error) => return self.fail_to_start(&error_chain(&error)),
         };
+
         let topics = source_topics(spec).into_iter().filter(|_| !spec.paused);
         let route = &self;
         let rule = &rule;
         let stopped = &stopped.shared();
-        self.update(|activity| (activity.version, activity.resumes_at_ms) = (*version, 0));
+        self.update(|activity| {
+            activity.version = *version;
+            activity.resumes_at_ms = 0;
+        });
+
         join_all(topics.map(|topic| async move {
             let consumption = tokio::select! {
                 biased;
@@ -199,6 +209,7 @@ impl RunningRoute {
             drain_timeout: DRAIN_TIMEOUT,
             ..ConsumeOptions::default()
         };
+
         let route = Arc::clone(self);
         let rule = Arc::clone(rule);
         let handler: Handler = Arc::new(move |origin, first, followers| {
@@ -207,6 +218,7 @@ impl RunningRoute {
         let batching = if matches!(spec.to, RouteTarget::Topic(_)) { Batching::Ordered } else { Batching::Single };
         let letters = offsets::dead_letters(&self.runner.targets.topics, spec, topic);
         let forwarder = Forwarder { handler, batching, letters };
+
         let topics = self.runner.targets.topics.with_breaker(BreakerConfig::default());
         let group = group(&spec.name);
         let mut attempt = 0_u32;
@@ -249,6 +261,7 @@ impl RunningRoute {
         let has_timeout = matches!(spec.to, RouteTarget::Service(_) | RouteTarget::Webhook(_));
         let timeout = spec.timeout.duration() + if has_timeout { TIMEOUT_MARGIN / 2 } else { Duration::ZERO };
         let delivered = tiebeam_world::timeout(timeout, self.deliver(Arc::clone(rule), topic, deliveries)).await;
+
         let timed_out = |_| {
             let reason = format!("{} gave no answer within {}", spec.to, spec.timeout);
             // These targets run no code of users before they answer. They may be down for some keys only.
@@ -256,6 +269,7 @@ impl RunningRoute {
                 matches!(spec.to, RouteTarget::Topic(_) | RouteTarget::Workflow(_) | RouteTarget::WorkflowCode(_));
             Err(if is_storage { SendError::Outage(reason) } else { SendError::Retryable(reason) })
         };
+
         delivered.unwrap_or_else(timed_out).inspect_err(|error| {
             self.update(|activity| activity.failed += 1);
             if let SendError::Throttled { pause, .. } = error {
@@ -276,21 +290,24 @@ impl RunningRoute {
             Err(TopicError::NotFound(_)) if !source_topics(&self.stored.spec).contains(topic) => 0,
             Err(error) => return Err(SendError::Outage(error_chain(&error))),
         };
-        let input = |of: &Delivery| Input {
+
+        let input = |delivery: &Delivery| Input {
             topic: topic.to_owned(),
             incarnation,
-            partition: of.partition,
-            record: of.record.clone(),
+            partition: delivery.partition,
+            record: delivery.record.clone(),
             decoded: None,
         };
         let mut inputs: Vec<_> = deliveries.iter().map(input).collect();
         let now_ms = self.now_ms();
         let decoded = crate::decoding::decode(&targets.topics, &rule, &mut inputs).await;
         decoded.map_err(|error| SendError::Retryable(error.to_string()))?;
+
         // An expression may take long enough to delay the heartbeats of this thread.
         let applied = tiebeam_world::blocking(move || rule.apply_batch(inputs, now_ms)).await;
         let applied = applied.map_err(|error| SendError::Retryable(error_chain(&error)))?;
         let applied = applied.map_err(|error| SendError::Permanent(error.to_string()))?;
+
         let done = applied.len();
         let messages: Vec<_> = applied.into_iter().flatten().collect();
         let sent = messages.len();
@@ -302,11 +319,12 @@ impl RunningRoute {
             SendError::Permanent(reason) if done > 1 => SendError::Retryable(reason),
             error => error,
         })?;
+
         let now_ms = self.now_ms();
         self.update(|activity| {
             activity.filtered += (done - sent) as u64;
             if sent > 0 {
-                activity.sent = activity.sent + sent as u64;
+                activity.sent += sent as u64;
                 activity.sent_at_ms = now_ms;
             }
         });

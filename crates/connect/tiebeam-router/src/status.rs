@@ -46,6 +46,7 @@ async fn view(
     let letter_topic = dead_letter_topic(&route.spec.name);
     let letters = loss_views::of_dead_letters(topics, &letter_topic, Reader::group(&group(&route.spec.name)));
     let (lag, lost, letters) = futures::future::join3(lag(topics, route), losses(topics, route), letters).await;
+
     let mut view = describe(context, route, reports, lag);
     view.unanswered = unanswered.to_vec();
     view.lag = view.lag.filter(|_| lost.iter().all(|losses| losses.is_complete));
@@ -72,8 +73,9 @@ pub(crate) fn describe(
     view.at_ms = *at_ms;
     view.group = group(&spec.name);
     view.dead_letter_topic = dead_letter_topic(&spec.name);
-    let of_route = |report: &Report| report.activity(&spec.name, *id).cloned().unwrap_or_default();
-    let mut activities: Vec<_> = reports.values().map(of_route).collect();
+
+    let activity_in = |report: &Report| report.activity(&spec.name, *id).cloned().unwrap_or_default();
+    let mut activities: Vec<_> = reports.values().map(activity_in).collect();
     if let Err(error) = &lag {
         let mut own = Activity::default();
         own.set_error(&context.name, context.cluster.clock().now_ms(), error);
@@ -81,6 +83,7 @@ pub(crate) fn describe(
     }
     view.lag = lag.ok();
     view.last_error = last_error(&activities).cloned();
+
     let cycle_ms = spec.retries.iter().map(|pause| pause.ms).max().unwrap_or(0) + spec.timeout.ms + RETRY_MARGIN_MS;
     let since_ms = context.cluster.clock().now_ms().saturating_sub_unsigned(cycle_ms);
     view.state = if spec.paused { RouteState::Paused } else { state(*version, view.lag, &activities, since_ms) };
@@ -88,20 +91,21 @@ pub(crate) fn describe(
 }
 
 fn last_error(activities: &[Activity]) -> Option<&RouteFailure> {
-    activities.iter().filter_map(|of| of.last_error.as_ref()).max_by_key(|failure| failure.at_ms)
+    activities.iter().filter_map(|activity| activity.last_error.as_ref()).max_by_key(|failure| failure.at_ms)
 }
 
 /// Failures before `since_ms` don't count: a core that still had the record would have tried it again. A
 /// failure lasts through the pause that its target has asked for.
 fn state(version: u64, lag: Option<u64>, activities: &[Activity], since_ms: i64) -> RouteState {
     // Each core has its own partitions, list of hosts and secrets, so the success of one says nothing about another.
-    let has_failed = |of: &Activity| {
-        let ends_at_ms = of.last_error.as_ref().map(|failure| failure.at_ms.max(of.resumes_at_ms));
-        ends_at_ms > Some(of.sent_at_ms.max(since_ms))
+    let has_failed = |activity: &Activity| {
+        let ends_at_ms = activity.last_error.as_ref().map(|failure| failure.at_ms.max(activity.resumes_at_ms));
+        ends_at_ms > Some(activity.sent_at_ms.max(since_ms))
     };
+
     if lag != Some(0) && activities.iter().any(has_failed) {
         RouteState::Failing
-    } else if activities.is_empty() || activities.iter().any(|of| of.version < version) {
+    } else if activities.is_empty() || activities.iter().any(|activity| activity.version < version) {
         RouteState::Starting
     } else {
         RouteState::Running

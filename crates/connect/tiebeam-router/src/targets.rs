@@ -85,6 +85,7 @@ impl Targets {
             (record.key.is_none().then_some(partition % partitions), with_key_header(record, idempotency_key))
         });
         let mut records: Vec<_> = records.collect();
+
         let published = match self.topics.encode_json(topic, &mut records).await {
             Ok(()) => self.topics.publish_all(topic, records).await,
             Err(error) => Err(error),
@@ -120,6 +121,7 @@ impl Targets {
         let no_key =
             || SendError::Permanent("the record has no text as its key, which would name the actor".to_owned());
         let (key, method) = rest.rsplit_once('/').or(own_key).ok_or_else(no_key)?;
+
         let call = self.actors.call(kind, key, method, record.value.as_deref().unwrap_or_default());
         match call.idempotency_key(idempotency_key).await {
             Ok(_) => Ok(()),
@@ -150,6 +152,7 @@ impl Targets {
                 let headers = self.headers(spec, &key, &body).await?;
                 let mut request = Request::post(format!("/{path}")).body(body).map_err(|error| permanent(&error))?;
                 *request.headers_mut() = headers;
+
                 match self.gateway.client(name).timeout(spec.timeout.duration()).request(request).await {
                     Ok(response) => check_status(&spec.to, &response),
                     Err(error @ (DeploymentCallError::Unknown { .. } | DeploymentCallError::NoInstance { .. })) => {
@@ -179,6 +182,7 @@ impl Targets {
         let media_type = if is_json { "application/json" } else { "application/octet-stream" };
         let own = [("content-type", media_type), (KEY_HEADER, key)];
         let name_of = |name: &str| HeaderName::try_from(name).map_err(|error| retryable(&error));
+
         let mut headers = HeaderMap::new();
         for (name, value) in own.into_iter().chain(spec.headers.iter().map(|(name, value)| (&**name, &**value))) {
             headers.insert(name_of(name)?, HeaderValue::try_from(value).map_err(|error| retryable(&error))?);
@@ -215,6 +219,7 @@ fn check_status<B>(target: &RouteTarget, response: &Response<B>) -> Result<(), S
     if let Some(pause) = retry_after(response) {
         return Err(SendError::Throttled { reason: reason(), pause });
     }
+
     match status.as_u16() {
         200..300 => Ok(()),
         300..400 => Err(SendError::Retryable(format!("{}, and redirects aren't followed", reason()))),

@@ -39,9 +39,11 @@ impl Throttle {
                 tiebeam_world::sleep_until(resumes_at).await;
                 continue;
             }
+
             let result = send().await;
             requests += 1;
             let Err(SendError::Throttled { pause, .. }) = result else { return result };
+
             let mut ends_at = lock(&self.ends_at);
             *ends_at = (now() + pause.clamp(PAUSE_MIN, PAUSE_MAX)).max(*ends_at);
             if *ends_at >= deadline || requests == REQUESTS_MAX {

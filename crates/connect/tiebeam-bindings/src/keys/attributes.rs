@@ -28,21 +28,23 @@ pub(super) fn is_type(name: &str) -> bool {
 
 /// Returns attributes as DynamoDB would store them, or says which one it would refuse.
 pub(super) fn normalized(attributes: &Fields) -> Result<Fields, String> {
-    let one = |(name, value): (&Arc<str>, _)| {
+    let normalize_named = |(name, value): (&Arc<str>, _)| {
         Ok((Arc::clone(name), normalize(value).map_err(|problem| format!("{name}: {problem}"))?))
     };
-    attributes.iter().map(one).collect()
+    attributes.iter().map(normalize_named).collect()
 }
 
 fn normalize(attribute: &Value) -> Result<Value, String> {
     if attribute.as_str().is_some() {
         return Ok(Value::object([("S", attribute.clone())]));
     }
+
     let typed = attribute.as_object().filter(|fields| fields.len() == 1).and_then(Fields::first);
     let typed = typed.and_then(|(name, value)| {
-        Some((TYPES.iter().find(|(plain, of_sdk)| **name == **plain || **name == **of_sdk)?.0, value))
+        Some((TYPES.iter().find(|(plain, sdk_name)| **name == **plain || **name == **sdk_name)?.0, value))
     });
     let (kind, value) = typed.ok_or(r#"an attribute needs one type, as in {"N": "5"}"#)?;
+
     let value = match (kind, value) {
         ("M", Value::Object(fields)) => normalized(fields)?.into(),
         ("L", Value::Array(items)) => items.iter().map(normalize).collect::<Result<Vec<_>, _>>()?.into(),
@@ -78,7 +80,7 @@ pub(super) fn spelled_for_sdk(attributes: &Fields) -> Fields {
 }
 
 fn spell(attribute: &Value) -> Value {
-    let typed = TYPES.iter().find_map(|(plain, of_sdk)| Some((*of_sdk, attribute.get(plain)?)));
+    let typed = TYPES.iter().find_map(|(plain, sdk_name)| Some((*sdk_name, attribute.get(plain)?)));
     match typed {
         Some(("M", Value::Object(fields))) => Value::object([("M", spelled_for_sdk(fields).into())]),
         Some(("L", Value::Array(items))) => Value::object([("L", items.iter().map(spell).collect::<Vec<_>>().into())]),

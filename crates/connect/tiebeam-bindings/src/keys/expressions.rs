@@ -34,6 +34,7 @@ impl Expressions<'_> {
     pub(super) fn update(&self, text: &str, item: &mut Fields) -> Result<Vec<Arc<str>>, String> {
         let actions = parse_update(text, &|parameter, token| self.placeholder(parameter, token));
         let actions = actions.map_err(|problem| format!("UpdateExpression isn't valid: {problem}"))?;
+
         let before = Item::new(item);
         let mut changes = Vec::new();
         for (path, action) in &actions {
@@ -43,12 +44,14 @@ impl Expressions<'_> {
                 changes.push((path, value));
             }
         }
+
         // Indexes refer to the lists as they were. So removals come last, from the end of each list.
         changes.sort_by_key(|(path, value)| match (path.last(), value) {
             (_, None) => (Some(Reverse(*path)), 0),
             (Some(Step::Index(index)), _) => (None, *index),
             _ => (None, 0),
         });
+
         let changed = changes.into_iter().try_fold(before.0, |item, (path, value)| {
             replace(&item, path, value).ok_or_else(|| format!("the item has nothing that contains {}", path_text(path)))
         })?;
@@ -93,9 +96,10 @@ impl Item {
             let both = self.get(path).zip(self.value(operand)?);
             Ok(both.is_some_and(|(attribute, value)| holds(&attribute, &value) == Some(true)))
         };
+
         match condition {
-            Condition::Any(all) => all.iter().try_fold(false, |any, of| Ok(any || self.holds(of)?)),
-            Condition::All(all) => all.iter().try_fold(true, |each, of| Ok(each && self.holds(of)?)),
+            Condition::Any(all) => all.iter().try_fold(false, |any, part| Ok(any || self.holds(part)?)),
+            Condition::All(all) => all.iter().try_fold(true, |each, part| Ok(each && self.holds(part)?)),
             Condition::Not(inner) => Ok(!self.holds(inner)?),
             Condition::Compare(left, orders, right) => {
                 let both = self.value(left)?.zip(self.value(right)?);
@@ -109,6 +113,7 @@ impl Item {
                 let value = self.value(value)?;
                 let lowest = self.value(lowest)?;
                 let highest = self.value(highest)?;
+
                 if is_at_most(&lowest, &highest) == Some(false) {
                     return Err("BETWEEN needs the lower bound first".to_owned());
                 }
@@ -121,9 +126,11 @@ impl Item {
             Condition::BeginsWith(_, Operand::Value(start)) if text(&typed(start)).is_none() => {
                 Err("begins_with takes a text".to_owned())
             }
-            Condition::HasType(path, kind) => test(path, kind, |of, kind| Some(of.get(text(kind)?).is_some())),
+            Condition::HasType(path, kind) => {
+                test(path, kind, |attribute, kind| Some(attribute.get(text(kind)?).is_some()))
+            }
             Condition::BeginsWith(path, start) => {
-                test(path, start, |of, start| Some(text(of)?.starts_with(text(start)?)))
+                test(path, start, |attribute, start| Some(text(attribute)?.starts_with(text(start)?)))
             }
             Condition::Contains(path, part) => test(path, part, contains),
         }
@@ -194,7 +201,7 @@ fn contains(attribute: &Value, part: &Value) -> Option<bool> {
     match (text(attribute), set(attribute)) {
         (Some(whole), _) => Some(whole.contains(text(part)?)),
         (_, Some((kind, members))) => {
-            Some(members.iter().map(|of| Value::object([(&kind[..1], of.clone())])).any(is_part))
+            Some(members.iter().map(|member| Value::object([(&kind[..1], member.clone())])).any(is_part))
         }
         _ => Some(attribute.get("L")?.as_array()?.iter().map(typed).any(is_part)),
     }
@@ -209,8 +216,11 @@ fn member_text(kind: &str, member: &Value) -> String {
 /// Compares attributes other than texts and numbers. The order within sets and maps doesn't matter.
 fn are_equal(left: &Value, right: &Value) -> bool {
     let is_same = |left: &Value, right: &Value| order(&typed(left), &typed(right)) == Some(Ordering::Equal);
-    let members =
-        |of| set(of).map(|(kind, all)| (kind, all.iter().map(|of| member_text(kind, of)).collect::<BTreeSet<_>>()));
+    let members = |attribute| {
+        let (kind, all) = set(attribute)?;
+        Some((kind, all.iter().map(|member| member_text(kind, member)).collect::<BTreeSet<_>>()))
+    };
+
     match (left.get("L").or_else(|| left.get("M")), right.get("L").or_else(|| right.get("M"))) {
         (Some(Value::Array(left)), Some(Value::Array(right))) => {
             left.len() == right.len() && left.iter().zip(right.iter()).all(|(left, right)| is_same(left, right))
@@ -228,6 +238,7 @@ fn change_set(old: Option<&Value>, change: &Value, adds: bool) -> Result<Option<
     let (kind, changed) = set(change).ok_or("DELETE takes a set")?;
     let members = old.map_or_else(|| Some(&[][..]), |old| old.get(kind)?.as_array());
     let members = members.ok_or_else(|| format!("a set of the type {kind} can change only another one"))?;
+
     let identity = |member| member_text(kind, member);
     let mut left_out: BTreeSet<String> = changed.iter().filter(|_| !adds).map(identity).collect();
     let all = members.iter().chain(changed).filter(|member| left_out.insert(identity(member)));

@@ -32,7 +32,7 @@ pub(super) struct Receipt {
 
 impl Receipts {
     /// Returns the receipt of the running task. There is none outside an instance, and before cluster version 4.
-    pub(super) async fn of(
+    pub(super) async fn for_task(
         &self,
         context: &Context,
         task_key: &str,
@@ -42,6 +42,7 @@ impl Receipts {
         if context.cluster.version() < ClusterVersion::V4 {
             return Ok(None);
         }
+
         let key = receipt_key(request.instance_started_ms(), task_key, item_key);
         let lease = self.lease(&context.kv).await?;
         Ok(Some(Receipt { key, lease, request }))
@@ -59,6 +60,7 @@ impl Receipts {
         {
             return Ok(lease);
         }
+
         let lease = kv.grant_lease(LEASE_MAX).await?;
         *lock(&self.0) = Some((lease, now()));
         Ok(lease)

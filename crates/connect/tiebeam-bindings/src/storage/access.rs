@@ -32,6 +32,7 @@ impl NodeCredentials {
             let reason = "the node's credentials aren't for this bucket; hint: list it in backup.binding_buckets";
             return Err(TaskError::new(names::PERMISSIONS, reason));
         }
+
         if let Some(provider) = self.0.get() {
             return Ok(Arc::clone(provider));
         }
@@ -49,10 +50,12 @@ impl Access<'_> {
             Some(ConnectionAuth::AwsEnvironment) => return self.node.provider(bucket_url, self.node_buckets),
             _ => return Err(binding_failed("the storage has no connection with an access key")),
         };
+
         // They become headers, and `object_store` panics if it can't make one.
         if id.contains(char::is_control) || token.as_ref().is_some_and(|token| token.contains(char::is_control)) {
             return Err(binding_failed("the id or the token of the access key has a control character"));
         }
+
         let credential = AwsCredential { key_id: id.clone(), secret_key: self.secret(secret).await?, token };
         Ok(Arc::new(StaticCredentialProvider::new(credential)))
     }

@@ -81,6 +81,7 @@ impl OpenObjects {
         if object.plain.is_empty() {
             return Ok(ItemPage::new(content, None));
         }
+
         let next = object.cursor.to_value();
         let mut open = lock(&self.0);
         if open.len() == OPEN_OBJECTS {
@@ -93,7 +94,7 @@ impl OpenObjects {
     fn resume(&self, cursor: Cursor) -> OpenObject {
         let mut open = lock(&self.0);
         let position = open.iter().position(|object| object.cursor == cursor);
-        position.and_then(|position| open.remove(position)).unwrap_or_else(|| OpenObject::at(cursor))
+        position.and_then(|position| open.remove(position)).unwrap_or_else(|| OpenObject::at_cursor(cursor))
     }
 }
 
@@ -143,13 +144,14 @@ impl OpenObject {
             Err(Error::Generic { .. } | Error::NotSupported { .. }) => location.get(None).await,
             first => first,
         };
+
         let (tag, size, packed) = first.map_err(|error| s3_error(&error))?;
         let is_gzip = packed.starts_with(&GZIP_MAGIC);
         let cursor = Cursor { reader: tiebeam_world::random() >> 1, tag, size, is_gzip, ..Cursor::default() };
-        Ok(Self { fetched: packed.len() as u64, packed, ..Self::at(cursor) })
+        Ok(Self { fetched: packed.len() as u64, packed, ..Self::at_cursor(cursor) })
     }
 
-    fn at(cursor: Cursor) -> Self {
+    fn at_cursor(cursor: Cursor) -> Self {
         if !cursor.is_gzip {
             return Self { fetched: cursor.offset, cursor, ..Self::default() };
         }
@@ -183,6 +185,7 @@ impl OpenObject {
             self.plain.append(&mut self.packed);
             return Ok(());
         };
+
         let taken = unpacker.write(&self.packed)?;
         if taken == 0 {
             return Err(std::io::ErrorKind::InvalidData.into());
@@ -191,6 +194,7 @@ impl OpenObject {
         if self.packed.is_empty() && self.fetched == self.cursor.size {
             unpacker.try_finish()?;
         }
+
         let unpacked = std::mem::take(unpacker.get_mut());
         let skipped = self.skipped.min(unpacked.len() as u64);
         self.skipped -= skipped;
@@ -205,10 +209,12 @@ impl OpenObject {
         } else {
             page.extend_from_slice(MARKS[self.cursor.encoding]);
         }
+
         let end = page_end(&self.plain, self.cursor.encoding);
         page.extend_from_slice(&self.plain[..end]);
         self.plain.drain(..end);
         self.cursor.offset += end as u64;
+
         let normalized = text(&page).map_err(|mut error| {
             if let TextError::NotUtf8 { line, .. } | TextError::NotUtf16 { line } | TextError::Zero { line } =
                 &mut error
@@ -218,6 +224,7 @@ impl OpenObject {
             failed(format!("the object is no text: {error}"))
         })?;
         self.cursor.lines += normalized.matches('\n').count();
+
         // Line ends within a quoted field are data. Only those of a file that has nothing but CR become LF.
         let exact = decode(&page, self.cursor.encoding);
         Ok(if exact.contains('\n') { exact } else { normalized })

@@ -54,7 +54,7 @@ pub(super) enum Fate {
 
 /// The positions that a transaction has locked.
 pub(super) struct Locked<'a> {
-    of: &'a Positions,
+    positions: &'a Positions,
     by_source: BTreeMap<String, Position>,
 }
 
@@ -79,10 +79,12 @@ impl Positions {
         transaction: &Transaction,
         records: &[&Outbound],
     ) -> Result<Locked<'_>, GraphError> {
-        let sources: BTreeSet<_> = records.iter().filter_map(|of| Some(self.source(of.origin.as_ref()?))).collect();
+        let sources: BTreeSet<_> =
+            records.iter().filter_map(|outbound| Some(self.source(outbound.origin.as_ref()?))).collect();
         let found = transaction.query::<Position>(Query::new(LOCK).param("sources", sources)).await;
-        let by_source = found.map_err(blameless)?.into_iter().map(|of| (of.source.clone(), of)).collect();
-        Ok(Locked { of: self, by_source })
+        let by_source =
+            found.map_err(blameless)?.into_iter().map(|position| (position.source.clone(), position)).collect();
+        Ok(Locked { positions: self, by_source })
     }
 
     fn source(&self, origin: &Origin) -> String {
@@ -126,11 +128,11 @@ impl Locked<'_> {
 
     pub(super) async fn store(self, transaction: &Transaction) -> Result<(), GraphError> {
         let positions: Vec<_> = self.by_source.into_values().collect();
-        transaction.run(self.of.query(STORE).param("positions", positions)).await.map_err(blameless)
+        transaction.run(self.positions.query(STORE).param("positions", positions)).await.map_err(blameless)
     }
 
     fn find(&mut self, Outbound { origin, record }: &Outbound) -> Option<(&mut Position, u64)> {
-        Some((self.by_source.get_mut(&self.of.source(origin.as_ref()?))?, record.offset.get()))
+        Some((self.by_source.get_mut(&self.positions.source(origin.as_ref()?))?, record.offset.get()))
     }
 }
 

@@ -32,7 +32,9 @@ fn element(Outbound { origin, record }: &Outbound) -> Result<Value, String> {
     let value = value.map_err(|error| format!("value isn't JSON: {error}"))?.unwrap_or_default();
     // The list and the element take two levels.
     check_value(&value, DEPTH_MAX - 2).map_err(|problem| format!("value can't be a parameter: {problem}"))?;
-    let headers: Map<_, _> = record.headers.iter().map(|of| (of.key.clone(), text(of.value.as_deref()))).collect();
+
+    let headers: Map<_, _> =
+        record.headers.iter().map(|header| (header.key.clone(), text(header.value.as_deref()))).collect();
     Ok(json!({
         "value": value,
         "key": text(record.key.as_deref()),

@@ -67,13 +67,17 @@ impl Appender {
     /// Returns a checkpoint that begins a generation at the present end.
     pub(super) async fn begin(&self) -> Result<Checkpoint, BridgeError> {
         let marks = self.topics.watermarks(&self.partition).await;
-        Ok(Checkpoint::begin(self.producer.appended, marks.map_err(|why| self.failure("doesn't answer", why))?.end))
+        Ok(Checkpoint::begin(
+            self.producer.appended,
+            marks.map_err(|reason| self.failure("doesn't answer", reason))?.end,
+        ))
     }
 
     /// Moves `checkpoint` past the records that were appended after it was stored.
     pub(super) async fn recover(&self, mut checkpoint: Checkpoint) -> Result<Checkpoint, BridgeError> {
         let marks = self.topics.watermarks(&self.partition).await;
-        let marks = marks.map_err(|why| self.failure("doesn't answer", why))?;
+        let marks = marks.map_err(|reason| self.failure("doesn't answer", reason))?;
+
         let appended = self.producer.appended;
         if appended < checkpoint.appended || marks.end < checkpoint.end {
             tracing::warn!(
@@ -87,6 +91,7 @@ impl Appender {
         } else if appended == checkpoint.appended {
             return Ok(checkpoint);
         }
+
         let count = appended - checkpoint.appended;
         // Each copy took at least one offset at the source. That is all that is known of copies that were deleted.
         let counted = checkpoint.next.map(|next| next.advance(count));
@@ -104,8 +109,10 @@ impl Appender {
         let mut last = None;
         // The open transaction of a local application must not hide the copies behind it.
         reader.read_log(Isolation::ReadUncommitted);
+
         while from < end {
-            let batches = reader.fetch_next(from, TIMEOUT).await.map_err(|why| self.failure("can't be read", why))?;
+            let batches =
+                reader.fetch_next(from, TIMEOUT).await.map_err(|error| self.failure("can't be read", error))?;
             for record in batches.iter().flat_map(RecordBatch::records) {
                 if record.headers.last().is_some_and(|header| header.key == REDRIVEN_HEADER) {
                     continue;
@@ -113,6 +120,7 @@ impl Appender {
                 let source = Provenance::of(&record).next().filter(|source| source.generation == generation);
                 last = last.max(source.map(|source| source.offset));
             }
+
             let next = batches.last().map(RecordBatch::end_offset).or_else(|| reader.trimmed());
             from = next.ok_or_else(|| self.failure("can't be read", format!("record {from} didn't come")))?;
         }
@@ -125,6 +133,7 @@ impl Appender {
         let entry = entry.map_err(|error| BridgeError::new("topic can't be looked up", &error))?;
         let settings = Arc::clone(&entry.settings);
         let producer = self.producer;
+
         let schemas = self.topics.schemas();
         let mut matching = Vec::with_capacity(records.len());
         let mut refused = Vec::new();
@@ -135,6 +144,7 @@ impl Appender {
                 Err(error) => refused.push((record, error.to_string())),
             }
         }
+
         let mut packed = blocking(move || pack(matching, &settings, producer)).await?;
         packed.refused.extend(refused);
         Ok(packed)
@@ -169,6 +179,7 @@ fn pack(records: Vec<Record>, settings: &TopicSettings, mut producer: Opened) ->
         };
         Some((batch, next))
     };
+
     let mut packed = Packed::default();
     let mut builder = new_builder();
     let mut next = Offset::ZERO;
@@ -177,8 +188,9 @@ fn pack(records: Vec<Record>, settings: &TopicSettings, mut producer: Opened) ->
             packed.refused.push((record, "records of a compacted topic need a key".to_owned()));
             continue;
         }
+
         let mut pushed =
-            timestamps.map_or(Ok(()), |of| of.check(record.timestamp_ms)).and_then(|()| builder.push(&record));
+            timestamps.map_or(Ok(()), |limits| limits.check(record.timestamp_ms)).and_then(|()| builder.push(&record));
         if pushed == Err(PushError::Full) {
             packed.batches.extend(close(std::mem::replace(&mut builder, new_builder()), next));
             pushed = builder.push(&record);
@@ -188,6 +200,7 @@ fn pack(records: Vec<Record>, settings: &TopicSettings, mut producer: Opened) ->
             Err(error) => packed.refused.push((record, error.to_string())),
         }
     }
+
     packed.batches.extend(close(builder, next));
     packed
 }

@@ -118,10 +118,14 @@ impl CheckpointKey {
         if self.stored.as_ref() == Some(checkpoint) {
             return Ok(());
         }
+
         let what = format!("checkpoint {} can't be stored", self.key);
         let value = serde_json::to_vec(checkpoint).map_err(|error| BridgeError::new(&what, &error))?;
         match self.kv.txn(&Txn::put_if(&self.key, self.revision, value)).await {
-            Ok(TxnReply::Done(revision)) => (self.revision, self.stored) = (revision, Some(checkpoint.clone())),
+            Ok(TxnReply::Done(revision)) => {
+                self.revision = revision;
+                self.stored = Some(checkpoint.clone());
+            }
             Ok(_) => return Err(BridgeError(format!("{what}: another run of the bridge has changed it"))),
             Err(error) => return Err(BridgeError::new(what, &error)),
         }

@@ -78,13 +78,16 @@ impl Copier {
             Some(stored) => appender.recover(stored).await?,
             None => appender.begin().await?,
         };
+
         let translator = Translator::default();
         let mut copier = Self { run, source, appender, key, checkpoint, translator, has_other_writers: false };
+
         loop {
             let mut reading = tokio::select! {
                 () = context.stopped() => return Ok(()),
                 reading = copier.subscribe() => reading?,
             };
+
             loop {
                 tokio::select! {
                     () = context.stopped() => return copier.key.write(&copier.checkpoint).await,
@@ -100,6 +103,7 @@ impl Copier {
                     }
                 }
             }
+
             drop(reading);
             tiebeam_world::sleep(RESUBSCRIBE_PAUSE).await;
         }
@@ -117,10 +121,13 @@ impl Copier {
             self.report_loss(&format!("its offsets from {next} up to {start} were deleted before they were read"))
                 .await;
         }
-        let next = *self.checkpoint.next.insert(self.checkpoint.next.unwrap_or(start).max(start));
+
+        let next = self.checkpoint.next.unwrap_or(start).max(start);
+        self.checkpoint.next = Some(next);
         self.checkpoint.source_end = end;
         self.key.write(&self.checkpoint).await?;
         self.report_lag(None);
+
         let from = self.checkpoint.anchor.map(|anchor| anchor.offset).filter(|offset| *offset >= start).unwrap_or(next);
         let chunks = self.run.reader.subscribe(&self.source, from);
         Ok(Reading { since, chunks, latest: None, surveyed: VecDeque::new(), echo: None })
@@ -135,12 +142,14 @@ impl Copier {
             chunk.memory.merge(more.memory);
         }
         let Chunk { mut records, memory: _memory } = chunk;
+
         if let Some(anchor) = self.checkpoint.anchor
             && records.iter().any(|record| record.offset == anchor.offset && Anchor::of(record) != anchor)
         {
             self.begin_again(&format!("it has another record at offset {}", anchor.offset)).await?;
             return Ok(ControlFlow::Break(()));
         }
+
         records.retain(|record| Some(record.offset) >= self.checkpoint.next);
         let (Some(first), Some(last)) = (records.first(), records.last()) else { return Ok(ControlFlow::Continue(())) };
         let latest = Anchor::of(last);
@@ -148,11 +157,13 @@ impl Copier {
             self.checkpoint.anchor = Some(Anchor::of(first));
             self.key.write(&self.checkpoint).await?;
         }
+
         let count = records.len();
         records.retain_mut(|record| self.prepare(record, &mut reading.echo));
         let skipped = count - records.len();
         self.store(records).await?;
         self.run.context.progress.skipped(skipped as u64);
+
         self.checkpoint.next = Some(latest.offset.advance(1));
         reading.latest = Some(latest);
         self.report_lag(None);
@@ -186,10 +197,12 @@ impl Copier {
         for (record, reason) in refused {
             context.dead_letter(&self.appender.topic, self.source.number, record, &reason).await;
         }
+
         for (batch, next) in batches {
             let count = u64::from(batch.records_count());
             let base = self.appender.append(batch).await?;
-            if base != self.checkpoint.end && !std::mem::replace(&mut self.has_other_writers, true) {
+            if base != self.checkpoint.end && !self.has_other_writers {
+                self.has_other_writers = true;
                 tracing::warn!(
                     bridge = context.name,
                     topic = self.appender.topic,
@@ -197,6 +210,7 @@ impl Copier {
                     "others write to the copy of a Kafka partition; groups aren't moved past records that Kafka lacks"
                 );
             }
+
             self.checkpoint.note_append(base, count);
             self.checkpoint.next = Some(next);
             context.progress.copied(count);
@@ -213,16 +227,20 @@ impl Copier {
             }
         }
         self.report_lag(survey.polled.filter(|_| reading.chunks.is_empty()));
+
         let echoes = &mut self.checkpoint.echoes;
         echoes.extend(reading.echo.take());
         echoes.drain(..echoes.len().saturating_sub(ECHOES_MAX));
+
         survey.groups.retain(|group| group.asked_at > reading.since);
         let run = &self.run;
-        let offset = Offset::ZERO;
-        let cluster = &run.cluster;
-        let topic = &self.source.topic;
-        let partition = self.source.number;
-        let copies = Provenance { cluster, topic, partition, offset, generation: self.checkpoint.generation };
+        let copies = Provenance {
+            cluster: &run.cluster,
+            topic: &self.source.topic,
+            partition: self.source.number,
+            offset: Offset::ZERO,
+            generation: self.checkpoint.generation,
+        };
         let translation = Translation { topics: &run.context.topics, target: &self.appender, copies };
         self.translator.translate(&translation, &survey.groups, &mut self.checkpoint, &mut self.key).await?;
         self.key.write(&self.checkpoint).await

@@ -43,7 +43,7 @@ impl GroupOffsets {
         *lock(&self.partitions) = partitions;
     }
 
-    pub(super) fn of(&self, source: &SourcePartition) -> Vec<GroupOffset> {
+    pub(super) fn in_partition(&self, source: &SourcePartition) -> Vec<GroupOffset> {
         lock(&self.offsets).get(source).cloned().unwrap_or_default()
     }
 
@@ -75,6 +75,7 @@ impl GroupOffsets {
         let groups = list(run, pattern).await?;
         let partitions = Arc::clone(&lock(&self.partitions));
         consumers.retain(|group, _| groups.contains(group));
+
         let mut offsets = BTreeMap::<_, Vec<_>>::new();
         let mut result = Ok(());
         for group in groups.into_iter().filter(|_| !partitions.is_empty()) {
@@ -84,20 +85,21 @@ impl GroupOffsets {
                 Some(consumer) => consumer,
                 None => Client::open(brokers, brokers.consumer_config(&group)).await?,
             };
+
             match committed(&consumer, &group, Arc::clone(&partitions)).await {
-                Ok(found) => found.into_iter().for_each(|(source, offset)| {
-                    offsets.entry(source).or_default().push(GroupOffset {
-                        group: Arc::clone(&group),
-                        offset,
-                        asked_at,
-                    });
-                }),
+                Ok(found) => {
+                    for (source, offset) in found {
+                        let group = Arc::clone(&group);
+                        offsets.entry(source).or_default().push(GroupOffset { group, offset, asked_at });
+                    }
+                }
                 Err(error) => result = Err(error),
             }
             if consumers.len() < CONSUMERS_MAX && result.is_ok() {
                 consumers.insert(group, consumer);
             }
         }
+
         *lock(&self.offsets) = offsets;
         result
     }

@@ -65,6 +65,7 @@ impl Reader {
         let mut config = brokers.consumer_config(group);
         config.set("auto.offset.reset", "error").set("topic.metadata.propagation.max.ms", "0").set("debug", "topic");
         let client = Client::open(brokers, config).await?;
+
         let requests = Arc::default();
         let polling = Polling {
             client: Arc::clone(&client),
@@ -104,17 +105,22 @@ impl Polling {
 
     async fn poll(&mut self) -> Result<(), BridgeError> {
         let requests = std::mem::take(&mut *lock(&self.requests));
-        let ended = self.subscribers.extract_if(.., |source, of| of.is_closed() || requests.contains_key(source));
+        let ended = self
+            .subscribers
+            .extract_if(.., |source, subscriber| subscriber.is_closed() || requests.contains_key(source));
         let ended: Vec<SourcePartition> = ended.map(|(source, _)| source).collect();
         let begun: Vec<_> = requests.iter().map(|(source, (from, _))| (source.clone(), *from)).collect();
         self.subscribers.extend(requests.into_iter().map(|(source, (_, subscriber))| (source, subscriber)));
+
         let client = Arc::clone(&self.client);
         let polled = blocking(move || assign(&client, &ended, &begun).map(|()| poll(&client, usize::MAX))).await?;
         let (messages, error) = polled.map_err(|error| self.client.failure("partitions can't be assigned", &error))?;
+
         if self.client.reports.take_new_topic_id() {
             return self.end_subscriptions().await;
         }
         self.dispatch(messages).await;
+
         let Some(error) = error.filter(|error| !is_transient(error)) else { return Ok(()) };
         match error {
             KafkaError::MessageConsumption(RDKafkaErrorCode::GroupAuthorizationFailed) => Ok(()),

@@ -55,50 +55,61 @@ impl Translator {
     ) -> Result<(), BridgeError> {
         let Translation { topics, target, .. } = translation;
         let next = checkpoint.next.unwrap_or_default();
-        let state = |of: &GroupOffset| (of.offset, of.offset.min(next));
+        let state = |remote: &GroupOffset| (remote.offset, remote.offset.min(next));
         // The routes and bridges of the source aren't those of this cluster.
         let is_translated = |group: &str| group.len() <= NAME_BYTES_MAX && InternalGroup::of(group).is_none();
-        let is_due = |of: &&GroupOffset| is_translated(&of.group) && self.done.get(&of.group) != Some(&state(of));
+        let is_due = |remote: &&GroupOffset| {
+            is_translated(&remote.group) && self.done.get(&remote.group) != Some(&state(remote))
+        };
         let due: Vec<&GroupOffset> = groups.iter().filter(is_due).collect();
         if due.is_empty() {
             return Ok(());
         }
+
         if checkpoint.groups.len().max(self.done.len()) > GROUPS_MAX {
-            checkpoint.groups.retain(|name, _| groups.iter().any(|of| *of.group == **name));
+            checkpoint.groups.retain(|name, _| groups.iter().any(|remote| *remote.group == **name));
             self.done.clear();
         }
+
         let members = topics.group_members(&target.topic).await;
         let members = members.map_err(|error| BridgeError::new(format!("groups of {}", target.topic), &error))?;
+
         let mut moves = Vec::new();
-        for of in due.into_iter().filter(|of| members.iter().all(|(group, _)| **group != *of.group)) {
-            let from = topics.committed_offset(&target.partition, &of.group).await;
+        for remote in due.into_iter().filter(|remote| members.iter().all(|(group, _)| **group != *remote.group)) {
+            let from = topics.committed_offset(&target.partition, &remote.group).await;
             let from = from.map_err(|reason| target.failure("doesn't answer", reason))?;
-            let last = checkpoint.groups.get(&*of.group).filter(|last| from == last.from || from == Some(last.to));
+            let last = checkpoint.groups.get(&*remote.group).filter(|last| from == last.from || from == Some(last.to));
             if from.is_some() && last.is_none() {
                 // It has committed here by itself.
-                checkpoint.groups.remove(&*of.group);
-                self.done.insert(Arc::clone(&of.group), state(of));
+                checkpoint.groups.remove(&*remote.group);
+                self.done.insert(Arc::clone(&remote.group), state(remote));
                 continue;
             }
+
             // A group that was reset at the source is to read those records again.
-            let known = from.filter(|_| last.is_some_and(|last| last.source <= of.offset && from <= Some(last.to)));
-            let found = translation.find(checkpoint, of.offset, known.unwrap_or_default()).await?;
+            let known = from.filter(|_| last.is_some_and(|last| last.source <= remote.offset && from <= Some(last.to)));
+            let found = translation.find(checkpoint, remote.offset, known.unwrap_or_default()).await?;
             let (Found::Exact(to) | Found::AtLeast(to)) = found;
-            checkpoint.groups.insert(of.group.to_string(), Translated { source: of.offset, from, to });
-            moves.push((of, from, found));
+            checkpoint.groups.insert(remote.group.to_string(), Translated { source: remote.offset, from, to });
+            moves.push((remote, from, found));
         }
+
         key.write(checkpoint).await?;
-        for (of, from, found @ (Found::Exact(to) | Found::AtLeast(to))) in moves {
-            match topics.commit_offset_if(&target.partition, &of.group, from, to).await {
-                Ok(true) => _ = checkpoint.groups.get_mut(&*of.group).map(|moved| moved.from = Some(to)),
-                Ok(false) => _ = checkpoint.groups.remove(&*of.group),
+        for (remote, from, found @ (Found::Exact(to) | Found::AtLeast(to))) in moves {
+            match topics.commit_offset_if(&target.partition, &remote.group, from, to).await {
+                Ok(true) => {
+                    if let Some(moved) = checkpoint.groups.get_mut(&*remote.group) {
+                        moved.from = Some(to);
+                    }
+                }
+                Ok(false) => _ = checkpoint.groups.remove(&*remote.group),
                 Err(CommitError::Refused(reason)) => {
-                    tracing::warn!(group = &*of.group, topic = target.topic, reason, "offset isn't translated");
+                    tracing::warn!(group = &*remote.group, topic = target.topic, reason, "offset isn't translated");
                 }
                 Err(error) => return Err(target.failure("takes no offset", error)),
             }
             if matches!(found, Found::Exact(_)) {
-                self.done.insert(Arc::clone(&of.group), state(of));
+                self.done.insert(Arc::clone(&remote.group), state(remote));
             }
         }
         Ok(())
@@ -109,12 +120,13 @@ impl Translation<'_> {
     /// Finds the first local record from `from` on that a group at the offset `source` hasn't read there.
     async fn find(&self, checkpoint: &Checkpoint, source: Offset, mut from: Offset) -> Result<Found, BridgeError> {
         let echoed_end = self.echoed_end(checkpoint, source).await?;
-        let is_read = |record: &Record| match Provenance::of(record).next().filter(|of| self.is_from_source(of)) {
+        let is_read = |record: &Record| match Provenance::of(record).next().filter(|copy| self.is_from_source(copy)) {
             Some(copy) if copy.generation == self.copies.generation => copy.offset < source,
             // The source has it in this generation as well, or no longer.
             Some(_) if record.offset < checkpoint.start => true,
             _ => record.offset < echoed_end,
         };
+
         let end = checkpoint.end.max(echoed_end);
         for _ in 0..PAGES_MAX {
             let mut high = if from >= checkpoint.start { checkpoint.copies_end } else { from };
@@ -125,6 +137,7 @@ impl Translation<'_> {
                     _ => high = middle,
                 }
             }
+
             let (records, next) = self.read(from, PAGE_RECORDS_MAX).await?;
             match records.iter().find(|record| !is_read(record)) {
                 Some(unread) => return Ok(Found::Exact(unread.offset)),
@@ -146,7 +159,9 @@ impl Translation<'_> {
     async fn echoed_end(&self, checkpoint: &Checkpoint, source: Offset) -> Result<Offset, BridgeError> {
         let Some(echo) = checkpoint.echoes.iter().rfind(|echo| echo.source < source) else { return Ok(Offset::ZERO) };
         let (records, _) = self.read(echo.local, 1).await?;
-        let is_same = records.first().is_some_and(|of| (of.offset, of.timestamp_ms) == (echo.local, echo.timestamp_ms));
+        let is_same = records
+            .first()
+            .is_some_and(|record| (record.offset, record.timestamp_ms) == (echo.local, echo.timestamp_ms));
         Ok(if is_same { echo.local.advance(1) } else { Offset::ZERO })
     }
 

@@ -24,6 +24,7 @@ impl LetterWriter {
         let (queue, mut queued) = mpsc::unbounded_channel::<Letter>();
         let waiting = watch::Sender::new(0_usize);
         let writer = Self { queue, waiting: waiting.clone() };
+
         tiebeam_world::spawn("kafka.dead_letters", async move {
             while let Some(Letter { message, error, commit }) = queued.recv().await {
                 let Message { topic, partition, record } = message;
