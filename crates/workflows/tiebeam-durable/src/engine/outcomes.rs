@@ -231,7 +231,7 @@ impl Engine {
     }
 
     fn fail_stored(&mut self, actor: &ActorId, what: &Stored, failure: Failure) {
-        tracing::debug!(%actor, ?what, error = failure.error, "message of a durable actor has failed");
+        tracing::debug!(%actor, ?what, "message of a durable actor has failed");
         self.database.fail(actor, what, failure);
     }
 }
