@@ -43,7 +43,7 @@ pub enum CallError {
     /// An argument's path found nothing.
     #[error("argument {path}: {error}")]
     Path {
-        /// The path.
+        /// The argument as it was written.
         path: String,
         /// Why.
         error: PathError,
@@ -128,10 +128,12 @@ impl Call {
             work.add(STEP_BYTES + self.function.work(&value)).map_err(|error| self.refused(error.to_string()))?;
             arguments.push(value);
         }
+
         let result = self.function.call(&arguments, random, work).map_err(|message| self.refused(message))?;
         if result.expanded_bytes() > VALUE_BYTES_MAX {
             return Err(self.refused(format!("the result takes more than {VALUE_BYTES_MAX} bytes")));
         }
+
         work.add(self.text.len() + result.shallow_bytes()).map_err(|error| self.refused(error.to_string()))?;
         Ok(result)
     }
@@ -158,13 +160,16 @@ fn parse_call(cursor: &mut Cursor<'_>, nesting: usize, bytes: &mut usize) -> Res
     if nesting > INTRINSIC_NESTING_MAX {
         return Err(cursor.error(format!("more than {INTRINSIC_NESTING_MAX} nested functions")));
     }
+
     let start = cursor.offset();
     let name = cursor.take_while(|next| next.is_alphanumeric() || next == '.');
     let Some(function) = Function::named(name) else {
         return Err(cursor.error(format!("`{name}` is not an intrinsic function")));
     };
+
     cursor.skip_whitespace();
     cursor.expect("(")?;
+
     let mut arguments = Vec::new();
     loop {
         cursor.skip_whitespace();
@@ -177,6 +182,7 @@ fn parse_call(cursor: &mut Cursor<'_>, nesting: usize, bytes: &mut usize) -> Res
         }
         arguments.push(parse_argument(cursor, nesting, bytes)?);
     }
+
     let counts = function.argument_counts();
     if !counts.contains(&arguments.len()) {
         let min = counts.start();
@@ -187,26 +193,13 @@ fn parse_call(cursor: &mut Cursor<'_>, nesting: usize, bytes: &mut usize) -> Res
     if let Some(position) = function.misplaced_text(&arguments) {
         return Err(cursor.error(format!("argument {position} of {name} must be a number or a path")));
     }
+
     Ok(Call { text: cursor.since(start).into(), function, arguments })
 }
 
 fn parse_argument(cursor: &mut Cursor<'_>, nesting: usize, bytes: &mut usize) -> Result<Argument, SyntaxError> {
     match cursor.peek() {
-        Some('\'') => {
-            cursor.next();
-            let start = cursor.offset();
-            loop {
-                match cursor.next() {
-                    None => return Err(cursor.error("text has no closing '")),
-                    Some('\\') => drop(cursor.next()),
-                    Some('\'') => {
-                        let text = cursor.since(start);
-                        return Ok(Argument::Text(text[..text.len() - 1].into()));
-                    }
-                    Some(_) => {}
-                }
-            }
-        }
+        Some('\'') => parse_text(cursor),
         Some('$') => {
             let text = path_text(cursor);
             let path = Path::parse_counted(text.trim_end(), bytes);
@@ -218,6 +211,24 @@ fn parse_argument(cursor: &mut Cursor<'_>, nesting: usize, bytes: &mut usize) ->
             let literal = Value::parse(word).ok();
             let literal = literal.ok_or_else(|| cursor.error(format!("`{word}` is neither a path nor a value")))?;
             Ok(Argument::Literal(literal))
+        }
+    }
+}
+
+/// Reads a text from its opening quote, and keeps its escapes.
+fn parse_text(cursor: &mut Cursor<'_>) -> Result<Argument, SyntaxError> {
+    cursor.next();
+    let start = cursor.offset();
+
+    loop {
+        match cursor.next() {
+            None => return Err(cursor.error("text has no closing '")),
+            Some('\\') => drop(cursor.next()),
+            Some('\'') => {
+                let text = cursor.since(start);
+                return Ok(Argument::Text(text[..text.len() - 1].into()));
+            }
+            Some(_) => {}
         }
     }
 }

@@ -66,7 +66,7 @@ pub enum PathError {
     /// A part of the path is not what the next part needs.
     #[error("Expected to find an object with property ['{property}'] in path {path} but found '{found}'")]
     NotAnObject {
-        /// The next part.
+        /// The name that the path asks for next.
         property: String,
         /// The path so far.
         path: String,
@@ -154,8 +154,9 @@ impl Path {
 
     fn find_in(&self, root: &Value, budget: &mut Budget<'_>) -> Result<Value, PathError> {
         budget.count_work(STEP_BYTES + self.text.len())?;
-        let length = self.segments.last() == Some(&Segment::Length);
-        let segments = &self.segments[..self.segments.len() - usize::from(length)];
+
+        let ends_with_length = self.segments.last() == Some(&Segment::Length);
+        let segments = &self.segments[..self.segments.len() - usize::from(ends_with_length)];
         let found = if segments.iter().all(|segment| matches!(segment, Segment::Name(_) | Segment::Index(_))) {
             find_one(segments, root)?.clone()
         } else {
@@ -163,9 +164,10 @@ impl Path {
             search.visit(segments, root)?;
             Value::from(search.found)
         };
-        if !length {
+        if !ends_with_length {
             return if found.expanded_bytes() > VALUE_BYTES_MAX { Err(PathError::TooManySteps) } else { Ok(found) };
         }
+
         budget.count_work(found.as_str().map_or(0, str::len))?;
         Ok(match &found {
             Value::Array(items) => items.len().into(),
@@ -211,6 +213,7 @@ fn find_one<'a>(segments: &[Segment], root: &'a Value) -> Result<&'a Value, Path
             }
             _ => None,
         };
+
         value = match next {
             Some(next) => next,
             None if done + 1 == segments.len() => return Err(PathError::NoResults(normalized(segments))),
@@ -222,6 +225,7 @@ fn find_one<'a>(segments: &[Segment], root: &'a Value) -> Result<&'a Value, Path
 
 fn put(segments: &[Segment], done: usize, root: Value, value: Value) -> Result<Value, PathError> {
     let Some(segment) = segments.get(done) else { return Ok(value) };
+
     match (segment, root) {
         (Segment::Name(name), Value::Object(fields)) => {
             let mut fields = fields.into_fields();
@@ -317,12 +321,14 @@ impl Search<'_, '_> {
             self.found.push(value.clone());
             return Ok(());
         };
-        self.budget.count_work(match segment {
+        let work = match segment {
             Segment::Name(name) => name.len(),
             Segment::Names(names) => names.iter().map(|name| STEP_BYTES + name.len()).sum(),
             Segment::Indexes(indexes) => indexes.len() * size_of::<i64>(),
             _ => 0,
-        })?;
+        };
+        self.budget.count_work(work)?;
+
         match (segment, value) {
             (Segment::Name(name), Value::Object(fields)) => self.visit_all(rest, fields.get(name)),
             (Segment::Names(names), Value::Object(fields)) => {

@@ -21,7 +21,7 @@ impl Random {
         [self.state, self.salt]
     }
 
-    /// The next number.
+    /// Draws a number from the whole range of `u64`, and advances the seed.
     pub const fn next(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         mix(mix(self.state) ^ self.salt)

@@ -112,6 +112,7 @@ impl Function {
         let array = |at: usize| argument(at).as_array().ok_or_else(|| type_error(at, "an array", argument(at)));
         let text = |at: usize| argument(at).as_str().ok_or_else(|| type_error(at, "a text", argument(at)));
         let integer = |at: usize| rounded(argument(at)).ok_or_else(|| type_error(at, "a number", argument(at)));
+
         Ok(match self {
             Self::Array => arguments.to_vec().into(),
             Self::ArrayContains => array(0)?.contains(argument(1)).into(),
@@ -136,6 +137,7 @@ impl Function {
                     Value::String(text) => text.to_string(),
                     other => json_text(other)?,
                 };
+
                 hash::hex(check_length(&data)?, text(1)?)
                     .ok_or("the algorithms are MD5, SHA-1, SHA-256, SHA-384, SHA-512")?
                     .into()
@@ -155,12 +157,9 @@ impl Function {
                 let from = integer(0)?;
                 let to = integer(1)?;
                 let mut seeded = arguments.get(2).and_then(rounded).map(|seed| Random::new([seed.cast_unsigned(), 0]));
-                seeded
-                    .as_mut()
-                    .unwrap_or(random)
-                    .between(from, to)
-                    .ok_or("the end must be greater than the start")?
-                    .into()
+
+                let random = seeded.as_mut().unwrap_or(random);
+                random.between(from, to).ok_or("the end must be greater than the start")?.into()
             }
             Self::StringSplit => split(text(0)?, text(1)?)?,
             Self::StringToJson => match text(0)?.trim() {
@@ -268,6 +267,7 @@ fn format(template: &str, values: &[Value]) -> Result<Value, String> {
     let mut text = String::new();
     let mut used = 0;
     let mut rest = template.chars().peekable();
+
     while let Some(next) = rest.next() {
         match next {
             '\\' => match rest.next() {
@@ -286,10 +286,12 @@ fn format(template: &str, values: &[Value]) -> Result<Value, String> {
             '{' | '}' => return Err(format!("`{next}` of the template needs a backslash")),
             _ => text.push(next),
         }
+
         if text.len() > PAYLOAD_BYTES_MAX {
             return Err(format!("the text has more than {PAYLOAD_BYTES_MAX} bytes"));
         }
     }
+
     if used != values.len() {
         return Err(format!("the template has {used} places for {} values", values.len()));
     }
@@ -299,11 +301,14 @@ fn format(template: &str, values: &[Value]) -> Result<Value, String> {
 /// Writes a value as Java's `toString`, because AWS formats objects that way: `{Arg1=1, Arg2=[]}`.
 fn write_as_java(value: &Value, text: &mut String) {
     debug_assert!(value.levels() <= 4 * NESTING_MAX, "payloads are checked when they enter a state");
+
     match value {
         Value::Array(items) => {
             text.push('[');
             for (at, item) in items.iter().enumerate() {
-                text.push_str(if at == 0 { "" } else { ", " });
+                if at > 0 {
+                    text.push_str(", ");
+                }
                 write_as_java(item, text);
             }
             text.push(']');
@@ -311,7 +316,9 @@ fn write_as_java(value: &Value, text: &mut String) {
         Value::Object(fields) => {
             text.push('{');
             for (at, (key, item)) in fields.iter().enumerate() {
-                text.push_str(if at == 0 { "" } else { ", " });
+                if at > 0 {
+                    text.push_str(", ");
+                }
                 text.push_str(key);
                 text.push('=');
                 write_as_java(item, text);

@@ -222,8 +222,10 @@ impl Evaluator<'_> {
                 let text = arguments.first().and_then(Data::as_text).unwrap_or_default();
                 self.count_steps(text.len())?;
                 self.count_work(pattern.search_work(text))?;
+
                 let found = pattern.matches(text).next();
                 self.count_work(found.as_ref().map_or(0, Match::bytes))?;
+
                 let found = found.map(|found| {
                     Value::object([
                         ("match", Value::from(found.text)),
@@ -245,6 +247,7 @@ impl Evaluator<'_> {
                 self.descend(0)?;
                 let between = self.apply(first, arguments, &Data::Undefined, name);
                 self.ascend();
+
                 let between = between?;
                 Ok(Tail::Call(Call { function: Arc::clone(second), arguments: vec![between], name: name.into() }))
             }
@@ -297,13 +300,16 @@ impl Evaluator<'_> {
         for argument in arguments {
             given.push(argument.as_ref().map(|node| self.evaluate(node, input, frame)).transpose()?);
         }
+
         let function = self.function(procedure, ("T1007", "T1008", "partially apply"), input, frame)?;
         self.count_bound(&given)?;
         let levels = 1 + given.iter().flatten().map(Data::levels).fold(function.levels(), usize::max);
+
         let partial = match &*function {
             Function::Lambda { lambda, parameters, input, frame, .. } => {
                 self.count_work(parameters.iter().map(|name| FIELD_BYTES + name.len()).sum())?;
                 given.resize(parameters.len(), Some(Data::Undefined));
+
                 let mut bound = BTreeMap::new();
                 let mut open = Vec::new();
                 for (name, argument) in parameters.iter().zip(given) {
@@ -312,6 +318,7 @@ impl Evaluator<'_> {
                         None => open.push(Arc::clone(name)),
                     }
                 }
+
                 let lambda = Arc::clone(lambda);
                 let input = self.copy(input)?;
                 self.scope(*frame, bound, |this, frame| {
@@ -337,6 +344,7 @@ impl Evaluator<'_> {
         if let NodeKind::Call(procedure, arguments) = &right.kind {
             return self.call(procedure, arguments, Some(left), input, frame);
         }
+
         let right = self.evaluate(right, input, frame)?;
         let Data::Function(function) = right else {
             return Err(Error::new(
@@ -344,6 +352,7 @@ impl Evaluator<'_> {
                 "The right side of the function application operator ~> must be a function",
             ));
         };
+
         match left {
             Data::Function(first) => {
                 let levels = 1 + first.levels().max(function.levels());
@@ -358,6 +367,7 @@ impl Evaluator<'_> {
         let Some(root) = input.into_json()? else { return Ok(Data::Undefined) };
         let found = self.evaluate(&transform.pattern, &Data::Json(root.clone()), frame)?;
         let found = self.values(found)?;
+
         let mut changes = Vec::new();
         for object in found {
             let context = Data::Json(object.clone());
@@ -374,6 +384,7 @@ impl Evaluator<'_> {
                     return Err(Error::new("T2011", message));
                 }
             };
+
             let mut deleted = Vec::new();
             if let Some(delete) = &transform.delete {
                 let names = self.evaluate(delete, &context, frame)?;
@@ -387,6 +398,7 @@ impl Evaluator<'_> {
                     deleted.push(name);
                 }
             }
+
             let Value::Object(before) = object else { continue };
             let mut fields = (*before).clone();
             if let Some(update) = update {
@@ -397,9 +409,11 @@ impl Evaluator<'_> {
                     self.count_work(fields.len() * size_of::<Value>())?;
                 }
             }
+
             self.count_bytes(fields.len() * size_of::<Value>())?;
             changes.push((before, Value::from(fields)));
         }
+
         self.replace(&root, &changes).map(Data::Json)
     }
 
@@ -420,6 +434,7 @@ impl Evaluator<'_> {
                     Some(Value::Object(after)) => after,
                     _ => object,
                 };
+
                 self.count_work(object.keys().map(|name| name.len()).sum())?;
                 let fields = object.iter().map(|(name, value)| Ok((Arc::clone(name), self.replace(value, changes)?)));
                 let fields = fields.collect::<Result<Fields, Error>>()?;

@@ -87,6 +87,7 @@ impl<'e> Evaluator<'e> {
         let bindings = variables.iter().map(|(name, value)| (Arc::clone(name), Data::Json(value.clone()))).collect();
         let frames = vec![Frame { parent: None, bindings }];
         let stored = BTreeMap::new();
+
         Self {
             environment,
             work,

@@ -50,6 +50,7 @@ impl Evaluator<'_> {
         if let Some(query) = self.range_query(node, frame) {
             return self.answer(&query, input, frame);
         }
+
         match &node.kind {
             NodeKind::Path { steps, keep_single } => self.path(node, steps, *keep_single, input, frame),
             NodeKind::Name(name) => self.field(input, name),
@@ -72,11 +73,13 @@ impl Evaluator<'_> {
 
     /// Evaluates a part that has no parts itself.
     fn leaf(&mut self, node: &Node, input: &Data, frame: FrameId) -> Result<Data, Error> {
-        self.count_work(match &node.kind {
+        let work = match &node.kind {
             NodeKind::Variable(name) => name.len(),
             NodeKind::Lambda(lambda) => (1 + lambda.parameters.len()) * FIELD_BYTES + input.clone_bytes(),
             _ => 0,
-        })?;
+        };
+        self.count_work(work)?;
+
         Ok(match &node.kind {
             NodeKind::Variable(name) => self.variable(name, input, frame)?,
             NodeKind::Literal(value) => Data::Json(value.clone()),
@@ -211,11 +214,13 @@ impl Evaluator<'_> {
             Some(Value::Array(items)) => items.iter().collect(),
             _ => Vec::new(),
         };
+
         let mut found = Vec::new();
         for value in &values {
             self.flatten(value, &mut found)?;
         }
         self.count_bytes(found.len() * size_of::<Value>())?;
+
         // The result of an array stays an array, even with a single item.
         let plain = values.iter().any(|value| matches!(value, Value::Array(_)));
         Ok(if plain { found.into() } else { Data::sequence(found) })

@@ -14,6 +14,7 @@ impl Signature {
         let Some(found) = self.regex.captures(&letters) else {
             return Err(mismatch(self.first_mismatch(&letters), name));
         };
+
         let mut fitted = Vec::with_capacity(self.parameters.len());
         let mut arguments = arguments.into_iter();
         for (at, parameter) in self.parameters.iter().enumerate() {
@@ -32,12 +33,14 @@ impl Signature {
                 }
                 continue;
             }
+
             for single in matched.chars() {
                 let argument = arguments.next().unwrap_or(Data::Undefined);
                 if parameter.letter != 'a' || single == 'm' {
                     fitted.push(argument);
                     continue;
                 }
+
                 if let Some(items) = &parameter.items
                     && !holds(&argument, single, items)
                 {
@@ -51,6 +54,7 @@ impl Signature {
                 fitted.push(if single == 'a' { argument } else { argument.into_list()? });
             }
         }
+
         Ok(fitted)
     }
 

@@ -87,9 +87,11 @@ impl<'a> Lexer<'a> {
             self.cursor.next();
             return self.pattern();
         }
+
         if let Some(symbol) = SYMBOLS.into_iter().find(|symbol| self.cursor.eat(symbol)) {
             return Ok(Token::Symbol(symbol));
         }
+
         match next {
             '!' | '~' => Err(self.fail("S0204", format!("Unknown operator: {next:?}"))),
             '"' | '\'' => {
@@ -128,16 +130,21 @@ impl<'a> Lexer<'a> {
         if !self.cursor.eat("0") {
             self.cursor.take_while(|next| next.is_ascii_digit());
         }
+
         let fraction = self.cursor.clone();
         if !self.cursor.eat(".") || self.cursor.take_while(|next| next.is_ascii_digit()).is_empty() {
             self.cursor = fraction;
         }
+
         let exponent = self.cursor.clone();
         let marked = self.cursor.eat("e") || self.cursor.eat("E");
-        let _signed = marked && (self.cursor.eat("+") || self.cursor.eat("-"));
+        if marked && !self.cursor.eat("+") {
+            self.cursor.eat("-");
+        }
         if !marked || self.cursor.take_while(|next| next.is_ascii_digit()).is_empty() {
             self.cursor = exponent;
         }
+
         let text = self.cursor.since(start);
         match text.parse::<f64>() {
             Ok(number) if number.is_finite() => {
@@ -160,14 +167,17 @@ impl<'a> Lexer<'a> {
                 let unit = digits
                     .and_then(|digits| u16::from_str_radix(digits, 16).ok())
                     .ok_or_else(|| self.fail("S0104", "The escape sequence \\u must be followed by 4 hex digits"))?;
+
                 for _ in 0..4 {
                     self.cursor.next();
                 }
                 units.push(unit);
                 continue;
             }
+
             text.push_str(&String::from_utf16_lossy(&units));
             units.clear();
+
             match next {
                 None => return Err(self.fail("S0101", "String literal must be terminated by a matching quote")),
                 Some('\\') => text.push(match self.cursor.next() {
@@ -193,6 +203,7 @@ impl<'a> Lexer<'a> {
         let start = self.cursor.offset();
         let mut depth = 0_i32;
         let mut escaped = false;
+
         loop {
             let here = self.cursor.offset();
             match self.cursor.next() {
@@ -204,6 +215,7 @@ impl<'a> Lexer<'a> {
                     if source.is_empty() {
                         return Err(self.fail("S0301", "Empty regular expressions are not allowed"));
                     }
+
                     let flags = self.cursor.take_while(|next| next == 'i' || next == 'm');
                     return Pattern::new(source, flags)
                         .map(Token::Pattern)

@@ -115,8 +115,10 @@ fn arithmetic(operator: &str, left: &Data, right: &Data) -> Result<Data, Error> 
             }
         },
     };
-    let sides = (number(left, "T2001", "left")?, number(right, "T2002", "right")?);
-    let (Some(left), Some(right)) = sides else { return Ok(Data::Undefined) };
+    let left = number(left, "T2001", "left")?;
+    let right = number(right, "T2002", "right")?;
+    let (Some(left), Some(right)) = (left, right) else { return Ok(Data::Undefined) };
+
     finite(match operator {
         "+" => left + right,
         "-" => left - right,
@@ -133,9 +135,11 @@ fn compare(operator: &str, left: &Data, right: &Data) -> Result<Data, Error> {
             format!("The expressions either side of operator {operator:?} must evaluate to numeric or string values");
         return Err(Error::new("T2010", message));
     }
+
     if left.is_undefined() || right.is_undefined() {
         return Ok(Data::Undefined);
     }
+
     let order = match (left.as_number(), right.as_number(), left.as_text(), right.as_text()) {
         (Some(left), Some(right), ..) => left.partial_cmp(&right),
         (.., Some(left), Some(right)) => Some(text::order(left, right)),
@@ -148,12 +152,11 @@ fn compare(operator: &str, left: &Data, right: &Data) -> Result<Data, Error> {
             return Err(Error::new("T2009", message));
         }
     };
-    Ok(order
-        .is_some_and(|order| match operator {
-            "<" => order.is_lt(),
-            "<=" => order.is_le(),
-            ">" => order.is_gt(),
-            _ => order.is_ge(),
-        })
-        .into())
+    let holds = order.is_some_and(|order| match operator {
+        "<" => order.is_lt(),
+        "<=" => order.is_le(),
+        ">" => order.is_gt(),
+        _ => order.is_ge(),
+    });
+    Ok(holds.into())
 }

@@ -52,9 +52,11 @@ impl Pattern {
             }
             SizedRegex::new(&mut builder, bytes_max).map(Arc::new)
         };
+
         let text = remove_needless_escapes(source);
         let regex = compile(&text, None, PATTERN_BYTES_MAX);
         let regex = regex.map_err(|error| format!("Unsupported regular expression: {error}"))?;
+
         let read_ahead = if ["|", ")?", ")*", ")+", "){"].iter().any(|choice| text.contains(choice)) {
             let partial = partial_pattern(&text);
             let partial =
@@ -63,6 +65,7 @@ impl Pattern {
         } else {
             ReadAhead::Short
         };
+
         Ok(Self { source: source.into(), regex, read_ahead })
     }
 

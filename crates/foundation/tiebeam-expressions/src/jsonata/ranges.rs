@@ -50,6 +50,7 @@ impl Evaluator<'_> {
         if self.dialect == Dialect::States {
             return None;
         }
+
         let (array, other) = match &node.kind {
             NodeKind::Binary("in", item, array) => (&**array, &**item),
             NodeKind::Call(function, arguments) if arguments.len() == 1 => (&arguments[0], &**function),
@@ -59,10 +60,14 @@ impl Evaluator<'_> {
             },
             _ => return None,
         };
+
         let NodeKind::Array(items) = &array.kind else { return None };
         let [range @ Node { kind: NodeKind::Binary("..", first, last), .. }] = &items[..] else { return None };
+        if !array.is_plain() {
+            return None;
+        }
+
         let operation = match node.kind {
-            _ if !array.is_plain() => return None,
             NodeKind::Binary("in", ..) => Operation::Contains(other),
             _ => self.aggregate(other, frame)?,
         };
@@ -152,11 +157,13 @@ fn bounds(left: &Data, right: &Data, dialect: Dialect) -> Result<Option<RangeInc
             }
         },
     };
-    let bounds = (integer(left, "T2003", "left")?, integer(right, "T2004", "right")?);
-    let (Some(first), Some(last)) = bounds else { return Ok(None) };
+    let first = integer(left, "T2003", "left")?;
+    let last = integer(right, "T2004", "right")?;
+    let (Some(first), Some(last)) = (first, last) else { return Ok(None) };
     if first > last {
         return Ok(None);
     }
+
     let size = float(last) - float(first) + 1.0;
     if size > RANGE_ITEMS_MAX {
         // States have always named a wrong limit, and their errors never change.

@@ -75,6 +75,7 @@ impl Known<'_> {
         if self.determines(term) {
             return;
         }
+
         match &mut term.kind {
             TermKind::Binary("and" | "or", left, right) => {
                 self.replace_unknown(left, assumed);

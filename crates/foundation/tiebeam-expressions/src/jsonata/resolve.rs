@@ -75,6 +75,7 @@ impl Resolver {
             TermKind::Binary(operator, left, right) => {
                 let left = self.node(*left)?;
                 let right = self.node(*right)?;
+
                 let unresolved = [&left, &right].into_iter().flat_map(unresolved_ancestors).collect();
                 let keep_array = operator == "~>" && (left.keep_array || right.keep_array);
                 let kind = NodeKind::Binary(operator, left.into(), right.into());
@@ -103,6 +104,7 @@ impl Resolver {
             }
             composed => return self.composed(composed, at),
         };
+
         Ok(Node::new(kind, at))
     }
 
@@ -121,6 +123,7 @@ impl Resolver {
                 {
                     return Ok(Node::new(NodeKind::Literal((-number).into()), at));
                 }
+
                 let unresolved = unresolved_ancestors(&operand).collect();
                 (NodeKind::Negate(operand.into()), unresolved, false)
             }
@@ -150,12 +153,14 @@ impl Resolver {
                 let condition = self.node(*condition)?;
                 let then = self.node(*then)?;
                 let otherwise = otherwise.map(|term| self.node(*term)).transpose()?;
+
                 let parts = [&condition, &then].into_iter().chain(&otherwise);
                 let unresolved = parts.flat_map(unresolved_ancestors).collect();
                 (NodeKind::Condition(condition.into(), then.into(), otherwise.map(Box::new)), unresolved, false)
             }
             _ => return Err(Error::new("S0206", "Unknown expression type").at(at)),
         };
+
         Ok(Node { unresolved, constructs, ..Node::new(kind, at) })
     }
 
@@ -172,6 +177,7 @@ impl Resolver {
         let left = self.node(left)?;
         let mut path = as_path(left, at);
         let mut right = self.node(right)?;
+
         let NodeKind::Path { steps, keep_single } = &mut path.kind else { return Ok(path) };
         match right.kind {
             NodeKind::Path { steps: more, .. } => steps.extend(more),
@@ -180,6 +186,7 @@ impl Resolver {
                 steps.push(right);
             }
         }
+
         for step in steps.iter_mut() {
             match &step.kind {
                 NodeKind::Literal(value) => {
@@ -191,11 +198,13 @@ impl Resolver {
                 _ => {}
             }
         }
+
         *keep_single = steps.iter().any(|step| step.keep_array);
         let last = steps.len() - 1;
         for index in [0, last] {
             steps[index].constructs |= matches!(steps[index].kind, NodeKind::Array(_));
         }
+
         self.find_ancestors(&mut path)?;
         Ok(path)
     }
@@ -203,11 +212,13 @@ impl Resolver {
     fn filter(&mut self, left: Term, filter: Term, at: usize) -> Result<Node, Error> {
         let mut node = self.node(left)?;
         let filter = self.node(filter)?;
+
         let in_path = matches!(node.kind, NodeKind::Path { .. });
         let step = last_step(&mut node);
         if step.group.is_some() {
             return Err(Error::new("S0209", "A predicate cannot follow a grouping expression in a step").at(at));
         }
+
         for id in &filter.unresolved {
             if self.slots[*id].level == 1 {
                 self.seek(step, *id)?;
@@ -217,9 +228,9 @@ impl Resolver {
         }
         step.unresolved.extend(unresolved_ancestors(&filter));
         if in_path {
-            step.stages.push(Stage::Filter(filter))
+            step.stages.push(Stage::Filter(filter));
         } else {
-            step.predicates.push(filter)
+            step.predicates.push(filter);
         }
         Ok(node)
     }
@@ -284,6 +295,7 @@ impl Resolver {
     fn find_ancestors(&mut self, path: &mut Node) -> Result<(), Error> {
         let NodeKind::Path { steps, .. } = &mut path.kind else { return Ok(()) };
         let Some((last, before)) = steps.split_last_mut() else { return Ok(()) };
+
         let wanted: Vec<AncestorId> = unresolved_ancestors(last).collect();
         for id in wanted {
             let mut left = before.len();
@@ -293,6 +305,7 @@ impl Resolver {
                     break;
                 };
                 left = next;
+
                 // Steps that only bind variables share one context.
                 while left > 0 && before[left].focus.is_some() && before[left - 1].focus.is_some() {
                     left -= 1;
@@ -332,6 +345,7 @@ impl Resolver {
                 {
                     self.seek(step, id)?;
                 }
+
                 node.binds = true;
             }
             _ => return Err(no_parent(node.at)),

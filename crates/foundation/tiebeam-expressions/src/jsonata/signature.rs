@@ -65,8 +65,10 @@ impl Signature {
                 }
                 _ => continue,
             };
+
             parameters.push(Parameter { regex, letter, ..Parameter::default() });
         }
+
         let regex: String = parameters.iter().map(|parameter| format!("({})", parameter.regex)).collect();
         let regex = SizedRegex::new(&mut RegexBuilder::new(&format!("^{regex}$")), COMPILED_BYTES_MAX);
         let regex = regex.map_err(|error| Error::new("S0401", format!("signature {text}: {error}")))?;

@@ -1,5 +1,6 @@
 //! Paths: steps, filters, groups and order.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -25,6 +26,7 @@ impl Evaluator<'_> {
         let absolute = matches!(steps.first(), Some(Node { kind: NodeKind::Variable(_), .. }));
         self.count_work(input.clone_bytes())?;
         let mut contexts = if absolute { vec![input.clone()] } else { input.clone().into_contexts() };
+
         let mut result = Data::Undefined;
         let mut tuples: Option<Vec<Tuple>> = None;
         for (at, step) in steps.iter().enumerate() {
@@ -38,6 +40,7 @@ impl Evaluator<'_> {
             } else {
                 result = self.step(step, std::mem::take(&mut contexts), at + 1 == steps.len(), frame)?;
             }
+
             if result.is_undefined() || result.as_items().is_some_and(<[Value]>::is_empty) {
                 break;
             }
@@ -45,6 +48,7 @@ impl Evaluator<'_> {
                 contexts = std::mem::take(&mut result).into_contexts();
             }
         }
+
         if let Some(tuples) = tuples {
             if let Some(pairs) = &node.group {
                 return self.group(pairs, Data::Tuples(tuples), frame);
@@ -54,6 +58,7 @@ impl Evaluator<'_> {
             }
             result = self.join(tuples.into_iter().map(|tuple| tuple.value).collect())?;
         }
+
         if keep_single {
             result = match result {
                 Data::Constructed(items) => Data::sequence(vec![Value::Array(items)]),
@@ -63,6 +68,7 @@ impl Evaluator<'_> {
                 sequence.keep_single = true;
             }
         }
+
         match &node.group {
             Some(pairs) => self.group(pairs, result, frame),
             None => Ok(result),
@@ -126,32 +132,35 @@ impl Evaluator<'_> {
         if let NodeKind::Sort(terms) = &step.kind {
             let items = contexts.into_iter().map(|value| Tuple { value, bindings: BTreeMap::new() }).collect();
             let sorted = self.sort(terms, items, frame)?;
-            let mut result = self.join(sorted.into_iter().map(|tuple| tuple.value).collect())?;
-            for stage in &step.stages {
-                if let Stage::Filter(filter) = stage {
-                    result = self.filter(filter, result, frame)?;
-                }
-            }
-            return Ok(result);
+            let result = self.join(sorted.into_iter().map(|tuple| tuple.value).collect())?;
+            return self.filter_by_stages(step, result, frame);
         }
+
         let mut results = Vec::with_capacity(contexts.len());
         for context in contexts {
-            let mut result = self.evaluate(step, &context, frame)?;
-            for stage in &step.stages {
-                if let Stage::Filter(filter) = stage {
-                    result = self.filter(filter, result, frame)?;
-                }
-            }
+            let result = self.evaluate(step, &context, frame)?;
+            let result = self.filter_by_stages(step, result, frame)?;
             if !result.is_undefined() {
                 results.push(result);
             }
         }
+
         if last && results.len() == 1 && matches!(results[0], Data::Json(Value::Array(_)) | Data::Constructed(_)) {
             return Ok(results.remove(0));
         }
+
         let found = self.join(results)?;
         self.count_bytes(found.as_items().map_or(0, <[Value]>::len) * size_of::<Value>())?;
         Ok(found)
+    }
+
+    fn filter_by_stages(&mut self, step: &Node, mut result: Data, frame: FrameId) -> Result<Data, Error> {
+        for stage in &step.stages {
+            if let Stage::Filter(filter) = stage {
+                result = self.filter(filter, result, frame)?;
+            }
+        }
+        Ok(result)
     }
 
     fn tuple_step(
@@ -164,10 +173,11 @@ impl Evaluator<'_> {
         let bound = tuples.is_some();
         let tuples = tuples
             .unwrap_or_else(|| contexts.into_iter().map(|value| Tuple { value, bindings: BTreeMap::new() }).collect());
+
         let mut result = Vec::new();
         if let NodeKind::Sort(terms) = &step.kind {
             result = self.sort(terms, tuples, frame)?;
-            if let (false, Some(index)) = (bound, &step.index) {
+            if !bound && let Some(index) = &step.index {
                 number(&mut result, index);
             }
         } else {
@@ -176,11 +186,13 @@ impl Evaluator<'_> {
                 if found.is_undefined() {
                     continue;
                 }
+
                 let streamed = matches!(found, Data::Tuples(_));
                 for (position, inner) in into_tuples(found).into_iter().enumerate() {
                     self.count_steps(1)?;
                     self.count_bytes((tuple.bindings.len() + 1) * 2 * size_of::<Data>())?;
                     self.count_work(2 * tuple.clone_bytes())?;
+
                     let mut next = Tuple { value: inner.value, bindings: tuple.bindings.clone() };
                     next.bindings.extend(inner.bindings);
                     if !streamed {
@@ -199,6 +211,7 @@ impl Evaluator<'_> {
                 }
             }
         }
+
         for stage in &step.stages {
             match stage {
                 Stage::Filter(filter) => result = into_tuples(self.filter(filter, Data::Tuples(result), frame)?),
@@ -216,6 +229,7 @@ impl Evaluator<'_> {
         if input.is_undefined() {
             return Ok(input);
         }
+
         if let Data::Tuples(tuples) = input {
             let length = tuples.len();
             let mut kept = Vec::new();
@@ -228,6 +242,7 @@ impl Evaluator<'_> {
             }
             return Ok(Data::Tuples(kept));
         }
+
         if let NodeKind::Literal(value) = &predicate.kind
             && let Some(index) = value.as_f64()
         {
@@ -237,11 +252,13 @@ impl Evaluator<'_> {
                 Some(items) => pick(items),
                 None => pick(&input.into_values()?),
             };
+
             return Ok(match picked {
                 Some(array @ Value::Array(_)) => array.into(),
                 item => Data::sequence(item.into_iter().collect()),
             });
         }
+
         let items = self.values(input)?;
         let length = items.len();
         let mut kept = Vec::new();
@@ -250,10 +267,13 @@ impl Evaluator<'_> {
             let found = self.evaluate(predicate, &context, frame)?;
             let times = self.accepted(&found, at, length)?;
             self.check_length(kept.len() + times)?;
-            if let (1.., Data::Json(item)) = (times, context) {
+            if times > 0
+                && let Data::Json(item) = context
+            {
                 kept.extend(std::iter::repeat_n(item, times));
             }
         }
+
         self.count_bytes(kept.len() * size_of::<Value>())?;
         self.check(Data::sequence(kept))
     }
@@ -271,6 +291,7 @@ impl Evaluator<'_> {
         if items.is_empty() {
             items.push(Data::Undefined);
         }
+
         let mut groups: IndexMap<Arc<str>, (usize, Data)> = IndexMap::new();
         for item in items {
             for (at, (key, _)) in pairs.iter().enumerate() {
@@ -290,6 +311,7 @@ impl Evaluator<'_> {
                         return Err(Error::new("T1003", message));
                     }
                 };
+
                 self.count_work(key.len() + item.clone_bytes())?;
                 match groups.get_mut(&key) {
                     None => drop(groups.insert(key, (at, item.clone()))),
@@ -301,6 +323,7 @@ impl Evaluator<'_> {
                 }
             }
         }
+
         let mut fields = Fields::with_capacity(groups.len());
         for (key, (at, data)) in groups {
             let value = match data {
@@ -314,6 +337,7 @@ impl Evaluator<'_> {
                     self.evaluate(&pairs[at].1, &items, frame)?
                 }
             };
+
             if let Some(value) = self.store(value)?.into_json()? {
                 self.count_bytes(key.len())?;
                 fields.insert(key, value);
@@ -330,6 +354,7 @@ impl Evaluator<'_> {
                 .map(|(_, term)| self.tuple_scope(frame, &item, |this, frame| this.evaluate(term, &item.value, frame)));
             keyed.push((keys.collect::<Result<Vec<_>, _>>()?, item));
         }
+
         let sorted = merge_sort(keyed, &mut |(left, _), (right, _)| {
             self.count_steps(1)?;
             for ((descending, _), (left, right)) in terms.iter().zip(left.iter().zip(right)) {
@@ -338,29 +363,16 @@ impl Evaluator<'_> {
                     (Data::Undefined, Data::Undefined) => continue,
                     (Data::Undefined, _) => return Ok(true),
                     (_, Data::Undefined) => return Ok(false),
-                    _ => match (left.as_number(), right.as_number(), left.as_text(), right.as_text()) {
-                        (Some(left), Some(right), ..) => left.total_cmp(&right),
-                        (.., Some(left), Some(right)) => text::order(left, right),
-                        (Some(_), _, _, Some(_)) | (_, Some(_), Some(_), _) => {
-                            let left = display(left);
-                            let right = display(right);
-                            let message =
-                                format!("Type mismatch when comparing values {left} and {right} in order-by clause");
-                            return Err(Error::new("T2007", message));
-                        }
-                        _ => {
-                            let message =
-                                "The expressions within an order-by clause must evaluate to numeric or string values";
-                            return Err(Error::new("T2008", message));
-                        }
-                    },
+                    _ => order_of_keys(left, right)?,
                 };
+
                 if order.is_ne() {
                     return Ok(order.is_gt() != *descending);
                 }
             }
             Ok(false)
         })?;
+
         Ok(sorted.into_iter().map(|(_, item)| item).collect())
     }
 }
@@ -414,4 +426,22 @@ pub(super) fn merge_sort<T>(
     merged.extend(left);
     merged.extend(right);
     Ok(merged)
+}
+
+/// Compares two defined keys of an order-by clause, which must both be numbers or both be texts.
+fn order_of_keys(left: &Data, right: &Data) -> Result<Ordering, Error> {
+    match (left.as_number(), right.as_number(), left.as_text(), right.as_text()) {
+        (Some(left), Some(right), ..) => Ok(left.total_cmp(&right)),
+        (.., Some(left), Some(right)) => Ok(text::order(left, right)),
+        (Some(_), _, _, Some(_)) | (_, Some(_), Some(_), _) => {
+            let left = display(left);
+            let right = display(right);
+            let message = format!("Type mismatch when comparing values {left} and {right} in order-by clause");
+            Err(Error::new("T2007", message))
+        }
+        _ => {
+            let message = "The expressions within an order-by clause must evaluate to numeric or string values";
+            Err(Error::new("T2008", message))
+        }
+    }
 }

@@ -184,6 +184,7 @@ impl Parser<'_> {
                 }
             },
         };
+
         self.term(kind, at)
     }
 
@@ -292,6 +293,7 @@ impl Parser<'_> {
                 TermKind::Binary(symbol, Box::new(left), right)
             }
         };
+
         self.term(kind, at)
     }
 
@@ -328,9 +330,11 @@ impl Parser<'_> {
             self.advance(false)?;
         }
         self.expect(")", true)?;
+
         if !matches!(&left.kind, TermKind::Name(name) if matches!(&**name, "function" | "λ")) {
             return self.term(TermKind::Call(Box::new(left), arguments), at);
         }
+
         let mut parameters = Vec::new();
         for (position, argument) in arguments.into_iter().enumerate() {
             match argument {
@@ -343,6 +347,7 @@ impl Parser<'_> {
                 }
             }
         }
+
         let signature = if self.is("<") { Some(Arc::new(self.signature()?)) } else { None };
         self.expect("{", false)?;
         let body = self.boxed(0)?;

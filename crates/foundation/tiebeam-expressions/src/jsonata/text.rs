@@ -49,10 +49,13 @@ fn write(value: &Value, indent: Option<usize>, text: &mut String, bytes_max: usi
                 text.extend(std::iter::repeat_n(' ', indent));
             }
         };
+
         text.push(open);
         let mut empty = true;
         for (key, item) in items {
-            text.push_str(if empty { "" } else { "," });
+            if !empty {
+                text.push(',');
+            }
             empty = false;
             line(within, text);
             if let Some(key) = key {
@@ -61,12 +64,14 @@ fn write(value: &Value, indent: Option<usize>, text: &mut String, bytes_max: usi
             }
             write(item, within, text, bytes_max)?;
         }
+
         if !empty {
             line(indent, text);
         }
         text.push(close);
         Some(())
     };
+
     match value {
         Value::Array(items) => list('[', ']', &mut items.iter().map(|item| (None, item)))?,
         Value::Object(fields) => list('{', '}', &mut fields.iter().map(|(key, item)| (Some(key), item)))?,
@@ -83,21 +88,23 @@ fn write(value: &Value, indent: Option<usize>, text: &mut String, bytes_max: usi
 /// A number as JavaScript writes it.
 pub(super) fn number(number: f64) -> String {
     if !number.is_finite() {
-        return if number.is_nan() {
+        let name = if number.is_nan() {
             "NaN"
         } else if number > 0.0 {
             "Infinity"
         } else {
             "-Infinity"
-        }
-        .to_owned();
+        };
+        return name.to_owned();
     }
+
     if number == 0.0 {
         return "0".to_owned();
     }
     if (1e-6..1e21).contains(&number.abs()) {
         return number.to_string();
     }
+
     let text = format!("{number:e}");
     match text.split_once('e') {
         Some((digits, exponent)) if !exponent.starts_with('-') => format!("{digits}e+{exponent}"),

@@ -107,6 +107,7 @@ impl Filter {
                     budget.count_work(pattern.0.search_work(text.len()))?;
                     return Ok(pattern.0.is_match(text));
                 }
+
                 let right = right.value(item, root, budget)?;
                 // Comparing with a list visits its items.
                 budget.count_visits(right.as_ref().and_then(Value::as_array).map_or(0, <[Value]>::len))?;
@@ -143,21 +144,24 @@ impl Operator {
             _ => None,
         };
         let within = || right.and_then(Value::as_array).zip(left).is_some_and(|(items, left)| items.contains(left));
+
         // For each item of the left array, whether the right one has it.
         let shared = || {
             let left = left?.as_array()?;
             let right = right?.as_array()?;
             Some(left.iter().map(|item| right.contains(item)))
         };
+
         let size = || match left? {
             Value::String(text) if self == Self::Empty => Some(text.len()),
             Value::String(text) => Some(text.chars().count()),
             other => other.as_array().map(<[Value]>::len),
         };
+
         match self {
-            Self::SubsetOf => shared().is_some_and(|mut shared| shared.all(|is| is)),
-            Self::AnyOf => shared().is_some_and(|mut shared| shared.any(|is| is)),
-            Self::NoneOf => shared().is_some_and(|mut shared| !shared.any(|is| is)),
+            Self::SubsetOf => shared().is_some_and(|mut shared| shared.all(|is_shared| is_shared)),
+            Self::AnyOf => shared().is_some_and(|mut shared| shared.any(|is_shared| is_shared)),
+            Self::NoneOf => shared().is_some_and(|mut shared| !shared.any(|is_shared| is_shared)),
             Self::Contains => match (left, right) {
                 (Some(Value::String(text)), Some(Value::String(part))) => text.contains(&**part),
                 (Some(Value::Array(items)), Some(item)) => items.contains(item),

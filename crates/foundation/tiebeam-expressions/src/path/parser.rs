@@ -69,6 +69,7 @@ impl Parser<'_> {
             } else {
                 return Ok(segments);
             }
+
             if follows_length {
                 return Err(self.cursor.error("nothing may follow `length()`"));
             }
@@ -129,6 +130,7 @@ impl Parser<'_> {
     fn indexes(&mut self) -> Result<Segment, SyntaxError> {
         let first = self.integer()?;
         self.cursor.skip_whitespace();
+
         if self.cursor.eat(":") {
             let end = self.integer()?;
             self.cursor.skip_whitespace();
@@ -138,9 +140,11 @@ impl Parser<'_> {
             }
             return Ok(Segment::Slice { start: first, end, step });
         }
+
         let Some(first) = first else {
             return Err(self.cursor.error("brackets hold a quoted name, an index, a slice, `*` or a filter"));
         };
+
         let mut indexes = vec![first];
         while self.cursor.eat(",") {
             let next = self.integer()?;
@@ -198,12 +202,14 @@ impl Parser<'_> {
             self.cursor.expect(")")?;
             return Ok(inner);
         }
+
         let left = self.operand()?;
         let is_word =
             matches!(left, Operand::Literal(Value::String(_))) && !self.cursor.since(0).ends_with(['\'', '"']);
         if is_word {
             return Err(self.cursor.error("a condition begins with `@`, `$` or a value"));
         }
+
         let operators = [
             ("==", Operator::Equal),
             ("!=", Operator::NotEqual),
@@ -225,6 +231,7 @@ impl Parser<'_> {
             ("size ", Operator::Size),
             ("empty ", Operator::Empty),
         ];
+
         let newer = newer_operators.into_iter().find(|(spelled, _)| self.eat_operator(spelled));
         self.has_newer_syntax |= newer.is_some();
         let found = newer.or_else(|| operators.into_iter().find(|(spelled, _)| self.eat_operator(spelled)));
@@ -240,6 +247,7 @@ impl Parser<'_> {
     fn operand(&mut self) -> Result<Operand, SyntaxError> {
         self.cursor.skip_whitespace();
         let start = self.cursor.offset();
+
         match self.cursor.peek() {
             Some(root @ ('@' | '$')) => {
                 self.cursor.next();
@@ -254,8 +262,10 @@ impl Parser<'_> {
                 let pattern = self.pattern()?;
                 let flags = self.cursor.take_while(char::is_alphabetic);
                 let spelled = if flags.contains('i') { format!("(?i){pattern}") } else { pattern };
+
                 let regex = SizedRegex::new(&mut RegexBuilder::new(&spelled), COMPILED_BYTES_MAX);
                 let regex = regex.map_err(|error| self.cursor.error(error))?;
+
                 *self.bytes += regex.memory_bytes();
                 if *self.bytes > EXPRESSIONS_MEMORY_BYTES_MAX {
                     let message = format!("the patterns take more than {EXPRESSIONS_MEMORY_BYTES_MAX} bytes of memory");
@@ -285,6 +295,7 @@ impl Parser<'_> {
 
     fn literal(&mut self) -> Result<Value, SyntaxError> {
         self.cursor.skip_whitespace();
+
         match self.cursor.peek() {
             Some(quote @ ('\'' | '"')) => {
                 self.cursor.next();

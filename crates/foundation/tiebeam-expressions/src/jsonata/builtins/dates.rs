@@ -63,6 +63,7 @@ fn parse_picture(picture: &str) -> Result<Vec<Part>, Error> {
             rest = after;
             continue;
         }
+
         let Some((marker, after)) = after.split_once(']') else {
             return Err(Error::new("D3135", "No matching closing bracket ']' in date/time picture string"));
         };
@@ -72,9 +73,11 @@ fn parse_picture(picture: &str) -> Result<Vec<Part>, Error> {
         {
             *read_digits = Some(before.digits_min);
         }
+
         parts.push(Part::Marker(marker));
         rest = after;
     }
+
     if !rest.is_empty() {
         parts.push(Part::Literal(rest.replace("]]", "]")));
     }
@@ -89,6 +92,7 @@ fn parse_marker(text: &str) -> Result<Marker, Error> {
         let (least, most) = width.split_once('-').unwrap_or((width, "*"));
         (least.parse::<usize>().ok(), most.parse::<usize>().ok())
     });
+
     let default = match component {
         'Y' | 'M' | 'D' | 'd' | 'W' | 'w' | 'X' | 'x' | 'H' | 'h' | 'f' => "1",
         'F' | 'P' | 'C' | 'E' => "n",
@@ -99,18 +103,21 @@ fn parse_marker(text: &str) -> Result<Marker, Error> {
             return Err(Error::new("D3132", message));
         }
     };
+
     let second = presentation.chars().last().filter(|last| presentation.len() > 1 && "atco".contains(*last));
     let first = match second {
         Some(second) => &presentation[..presentation.len() - second.len_utf8()],
         None if presentation.is_empty() => default,
         None => presentation,
     };
+
     let names = match first {
         _ if first.starts_with('n') => Some(Case::Lower),
         _ if first.starts_with("Nn") => Some(Case::Title),
         _ if first.starts_with('N') => Some(Case::Upper),
         _ => None,
     };
+
     let mut marker = Marker {
         component,
         names,
@@ -120,6 +127,7 @@ fn parse_marker(text: &str) -> Result<Marker, Error> {
         read_digits: None,
         traditional: second == Some('t'),
     };
+
     if matches!(component, 'Z' | 'z') {
         marker.integer = Some(IntegerPicture::parse(first)?);
     } else if names.is_none() && !matches!(component, 'P' | 'C' | 'E') {
@@ -170,6 +178,7 @@ fn component(date: DateTime, component: char) -> i64 {
     let DateTime { year, month, day, .. } = date;
     let today = days_since_1970(year, month, day);
     let years = || week(today, [first_week(year - 1, 1), first_week(year, 1), first_week(year + 1, 1)]);
+
     let neighbour = |by: i64| (year + (month - 1 + by).div_euclid(12), (month - 1 + by).rem_euclid(12) + 1);
     let months = || {
         let begin = |by: i64| {
@@ -178,6 +187,7 @@ fn component(date: DateTime, component: char) -> i64 {
         };
         week(today, [begin(-1), begin(0), begin(1)])
     };
+
     match component {
         'Y' => year,
         'M' => month,
@@ -211,6 +221,7 @@ fn format_marker(marker: &Marker, date: DateTime, offset: i64) -> Result<String,
         'Z' | 'z' => return format_offset(marker, offset),
         other => component(date, other),
     };
+
     let Some(case) = marker.names else {
         let value = match marker.year_digits.and_then(|digits| 10_i64.checked_pow(u32::try_from(digits).ok()?)) {
             Some(modulus) => value % modulus,
@@ -218,6 +229,7 @@ fn format_marker(marker: &Marker, date: DateTime, offset: i64) -> Result<String,
         };
         return marker.integer.as_ref().map_or_else(|| Ok(value.to_string()), |picture| picture.format(value));
     };
+
     let index = usize::try_from(value - 1).unwrap_or(0);
     let name = match marker.component {
         'M' | 'x' => MONTHS[index],
@@ -233,6 +245,7 @@ fn format_offset(marker: &Marker, offset: i64) -> Result<String, Error> {
     if offset == 0 && marker.traditional {
         return Ok("Z".to_owned());
     }
+
     let hours = offset.div_euclid(100);
     let minutes = offset.rem_euclid(100);
     let text = match picture.digits_min {
@@ -245,6 +258,7 @@ fn format_offset(marker: &Marker, offset: i64) -> Result<String, Error> {
             return Err(Error::new("D3134", message));
         }
     };
+
     let sign = if offset >= 0 { "+" } else { "" };
     let zone = if marker.component == 'z' { "GMT" } else { "" };
     Ok(format!("{zone}{sign}{text}"))
@@ -282,11 +296,13 @@ fn pattern(marker: &Marker) -> Result<String, Error> {
             other => Err(name_modifier_error(other)),
         };
     };
+
     if matches!(marker.component, 'Z' | 'z') {
         let separator = picture.separator().map(|separator| format!("{}[0-9]+", escape(&separator.to_string())));
         let zone = if marker.component == 'z' { "GMT" } else { "" };
         return Ok(format!("{zone}[-+][0-9]+{}", separator.unwrap_or_default()));
     }
+
     Ok(match picture.form {
         Form::Letters => "[a-zA-Z]+".to_owned(),
         Form::Roman => "[mdclxviMDCLXVI]+".to_owned(),
@@ -312,14 +328,17 @@ fn read_marker(marker: &Marker, text: &str) -> Option<i64> {
         let offset = hours.parse::<i64>().ok()?.checked_mul(60)?.checked_add(minutes.parse().ok()?)?;
         return Some(if text.contains('-') { -offset } else { offset });
     }
+
     if let Some(picture) = &marker.integer {
         return picture.read(text);
     }
+
     let most = marker.width_max.unwrap_or(usize::MAX);
     let named = |names: &[&str]| {
         let found = names.iter().position(|name| name.chars().take(most).eq(text.chars()));
         found.and_then(|at| i64::try_from(at + 1).ok())
     };
+
     match marker.component {
         'M' | 'x' => named(&MONTHS),
         'F' => named(&DAYS),
@@ -339,22 +358,27 @@ fn parse(evaluator: &mut Evaluator<'_>, text: &str, picture: &str) -> Result<Opt
         }
     }
     regex.push('$');
+
     evaluator.count_work(regex.len() * 64)?;
     let regex = SizedRegex::new(RegexBuilder::new(&regex).case_insensitive(true), COMPILED_BYTES_MAX);
     let regex = regex.map_err(|error| Error::new("D3132", format!("date/time picture string: {error}")))?;
+
     // The memory also stands for the search in a text of the usual length.
     evaluator.count_work(regex.memory_bytes() / 4)?;
     evaluator.count_work(regex.search_work(text.len().saturating_sub(64)))?;
     let Some(found) = regex.captures(text) else { return Ok(None) };
+
     let markers = parts.iter().filter_map(|part| if let Part::Marker(marker) = part { Some(marker) } else { None });
     let mut read: BTreeMap<char, i64> = BTreeMap::new();
     for (marker, group) in markers.zip(found.iter().skip(1)) {
-        let value = group.and_then(|group| read_marker(marker, group.as_str()));
-        read.extend(value.map(|value| (marker.component, value)));
+        if let Some(value) = group.and_then(|group| read_marker(marker, group.as_str())) {
+            read.insert(marker.component, value);
+        }
     }
     if read.is_empty() {
         return Ok(None);
     }
+
     let incomplete =
         || Error::new("D3136", "The date/time picture string is missing specifiers required to parse the timestamp");
     let has = |components: &str| components.chars().any(|component| read.contains_key(&component));
@@ -362,6 +386,7 @@ fn parse(evaluator: &mut Evaluator<'_>, text: &str, picture: &str) -> Result<Opt
     if !has("YMDd") && has("XxWwF") || has("Ww") {
         return Err(incomplete());
     }
+
     let half_days = has("h") && !has("H");
     let order = format!("{}{}", if by_day_of_year { "Yd" } else { "YMD" }, if half_days { "Phmsf" } else { "Hmsf" });
     let now = DateTime::from_millis(evaluator.environment.now_ms);
@@ -380,13 +405,16 @@ fn parse(evaluator: &mut Evaluator<'_>, text: &str, picture: &str) -> Result<Opt
             }
         }
     }
+
     let get = |component: char| read.get(&component).copied().unwrap_or(0);
     let (month, day) = if by_day_of_year { (1, get('d')) } else { (get('M'), get('D')) };
     let hour = if half_days { get('h') % 12 + 12 * get('P') } else { get('H') };
+
     let within = |value: i64| value.abs() <= 1_000_000;
     if ![get('Y'), month, day, hour, get('m'), get('s'), get('f'), get('Z'), get('z')].into_iter().all(within) {
         return Ok(None);
     }
+
     // JavaScript's dates carry over: month 13 is the next January.
     let days = days_since_1970(get('Y'), month, day);
     let minutes = hour * 60 + get('m') - get('Z') - get('z');

@@ -132,6 +132,7 @@ impl IntegerPicture {
             "w" => (Form::Words, Case::Lower),
             _ => (Form::Decimal, Case::Lower),
         };
+
         let mut parsed = Self {
             form,
             case,
@@ -145,6 +146,7 @@ impl IntegerPicture {
         if parsed.form != Form::Decimal {
             return Ok(parsed);
         }
+
         let mut zero = None;
         for next in primary.chars().rev() {
             let code = u32::from(next);
@@ -160,11 +162,13 @@ impl IntegerPicture {
                 parsed.separators.push((parsed.digits_min + parsed.digits_optional, next));
             }
         }
+
         let Some(zero) = zero else {
             let message = "Formatting or parsing an integer as a sequence starting with";
             return Err(Error::new("D3130", format!("{message} {primary:?} is not supported by this implementation")));
         };
         parsed.zero = zero;
+
         let alike = parsed.separators.windows(2).all(|pair| pair[0].1 == pair[1].1);
         let positions: Vec<usize> = parsed.separators.iter().map(|(position, _)| *position).collect();
         parsed.repeat = if alike { repeating(&positions) } else { 0 };
@@ -205,9 +209,14 @@ impl IntegerPicture {
                 repeat if after.is_multiple_of(repeat) => self.separators.first(),
                 _ => None,
             };
-            text.extend(separator.filter(|_| at > 0).map(|(_, separator)| *separator));
+            if at > 0
+                && let Some((_, separator)) = separator
+            {
+                text.push(*separator);
+            }
             text.extend(char::from_u32(u32::from(digit) - 0x30 + self.zero));
         }
+
         if self.ordinal {
             text.push_str(match (value % 10, value / 10 % 10) {
                 (1, tens) if tens != 1 => "st",
@@ -304,6 +313,7 @@ fn words(value: u64, ordinal: bool) -> String {
         let words = if ordinal { ORDINALS } else { CARDINALS };
         return words[usize::try_from(value).unwrap_or(0)].to_owned();
     }
+
     if value < 100 {
         let decade = DECADES[usize::try_from(value / 10 - 2).unwrap_or(0)];
         return match (value % 10, ordinal) {
@@ -312,12 +322,14 @@ fn words(value: u64, ordinal: bool) -> String {
             (ones, _) => format!("{decade}-{}", words(ones, ordinal)),
         };
     }
+
     let (unit, name) = if value < 1000 {
         (100, "Hundred")
     } else {
         let magnitude = (usize::try_from(value.ilog10()).unwrap_or(0) / 3).min(MAGNITUDES.len());
         (1000_u64.pow(u32::try_from(magnitude).unwrap_or(1)), MAGNITUDES[magnitude - 1])
     };
+
     let count = words(value / unit, false);
     match value % unit {
         0 => format!("{count} {name}{}", if ordinal { "th" } else { "" }),
@@ -350,25 +362,9 @@ pub(super) fn all_words() -> Vec<String> {
 
 /// Computes with floating point, as all numbers of JSONata do.
 fn read_words(text: &str) -> Option<f64> {
-    let value = |word: &str| {
-        let position = |words: &[&str]| words.iter().position(|known| known.eq_ignore_ascii_case(word));
-        if let Some(at) = position(&CARDINALS).or_else(|| position(&ORDINALS)) {
-            return u32::try_from(at).ok().map(f64::from);
-        }
-        let plain = word.strip_suffix("th").unwrap_or(word);
-        let plain = plain.strip_suffix("ie").map_or_else(|| plain.to_owned(), |stem| format!("{stem}y"));
-        let position = |words: &[&str]| words.iter().position(|known| known.eq_ignore_ascii_case(&plain));
-        if let Some(at) = position(&DECADES) {
-            return u32::try_from((at + 2) * 10).ok().map(f64::from);
-        }
-        if plain == "hundred" {
-            return Some(100.0);
-        }
-        position(&MAGNITUDES).map(|at| [1e3, 1e6, 1e9, 1e12][at])
-    };
     let mut segments = vec![0.0];
     for word in text.split([' ', ',', '-']).filter(|word| !word.is_empty() && *word != "and") {
-        let value = value(word)?;
+        let value = word_value(word)?;
         let top = segments.pop()?;
         if value >= 100.0 {
             segments.push(top * value);
@@ -378,7 +374,28 @@ fn read_words(text: &str) -> Option<f64> {
             segments.push(top + value);
         }
     }
+
     Some(segments.into_iter().sum::<f64>()).filter(|sum| sum.is_finite())
+}
+
+/// Returns the number that one word stands for, as a cardinal or an ordinal.
+fn word_value(word: &str) -> Option<f64> {
+    let position = |words: &[&str]| words.iter().position(|known| known.eq_ignore_ascii_case(word));
+    if let Some(at) = position(&CARDINALS).or_else(|| position(&ORDINALS)) {
+        return u32::try_from(at).ok().map(f64::from);
+    }
+
+    let plain = word.strip_suffix("th").unwrap_or(word);
+    let plain = plain.strip_suffix("ie").map_or_else(|| plain.to_owned(), |stem| format!("{stem}y"));
+    let position = |words: &[&str]| words.iter().position(|known| known.eq_ignore_ascii_case(&plain));
+
+    if let Some(at) = position(&DECADES) {
+        return u32::try_from((at + 2) * 10).ok().map(f64::from);
+    }
+    if plain == "hundred" {
+        return Some(100.0);
+    }
+    position(&MAGNITUDES).map(|at| [1e3, 1e6, 1e9, 1e12][at])
 }
 
 pub(super) fn format_integer(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {

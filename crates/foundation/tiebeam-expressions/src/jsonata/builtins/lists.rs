@@ -109,6 +109,7 @@ pub(super) fn reduce(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Res
         let message = "The second argument of reduce function must be a function with at least two arguments";
         return Err(Error::new("D3050", message));
     }
+
     let whole = if function.arity() > 3 { Data::from(items.clone()) } else { Data::Undefined };
     let mut result = arguments.next();
     for (at, item) in items.into_iter().enumerate() {
@@ -206,6 +207,7 @@ pub(super) fn spread(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Res
             other => other.as_object().map_or(1, Fields::len),
         }
     }
+
     fn collect(value: &Value, found: &mut Vec<Value>) {
         match value {
             Value::Object(fields) => {
@@ -215,10 +217,12 @@ pub(super) fn spread(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Res
             other => found.push(other.clone()),
         }
     }
+
     let value = match Arguments::new(arguments).next() {
         function @ Data::Function(_) => return Ok(function),
         other => other.into_json()?,
     };
+
     let mut found = Vec::new();
     match &value {
         Some(value @ (Value::Object(_) | Value::Array(_))) => {
@@ -228,6 +232,7 @@ pub(super) fn spread(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Res
         }
         _ => return Ok(value.map_or(Data::Undefined, Data::Json)),
     }
+
     evaluator.count_bytes(found.len() * size_of::<Fields>())?;
     Ok(if matches!(value, Some(Value::Array(_))) { found.into() } else { Data::sequence(found) })
 }
@@ -277,6 +282,7 @@ pub(super) fn kind(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, 
 pub(super) fn sort(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
     let mut arguments = Arguments::new(arguments);
     let Some(items) = arguments.items()? else { return Ok(Data::Undefined) };
+
     let sorted = match function(arguments.next()) {
         Some(function) => merge_sort(items, &mut |left, right| {
             let after = evaluator.apply_fitting(&function, vec![left.clone().into(), right.clone().into()])?;
@@ -289,6 +295,7 @@ pub(super) fn sort(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Resul
                                or an array of numbers.  Use the second argument to specify a comparison function";
                 return Err(Error::new("D3070", message));
             }
+
             merge_sort(items, &mut |left, right| {
                 evaluator.count_steps(1)?;
                 evaluator.count_work(left.as_str().zip(right.as_str()).map_or(0, |(a, b)| text::order_work(a, b)))?;

@@ -131,12 +131,14 @@ fn parse(text: &str) -> Option<f64> {
 pub(super) fn format_base(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
     let mut arguments = Arguments::new(arguments);
     let Some(number) = arguments.number() else { return Ok(Data::Undefined) };
+
     let radix = rounded(arguments.number().unwrap_or(10.0), 0);
     let digits = whole(radix).and_then(|radix| u32::try_from(radix).ok()).filter(|radix| (2..=36).contains(radix));
     let Some(radix) = digits else {
         let message = format!("The radix of the formatBase function must be between 2 and 36.  It was given {radix}");
         return Err(Error::new("D3100", message));
     };
+
     let number = whole(rounded(number, 0)).ok_or_else(|| Error::new("D1001", "Number out of range"))?;
     let mut rest = number.unsigned_abs();
     let mut text = Vec::new();
@@ -147,7 +149,10 @@ pub(super) fn format_base(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result
             break;
         }
     }
-    text.extend((number < 0).then_some('-'));
+    if number < 0 {
+        text.push('-');
+    }
+
     Ok(text.into_iter().rev().collect::<String>().into())
 }
 

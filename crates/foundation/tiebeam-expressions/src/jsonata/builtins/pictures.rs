@@ -85,6 +85,7 @@ impl Picture {
         let start = chars.iter().position(|next| counts(*next)).unwrap_or(chars.len());
         let end = chars.iter().rposition(|next| counts(*next)).map_or(start, |last| last + 1);
         let active = &chars[start..end];
+
         let (mantissa, exponent) = match active.iter().position(|next| *next == symbols.exponent) {
             Some(at) => (&active[..at], Some(&active[at + 1..])),
             None => (active, None),
@@ -94,6 +95,7 @@ impl Picture {
             None => (mantissa, &[][..]),
         };
         validate(&chars, active, integer, fraction, exponent, symbols)?;
+
         let digits = |part: &[char]| part.iter().filter(|next| symbols.is_digit(**next)).count();
         let places =
             |part: &[char]| part.iter().filter(|next| symbols.is_digit(**next) || **next == symbols.digit).count();
@@ -102,6 +104,7 @@ impl Picture {
             found.map(|(at, _)| count(at)).collect::<Vec<_>>()
         };
         let has = |symbol: char| chars.contains(&symbol);
+
         let scaling = digits(integer);
         let mut integer_min = scaling;
         let mut fraction_min = digits(fraction);
@@ -120,6 +123,7 @@ impl Picture {
         if integer_min == 0 && fraction_min == 0 {
             fraction_min = 1;
         }
+
         Ok(Self {
             prefix: chars[..start].iter().collect(),
             suffix: chars[end..].iter().collect(),
@@ -156,32 +160,43 @@ impl Picture {
                 exponent += 1;
             }
         }
+
         let places = i64::try_from(self.fraction_max).unwrap_or(0);
         let text = format!("{:.*}", self.fraction_max, rounded(mantissa, places));
         let (integer, fraction) = text.split_once('.').unwrap_or((&text, ""));
         let integer = format!("{:0>width$}", integer.trim_start_matches('0'), width = self.integer_min);
         let fraction = format!("{:0<width$}", fraction.trim_end_matches('0'), width = self.fraction_min);
+
         let mut result = self.prefix.clone();
         let count = integer.len();
         let repeat = repeating(&self.integer_groups);
         for (at, digit) in integer.chars().enumerate() {
             let after = count - at;
             let groups = if repeat > 0 { after.is_multiple_of(repeat) } else { self.integer_groups.contains(&after) };
-            result.extend((at > 0 && groups).then_some(symbols.grouping));
+            if at > 0 && groups {
+                result.push(symbols.grouping);
+            }
             result.push_str(&symbols.digits(&digit.to_string()));
         }
+
         if self.has_point && !fraction.is_empty() {
             result.push(symbols.decimal);
             for (at, digit) in fraction.chars().enumerate() {
-                result.extend((at > 0 && self.fraction_groups.contains(&at)).then_some(symbols.grouping));
+                if at > 0 && self.fraction_groups.contains(&at) {
+                    result.push(symbols.grouping);
+                }
                 result.push_str(&symbols.digits(&digit.to_string()));
             }
         }
+
         if let Some(digits) = self.exponent_min {
             result.push(symbols.exponent);
-            result.push_str(if exponent < 0 { &symbols.minus } else { "" });
+            if exponent < 0 {
+                result.push_str(&symbols.minus);
+            }
             result.push_str(&symbols.digits(&format!("{:0>digits$}", exponent.unsigned_abs())));
         }
+
         result.push_str(&self.suffix);
         result
     }
@@ -271,15 +286,18 @@ pub(super) fn format_number(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>)
     let (Some(number), Some(picture)) = (arguments.number(), arguments.text()) else { return Ok(Data::Undefined) };
     check_length(&picture)?;
     count_picture(evaluator, &picture)?;
+
     let options = arguments.next();
     let options = if let Data::Json(Value::Object(fields)) = &options { Some(&**fields) } else { None };
     let symbols = Symbols::new(options);
+
     let pictures: Vec<&str> = picture.split(symbols.pattern).collect();
     if pictures.len() > 2 {
         let message = "The picture string must only contain a maximum of two sub-pictures";
         return Err(Error::new("D3080", message));
     }
     let pictures = pictures.into_iter().map(|text| Picture::parse(text, &symbols)).collect::<Result<Vec<_>, _>>()?;
+
     let text: Arc<str> = match &*pictures {
         [_, negative] if number < 0.0 => negative.format(number, &symbols).into(),
         [first, ..] if number < 0.0 => format!("{}{}", symbols.minus, first.format(number, &symbols)).into(),

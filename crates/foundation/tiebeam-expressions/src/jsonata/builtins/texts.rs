@@ -195,6 +195,7 @@ pub(super) fn split(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Resu
     // A limit is cut to an integer here, while the other functions continue until they reach it.
     let limit = limit.as_number().map_or(limit, |limit| limit.floor().into());
     let limit = self::limit(limit, "D3020", "Third argument of split")?;
+
     evaluator.count_steps(text.len())?;
     let mut parts: Vec<Value> = match separator {
         Needle::Text(separator) if separator.is_empty() => {
@@ -204,14 +205,15 @@ pub(super) fn split(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Resu
         Needle::Pattern(function) => {
             let mut start = 0;
             let mut parts = Vec::new();
-            for one in found(evaluator, &function, &text, limit)? {
-                parts.push(text[start..one.start].into());
-                start = one.end;
+            for matched in found(evaluator, &function, &text, limit)? {
+                parts.push(text[start..matched.start].into());
+                start = matched.end;
             }
             parts.push(text[start..].into());
             parts
         }
     };
+
     parts.truncate(limit);
     evaluator.build(parts).map(Data::Json)
 }
@@ -232,6 +234,7 @@ pub(super) fn replace(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Re
     let pattern = needle(arguments.next())?;
     let replacement = arguments.next();
     let limit = limit(arguments.next(), "D3011", "Fourth argument of replace")?;
+
     let mut result = String::new();
     let mut start = 0;
     match pattern {
@@ -239,6 +242,7 @@ pub(super) fn replace(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Re
             if pattern.is_empty() {
                 return Err(Error::new("D3010", "Second argument of replace function cannot be an empty string"));
             }
+
             let replacement = replacement.as_text().ok_or_else(|| non_string_replacement_error(&replacement))?;
             for (at, _) in text.match_indices(&*pattern).take(limit) {
                 evaluator.count_bytes(at - start + replacement.len())?;
@@ -248,16 +252,17 @@ pub(super) fn replace(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Re
             }
         }
         Needle::Pattern(function) => {
-            for one in found(evaluator, &function, &text, limit)? {
-                result.push_str(&text[start..one.start]);
+            for matched in found(evaluator, &function, &text, limit)? {
+                result.push_str(&text[start..matched.start]);
+
                 let before = result.len();
                 match &replacement {
                     Data::Function(replacer) => {
                         let given = Value::object([
-                            ("match", Value::from(one.text)),
-                            ("start", one.start.into()),
-                            ("end", one.end.into()),
-                            ("groups", groups(&one.groups)),
+                            ("match", Value::from(matched.text)),
+                            ("start", matched.start.into()),
+                            ("end", matched.end.into()),
+                            ("groups", groups(&matched.groups)),
                         ]);
                         let replaced = evaluator.apply_fitting(replacer, vec![given.into()])?;
                         result.push_str(replaced.as_text().ok_or_else(|| non_string_replacement_error(&replaced))?);
@@ -265,14 +270,16 @@ pub(super) fn replace(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Re
                     other => {
                         let template = other.as_text().unwrap_or_default();
                         evaluator.count_work(template.len())?;
-                        substitute(template, &one, &mut result, before + evaluator.bytes_left());
+                        substitute(template, &matched, &mut result, before + evaluator.bytes_left());
                     }
                 }
-                evaluator.count_bytes(result.len() - before + one.start - start)?;
-                start = one.end;
+
+                evaluator.count_bytes(result.len() - before + matched.start - start)?;
+                start = matched.end;
             }
         }
     }
+
     evaluator.count_bytes(text.len() - start)?;
     result.push_str(&text[start..]);
     Ok(result.into())
@@ -293,6 +300,7 @@ fn substitute(template: &str, found: &Match<'_>, result: &mut String, bytes_max:
         }
         result.push_str(before);
         rest = after;
+
         if let Some(after) = rest.strip_prefix('$') {
             result.push('$');
             rest = after;
@@ -315,6 +323,7 @@ fn substitute(template: &str, found: &Match<'_>, result: &mut String, bytes_max:
             }
         }
     }
+
     result.push_str(rest);
 }
 
@@ -365,6 +374,7 @@ fn decode(arguments: Vec<Data>, kept: &str, name: &str) -> Result<Data, Error> {
             format!("Malformed URL passed to ${name}(): {:?}", &text[..text.floor_char_boundary(PAYLOAD_BYTES_MAX)]),
         )
     };
+
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.bytes();
     while let Some(next) = rest.next() {
@@ -372,6 +382,7 @@ fn decode(arguments: Vec<Data>, kept: &str, name: &str) -> Result<Data, Error> {
             bytes.push(next);
             continue;
         }
+
         let digits = [rest.next().ok_or_else(malformed)?, rest.next().ok_or_else(malformed)?];
         let digits = std::str::from_utf8(&digits).map_err(|_| malformed())?;
         let byte = u8::from_str_radix(digits, 16).map_err(|_| malformed())?;
@@ -381,6 +392,7 @@ fn decode(arguments: Vec<Data>, kept: &str, name: &str) -> Result<Data, Error> {
             bytes.push(byte);
         }
     }
+
     String::from_utf8(bytes).map(Data::from).map_err(|_| malformed())
 }
 

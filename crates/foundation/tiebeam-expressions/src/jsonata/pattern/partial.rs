@@ -16,8 +16,9 @@ pub(super) fn partial_pattern(source: &str) -> Option<String> {
             '(' if rest.starts_with("(?") => rest.find([':', ')', '>'])? + 1,
             other => other.len_utf8(),
         };
-        let token;
-        (token, rest) = rest.split_at_checked(length)?;
+        let (token, after) = rest.split_at_checked(length)?;
+        rest = after;
+
         match first {
             '(' if token == "(" || token.ends_with('>') => partial.push_str("(?:"),
             '(' if token.contains('x') => return None,
