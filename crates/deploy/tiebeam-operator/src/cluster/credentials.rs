@@ -249,7 +249,7 @@ mod tests {
         while after.advance("shop", Some(&given)).unwrap().is_some() {
             assert!(accepts(&before, &after) && accepts(&after, &before) && before.revision() != after.revision());
             before = Credentials::read(&secret_of(&after.data(), "")).unwrap();
-            steps = steps + 1;
+            steps += 1;
             assert!(before == after);
         }
         assert!(steps == 3 && after.signer == given && !accepts(&after, &first));

@@ -183,6 +183,7 @@ impl Requests<'_> {
             Request::Exit { pid, reason } => self.permit_signal(pid).map(|()| self.ctx.exit(pid, reason))?,
             Request::Monitor(pid) => {
                 self.permit_signal(pid).and_then(|()| check_open(self.process.monitors.len() + 1, "monitors"))?;
+
                 let monitor = self.ctx.monitor(pid);
                 self.process.monitors.insert(monitor);
                 return Ok(answer(monitor));
@@ -194,6 +195,7 @@ impl Requests<'_> {
             Request::SendAfter { ms, tag } => {
                 let Process { timers, last_id, .. } = self.process;
                 check_open(timers.len() + 1, "timers")?;
+
                 *last_id += 1;
                 timers.insert(*last_id, (self.ctx.send_after(Duration::from_millis(ms), *last_id), tag));
                 return Ok(answer(*last_id));
@@ -215,10 +217,12 @@ impl Requests<'_> {
                 if !release.grants.services.contains(&service) {
                     return Ok(Err(self.refuse(Denied::new("reach the service", &service, "services")).into()));
                 }
+
                 return Ok(answer(membership.members.instances(release, &service)));
             }
             request => return self.process.release.serve_plain(&request, &body),
         }
+
         Ok(answer(()))
     }
 

@@ -102,7 +102,7 @@ impl Agent {
             _ if link == self.link || (self.link, link) == (Link::Crashed, Link::SplitOff) => return,
             Link::Crashed => {
                 self.instances.drain(..).for_each(|instance| processes.kill(&instance.assignment, LEASE, now));
-                self.incarnation = self.incarnation + 1;
+                self.incarnation += 1;
                 self.seen = None;
             }
             Link::SplitOff => self.instances.iter().for_each(|instance| processes.note_split(&instance.assignment)),

@@ -84,7 +84,7 @@ impl Store {
         }
         let unscaled = self.deployments.get(&record.name).filter(|stored| stored.record.count() == record.count());
         let scaled_at = unscaled.map_or(now, |stored| stored.scaled_at);
-        self.revision = self.revision + 1;
+        self.revision += 1;
         self.changed_at = now;
         self.deployments.insert(record.name.clone(), Stored { record, revision: self.revision, scaled_at });
     }
@@ -122,7 +122,7 @@ impl Store {
 
     fn node(&mut self, node: NodeId, now: Instant) -> &mut BTreeMap<AssignmentId, Assignment> {
         let (assignments, changes) = self.nodes.entry(node).or_default();
-        *changes = *changes + 1;
+        *changes += 1;
         self.changed_at = now;
         assignments
     }
