@@ -49,7 +49,7 @@ use crate::simulation::run_simulated;
 pub struct Outcome {
     /// What became of the items. An error has the steps with their times, and the trails of missing items.
     pub result: Result<String, String>,
-    /// The log.
+    /// The latest events of the run, and a hash by which two runs of a seed can be compared.
     pub log: Log,
 }
 

@@ -10,28 +10,37 @@ const MILLION: i128 = 1_000_000;
 /// The clocks of one node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
-    /// A time of the simulation, and what the monotonic clock showed then.
-    anchor: (u64, u64),
+    /// The last change of the rate, or the last jump. Later readings are computed from it.
+    anchor: Anchor,
     /// How fast the clock runs, in millionths; negative if it is slow.
     fast_ppm: i32,
     /// How far the wall clock is ahead of the true time.
     wall_ahead_nanos: i64,
 }
 
+/// A reading of the monotonic clock.
+#[derive(Clone, Copy, Debug)]
+struct Anchor {
+    /// The time of the simulation, in nanoseconds.
+    at: u64,
+    /// What the clock showed then, in nanoseconds.
+    shown: u64,
+}
+
 impl Clock {
     pub(crate) const fn new() -> Self {
-        Self { anchor: (0, START_NANOS), fast_ppm: 0, wall_ahead_nanos: 0 }
+        Self { anchor: Anchor { at: 0, shown: START_NANOS }, fast_ppm: 0, wall_ahead_nanos: 0 }
     }
 
     /// Changes the rate from `now` on.
     pub(crate) fn set_rate(&mut self, now: u64, fast_ppm: i32) {
-        self.anchor = (now, self.monotonic(now));
+        self.anchor = Anchor { at: now, shown: self.monotonic(now) };
         self.fast_ppm = fast_ppm;
     }
 
     /// Makes the monotonic clock jump forward, as after the machine was suspended. It never jumps back.
     pub(crate) fn jump(&mut self, now: u64, ahead_nanos: u64) {
-        self.anchor = (now, self.monotonic(now) + ahead_nanos);
+        self.anchor = Anchor { at: now, shown: self.monotonic(now) + ahead_nanos };
     }
 
     /// Sets the wall clock.
@@ -40,9 +49,9 @@ impl Clock {
     }
 
     pub(crate) fn monotonic(&self, now: u64) -> u64 {
-        let since = i128::from(now.saturating_sub(self.anchor.0));
+        let since = i128::from(now.saturating_sub(self.anchor.at));
         let shown = since + since * i128::from(self.fast_ppm) / MILLION;
-        self.anchor.1 + u64::try_from(shown).unwrap_or(0)
+        self.anchor.shown + u64::try_from(shown).unwrap_or(0)
     }
 
     pub(crate) fn wall(&self, now: u64) -> u64 {
@@ -51,11 +60,12 @@ impl Clock {
 
     /// Returns the first time of the simulation at which the monotonic clock shows at least `shown`.
     pub(crate) fn when(&self, shown: u64) -> u64 {
-        let ahead = i128::from(shown.saturating_sub(self.anchor.1));
+        let ahead = i128::from(shown.saturating_sub(self.anchor.shown));
         let rate = MILLION + i128::from(self.fast_ppm);
         let since = u64::try_from(ahead * MILLION / rate).unwrap_or(u64::MAX);
+
         // Rounding is off by at most one, in either direction.
-        let mut at = self.anchor.0.saturating_add(since.saturating_sub(1));
+        let mut at = self.anchor.at.saturating_add(since.saturating_sub(1));
         while at < u64::MAX && self.monotonic(at) < shown {
             at += 1;
         }

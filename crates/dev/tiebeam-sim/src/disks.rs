@@ -84,18 +84,22 @@ impl Disks {
     fn after_crash(&self, node_ctx: &NodeContext) -> (MemDisk, bool) {
         let mut disks = lock(&self.0);
         let before = disks.entry(node_ctx.node()).or_default();
+
         let is_last = node_ctx.cluster.voters().nodes.iter().max() == Some(&node_ctx.node());
         let is_unreliable = is_last && !node_ctx.env.is_healed();
+
         let chance = random_in(0..8);
         let (disk, event) = match chance {
             0 if is_unreliable && !node_ctx.env.state().had_too_few_cores => (MemDisk::new(), "finds its disk empty"),
             0..4 => (before.crash(tiebeam_world::random()), "lost power"),
             _ => (before.kill(), "was killed"),
         };
+
         let will_fail = is_unreliable && chance == 7;
         if will_fail {
             disk.fail_at(usize::try_from(random_in(50..2_000)).unwrap_or(0));
         }
+
         node_ctx.env.log(node_ctx.node(), event.to_owned());
         if is_unreliable
             && matches!(chance, 3 | 4)
@@ -103,6 +107,7 @@ impl Disks {
         {
             node_ctx.env.log(node_ctx.node(), format!("finds {} damaged", path.display()));
         }
+
         *before = disk.clone();
         (disk, will_fail)
     }

@@ -145,9 +145,9 @@ impl Environment {
     }
 
     /// Returns how many bytes these nodes have sent together.
-    pub(crate) fn sent_bytes(&self, of: &[NodeId]) -> u64 {
+    pub(crate) fn sent_bytes(&self, nodes: &[NodeId]) -> u64 {
         let state = self.state();
-        of.iter().filter_map(|node| state.sent_bytes.get(node)).sum()
+        nodes.iter().filter_map(|node| state.sent_bytes.get(node)).sum()
     }
 
     pub(crate) fn stop_logging_datagrams(&self) {

@@ -15,22 +15,22 @@ pub const ENTRIES_MAX: usize = 200_000;
 pub enum Event {
     /// The node sent a datagram.
     Sent {
-        /// The receiver.
+        /// The node to which it is addressed.
         to: NodeId,
-        /// The length.
+        /// The length of its contents.
         bytes: usize,
-        /// The checksum.
+        /// The CRC-32C of its contents, through which they count in the log's hash.
         sum: u32,
         /// What happens to it.
         delivery: Delivery,
     },
     /// The node received a datagram.
     Arrived {
-        /// The sender.
+        /// The node that sent it.
         from: NodeId,
-        /// The length.
+        /// The length of its contents.
         bytes: usize,
-        /// The checksum.
+        /// The CRC-32C of its contents, the same as in the entry of the sender.
         sum: u32,
     },
     /// A message.
@@ -44,7 +44,7 @@ pub struct Entry {
     pub at: u64,
     /// The node; 0 for the simulation itself.
     pub node: NodeId,
-    /// The event.
+    /// What the node sent, received or reported.
     pub event: Event,
 }
 
@@ -53,6 +53,7 @@ impl fmt::Display for Entry {
         let seconds = self.at / 1_000_000_000;
         let micros = self.at % 1_000_000_000 / 1000;
         write!(f, "{seconds:4}.{micros:06} {:>4} ", self.node.to_string())?;
+
         match &self.event {
             Event::Sent { to, bytes, sum, delivery } => {
                 write!(f, "sends {bytes} bytes ({sum:08x}) to {to}: ")?;
@@ -103,16 +104,21 @@ impl Log {
                     Delivery::Cut => 2,
                     Delivery::TooLong => 3,
                 };
-                [1, to.0, *bytes as u64, u64::from(*sum), delivery].into_iter().for_each(|word| self.mix(word));
+                for word in [1, to.0, *bytes as u64, u64::from(*sum), delivery] {
+                    self.mix(word);
+                }
             }
             Event::Arrived { from, bytes, sum } => {
-                [2, from.0, *bytes as u64, u64::from(*sum)].into_iter().for_each(|word| self.mix(word));
+                for word in [2, from.0, *bytes as u64, u64::from(*sum)] {
+                    self.mix(word);
+                }
             }
             Event::Text(text) => {
                 self.mix(3);
                 self.mix(u64::from(crc32c::crc32c(text.as_bytes())));
             }
         }
+
         let kept = if matches!(entry.event, Event::Text(_)) { &mut self.messages } else { &mut self.datagrams };
         if kept.len() == ENTRIES_MAX {
             kept.pop_front();

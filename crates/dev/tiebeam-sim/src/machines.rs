@@ -25,7 +25,7 @@ use crate::simulation::run_simulated;
 pub struct Outcome {
     /// What the checks found, or the violation with the steps that led to it.
     pub result: Result<String, String>,
-    /// The log.
+    /// The latest events of the run, and a hash by which two runs of a seed can be compared.
     pub log: Log,
 }
 

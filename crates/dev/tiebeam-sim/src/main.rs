@@ -39,7 +39,7 @@ struct Cli {
     /// Run this many seeds, each in a process of its own.
     #[arg(long, conflicts_with = "seed")]
     seeds: Option<u64>,
-    /// The first seed.
+    /// The seed with which `--seeds` begins.
     #[arg(long, default_value_t = 1)]
     from: u64,
     /// How many seeds to run at the same time.
@@ -179,6 +179,7 @@ fn run_seed(cli: &Cli, seed: u64) -> anyhow::Result<ExitCode> {
     watch_panics();
     let command = repro_command(seed, &arguments(cli, set));
     start_watchdog(command.clone());
+
     let default = plan(set, seed);
     let nodes = cli.nodes.unwrap_or(default.nodes);
     let cores = cli.cores.or(cli.nodes).unwrap_or(default.cores);
@@ -189,18 +190,22 @@ fn run_seed(cli: &Cli, seed: u64) -> anyhow::Result<ExitCode> {
         level: cli.level,
         ..default
     };
+
     let Outcome { failure, log, joined_after } = run(plan);
     // The supervisors of a whole node would hide a panic.
     let failure = failure.or_else(|| PANIC.get().filter(|_| set.has_whole_nodes()).cloned());
+
     let mut out = std::io::stdout().lock();
     if let Some(path) = &cli.log {
         write_log(&log, path)?;
     }
+
     let Some(failure) = failure else {
         let joined_ms = joined_after.unwrap_or(0) / 1_000_000;
         writeln!(out, "seed {seed}: {:016x}, {} events, joined after {joined_ms} ms", log.hash(), log.count())?;
         return Ok(ExitCode::SUCCESS);
     };
+
     let path = cli.log.clone().unwrap_or_else(|| std::env::temp_dir().join(format!("sim-{}-{seed}.log", name(set))));
     write_log(&log, &path)?;
     writeln!(out, "{command}   # {failure} (log: {})", path.display())?;
@@ -317,12 +322,14 @@ fn run_seeds(cli: &Cli, count: u64) -> anyhow::Result<ExitCode> {
     let next = AtomicU64::new(0);
     let failed = AtomicU64::new(0);
     let coverage = Mutex::new(Coverage::default());
+
     let work = || loop {
-        let at = next.fetch_add(1, Ordering::Relaxed);
-        if at >= count {
+        let index = next.fetch_add(1, Ordering::Relaxed);
+        if index >= count {
             return anyhow::Ok(());
         }
-        let seed = cli.from + at;
+
+        let seed = cli.from + index;
         let mut fails = 0;
         for arguments in cli.runs(seed) {
             match run_process(cli, &executable, &arguments, seed)? {
@@ -333,20 +340,24 @@ fn run_seeds(cli: &Cli, count: u64) -> anyhow::Result<ExitCode> {
                 None => fails = 1,
             }
         }
+
         let failures = failed.fetch_add(fails, Ordering::Relaxed) + fails;
-        if (at + 1).is_multiple_of(SEEDS_PER_REPORT) {
+        if (index + 1).is_multiple_of(SEEDS_PER_REPORT) {
             writeln!(std::io::stderr(), "at seed {seed}, {failures} failed so far")?;
         }
     };
+
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..cli.jobs.max(1)).map(|_| scope.spawn(work)).collect();
         workers.into_iter().try_for_each(|worker| worker.join().expect("workers don't panic"))
     })?;
+
     let failed = failed.into_inner();
     writeln!(std::io::stdout(), "{} of {count} seeds hold, from {}", count - failed, cli.from)?;
     if cli.reports {
         writeln!(std::io::stdout(), "they had {}", *lock(&coverage))?;
     }
+
     Ok(if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
@@ -356,9 +367,11 @@ fn run_process(cli: &Cli, executable: &Path, arguments: &str, seed: u64) -> anyh
     command.args(["--seed", &seed.to_string(), "--level", &cli.level.to_string()]);
     command.args(arguments.split_whitespace());
     let output = command.output().context("seed can't be run")?;
+
     if output.status.success() {
         return Ok(Some(String::from_utf8(output.stdout)?));
     }
+
     let mut out = std::io::stdout().lock();
     out.write_all(&output.stdout)?;
     if output.stdout.is_empty() {

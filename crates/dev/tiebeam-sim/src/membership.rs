@@ -1,6 +1,7 @@
 //! Measures membership with many nodes: how soon all nodes learn of a join and of a crash, how much traffic it takes,
 //! and how often healthy nodes are considered lost.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -23,7 +24,7 @@ const BAD_LINK: Link = Link { loss_permille: 200, ..Link::GOOD };
 /// Configures a measurement.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
-    /// The seed.
+    /// Determines all randomness, so that the same plan yields the same report.
     pub seed: u64,
     /// The number of nodes, at least 3.
     pub nodes: u64,
@@ -56,8 +57,20 @@ pub struct Report {
     pub false_per_hour: u64,
 }
 
-/// What a node observed: the time, the observer, the observed node with its incarnation, and whether it is up.
-type Observation = (u64, NodeId, NodeId, Incarnation, bool);
+/// A change of membership, as one node observed it.
+struct Observation {
+    /// The time of the simulation, in nanoseconds.
+    at: u64,
+    observer: NodeId,
+    change: Change,
+}
+
+/// An incarnation of a node came up or went down.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Change {
+    Up(NodeId, Incarnation),
+    Down(NodeId, Incarnation),
+}
 
 #[derive(Clone, Default)]
 struct Records(Arc<Mutex<Vec<Observation>>>);
@@ -74,30 +87,34 @@ impl Records {
             async move {
                 let mut events = node_ctx.cluster.subscribe();
                 while let Some(event) = events.next().await {
-                    let (of, incarnation, is_up) = match event {
-                        MemberEvent::Up(member) => (member.node, member.incarnation, true),
-                        MemberEvent::Down(node, incarnation) => (node, incarnation, false),
+                    let change = match event {
+                        MemberEvent::Up(member) => Change::Up(member.node, member.incarnation),
+                        MemberEvent::Down(node, incarnation) => Change::Down(node, incarnation),
                     };
-                    records.observations().push((node_ctx.env.now(), node_ctx.node(), of, incarnation, is_up));
+                    let observation = Observation { at: node_ctx.env.now(), observer: node_ctx.node(), change };
+                    records.observations().push(observation);
                 }
             }
             .boxed()
         })
     }
 
-    /// Returns how long after `since` each node first observed this about `of`.
-    fn since(&self, since: u64, of: NodeId, incarnation: Incarnation, is_up: bool) -> Vec<u64> {
-        let mut seen = std::collections::BTreeMap::new();
-        for (at, by, ..) in self
-            .observations()
-            .iter()
-            .filter(|observation| (observation.2, observation.3, observation.4) == (of, incarnation, is_up))
-        {
-            if *at >= since {
-                seen.entry(*by).or_insert(at - since);
+    /// Returns how long after `since` each node first observed `change`.
+    fn delays(&self, since: u64, change: Change) -> Vec<u64> {
+        let mut delays = BTreeMap::new();
+        for observation in self.observations().iter() {
+            if observation.change == change && observation.at >= since {
+                delays.entry(observation.observer).or_insert(observation.at - since);
             }
         }
-        seen.into_values().collect()
+        delays.into_values().collect()
+    }
+
+    /// Returns how often any node has considered another one lost, from `since` on.
+    fn count_losses(&self, since: u64) -> u64 {
+        let observations = self.observations();
+        let recent = observations.iter().filter(|observation| observation.at >= since);
+        recent.filter(|observation| matches!(observation.change, Change::Down(..))).count() as u64
     }
 }
 
@@ -117,41 +134,40 @@ fn scenario(plan: Plan, mut simulation: Simulation, records: &Records) -> Result
     let nodes = simulation.nodes().to_vec();
     let count = nodes.len() as u64;
     simulation.env().stop_logging_datagrams();
-    nodes.iter().for_each(|node| simulation.start(*node));
-    let mut together = None;
-    while together.is_none() && simulation.now() < 120 * SECOND {
-        simulation.run_until(simulation.now() + SECOND / 20);
-        let joined = nodes.iter().all(|node| simulation.sees(*node, &nodes));
-        together = joined.then(|| simulation.now());
-    }
+    let together = start_together(&mut simulation, &nodes);
     simulation.run_until(simulation.now() + SETTLE);
+
     let mut joins = Vec::new();
     let mut deaths = Vec::new();
     for round in 1..=plan.rounds {
         // Not one of the seed nodes.
         let node = nodes[usize::try_from(round * count / (plan.rounds + 1)).unwrap_or(0).max(2).min(nodes.len() - 1)];
-        let at = simulation.now();
+        let crashed_at = simulation.now();
         simulation.crash(node);
-        simulation.run_until(at + SETTLE);
-        deaths.extend(records.since(at, node, simulation.incarnation(node), false));
-        let at = simulation.now();
+        simulation.run_until(crashed_at + SETTLE);
+        deaths.extend(records.delays(crashed_at, Change::Down(node, simulation.incarnation(node))));
+
+        let started_at = simulation.now();
         simulation.start(node);
-        simulation.run_until(at + SETTLE);
-        joins.extend(records.since(at, node, simulation.incarnation(node), true));
+        simulation.run_until(started_at + SETTLE);
+        joins.extend(records.delays(started_at, Change::Up(node, simulation.incarnation(node))));
     }
+
     let (cores, edges) = nodes.split_at(simulation.cores().count());
-    let sent = [cores, edges].map(|of| simulation.env().sent_bytes(of));
+    let sent_by_cores = simulation.env().sent_bytes(cores);
+    let sent_by_edges = simulation.env().sent_bytes(edges);
     simulation.run_until(simulation.now() + STEADY);
-    let per_second = |of: &[NodeId], sent: u64| {
-        (simulation.env().sent_bytes(of) - sent) / (of.len() as u64).max(1) / (STEADY / SECOND)
+    let per_second = |senders: &[NodeId], sent_before: u64| {
+        (simulation.env().sent_bytes(senders) - sent_before) / (senders.len() as u64).max(1) / (STEADY / SECOND)
     };
-    let core_bytes_per_second = per_second(cores, sent[0]);
-    let edge_bytes_per_second = per_second(edges, sent[1]);
+    let core_bytes_per_second = per_second(cores, sent_by_cores);
+    let edge_bytes_per_second = per_second(edges, sent_by_edges);
+
     simulation.network(|network| network.set_default_link(BAD_LINK));
     let from = simulation.now();
     simulation.run_until(from + plan.bad_s * SECOND);
-    let lost =
-        records.observations().iter().filter(|observation| observation.0 >= from && !observation.4).count() as u64;
+    let lost = records.count_losses(from);
+
     joins.sort_unstable();
     deaths.sort_unstable();
     let expected = usize::try_from(plan.rounds * (count - 1)).unwrap_or(0);
@@ -161,6 +177,7 @@ fn scenario(plan: Plan, mut simulation: Simulation, records: &Records) -> Result
     if (joins.len(), deaths.len()) != (expected, expected) {
         return Err(format!("{} joins and {} deaths were seen, of {expected} each", joins.len(), deaths.len()));
     }
+
     Ok(Report {
         nodes: count,
         cores: cores.len() as u64,
@@ -173,12 +190,28 @@ fn scenario(plan: Plan, mut simulation: Simulation, records: &Records) -> Result
     })
 }
 
+/// Starts all nodes at once. Returns when they all saw each other, or nothing if they didn't within two minutes.
+fn start_together(simulation: &mut Simulation, nodes: &[NodeId]) -> Option<u64> {
+    for node in nodes {
+        simulation.start(*node);
+    }
+
+    while simulation.now() < 120 * SECOND {
+        simulation.run_until(simulation.now() + SECOND / 20);
+        if nodes.iter().all(|node| simulation.sees(*node, nodes)) {
+            return Some(simulation.now());
+        }
+    }
+    None
+}
+
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ms = |nanos: &u64| nanos / 1_000_000;
         let percentile = |times: &[u64], percent: usize| {
             times.get((times.len() * percent).div_ceil(100).saturating_sub(1)).map_or(0, &ms)
         };
+
         write!(
             f,
             "| {} | {} | {} | {} | {} | {} | {} | {} | {} | {} | {} | {} |",

@@ -46,11 +46,11 @@ impl Link {
 /// A datagram in flight.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Datagram {
-    /// The sender.
+    /// The node that sent it. With `to`, it selects the link.
     pub from: NodeId,
-    /// The receiver.
+    /// The node to which it is addressed. If that isn't running when it arrives, it is lost.
     pub to: NodeId,
-    /// The contents.
+    /// The payload. It is lost if it is longer than [`Link::mtu_bytes`].
     pub bytes: Vec<u8>,
 }
 

@@ -39,7 +39,7 @@ const NOTICE_NANOS: u64 = 15 * SECOND;
 pub struct Outcome {
     /// What happened, or why the run didn't get to its end.
     pub history: anyhow::Result<History>,
-    /// The log.
+    /// The latest events of the run, and a hash by which two runs of a seed can be compared.
     pub log: Log,
 }
 
@@ -70,18 +70,22 @@ impl Driver {
         faults::heal(&mut self.simulation);
         self.wait_until("all clients have succeeded", |driver| driver.processes.clients.have_all_succeeded())?;
         self.run_until(self.simulation.now() + READY_NANOS)?;
+
         let began = self.simulation.now();
         self.observe_until(began + SECOND)?;
         let fault = self.inject(script)?;
+
         if script.heals {
             self.simulation.env().log(NodeId(0), "all faults are over".to_owned());
             self.simulation.env().state().healed_at = Some(fault.time.end);
             faults::heal(&mut self.simulation);
             self.run_until(fault.time.end + STALE_NANOS_MAX)?;
+
             let expected = lock(&self.processes.reports).len() + self.simulation.nodes().len();
             self.observe_until(self.simulation.now() + SECOND)?;
             self.wait_until("all nodes list the problems", |driver| lock(&driver.processes.reports).len() >= expected)?;
         }
+
         let reports = lock(&self.processes.reports).clone();
         let clients = self.processes.clients.histories();
         Ok(History { time: began..self.simulation.now(), faults: vec![fault], reports, clients })
@@ -96,6 +100,7 @@ impl Driver {
             failure.fault().apply(&mut self.simulation);
             fault.causes.extend(failure.causes());
         }
+
         if let Some(asked) = script.stop_candidates.first() {
             self.observe_until(began + NOTICE_NANOS)?;
             let allowed = self.allowed_stops(*asked, &script.stop_candidates)?;
@@ -107,6 +112,7 @@ impl Driver {
                 fault.time.end = fault.time.end.max(at + FAILOVER_NANOS_MAX + 2 * SECOND);
             }
         }
+
         self.observe_until(fault.time.end)?;
         Ok(fault)
     }

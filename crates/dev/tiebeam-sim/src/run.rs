@@ -18,7 +18,7 @@ use crate::workload::{self, FinalState, Workload, WorkloadSet};
 /// Configures a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
-    /// The seed.
+    /// Determines the faults and all other randomness, so that the same plan yields the same run.
     pub seed: u64,
     /// The number of nodes.
     pub nodes: u64,
@@ -82,7 +82,7 @@ const FINISHED_NANOS_MAX: u64 = 180 * SECOND;
 pub struct Outcome {
     /// The first violated invariant, if any.
     pub failure: Option<String>,
-    /// The log.
+    /// The latest events of the run, and a hash by which two runs of a seed can be compared.
     pub log: Log,
     /// How long after healing all nodes saw each other without interruption, in nanoseconds.
     pub joined_after: Option<u64>,
@@ -135,16 +135,19 @@ fn run_phases(plan: Plan, simulation: &mut Simulation, workloads: &[Arc<dyn Work
     let nodes = simulation.nodes().to_vec();
     let until = plan.faults_until_s * SECOND;
     nodes.iter().for_each(|node| simulation.start(*node));
+
     let mut schedule = faults::generate(plan.seed, &nodes, faults::FIRST_FAULT_NANOS, until);
     if plan.workload_set.has_whole_nodes() {
         schedule.extend(faults::generate_partial(plan.seed, &nodes, faults::FIRST_FAULT_NANOS, until));
         schedule.sort_by_key(|(at, _)| *at);
     }
+
     for (at, fault) in schedule {
         simulation.run_until(at);
         if simulation.env().failure().is_some() {
             return None;
         }
+
         let fault = match (plan.workload_set, fault) {
             // Timers and retention tolerate wrong wall clocks on a minority of the cores.
             (WorkloadSet::Nodes | WorkloadSet::Durable, Fault::Wall(node, seconds)) => {
@@ -155,10 +158,12 @@ fn run_phases(plan: Plan, simulation: &mut Simulation, workloads: &[Arc<dyn Work
         simulation.env().log(NodeId(0), fault.to_string());
         fault.apply(simulation);
     }
+
     simulation.run_until(until);
     simulation.env().log(NodeId(0), "all faults are over".to_owned());
     faults::heal(simulation);
     simulation.env().state().healed_at = Some(until);
+
     let joined_at = wait_until_joined(simulation, until + JOINED_NANOS_MAX)?;
     simulation.run_until(until + plan.quiet_s * SECOND);
     let end = wait_until_finished(simulation, workloads, until)?;
@@ -174,6 +179,7 @@ fn wait_until_finished(
 ) -> Option<FinalState> {
     let env = Arc::clone(simulation.env());
     let mut logged = String::new();
+
     while env.failure().is_none() {
         let latest = remaining_nodes(simulation).into_iter().map(|node| (node, simulation.incarnation(node))).collect();
         let end = FinalState { latest, quiet_from: healed_at + JOINED_NANOS_MAX, env: Arc::clone(&env) };

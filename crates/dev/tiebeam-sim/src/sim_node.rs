@@ -30,7 +30,7 @@ thread_local! {
 /// A node, running or not.
 pub(crate) struct SimNode {
     pub(crate) node: NodeId,
-    /// The latest incarnation.
+    /// That of its last start, which it keeps after a crash; 0 before the first start.
     pub(crate) incarnation: Incarnation,
     pub(crate) clock: Clock,
     /// When it was paused, if it is.
@@ -72,12 +72,15 @@ impl SimNode {
         assert!(self.running.is_none(), "{} is already running", self.node);
         self.incarnation = config.net.incarnation;
         interpose::set_clocks(self.clock.monotonic(now), self.clock.wall(now));
+
         let socket = SimSocket::new(self.node, Arc::clone(env));
         config.net.datagrams = Some(Arc::clone(&socket) as Arc<_>);
+
         let runtime = runtime();
         let cluster = Arc::new(OnceLock::new());
         let limits = tiebeam_actor::SystemConfig { handler_stuck: DAY, ..tiebeam_actor::SystemConfig::default() };
         let system = System::with_config(config.net.credentials.identity().node, self.incarnation, limits);
+
         let nodes = Arc::clone(nodes);
         let env = Arc::clone(env);
         let started = Arc::clone(&cluster);
@@ -98,6 +101,7 @@ impl SimNode {
                 }
             }));
         }
+
         self.running = Some(Running { runtime, socket, cluster });
         self.due = now;
     }
@@ -165,7 +169,11 @@ fn runtime() -> Runtime {
     let unparked = || {
         interpose::unparked();
         if interpose::is_idle() {
-            ROOT.with_borrow(|root| root.iter().for_each(Waker::wake_by_ref));
+            ROOT.with_borrow(|root| {
+                if let Some(waker) = root {
+                    waker.wake_by_ref();
+                }
+            });
         }
     };
     Builder::new_current_thread()

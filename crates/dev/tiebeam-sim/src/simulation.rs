@@ -66,10 +66,12 @@ pub fn run_simulated<T: Send + 'static>(seed: u64, simulate: impl FnOnce() -> T 
         tiebeam_world::run_blocking_inline();
         // Initializes the process-wide start time before any node changes the clock.
         let _ = tiebeam_world::now();
+
         let result = simulate();
         interpose::end();
         result
     };
+
     let thread = std::thread::Builder::new().name("simulation".to_owned()).stack_size(8 << 20).spawn(simulated);
     let joined = thread.map(std::thread::JoinHandle::join);
     match joined {
@@ -96,11 +98,13 @@ impl Simulation {
     pub fn with_roles(seed: u64, count: u64, cores: u64, level: Level, work: Work) -> Result<Self, AuthorityError> {
         let env = Environment::new(seed);
         let traces = tracing::subscriber::set_default(LogSubscriber { env: Arc::clone(&env), level });
+
         let nodes: Arc<[NodeId]> = (1..=count).map(NodeId).collect();
         let authority = Authority::ephemeral(CLUSTER)?;
         let role = |node: &NodeId| if node.0 <= cores { Role::Core } else { Role::Edge };
         let credentials = nodes.iter().map(|node| Ok((*node, credentials(&authority, *node, role(node))?)));
         let credentials = credentials.collect::<Result<_, AuthorityError>>()?;
+
         let hosts = nodes.iter().map(|node| (*node, SimNode::new(*node))).collect();
         Ok(Self {
             env,
@@ -150,10 +154,12 @@ impl Simulation {
         let now = self.now();
         let incarnation = self.next_incarnation(node);
         let Some(host) = self.hosts.get_mut(&node).filter(|host| !host.is_up()) else { return };
+
         let cookie = Cookie::new("a secret of the simulation").expect("the cookie is long enough");
         let mut net = tiebeam_net::Config::new(address(node), incarnation, self.credentials[&node].clone(), cookie);
         net.advertise = Some(address(node));
         let mut config = Config::new(net);
+
         // Like a real node, it remembers which other nodes were not removed.
         let removed = self.env.state().removed.clone();
         let remaining = self.nodes.iter().filter(|node| !removed.contains(node));
@@ -161,8 +167,10 @@ impl Simulation {
         if self.has_configured_founders {
             config.peers = founders.iter().map(|founder| (*founder, address(*founder).into())).collect();
         }
+
         config.voters = Voters { version: 0, nodes: founders };
         config.zone = node.0.checked_rem(self.zones).map(|zone| format!("zone-{zone}")).unwrap_or_default();
+
         self.env.log(node, format!("starts as {incarnation}"));
         self.env.state().current_node = node;
         let work = Arc::clone(&self.work);
@@ -265,6 +273,7 @@ impl Simulation {
                 self.env.state().now = end;
                 return;
             }
+
             self.env.state().now = next;
             self.deliver(next);
             for host in self.hosts.values_mut().filter(|host| host.paused_at.is_none() && host.due <= next) {
@@ -272,6 +281,7 @@ impl Simulation {
                 host.run(next);
             }
             self.env.state().current_node = NodeId(0);
+
             let exited = std::mem::take(&mut self.env.state().exited);
             for node in exited {
                 self.crash(node);

@@ -60,11 +60,14 @@ impl SimSocket {
         if inbox.bytes + datagram.bytes.len() > INBOX_BYTES_MAX {
             return;
         }
+
         inbox.bytes += datagram.bytes.len();
         inbox.waiting.push_back((datagram.from, datagram.bytes));
         let waker = inbox.waker.take();
         drop(inbox);
-        waker.into_iter().for_each(Waker::wake);
+        if let Some(waker) = waker {
+            waker.wake();
+        }
     }
 
     pub(crate) fn close(&self) {

@@ -54,12 +54,14 @@ impl Exports {
     pub(crate) fn of_crate(&self, name: &str) -> BTreeMap<Item, Export> {
         let mut exports = BTreeMap::new();
         let Some(root) = self.0.root(name) else { return exports };
+
         let mut documented = VecDeque::from([(Item::Module(root), name.to_owned(), Conditions::default())]);
         let mut hidden = VecDeque::new();
         while let Some((item, path, conditions)) = documented.pop_front().or_else(|| hidden.pop_front()) {
             if exports.contains_key(&item) {
                 continue;
             }
+
             if let Item::Module(module) = item {
                 for (name, mut child) in self.children(module) {
                     child.conditions.add(&conditions);
@@ -76,6 +78,7 @@ impl Exports {
     pub(crate) fn hidden_paths(&self, name: &str) -> Vec<Export> {
         let mut paths = Vec::new();
         let Some(root) = self.0.root(name) else { return paths };
+
         let mut pending = vec![(root, Vec::new(), name.to_owned(), Conditions::default())];
         while let Some((module, mut ancestors, path, conditions)) = pending.pop() {
             ancestors.push(module);
@@ -85,6 +88,7 @@ impl Exports {
                 if child.conditions.is_hidden {
                     paths.push(Export { path: path.clone(), features: child.conditions.features.clone() });
                 }
+
                 if let Item::Module(inner) = child.item
                     && !ancestors.contains(&inner)
                 {
@@ -92,6 +96,7 @@ impl Exports {
                 }
             }
         }
+
         paths.sort_by(|left, right| left.path.cmp(&right.path));
         paths
     }

@@ -23,6 +23,7 @@ const LINTERS: &str = "target/tools/lints";
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let root = PathBuf::from(env!("CARGO_WORKSPACE_DIR"));
+
     let done = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["tidy"] => Tree::read(&root).map(|tree| report("tidy", &tidy::check(&tree))),
         ["lint"] => run_linters(&root),
@@ -39,6 +40,7 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
+
     match done {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
@@ -66,6 +68,7 @@ fn run_linters(root: &Path) -> anyhow::Result<bool> {
     install_linters(root)?;
     let tree = Tree::read(root)?;
     let files = lint::files(&tree);
+
     let mut commands = Vec::new();
     let mut add = |program: PathBuf, options: &[&str], paths: &[&str]| {
         if !paths.is_empty() {
@@ -74,6 +77,7 @@ fn run_linters(root: &Path) -> anyhow::Result<bool> {
             commands.push(command);
         }
     };
+
     let linter = |name| root.join(LINTERS).join(name);
     add(linter("ruff"), &["check", "--no-cache", "--quiet"], &files.ruff);
     add(linter("shellcheck"), &["--external-sources"], &files.shellcheck);
@@ -85,6 +89,7 @@ fn run_linters(root: &Path) -> anyhow::Result<bool> {
         let options = ["clippy", "--all-targets", "--no-deps", "--locked", "--manifest-path", manifest];
         add("cargo".into(), &options, &["--", "-D", "warnings"]);
     }
+
     let mut failed = Vec::new();
     for mut command in commands {
         if !succeeds(&mut command, root)? {
@@ -92,6 +97,7 @@ fn run_linters(root: &Path) -> anyhow::Result<bool> {
             failed.push(program.to_string_lossy().into_owned());
         }
     }
+
     ensure!(failed.is_empty(), "lint: findings of {}", failed.join(", "));
     Ok(report("lint", &[]))
 }

@@ -10,7 +10,7 @@ use crate::{Tree, surface};
 
 /// The folder that has a folder for each release. The other paths are relative to the folder of a release.
 pub const FOLDER: &str = "testbed/releases";
-/// The documented items.
+/// The copy of [`surface::LIST`] at the release: the documented items, one in each line.
 pub const ITEMS: &str = "public-items.txt";
 /// The types that were released without `#[non_exhaustive]`, one path in each line.
 pub(crate) const EXHAUSTIVE_TYPES: &str = "exhaustive-types.txt";
@@ -120,6 +120,7 @@ impl<'a> Program<'a> {
         let (parameters, arguments) = self.generics(definition);
         // The argument gives each function the bounds that the type implies, such as `T: 'a`.
         let signature = format!("{parameters}(value: {name}{arguments})");
+
         let mut functions = Vec::new();
         let variants = definition.constructible_variants();
         if !variants.is_empty() {
@@ -129,6 +130,7 @@ impl<'a> Program<'a> {
             let literals = literals.collect::<Vec<_>>().join(", ");
             functions.push(format!("fn literals{signature} {{ [value, {literals}]; }}"));
         }
+
         match &definition.syntax.data {
             Data::Struct(data) if definition.is_exhaustive() => {
                 functions
@@ -140,6 +142,7 @@ impl<'a> Program<'a> {
             }
             _ => {}
         }
+
         functions
     }
 
@@ -188,8 +191,9 @@ impl<'a> Program<'a> {
             parameters.push(if bounds.is_empty() { name.clone() } else { format!("{name}: {}", bounds.join(" + ")) });
             arguments.push(name);
         }
+
         if arguments.is_empty() {
-            return Default::default();
+            return (String::new(), String::new());
         }
         (format!("<{}>", parameters.join(", ")), format!("<{}>", arguments.join(", ")))
     }

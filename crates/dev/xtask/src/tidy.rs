@@ -41,6 +41,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
         crate::lint::check_exemptions,
         machine::check,
     ];
+
     let mut findings: Vec<Finding> = rules.iter().flat_map(|rule| rule(tree)).collect();
     findings.sort();
     findings.dedup();

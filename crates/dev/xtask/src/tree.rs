@@ -37,6 +37,7 @@ impl Tree {
                 if path.file_name().is_some_and(|name| name == GIT) {
                     continue;
                 }
+
                 if kind.is_file() {
                     let name = path.strip_prefix(root).expect("walked down from the root").to_string_lossy();
                     tree.insert(&name, read_text(&path)?);

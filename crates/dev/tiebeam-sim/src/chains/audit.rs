@@ -61,23 +61,26 @@ impl Operator {
 
     /// Tells the ledger what events report as lost for a link. Fails while the status has a loss that no event has.
     pub(super) async fn read_losses(self, link: Link) -> anyhow::Result<()> {
-        let at = |partition, offset| Location { topic: link.index, partition, offset };
+        let locate = |partition, offset| Location { topic: link.index, partition, offset };
+
         let query = ListEvents::new().kind("topic.records-lost").correlation(link.source());
         for event in self.admin.send(query).await?.events {
             let is_new = lock(&self.client.shared.events).insert((event.at_ms, event.data.to_string()));
             let loss: LossView = serde_json::from_value(event.data)?;
             if is_new && loss.reader.ends_with(&link.name()) {
                 for offset in loss.offsets.iter().flat_map(|range| range.first..=range.last) {
-                    self.client.ledger().report_lost(at(loss.partition, offset));
+                    self.client.ledger().report_lost(locate(loss.partition, offset));
                 }
             }
         }
+
         for loss in self.topics().losses(&link.source()).await? {
             for offset in loss.offsets.iter().flat_map(|range| range.start.get()..range.end.get()) {
-                let location = at(loss.partition, offset);
+                let location = locate(loss.partition, offset);
                 ensure!(self.client.ledger().is_reported(location), "no event reports {location}, of {loss:?}");
             }
         }
+
         Ok(())
     }
 
@@ -109,6 +112,7 @@ impl Operator {
         let handle = &self.client.handle;
         let mut lines = vec![format!("{:?}", self.extents(link).await?)];
         lines.push(format!("dead letters: {:?}", self.count_dead_letters(link).await));
+
         lines.push(match link.reader() {
             Reader::Group => format!("{:?}", self.topics().group(&link.source(), &link.name()).await),
             Reader::Queue => format!("{:?}", self.queue(link).status().await.map(|status| status.partitions)),
@@ -117,12 +121,14 @@ impl Operator {
         if link.kind == LinkKind::Actor {
             lines.push(format!("{:?}", handle.durable_actors().overview().await));
         }
+
         let filter = InstanceFilter { definition: Some(link.name()), ..InstanceFilter::default() };
         for instance in handle.workflows().list(&filter, 1_000).await? {
             if instance.view.status != Status::Completed {
                 lines.push(format!("{:?}", instance.view));
             }
         }
+
         Ok(lines)
     }
 }

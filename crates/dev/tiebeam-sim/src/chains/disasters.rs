@@ -110,15 +110,18 @@ impl Driver {
             self.crash(self.edge);
             self.simulation.start(self.edge);
         }
+
         for _ in 0..FORGOTTEN_ITEMS {
             self.publish_through(self.edge)?;
         }
         self.pass(SECOND)?;
+
         for core in cores {
             self.crash(*core);
         }
         self.isolate(self.edge);
         self.note("  the cores are lost");
+
         // Acknowledgements may still be on their way.
         self.pass(SECOND / 10)?;
         self.ledger().roll_back(saved_until..self.now());

@@ -47,9 +47,11 @@ impl Driver {
         let processes = Arc::new(Processes { links, ..Processes::default() });
         let starting = Arc::clone(&processes);
         let work = Arc::new(move |node_ctx| Arc::clone(&starting).start(node_ctx).boxed());
+
         let edge = NodeId(script.cores + 1);
         let simulation = Simulation::with_roles(seed, edge.0, script.cores, level, work)?;
         simulation.env().stop_logging_datagrams();
+
         let cores = simulation.cores().collect();
         let is_recovery_ahead = script.steps.iter().any(|step| step.action == Action::Recover);
         Ok(Self {
@@ -204,6 +206,7 @@ impl Driver {
     pub(super) fn report(&mut self) -> String {
         let timed = |(at, text): &(Time, String)| format!("{at:>11}  {text}");
         let mut lines: Vec<_> = self.history.iter().map(timed).collect();
+
         self.publishers.clear();
         let mut shown = Vec::new();
         if let Some(operator) = self.operator(self.cores[0]) {
@@ -215,6 +218,7 @@ impl Driver {
                 shown.push(format!("{} ({:?}):\n    {text}", link.name(), link.kind));
             }
         }
+
         let ledger = self.ledger();
         // After a step has failed, other items may simply be under way.
         let mut missing = (1..=self.links().len() + 1).map(|topic| ledger.missing_before(topic));
@@ -223,6 +227,7 @@ impl Driver {
             lines.push(format!("item {}:", item.number));
             lines.extend(ledger.trail(item).iter().map(timed));
         }
+
         lines.extend(shown);
         lines.join("\n")
     }

@@ -87,10 +87,12 @@ impl Operator {
         if !lock(&self.client.shared.repaired).contains(&link.index) {
             transform = format!("number % {REFUSED_ONE_IN} = {} ? $error('refused') : {transform}", link.index);
         }
+
         let to = match link.kind {
             LinkKind::Actor => json!({"actor": actor::METHOD}),
             _ => json!({"topic": link.target()}),
         };
+
         serde_json::from_value(json!({
             "name": link.name(),
             "from": {"topic": link.source()},

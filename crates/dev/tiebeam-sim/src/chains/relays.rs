@@ -83,24 +83,29 @@ async fn handle(client: Client, link: Link, received: Record) -> Result<(), Proc
 async fn transact(client: &Client, link: Link) -> anyhow::Result<()> {
     let name = link.name();
     let mut producer = client.topics().transactional_producer(&name, TRANSACTION_TIMEOUT).await?;
+
     while client.is_running(link) {
         let cursor = producer.committed(&name, &link.source()).await?;
         let page = client.topics().read(&link.source(), &cursor, &ReadOptions::default()).await?;
         let items = page.records.iter().map(|(_, record)| client.item(record)).collect::<Result<Vec<_>, _>>()?;
+
         if !items.is_empty() {
             let mut transaction = producer.begin().await?;
             transaction.publish_all(&link.target(), items.iter().map(|item| (None, record(*item))).collect()).await?;
             transaction.commit_offsets(&name, &link.source(), &page.next).await?;
+
             if items.iter().any(|item| client.approve(link, *item).is_err()) {
                 transaction.publish(&link.target(), Record::new("aborted")).await?;
                 transaction.abort().await?;
                 continue;
             }
+
             transaction.commit().await?;
             for item in items {
                 client.note(item, &format!("has committed it in {name}, from {cursor} to {}", page.next));
             }
         }
+
         tiebeam_world::sleep(3 * PAUSE).await;
     }
     Ok(())

@@ -41,6 +41,7 @@ impl Driver {
         let link = links[target % links.len()];
         let nodes = self.nodes();
         let node = nodes[target % nodes.len()];
+
         match action {
             Action::Crash => self.for_a_while(|driver| driver.crash(node)),
             Action::Restart => self.restart(node),
@@ -172,6 +173,7 @@ impl Driver {
             }
         }
         self.read_losses()?;
+
         let deadline = self.simulation.now() + WAIT_NANOS_MAX;
         loop {
             let items = self.ask("read the topic", |operator| operator.scan(topic))?.items;
@@ -184,6 +186,7 @@ impl Driver {
             if missing.is_empty() {
                 return Ok(());
             }
+
             let numbers: Vec<_> = missing.iter().map(|item| item.number).collect();
             ensure!(self.simulation.now() < deadline, "accepted items {numbers:?} are missing, and nobody was told");
             for link in &links[..topic] {

@@ -29,7 +29,7 @@ pub struct Script {
 /// Something that breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// The node crashes.
+    /// The node's process ends without a shutdown.
     Crash(NodeId),
     /// The node's disk hangs.
     HungDisk(NodeId),
@@ -51,6 +51,7 @@ impl Script {
         let a = nodes[0];
         let b = nodes[1];
         let link = if rng.bool() { Failure::Cut(a, b) } else { Failure::OneWay(a, b) };
+
         rng.shuffle(&mut nodes);
         // Cores come first, because their stops are the risky ones.
         nodes.sort_by_key(|node| node.0 > CORES);
@@ -64,6 +65,7 @@ impl Script {
             8 => vec![Failure::Cut(nodes[0], nodes[1]), Failure::Crash(nodes[2])],
             _ => vec![Failure::Isolation(a)],
         };
+
         nodes
             .retain(|node| !failures.contains(&Failure::Crash(*node)) && !failures.contains(&Failure::HungDisk(*node)));
         Self { failures, lasts_s: 33, stop_candidates: nodes, heals: true, request_interval: Duration::from_secs(3) }

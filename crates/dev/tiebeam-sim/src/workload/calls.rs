@@ -85,6 +85,7 @@ async fn call(node_ctx: NodeContext, records: Arc<Mutex<Records>>) {
     let timeout = Duration::from_millis(random_in(20..2500));
     let target = node_ctx.other();
     let work_ms = if random_in(0..4) == 0 { random_in(0..3000) } else { random_in(0..20) };
+
     let began = node_ctx.env.now();
     let paused = node_ctx.env.paused_nanos(node_ctx.node());
     let nanos = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
@@ -96,6 +97,7 @@ async fn call(node_ctx: NodeContext, records: Arc<Mutex<Records>>) {
         records.in_flight.insert(call_id, (node_ctx.node(), node_ctx.incarnation(), began + limit));
         call_id
     };
+
     let answer = if random_in(0..3) == 0 {
         let body = [call_id.to_be_bytes(), work_ms.to_be_bytes()].concat().into();
         let answer = node_ctx.cluster.request(target, SERVICE, body, timeout).await;
@@ -104,12 +106,13 @@ async fn call(node_ctx: NodeContext, records: Arc<Mutex<Records>>) {
         let callee = node_ctx.system.named::<Callee>(target, NAME);
         callee.call(Request { call_id, work_ms }).timeout(timeout).await.map_err(|error| error.to_string())
     };
-    let took = node_ctx.env.now()
-        - began
-        - (node_ctx.env.paused_nanos(node_ctx.node()) - paused).min(node_ctx.env.now() - began);
+
+    let elapsed = node_ctx.env.now() - began;
+    let took = elapsed.saturating_sub(node_ctx.env.paused_nanos(node_ctx.node()) - paused);
     let mut records = lock(&records);
     records.in_flight.remove(&call_id);
     records.answered += u64::from(answer.is_ok());
+
     if took > limit {
         node_ctx.env.fail(format!("call {call_id} of {} took {took} ns of {nanos}: {answer:?}", node_ctx.node()));
     }

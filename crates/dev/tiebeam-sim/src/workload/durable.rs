@@ -92,13 +92,16 @@ impl Bank {
         while handle.topics().create_with(topic.clone()).await.is_err() {
             tiebeam_world::sleep(Duration::from_millis(500)).await;
         }
+
         loop {
             sleep_ms_in(2_000..20_000).await;
             if !node_ctx.env.is_healed() || self.unfinished().is_none() {
                 continue;
             }
+
             let changes = lock(&self.0).changes;
             let read = Box::pin(bank::audit(handle.durable_actors(), handle.topics())).await;
+
             let mut records = lock(&self.0);
             let found = match read {
                 Ok((bookings, balances)) => {

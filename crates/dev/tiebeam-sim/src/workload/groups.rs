@@ -55,6 +55,7 @@ impl Workload for Groups {
         if records.joined == 0 || records.named == 0 {
             final_state.env.fail("no actor joined a group, or none registered a name".to_owned());
         }
+
         for group in GROUPS {
             let mut running: Vec<Pid> =
                 records.nodes.values().flat_map(|node_ctx| pids(node_ctx, group, Scope::Node)).collect();
@@ -69,11 +70,13 @@ impl Workload for Groups {
                 }
             }
         }
+
         let mut lists = records.nodes.iter().map(|(node, node_ctx)| (node, node_ctx.cluster.names().list()));
         let Some((first, names)) = lists.next() else { return };
         for (node, list) in lists.filter(|(_, list)| *list != names) {
             final_state.env.fail(format!("in the end {node} sees the names {list:?}, {first} sees {names:?}"));
         }
+
         for (name, holder) in names {
             let is_running = records.nodes.get(&holder.node).is_some_and(|node_ctx| node_ctx.system.is_alive(holder));
             if !is_running || !final_state.is_latest(holder.node, holder.incarnation) {
@@ -110,6 +113,7 @@ async fn change_members(node_ctx: NodeContext, records: Arc<Mutex<Records>>) {
             node_ctx.system.exit(members.swap_remove(index).pid(), ExitReason::Shutdown);
             continue;
         }
+
         let Ok(member) = node_ctx.system.spawn::<Member>(()).await else { continue };
         for _ in 0..random_in(1..3) {
             let group = GROUPS[usize::try_from(random_in(0..GROUPS.len() as u64)).unwrap_or(0)];
@@ -117,6 +121,7 @@ async fn change_members(node_ctx: NodeContext, records: Arc<Mutex<Records>>) {
                 lock(&records).joined += 1;
             }
         }
+
         let name = NAMES[usize::try_from(random_in(0..NAMES.len() as u64)).unwrap_or(0)];
         if node_ctx.cluster.names().register(name, &member, OnConflict::Exit).is_ok() {
             lock(&records).named += 1;

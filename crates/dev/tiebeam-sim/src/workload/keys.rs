@@ -86,12 +86,14 @@ impl Workload for Keys {
             let kv = Kv::new(client.clone(), Route { group: GroupId::META, replicas: founders.clone() });
             let manager =
                 LayoutManager::new(node_ctx.cluster.clone(), &client, kv.clone(), founders.iter().copied().collect());
+
             drop(tiebeam_world::spawn("sim.layout", manager.clone().follow()));
             drop(tiebeam_world::spawn("sim.cores", cores::change(node_ctx.clone(), manager.clone())));
             if node_ctx.cluster.role() == Role::Core {
                 let replica = replica::run(node_ctx.clone(), founders, manager, Arc::clone(&records));
                 drop(tiebeam_world::spawn("sim.replica", replica));
             }
+
             for _ in 0..CALLERS {
                 let caller = run_caller(node_ctx.clone(), kv.clone(), Arc::clone(&records), 200);
                 drop(tiebeam_world::spawn("sim.keys", caller));
@@ -103,18 +105,24 @@ impl Workload for Keys {
     }
 
     fn check(&self, final_state: &FinalState) {
-        self.unanswered(final_state).into_iter().for_each(|unanswered| final_state.env.fail(unanswered));
+        if let Some(unanswered) = self.unanswered(final_state) {
+            final_state.env.fail(unanswered);
+        }
+
         let records = lock(&self.records);
         let counted = format!(
             "keys: {} asked, {} answered, {}, {}",
             records.next, records.answered, records.watched, records.locks
         );
         final_state.env.log(NodeId(0), counted);
+
         for (key, history) in &records.histories {
             let history: Vec<_> = history.values().copied().collect();
             if let Err(violation) = check::<Register>(&history) {
                 let last = violation.explained.iter().rev().take(10).rev().map(|index| history[*index]);
-                last.for_each(|operation| final_state.env.log(NodeId(0), format!("{key}: {operation:?}")));
+                for operation in last {
+                    final_state.env.log(NodeId(0), format!("{key}: {operation:?}"));
+                }
                 let unexplained = history[violation.unexplained];
                 final_state.env.fail(format!(
                     "{key} is not linearizable: with value {:?}, nothing explains {unexplained:?}",
@@ -137,15 +145,18 @@ async fn run_caller(node_ctx: NodeContext, kv: Kv, records: SharedRecords, pause
             }
             let _ = kv.put("keys/mark", "").await;
         }
+
         let span = format!("keys/{}/", node_ctx.env.now() / SPAN);
         caller.keep(&span);
         let key = format!("{span}{}", random_in(0..KEYS));
-        let (number, called) = {
+        let number = {
             let mut records = lock(&records);
             records.next += 1;
-            (records.next, node_ctx.env.now())
+            records.next
         };
+        let called = node_ctx.env.now();
         let intent = caller.intend(&key, number, tiebeam_world::random());
+
         let record = |operation: Option<RegisterOperation>, returned| {
             let mut records = lock(&records);
             let history = records.histories.entry(key.clone()).or_default();
@@ -154,11 +165,14 @@ async fn run_caller(node_ctx: NodeContext, kv: Kv, records: SharedRecords, pause
                 None => _ = history.remove(&number),
             }
         };
+
         record(intent.unanswered(), None);
         let done = caller.act(&key, intent).await;
         let now = node_ctx.env.now();
-        record(done.map(|(operation, _)| operation), done.is_some_and(|(_, answered)| answered).then_some(now));
-        if done.is_some_and(|(_, is_answered)| is_answered) {
+        let is_answered = done.is_some_and(|(_, is_answered)| is_answered);
+        record(done.map(|(operation, _)| operation), is_answered.then_some(now));
+
+        if is_answered {
             let mut records = lock(&records);
             records.answered += 1;
             records.answered_at.insert(node_ctx.node(), now);

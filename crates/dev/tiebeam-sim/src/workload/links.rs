@@ -94,6 +94,7 @@ impl Workload for Links {
             NodeId(0),
             format!("links: {ended} children ended, {starts}, {} notifications", records.notifications),
         );
+
         if records.notifications == 0 {
             final_state.env.fail("no link or monitor has ever reported the end of a child".to_owned());
         }
@@ -166,8 +167,9 @@ impl Handler<StartChild> for ChildStarter {
 struct Child {
     ending: Ending,
     number: u64,
-    /// When it started, and how long its node had been paused until then.
-    started_at: (u64, u64),
+    started_at: u64,
+    /// How long its node had been paused before it started, in nanoseconds.
+    paused_before: u64,
     me: Pid,
     env: Arc<Environment>,
     records: SharedRecords,
@@ -182,8 +184,9 @@ impl Actor for Child {
         ctx.send_after(Duration::from_millis(start.lifetime_ms), 0);
         let me = ctx.pid();
         let StartChild { ending, number, .. } = start;
-        let started_at = (env.now(), env.paused_nanos(me.node));
-        Ok(Self { ending, number, started_at, me, env, records, exits: BTreeMap::new() })
+        let started_at = env.now();
+        let paused_before = env.paused_nanos(me.node);
+        Ok(Self { ending, number, started_at, paused_before, me, env, records, exits: BTreeMap::new() })
     }
 
     async fn info(&mut self, info: Info, ctx: &mut Ctx<Self>) {
@@ -202,11 +205,13 @@ impl Actor for Child {
                     Ending::Other => ExitReason::Other("its life is over".to_owned()),
                     Ending::Panic => ExitReason::Panic(INTENDED_PANIC.to_owned()),
                 };
-                let paused = self.env.paused_nanos(self.me.node) - self.started_at.1;
-                let lived = (self.env.now() - self.started_at.0).saturating_sub(paused);
+
+                let paused = self.env.paused_nanos(self.me.node) - self.paused_before;
+                let lived = (self.env.now() - self.started_at).saturating_sub(paused);
                 if lived > UNKNOWN_NANOS_MAX && lock(&self.records).failed_starts.contains(&self.number) {
                     self.env.fail(format!("child {} still runs, although its start failed or was abandoned", self.me));
                 }
+
                 lock(&self.records).ended.insert(self.me, reason.clone());
                 assert!(self.ending != Ending::Panic, "{INTENDED_PANIC}");
                 ctx.stop(reason);
@@ -303,6 +308,7 @@ impl Watcher {
             records.started += 1;
             records.started
         };
+
         let is_ended_early = random_in(0..2) == 0;
         let (lifetime_ms, timeout_ms) =
             if is_ended_early { (LONG_LIFETIME_MS, random_in(0..8)) } else { (random_in(1..LIFETIME_MS_MAX), 1000) };
@@ -311,6 +317,7 @@ impl Watcher {
             &CHILD,
             StartChild { lifetime_ms, ending: Ending::random(), number },
         );
+
         match tiebeam_world::timeout(Duration::from_millis(timeout_ms), start).await {
             Ok(Ok(child)) => {
                 let child = child.pid();
@@ -329,6 +336,7 @@ impl Watcher {
         let count = self.children.len() as u64;
         let index = usize::try_from(random_in(0..count.max(1))).unwrap_or(0);
         let Some((&child, expected)) = self.children.iter_mut().nth(index) else { return };
+
         match random_in(0..12) {
             0 => ctx.exit(child, ExitReason::Kill),
             1 if expected.exit => {
@@ -336,9 +344,14 @@ impl Watcher {
                 self.unlinked = Some((child, self.node_ctx.env.now()));
                 ctx.unlink(child);
             }
-            2 => expected.down.take().into_iter().for_each(|monitor| ctx.demonitor(monitor)),
+            2 => {
+                if let Some(monitor) = expected.down.take() {
+                    ctx.demonitor(monitor);
+                }
+            }
             _ => {}
         }
+
         self.remove_if_done(ctx.pid(), child);
     }
 
@@ -349,6 +362,7 @@ impl Watcher {
         let expected = records.ended.get(&child).cloned().unwrap_or(ExitReason::Killed);
         let is_lost = matches!(reason, ExitReason::NoConnection | ExitReason::NoProc | ExitReason::Killed);
         drop(records);
+
         if !is_expected {
             self.node_ctx.env.fail(format!("{me} receives an unexpected {what} of {child}: {reason:?}"));
         }

@@ -66,23 +66,30 @@ impl Workload for Quorum {
 
 /// Compares the node's status with what the node has seen for a while, by the node's own clock.
 async fn watch(node_ctx: NodeContext, records: Arc<Mutex<Records>>) {
-    let mut before =
-        (node_ctx.cluster.voters_reached().is_majority, tiebeam_world::now(), node_ctx.cluster.quorum_status());
+    let mut reached_before = node_ctx.cluster.voters_reached().is_majority;
+    let mut unchanged_since = tiebeam_world::now();
+    let mut status_before = node_ctx.cluster.quorum_status();
+
     // A core may lose its majority and regain it between two checks. The edge sees no change then, but its grace period
     // starts again.
     let grace_ms = if node_ctx.cluster.role() == Role::Edge { 4 * GRACE_MS } else { GRACE_MS };
     // Checks are counted instead of time, because a paused node neither sees nor does anything.
     let mut checks = 0;
     let checks_max = grace_ms / u64::try_from(CHECK_INTERVAL.as_millis()).unwrap_or(u64::MAX);
+
     let mut members = node_ctx.cluster.subscribe();
     loop {
         // A core may be lost and return between two checks, so the events of membership count too.
         let change = tiebeam_world::timeout(CHECK_INTERVAL, members.next()).await;
         match change {
-            Ok(Some(_)) => (before.1, checks) = (tiebeam_world::now(), 0),
+            Ok(Some(_)) => {
+                unchanged_since = tiebeam_world::now();
+                checks = 0;
+            }
             Ok(None) => return,
             Err(_) => {}
         }
+
         let reaches = node_ctx.cluster.voters_reached().is_majority;
         let status = node_ctx.cluster.quorum_status();
         if reaches && is_without_cores(&node_ctx) {
@@ -90,18 +97,21 @@ async fn watch(node_ctx: NodeContext, records: Arc<Mutex<Records>>) {
                 .env
                 .fail(format!("{} reports a majority because of a core that is no longer connected", node_ctx.node()));
         }
-        if reaches != before.0 {
-            before.0 = reaches;
-            before.1 = tiebeam_world::now();
+
+        if reaches != reached_before {
+            reached_before = reaches;
+            unchanged_since = tiebeam_world::now();
             checks = 0;
         }
         checks += 1;
-        if matches!(status, QuorumStatus::CutOff { .. }) && !matches!(before.2, QuorumStatus::CutOff { .. }) {
+
+        if matches!(status, QuorumStatus::CutOff { .. }) && !matches!(status_before, QuorumStatus::CutOff { .. }) {
             lock(&records).cut_offs += 1;
         }
-        before.2 = status;
+        status_before = status;
+
         let node = node_ctx.node();
-        let for_ms = u64::try_from(tiebeam_world::now().since(before.1).as_millis()).unwrap_or(0);
+        let for_ms = u64::try_from(tiebeam_world::now().since(unchanged_since).as_millis()).unwrap_or(0);
         if checks > checks_max && for_ms > grace_ms && reaches != (status == QuorumStatus::Majority) {
             let sees = if reaches { "a majority" } else { "no majority" };
             node_ctx.env.fail(format!("{node} has seen {sees} for {for_ms} ms, and its status is {status:?}"));

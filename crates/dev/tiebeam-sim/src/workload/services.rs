@@ -71,10 +71,12 @@ impl Workload for Services {
             {unhandled} failed without being handled"
             ),
         );
+
         if let Some((began, error)) = records.last_failure.as_ref().filter(|(began, _)| *began > final_state.quiet_from)
         {
             final_state.env.fail(format!("a call that began at {began}, in a network without faults, failed: {error}"));
         }
+
         let running: BTreeSet<Pid> = records.nodes.values().flat_map(instances).collect();
         for (node, node_ctx) in &records.nodes {
             let seen: BTreeSet<Pid> = instances(node_ctx).collect();
@@ -82,6 +84,7 @@ impl Workload for Services {
                 final_state.env.fail(format!("in the end {node} sees the instances {seen:?} instead of {running:?}"));
             }
         }
+
         let is_alive =
             |pid: &&Pid| records.nodes.get(&pid.node).is_some_and(|node_ctx| node_ctx.system.is_alive(**pid));
         if let Some(ended) = running.iter().find(|pid| !is_alive(pid)) {
@@ -130,6 +133,7 @@ async fn call(node_ctx: NodeContext, caller: ServiceClient<Instance>, records: A
     let is_healed = node_ctx.env.is_healed();
     let timeout = Duration::from_millis(if is_healed { 2_500 } else { random_in(20..2_500) });
     let work_ms = if !is_healed && random_in(0..4) == 0 { random_in(0..3_000) } else { random_in(0..20) };
+
     let began = node_ctx.env.now();
     let paused = node_ctx.env.paused_nanos(node_ctx.node());
     let call_id = {
@@ -138,9 +142,11 @@ async fn call(node_ctx: NodeContext, caller: ServiceClient<Instance>, records: A
         records.next
     };
     let answer = caller.call_for(&call_id.to_be_bytes(), Request { call_id, work_ms }, timeout).await;
+
     let nanos = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
     let limit = nanos + nanos * SLACK_PERCENT / 100 + SLACK_NANOS;
     let took = (node_ctx.env.now() - began).saturating_sub(node_ctx.env.paused_nanos(node_ctx.node()) - paused);
+
     let mut records = lock(&records);
     let was_handled = records.handled.contains(&call_id);
     match answer {
@@ -153,12 +159,11 @@ async fn call(node_ctx: NodeContext, caller: ServiceClient<Instance>, records: A
             if was_handled && !error.may_have_been_done() {
                 node_ctx.env.fail(format!("call {call_id} was handled, but its error says that it wasn't: {error}"));
             }
-            records.last_failure = records
-                .last_failure
-                .take()
-                .max(Some((began, format!("{error}, asked by {}, handled: {was_handled}", node_ctx.node()))));
+            let failure = format!("{error}, asked by {}, handled: {was_handled}", node_ctx.node());
+            records.last_failure = records.last_failure.take().max(Some((began, failure)));
         }
     }
+
     if took > limit {
         node_ctx.env.fail(format!("call {call_id} of {} took {took} ns of {nanos}", node_ctx.node()));
     }

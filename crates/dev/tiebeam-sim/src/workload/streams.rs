@@ -127,7 +127,9 @@ impl Actor for Source {
         match info {
             Info::Timer(_) => {
                 if let Some((sink, _)) = self.sink {
-                    (0..random_in(1..4)).for_each(|_| self.cast(sink, ctx));
+                    for _ in 0..random_in(1..4) {
+                        self.cast(sink, ctx);
+                    }
                     ctx.send_after(Duration::from_millis(random_in(100..900)), 0);
                 } else {
                     self.find_sink(ctx);
@@ -137,6 +139,7 @@ impl Actor for Source {
                 if self.sink.is_none_or(|(_, current)| current != monitor) {
                     return self.node_ctx.env.fail(format!("source {} receives an unexpected down", ctx.pid()));
                 }
+
                 self.sink = None;
                 if reason == ExitReason::NoConnection {
                     self.epoch += 1;
@@ -237,10 +240,12 @@ impl Handler<Note> for Sink {
             let note = format!("note {number} of {from}, epoch {epoch} from {first} on");
             self.env.fail(format!("sink {} receives {note}: {broken}", ctx.pid()));
         }
+
         let state = self.sources.entry(note.from).or_insert(SourceState { epoch: 0, number: 0, monitor: None });
         state.epoch = note.epoch;
         state.number = note.number;
         state.monitor.get_or_insert_with(|| ctx.monitor(note.from));
+
         let now = self.env.now();
         let mut records = lock(&self.records);
         records.received += 1;
@@ -256,6 +261,7 @@ impl Sink {
             return Err(format!("a note of the later incarnation {latest} was received before"));
         }
         *latest = note.from.incarnation;
+
         if note.body.len() != body_bytes(note.number)
             || note.body.iter().any(|byte| *byte != note.number.to_be_bytes()[7])
         {
@@ -264,6 +270,7 @@ impl Sink {
         if lock(&self.records).cast.get(&note.from).is_none_or(|cast| *cast < note.number) {
             return Err("it was never cast".to_owned());
         }
+
         let Some(state) = self.sources.get(&note.from).filter(|state| state.epoch == note.epoch) else {
             let former = self.sources.get(&note.from);
             return match former {
@@ -275,6 +282,7 @@ impl Sink {
                 _ => Ok(()),
             };
         };
+
         if state.monitor.is_none() {
             return Err("the end of its epoch was reported before".to_owned());
         }

@@ -40,7 +40,8 @@ impl Topics {
             drop(tiebeam_world::spawn("sim.topics", async move {
                 let meta = create(&handle, topic).await;
                 drop(tiebeam_world::spawn("sim.segments", use_small_segments(handle.clone(), topic)));
-                let of_orders = async {
+
+                let only_for_orders = async {
                     if topic == ORDERS {
                         let resuming = producers::resume(&client, &handle);
                         let group = consumers::join_group(&client, &handle);
@@ -48,10 +49,11 @@ impl Topics {
                         futures::future::join3(resuming, group, committed).await;
                     }
                 };
+
                 let all = readers::read(&client, &handle);
                 let own = readers::read_replicas(&client, &handle, &meta);
                 let extents = readers::read_extents(&client, &handle, &meta);
-                Box::pin(join5(producers::publish(&client, &handle), all, own, extents, of_orders)).await;
+                Box::pin(join5(producers::publish(&client, &handle), all, own, extents, only_for_orders)).await;
             }));
         }
     }

@@ -108,6 +108,7 @@ impl Workload for VirtualActors {
             records.handled.len()
         );
         final_state.env.log(NodeId(0), summary);
+
         // A run without any moves proves nothing, but a short run has no time for them.
         let is_whole = final_state.quiet_from >= WHOLE_RUN;
         let is_inactive =
@@ -118,6 +119,7 @@ impl Workload for VirtualActors {
                 {leases} leases, {moves} moves, {withdrawals} withdrawals"
             ));
         }
+
         for key in (0..KEYS).map(name).chain(["clerk".to_owned()]) {
             if records.answered_at.get(&key).is_none_or(|at| *at < final_state.quiet_from) {
                 final_state.env.fail(format!("in the end {key} doesn't reply"));
@@ -139,6 +141,7 @@ impl Records {
         };
         self.leases += u64::from(step.fence != last.fence);
         self.moves += u64::from(step.node != last.node);
+
         let node = step.node;
         let incarnation = step.incarnation;
         let is_same_holder = (node, incarnation) == (last.node, last.incarnation);
@@ -146,6 +149,7 @@ impl Records {
         if is_same_lease && step.serial < last.serial {
             return Err(format!("{step:?} follows {last:?}"));
         }
+
         // So many voters have restarted that the others are no majority. Fencing tokens may then start below the last
         // one. A restarted voter knows nothing until it has heard from the others.
         let started = self.started_at.values().filter(|at| **at + VOTER_RECOVERY_MAX >= last.at).count();
@@ -205,17 +209,20 @@ async fn call(node_ctx: NodeContext, records: Arc<Mutex<Records>>) {
         records.next += 1;
         records.next
     };
+
     // At the end each key must reply, so all keys are called in turn.
     let drawn = random_in(0..KEYS + 1);
     let (key, to) = match if is_quiet { number % (KEYS + 1) } else { drawn } {
         KEYS => ("clerk".to_owned(), node_ctx.cluster.singletons().actor_ref(&SINGLETON)),
         key => (name(key), node_ctx.cluster.virtual_actors().actor_ref(&KIND, name(key))),
     };
+
     let answer = if random_in(0..4) == 0 && !is_quiet {
         to.cast(Request { number, wait_ms }).timeout(timeout).await.map(|()| None)
     } else {
         to.call(Request { number, wait_ms }).timeout(timeout).await.map(Some)
     };
+
     let mut records = lock(&records);
     match answer {
         Ok(None) => {}

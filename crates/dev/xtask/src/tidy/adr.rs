@@ -23,6 +23,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
             findings.push(Finding::file(path, "is not named `0000-title.md`"));
             continue;
         };
+
         if let Some(first) = records.insert(number, path) {
             findings.push(Finding::file(path, format!("has the number of {first}")));
         }
@@ -34,14 +35,21 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
             findings.push(Finding::line(path, 1, format!("does not begin with `{heading}title`")));
         }
     }
+
+    findings.extend(check_citations(tree, &records));
+    findings
+}
+
+/// Reports each citation of a number that `records` doesn't have.
+fn check_citations(tree: &Tree, records: &BTreeMap<&str, &str>) -> Vec<Finding> {
+    let mut findings = Vec::new();
     for (path, text) in tree.texts() {
         for (line, text) in (1..).zip(text.lines()) {
             let cited = text.split(CITATION).skip(1).filter_map(|rest| rest.get(..4));
             let cited = cited.filter(|number| number.bytes().all(|b| b.is_ascii_digit()));
-            let unknown = cited.filter(|number| !records.contains_key(number));
-            findings.extend(
-                unknown.map(|number| Finding::line(path, line, format!("cites record {number}, which is not written"))),
-            );
+            for number in cited.filter(|number| !records.contains_key(number)) {
+                findings.push(Finding::line(path, line, format!("cites record {number}, which is not written")));
+            }
         }
     }
     findings

@@ -33,11 +33,13 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
 fn check_crate(name: &str, files: &[(&str, &str)]) -> Vec<Finding> {
     let parsed = files.iter().filter_map(|(file, text)| Some((module_path(file), Module::read(file, text)?)));
     let mut modules: BTreeMap<ModulePath, Module> = parsed.collect();
+
     let tests: Vec<ModulePath> = modules
         .iter()
         .flat_map(|(path, module)| module.test_children.iter().map(|child| joined(path, child)))
         .collect();
     modules.retain(|path, _| !tests.iter().any(|test| path.starts_with(test)));
+
     let paths: Vec<&ModulePath> = modules.keys().collect();
     let imports: Vec<BTreeSet<usize>> = modules
         .iter()
@@ -47,6 +49,7 @@ fn check_crate(name: &str, files: &[(&str, &str)]) -> Vec<Finding> {
             targets.map(|target| paths.binary_search(&target).expect("it was resolved to a module")).collect()
         })
         .collect();
+
     let large = cycles(&imports).into_iter().filter(|cycle| cycle.len() > CYCLE_FILES_MAX);
     let report = |cycle: Vec<usize>| {
         let file = |index: &usize| modules[paths[*index]].file.as_str();
@@ -87,6 +90,7 @@ impl Module {
             names: BTreeSet::new(),
             test_children: Vec::new(),
         };
+
         let source = syn::parse_file(text).ok()?;
         for item in &source.items {
             module.defined.extend(defined_name(item));
@@ -94,6 +98,7 @@ impl Module {
                 module.inline.insert(ident.to_string(), items.iter().filter_map(defined_name).collect());
             }
         }
+
         module.visit_file(&source);
         Some(module)
     }
@@ -115,7 +120,9 @@ impl Module {
             }
             UseTree::Glob(_) => self.globs.push(path),
             UseTree::Group(group) => {
-                group.items.iter().for_each(|tree| self.import(tree, path.clone(), is_public));
+                for tree in &group.items {
+                    self.import(tree, path.clone(), is_public);
+                }
             }
         }
     }
@@ -176,6 +183,7 @@ fn collect_paths(tokens: &TokenStream, names: &mut BTreeSet<ModulePath>) {
             }
         }
     }
+
     names.insert(path);
 }
 
@@ -197,12 +205,14 @@ fn resolve<'a>(
         }
         _ => (from.clone(), name),
     };
+
     let mut module = modules.get_key_value(&start)?.0;
     for (index, part) in rest.iter().enumerate() {
         if let Some((child, _)) = modules.get_key_value(&joined(module, part)) {
             module = child;
             continue;
         }
+
         let known = &modules[module];
         if let Some((within, name)) = known.inline.get(part).zip(rest.get(index + 1)) {
             return within.contains(name).then_some(module);
@@ -210,6 +220,7 @@ fn resolve<'a>(
         if known.defined.contains(part) {
             return Some(module);
         }
+
         let reexports = reexports.checked_sub(1)?;
         if let Some(path) = known.imported.get(part) {
             let path: ModulePath = path.iter().chain(&rest[index + 1..]).cloned().collect();

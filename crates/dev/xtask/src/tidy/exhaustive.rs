@@ -16,6 +16,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     for name in [exports::GUEST, exports::LIBRARY] {
         exported.extend(exports.of_crate(name));
     }
+
     let mut findings = check_documented_types_are_found(tree, &exports);
     for (item, export) in exported.iter().filter(|(item, _)| !released.contains(item)) {
         let Some(definition) = exports.definition(*item) else { continue };

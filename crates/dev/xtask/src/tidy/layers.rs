@@ -88,17 +88,21 @@ const WRAPPER_EXCEPTIONS: [(&str, &str); 12] = [
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let crates = crates(tree);
     let locked = locked(tree);
+
     let mut findings = Vec::new();
     for (name, this) in &crates {
-        findings.extend(this.dependencies.iter().filter_map(|(section, dependency)| {
-            let message = dependency_violation(name, this, *section, dependency, &crates)?;
-            Some(Finding::file(this.path, message))
-        }));
+        for (section, dependency) in &this.dependencies {
+            if let Some(message) = dependency_violation(name, this, *section, dependency, &crates) {
+                findings.push(Finding::file(this.path, message));
+            }
+        }
+
         if let Some(domain) = this.domain
             && !DOMAINS.contains(&domain)
         {
             findings.push(Finding::file(this.path, format!("{domain} is none of the domains {}", DOMAINS.join(", "))));
         }
+
         if this.is_pure {
             findings.extend(check_pure_dependencies(this, &crates, &locked));
             findings.extend(check_pure_imports(tree, this));
@@ -120,6 +124,7 @@ fn dependency_violation(
     {
         return Some(format!("depends on {dependency}, which only {home} may use"));
     }
+
     let Some(other) = crates.get(dependency) else {
         return dependency.starts_with("tiebeam-").then(|| format!("depends on {dependency}, which is not in crates/"));
     };
@@ -127,12 +132,14 @@ fn dependency_violation(
         // A crate's own tests may enable its feature `testkit`.
         return (section != Section::Dev).then(|| "builds on itself".to_owned());
     }
+
     if this.domain == Some(DEV) {
         return None;
     }
     if other.domain == Some(DEV) {
         return (section != Section::Dev).then(|| format!("builds on {dependency}, which only tests may use"));
     }
+
     if FORBIDDEN.contains(&(name, dependency)) {
         return Some(format!("depends on {dependency}, which small programs leave out"));
     }

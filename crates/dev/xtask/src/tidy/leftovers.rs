@@ -65,6 +65,7 @@ fn scan(tokens: &TokenStream, report: &mut impl FnMut(usize, String)) {
             _ => {}
         }
     }
+
     for token in &tokens {
         if let TokenTree::Group(group) = token {
             scan(&group.stream(), report);

@@ -36,6 +36,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
             findings.push(Finding::file(path, format!("has {lines} lines, the limit is {FILE_LINES_MAX}")));
         }
     }
+
     let mut ratchet = read_ratchet(tree, &mut findings);
     for (path, text) in tree.sources() {
         let mut functions = Functions { lines: text.lines().collect(), owner: None, found: Vec::new() };
@@ -45,11 +46,13 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
                 findings.push(Finding::line(path, error.span().start().line, format!("does not parse: {error}")))
             }
         }
+
         for Function { name, line, lines } in functions.found {
             let allowed = ratchet.remove(&(path.to_owned(), name.clone()));
             findings.extend(violation(&name, lines, allowed).map(|message| Finding::line(path, line, message)));
         }
     }
+
     for (path, name) in ratchet.into_keys() {
         findings.push(Finding::file(RATCHET, format!("{path} has no function {name} any more: remove the line")));
     }

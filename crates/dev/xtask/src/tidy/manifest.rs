@@ -17,14 +17,16 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
             findings.push(Finding::file(path, "is not TOML"));
             continue;
         };
-        let name = at(&manifest, &["package", "name"]).and_then(Value::as_str).unwrap_or_default();
+
+        let name = value_at(&manifest, &["package", "name"]).and_then(Value::as_str).unwrap_or_default();
         if Some(name) != folder(path) {
             findings.push(Finding::file(path, format!("crate `{name}` is in a folder of another name")));
         }
         if domain(path).is_none() && !ENTRY_POINTS.contains(&name) {
             findings.push(Finding::file(path, "is in no domain: move it into one of the folders of crates/"));
         }
-        if at(&manifest, &["lints", "workspace"]).and_then(Value::as_bool) != Some(true) {
+
+        if value_at(&manifest, &["lints", "workspace"]).and_then(Value::as_bool) != Some(true) {
             findings
                 .push(Finding::file(path, "does not take the lints of the workspace: add `[lints] workspace = true`"));
         }
@@ -61,7 +63,7 @@ pub(super) fn crates(tree: &Tree) -> BTreeMap<String, Crate<'_>> {
     let manifests = tree.paths().filter_map(|path| Some((path, folder(path)?)));
     let read = manifests.filter_map(|(path, name)| {
         let manifest = tree.text(path)?.parse::<Table>().ok()?;
-        let is_pure = at(&manifest, &["package", "metadata", "tiebeam", "pure"]) == Some(&Value::Boolean(true));
+        let is_pure = value_at(&manifest, &["package", "metadata", "tiebeam", "pure"]) == Some(&Value::Boolean(true));
         let dependencies = dependencies(&manifest, &renamed);
         Some((name.to_owned(), Crate { path, domain: domain(path), is_pure, dependencies }))
     });
@@ -96,13 +98,13 @@ fn dependencies(manifest: &Table, workspace: &Table) -> Vec<(Section, String)> {
 
 /// Returns the package behind a dependency, which may go by another name here or in the workspace.
 fn package(name: &str, entry: &Value, workspace: &Table) -> String {
-    let inherited = at(workspace, &["workspace", "dependencies", name]);
+    let inherited = value_at(workspace, &["workspace", "dependencies", name]);
     let renamed = |value: &Value| value.get("package").and_then(Value::as_str).map(str::to_owned);
     renamed(entry).or_else(|| inherited.and_then(renamed)).unwrap_or_else(|| name.to_owned())
 }
 
 /// Returns the value at a path of keys.
-pub(super) fn at<'a>(table: &'a Table, path: &[&str]) -> Option<&'a Value> {
+pub(super) fn value_at<'a>(table: &'a Table, path: &[&str]) -> Option<&'a Value> {
     let (last, parents) = path.split_last()?;
     parents.iter().try_fold(table, |table, key| table.get(*key)?.as_table())?.get(*last)
 }

@@ -12,12 +12,12 @@ const GENERIC_NAMES: [&str; 10] =
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for path in tree.paths().filter(|path| path.starts_with("crates/")) {
-        let parts = path.split('/').skip(2);
         let name = path.rsplit('/').nth(1).unwrap_or_default();
         if path.ends_with("/Cargo.toml") && GENERIC_NAMES.contains(&name.trim_start_matches("tiebeam-")) {
             findings
                 .push(Finding::file(path, format!("crate `{name}` has a generic name: name it for what it contains")));
         }
+
         if !path.ends_with(".rs") {
             continue;
         }
@@ -25,10 +25,12 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
             findings.push(Finding::file(path, "modules belong in `name.rs` beside their folder, never in mod.rs"));
         }
         // Folders count too: `src/utils/a.rs` is reported even if there is no `src/utils.rs`.
+        let parts = path.split('/').skip(2);
         if let Some(part) = parts.map(|part| part.trim_end_matches(".rs")).find(|part| GENERIC_NAMES.contains(part)) {
             findings.push(Finding::file(path, generic_module_message(part)));
         }
     }
+
     for (path, text) in tree.sources() {
         // The rule `lengths` reports files that don't parse.
         let Ok(file) = syn::parse_file(text) else { continue };

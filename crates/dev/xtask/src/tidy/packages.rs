@@ -2,7 +2,7 @@
 
 use toml::{Table, Value};
 
-use super::manifest::{Section, at, crates};
+use super::manifest::{Section, crates, value_at};
 use crate::{Finding, Tree};
 
 const LICENCES: [&str; 2] = ["LICENSE-MIT", "LICENSE-APACHE"];
@@ -11,24 +11,29 @@ const LICENCES: [&str; 2] = ["LICENSE-MIT", "LICENSE-APACHE"];
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let read = |path: &str| tree.text(path).and_then(|text| text.parse::<Table>().ok()).unwrap_or_default();
     let workspace = read("Cargo.toml");
-    let version = at(&workspace, &["workspace", "package", "version"]).and_then(Value::as_str);
+    let version = value_at(&workspace, &["workspace", "package", "version"]).and_then(Value::as_str);
     let crates = crates(tree);
-    let is_published = |path: &str| at(&read(path), &["package", "publish"]).and_then(Value::as_bool) != Some(false);
+    let is_published =
+        |path: &str| value_at(&read(path), &["package", "publish"]).and_then(Value::as_bool) != Some(false);
+
     let mut findings = Vec::new();
     for this in crates.values().filter(|this| is_published(this.path)) {
-        if at(&read(this.path), &["package", "description"]).is_none() {
+        if value_at(&read(this.path), &["package", "description"]).is_none() {
             findings.push(Finding::file(this.path, "has no description, which a registry asks for"));
         }
+
         let folder = this.path.trim_end_matches("Cargo.toml");
-        let missing = LICENCES.iter().filter(|licence| !tree.contains(&format!("{folder}{licence}")));
-        findings.extend(missing.map(|licence| {
-            Finding::file(this.path, format!("has no {licence} beside it: link it to that of the workspace"))
-        }));
+        for licence in LICENCES.iter().filter(|licence| !tree.contains(&format!("{folder}{licence}"))) {
+            let message = format!("has no {licence} beside it: link it to that of the workspace");
+            findings.push(Finding::file(this.path, message));
+        }
+
         let needed = this.dependencies.iter().filter(|(section, _)| *section != Section::Dev);
         for (other, name) in needed.filter_map(|(_, name)| Some((crates.get(name)?, name))) {
             if !is_published(other.path) {
                 findings.push(Finding::file(this.path, format!("depends on {name}, which is not published")));
-            } else if at(&workspace, &["workspace", "dependencies", name, "version"]).and_then(Value::as_str) != version
+            } else if value_at(&workspace, &["workspace", "dependencies", name, "version"]).and_then(Value::as_str)
+                != version
             {
                 let message = format!("dependency {name} needs the workspace's version beside its path");
                 findings.push(Finding::file("Cargo.toml", message));

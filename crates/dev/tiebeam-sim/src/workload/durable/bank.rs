@@ -98,19 +98,23 @@ pub(crate) async fn audit(
     let overview = actors.overview().await?;
     let is_idle = overview.kinds.iter().all(|kind| kind.messages + kind.timers + kind.dead_letters == 0);
     anyhow::ensure!(is_idle && overview.outboxes.is_empty(), "work is left: {overview:?}");
+
     let mut changes = BTreeMap::<String, i64>::new();
     loop {
         let page = actors.list(Account::KIND, changes.keys().next_back().map_or("", |last| last), 200).await?;
         if page.is_empty() {
             break;
         }
-        let read = try_join_all(page.iter().map(|of| actors.of::<Account>().get(&of.key).change().into_future()));
-        changes.extend(page.iter().map(|of| of.key.clone()).zip(read.await?));
+
+        let read =
+            try_join_all(page.iter().map(|account| actors.of::<Account>().get(&account.key).change().into_future()));
+        changes.extend(page.iter().map(|account| account.key.clone()).zip(read.await?));
     }
+
     let mut bookings = Vec::new();
     let mut cursor = topics.cursor(TOPIC, Start::Beginning, None).await?;
     let end = topics.cursor(TOPIC, Start::End, None).await?;
-    while cursor.0.iter().any(|(partition, at)| *at < end.0[partition]) {
+    while cursor.0.iter().any(|(partition, offset)| *offset < end.0[partition]) {
         let page = topics.read(TOPIC, &cursor, &ReadOptions::default()).await?;
         for (_, record) in &page.records {
             let text = |bytes: Option<&Bytes>| String::from_utf8_lossy(bytes.map_or(&[], |bytes| bytes)).into_owned();
@@ -120,5 +124,6 @@ pub(crate) async fn audit(
         }
         cursor = page.next;
     }
+
     Ok((bookings, changes))
 }

@@ -19,6 +19,7 @@ pub(super) async fn change(node_ctx: NodeContext, manager: LayoutManager) {
 async fn begin_changes(node_ctx: &NodeContext, manager: &LayoutManager) {
     while !node_ctx.env.is_healed() {
         tiebeam_world::sleep(Duration::from_secs(random_in(5..60))).await;
+
         let layout = manager.layout();
         let members = node_ctx.cluster.members();
         let is_spare = |node: NodeId| !layout.cores.contains(&node) && !layout.removed.contains(&node);
@@ -26,6 +27,7 @@ async fn begin_changes(node_ctx: &NodeContext, manager: &LayoutManager) {
             members.iter().find(|member| member.role == Role::Core && is_spare(member.node)).map(|spare| spare.node);
         let index = usize::try_from(random_in(0..layout.cores.len() as u64)).unwrap_or(0);
         let Some(core) = layout.cores.iter().nth(index).copied() else { continue };
+
         // Only the controller of whole nodes can drain a core.
         let may_drain = layout.placement.is_controlled && layout.cores.len() > CORES_MIN;
         let changed = match spare {
@@ -36,6 +38,7 @@ async fn begin_changes(node_ctx: &NodeContext, manager: &LayoutManager) {
             None if layout.cores.len() > CORES_MIN => manager.remove(core).await,
             None => continue,
         };
+
         let outcome = changed.map_or_else(|error| error.to_string(), |()| "done".to_owned());
         let cores = &layout.cores;
         let draining = &manager.layout().placement.draining;

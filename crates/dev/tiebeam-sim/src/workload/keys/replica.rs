@@ -37,10 +37,12 @@ async fn open(
         Quiescing::Never => false,
         Quiescing::Random => random_in(0..2) == 0,
     };
+
     let Storage { wal, snapshots, starts, .. } = lock(records).disks.open(node_ctx)?;
     let is_stored = wal.groups().contains(&GroupId::META);
     let cluster = Arc::new(node_ctx.cluster.clone());
     let groups = Groups::start_verified(node_ctx.node(), Arc::new(wal), snapshots, cluster, starts);
+
     // Few entries are kept, so that replicas that were down for a while need a snapshot.
     let config = GroupConfig {
         snapshots: Snapshots::Every(300),
@@ -48,17 +50,22 @@ async fn open(
         rest_after: is_quiescing.then_some(Duration::from_millis(100)),
         ..GroupConfig::fast()
     };
+
     let replica = async {
-        let (members, founding) = match founders.contains(&node_ctx.node()) {
-            true => (founders.to_vec(), Founding::Everyone),
-            false if is_stored => (founders.to_vec(), Founding::Never),
-            false => (manager.wait_until_voter().await.into_iter().collect(), Founding::Never),
+        let (members, founding) = if founders.contains(&node_ctx.node()) {
+            (founders.to_vec(), Founding::Everyone)
+        } else if is_stored {
+            (founders.to_vec(), Founding::Never)
+        } else {
+            (manager.wait_until_voter().await.into_iter().collect(), Founding::Never)
         };
+
         let group = groups.open(GroupId::META, &members, GroupConfig { founding, ..config }, KvState::default).await?;
         let leases = tiebeam_kv::expire_leases(group.clone());
         futures::future::join(leases, manager.clone().reconcile(groups.clone(), group, None)).await;
         anyhow::Ok(())
     };
+
     let (result, ()) = futures::future::join(replica, manager.clone().leave_when_unneeded(groups.clone())).await;
     result
 }

@@ -13,8 +13,11 @@ pub(super) async fn watch(node_ctx: NodeContext, kv: Kv, records: SharedRecords)
     let mut last = None;
     loop {
         // Sometimes continues where the last watch ended, sometimes starts from now.
-        last = last.filter(|_| random_in(0..3) > 0);
+        if last.is_some() && random_in(0..3) == 0 {
+            last = None;
+        }
         let Ok(mut watcher) = kv.watch(Keys::Prefix("keys/".to_owned()), last).await else { continue };
+
         let duration = Duration::from_millis(random_in(100..20_000));
         let watched = tiebeam_world::timeout(duration, async {
             loop {
@@ -30,6 +33,7 @@ pub(super) async fn watch(node_ctx: NodeContext, kv: Kv, records: SharedRecords)
                 }
             }
         });
+
         if let Ok(error) = watched.await {
             node_ctx.env.fail(format!("watch on {} ends: {error}", node_ctx.node()));
         }

@@ -61,6 +61,7 @@ async fn write_numbers(client: &Client, producer: &Producer, id: u64) -> anyhow:
     if next < seen {
         client.fail(partition, &format!("producer {id} has appended {next} records, but {seen} were seen"));
     }
+
     loop {
         let is_last = client.node_ctx.env.is_healed();
         let mut receipts = Vec::new();
@@ -70,9 +71,11 @@ async fn write_numbers(client: &Client, producer: &Producer, id: u64) -> anyhow:
             next += 1;
             sleep_ms_in(0..20).await;
         }
+
         for (record, receipt) in receipts {
             acknowledged(client, record, receipt.wait().await?);
         }
+
         if is_last {
             return Ok(());
         }

@@ -14,7 +14,7 @@ use tiebeam_topics::{Cursor, Offset, ReadOptions};
 use tiebeam_wire::NodeId;
 
 use super::partition_log::RecordId;
-use super::records::{AGE_MS_MAX, Client, EVENTS, resuming_producer};
+use super::records::{AGE_MS_MAX, Client, EVENTS, Extent, resuming_producer};
 use crate::node_context::{pick, sleep_ms_in};
 
 /// Reads each partition through the interface that applications use.
@@ -27,12 +27,16 @@ async fn read_partition(client: &Client, handle: &Handle, partition: u32) {
     loop {
         client.partition(partition, |partition| partition.readers.insert(client.node_ctx.node(), next.get()));
         pause(client, partition, next, 4_000).await;
+
         let wait = Duration::from_millis(pick(&[0, 2_000]));
         let options = ReadOptions { records_max: pick(&[7, 1_000, 1_000]), wait, ..ReadOptions::default() };
+
         let acknowledged = client.partition(partition, |partition| partition.acknowledged);
         let cursor = Cursor([(partition, next)].into());
         let Ok(page) = handle.topics().read(client.topic.name, &cursor, &options).await else { continue };
-        page.records.iter().for_each(|(_, record)| advance(client, partition, &mut next, record));
+        for (_, record) in &page.records {
+            advance(client, partition, &mut next, record);
+        }
         skip(client, partition, &mut next, page.next.0[&partition]);
         // Records of the other topic may be deleted during the read.
         if client.topic != EVENTS && page.records.is_empty() && next.get() < acknowledged {
@@ -50,6 +54,7 @@ async fn read_replica(client: &Client, handle: &Handle, partition: u32, meta: &P
     let node = client.node_ctx.node();
     let transport = Arc::new(OwnReplica(handle.cluster().clone()));
     let mut reader = FetchClient::new(transport, handle.client().clone(), meta, pick(&[4 * 1024, 1024 * 1024]));
+
     let mut next = Offset::ZERO;
     loop {
         if !handle.topics().replicas(meta).0.contains(&node) {
@@ -57,9 +62,11 @@ async fn read_replica(client: &Client, handle: &Handle, partition: u32, meta: &P
             sleep_ms_in(1_000..2_000).await;
             continue;
         }
+
         client.partition(partition, |partition| partition.replicas.insert(node, next.get()));
         pause(client, partition, next, 2_000).await;
         let Ok(batches) = reader.fetch(next, Duration::from_secs(2)).await else { continue };
+
         skip(client, partition, &mut next, reader.trimmed().unwrap_or(Offset::ZERO));
         let from = next;
         for record in batches.iter().flat_map(RecordBatch::records).filter(|record| record.offset >= from) {
@@ -96,8 +103,9 @@ pub(super) async fn read_extents(client: &Client, handle: &Handle, topic: &Topic
             if end < seen {
                 client.fail(partition, &format!("the leader's end is {end}, but {seen} records were seen before"));
             }
+
             skip(client, partition, &mut { Offset::ZERO }, extent.start);
-            client.partition(partition, |partition| partition.extent = partition.extent.max((start, end)));
+            client.partition(partition, |partition| partition.extent = partition.extent.max(Extent { start, end }));
         }
     }
 }
@@ -107,8 +115,10 @@ fn advance(client: &Client, partition: u32, next: &mut Offset, record: &Record) 
     if record.offset < *next {
         return client.fail(partition, &format!("a read from {next} returns offset {}", record.offset));
     }
+
     skip(client, partition, next, record.offset);
     *next = record.offset.advance(1);
+
     let Some(id) = client.observe_read(partition, record) else { return };
     let is_resuming = client.node_ctx.nodes.iter().any(|node| resuming_producer(*node) == id.producer);
     let Some(before) = id.sequence.checked_sub(1).filter(|_| is_resuming) else { return };
@@ -123,10 +133,12 @@ fn skip(client: &Client, partition: u32, next: &mut Offset, to: Offset) {
     if to <= *next {
         return;
     }
+
     let skipped = std::mem::replace(next, to).get()..to.get();
     if client.topic != EVENTS {
         return client.fail(partition, &format!("offsets {skipped:?} are gone"));
     }
+
     let env = &client.node_ctx.env;
     let latest_ms = env.wall_clock_ms().saturating_add_unsigned(env.clock_lead_ms_max());
     let ids: Vec<RecordId> = client.partition(partition, |partition| partition.log.range(skipped).collect());

@@ -25,13 +25,21 @@ pub(super) struct Topic {
     pub(super) partitions: u32,
 }
 
+/// The offsets that a partition keeps. Extents are ordered by their starts, and then by their ends.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Extent {
+    pub(super) start: u64,
+    /// The offset after the last record.
+    pub(super) end: u64,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Partition {
     pub(super) log: PartitionLog,
     /// The offset after the last record that was acknowledged to its producer.
     pub(super) acknowledged: u64,
-    /// The first offset that is kept, and the end, as the leader last reported them.
-    pub(super) extent: (u64, u64),
+    /// The offsets that are kept, as the leader last reported them.
+    pub(super) extent: Extent,
     /// The offset of the reader on each node.
     pub(super) readers: BTreeMap<NodeId, u64>,
     /// How far each node that has a replica has read it.
@@ -54,9 +62,11 @@ pub(super) struct Records {
 impl fmt::Display for Records {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("topics:")?;
-        self.partitions.iter().try_for_each(|((topic, number), partition)| {
-            write!(f, " {}/{number} has offsets {:?}", topic.name, partition.extent.0..partition.extent.1)
-        })
+        for ((topic, number), partition) in &self.partitions {
+            let Extent { start, end } = partition.extent;
+            write!(f, " {}/{number} has offsets {:?}", topic.name, start..end)?;
+        }
+        Ok(())
     }
 }
 
@@ -78,10 +88,11 @@ impl Records {
 
 impl Partition {
     fn unfinished(&self, topic: Topic, state: &FinalState) -> Option<String> {
-        let (start, end) = self.extent;
+        let Extent { start, end } = self.extent;
         if end < self.log.end() {
             return Some(format!("the leader's end is {end}, before {}", self.log.end()));
         }
+
         for node in state.latest.keys() {
             let read = self.readers.get(node).copied().unwrap_or(0);
             let replica = self.replicas.get(node);
@@ -92,9 +103,11 @@ impl Partition {
                 return Some(format!("the replica on {node} has {read} of {end} records"));
             }
         }
+
         if topic == EVENTS {
             return (start < end).then(|| format!("records {start} to {end} aren't deleted"));
         }
+
         if self.consumed < end {
             return Some(format!("the consumer is at {} of {end}", self.consumed));
         }

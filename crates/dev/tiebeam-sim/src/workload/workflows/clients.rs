@@ -22,9 +22,13 @@ pub(super) async fn run(client: Client, workflows: Workflows) {
             sleep_ms_in(0..500).await;
         }
     }
+
     loop {
         let mut ids = adopt(&client);
-        ids.extend((!client.node_ctx.env.is_healed()).then(|| add_instance(&client)));
+        if !client.node_ctx.env.is_healed() {
+            ids.push(add_instance(&client));
+        }
+
         for id in ids {
             let client = client.clone();
             let workflows = workflows.clone();
@@ -34,6 +38,7 @@ pub(super) async fn run(client: Client, workflows: Workflows) {
                 }
             }));
         }
+
         sleep_ms_in(0..4_000).await;
     }
 }
@@ -72,6 +77,7 @@ fn adopt(client: &Client) -> Vec<String> {
 async fn accompany(client: &Client, workflows: &Workflows, id: &str) -> anyhow::Result<()> {
     let kind = client.instance(id, |instance| instance.kind);
     start(client, workflows, id, kind).await?;
+
     let signals = match kind {
         Kind::Order | Kind::DeclinedOrder => 2,
         Kind::CancelledOrder => 1,
@@ -86,11 +92,13 @@ async fn accompany(client: &Client, workflows: &Workflows, id: &str) -> anyhow::
             Err(error) => return Err(error.into()),
         }
     }
+
     if kind == Kind::CancelledOrder {
         while let Err(OperateError::Workflows(_)) = workflows.cancel(id, "intended").await {
             sleep_ms_in(0..500).await;
         }
     }
+
     wait_for_end(client, workflows, id).await
 }
 
@@ -111,12 +119,14 @@ async fn start(client: &Client, workflows: &Workflows, id: &str, kind: Kind) -> 
                 }
             }
         };
+
         match started {
             Some(Started::Now) if was_started => bail!("it was started a second time"),
             Some(_) => break,
             None => sleep_ms_in(0..500).await,
         }
     }
+
     client.instance(id, |instance| instance.is_started = true);
     Ok(())
 }
@@ -136,21 +146,25 @@ async fn wait_for_end(client: &Client, workflows: &Workflows, id: &str) -> anyho
             continue;
         };
         let details = details.context("it is unknown, although its start was acknowledged")?;
+
         let view = details.view;
         if !matches!(view.status, Status::Running | Status::Compensating) {
             let ended = client.instance(id, |instance| instance.end(view.status, &view.result));
             return ended.map_err(|broken| anyhow::anyhow!("{broken} {}", view.error));
         }
+
         let Ok(journal) = workflows.unfinished_journal(id, 0, 1_000).await else { continue };
         if let Some(token) =
             accepted.iter().find(|token| details.sleeps_until_ms.is_some() && is_awaited(&journal, token))
         {
             bail!("it sleeps without having handled the accepted report of task {token}");
         }
+
         let state = if details.sleeps_until_ms.is_some() { "asleep" } else { view.status.as_str() };
         let names: Vec<String> = journal.iter().map(event_name).collect();
         let last_seen = format!("{state} after {}", names[names.len().saturating_sub(8)..].join(", "));
         client.instance(id, |instance| instance.last_seen = last_seen);
+
         if let Some(token) = taken_pack_task(&journal) {
             // Its worker may have died, and the task has no timeout. If the worker has reported, this is refused.
             workers::finish(client, workflows, token).await;
@@ -160,13 +174,18 @@ async fn wait_for_end(client: &Client, workflows: &Workflows, id: &str) -> anyho
 
 /// Returns whether the instance still waits for the task with `token`, according to its journal.
 fn is_awaited(journal: &[Event], token: &str) -> bool {
-    let awaited = journal.iter().fold(None, |awaited, event| match event {
-        Event::TaskAwaited { task, token: other, .. } if other == token => Some(task),
-        Event::TaskSucceeded { task, .. } | Event::TaskFailed { task, .. } | Event::TaskDropped { task } => {
-            awaited.filter(|awaited| *awaited != task)
+    let mut awaited = None;
+    for event in journal {
+        match event {
+            Event::TaskAwaited { task, token: other, .. } if other == token => awaited = Some(task),
+            Event::TaskSucceeded { task, .. } | Event::TaskFailed { task, .. } | Event::TaskDropped { task }
+                if awaited == Some(task) =>
+            {
+                awaited = None;
+            }
+            _ => {}
         }
-        _ => awaited,
-    });
+    }
     awaited.is_some()
 }
 

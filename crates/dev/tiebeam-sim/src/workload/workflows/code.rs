@@ -22,7 +22,10 @@ pub(super) fn register(client: &Client, registry: &mut Registry) {
 }
 
 async fn order(client: Client, wf: Wf) -> Result<Bytes, WorkflowError> {
-    let (client, id, undoing) = (&client, wf.id(), client.clone());
+    let undoing = client.clone();
+    let client = &client;
+    let id = wf.id();
+
     let release = move |key: String| {
         undoing.instance(&key, |instance| instance.is_released = true);
         async {
@@ -32,16 +35,19 @@ async fn order(client: Client, wf: Wf) -> Result<Bytes, WorkflowError> {
     };
     let step = |name| wf.step(name).retry(Retry::attempts(100));
     let reserve = step("reserve").compensate(release).run(|call| attempt(client, "reserve", call)).await?;
+
     // A step begins only when those before it are recorded.
     let check = |call| {
         set_recorded(client, id, "reserve", reserve);
         attempt(client, "check", call)
     };
     let check = step("check").run(check).await?;
+
     wf.sleep(Duration::from_millis(200)).await;
     let first = wf.signal(APPROVE).await;
     let second = wf.signal(APPROVE).await;
     let quote = wf.child(QUOTE, ChildWorkflow::registered(QUOTE, "")).await?;
+
     let charge = |call| async move {
         set_recorded(client, id, "reserve", reserve);
         set_recorded(client, id, "check", check);
@@ -52,6 +58,7 @@ async fn order(client: Client, wf: Wf) -> Result<Bytes, WorkflowError> {
         }
     };
     let charge = step("charge").run(charge).await?;
+
     let [first, second, quote] = [&first, &second, &quote].map(|value| String::from_utf8_lossy(value));
     Ok(format!("[{reserve},{first},{second},{quote},{charge}]").into())
 }

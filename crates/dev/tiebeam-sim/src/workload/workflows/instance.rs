@@ -127,7 +127,9 @@ impl Instance {
         match (self.kind, values) {
             (Kind::Order | Kind::CancelledOrder, &[reserve, first, second, quote, charge]) => {
                 let steps = [("reserve", reserve), ("quote", quote), ("charge", charge)];
-                steps.into_iter().try_for_each(|(step, value)| self.check_value(step, value))?;
+                for (step, value) in steps {
+                    self.check_value(step, value)?;
+                }
                 self.check_signals(first, second)
             }
             (Kind::Batch(items), &[counted, packed]) if counted == items => {
