@@ -41,6 +41,7 @@ use self::driver::Driver;
 pub use self::link::LinkKind;
 pub use self::script::{Script, Step};
 use crate::log::Log;
+use crate::script_error::ScriptError;
 use crate::simulation::run_simulated;
 
 /// The result of a run.
@@ -48,7 +49,7 @@ use crate::simulation::run_simulated;
 #[non_exhaustive]
 pub struct Outcome {
     /// What became of the items. An error has the steps with their times, and the trails of missing items.
-    pub result: Result<String, String>,
+    pub result: Result<String, ScriptError>,
     /// The latest events of the run, and a hash by which two runs of a seed can be compared.
     pub log: Log,
 }
@@ -63,7 +64,7 @@ pub fn run(seed: u64, script: Script, level: Level) -> anyhow::Result<Outcome> {
         let mut driver = Driver::new(seed, &script, level)?;
         let result = match driver.run(&script.steps) {
             Ok(()) => Ok(format!("{} after {}", driver.ledger(), driver.now())),
-            Err(error) => Err(format!("{error:#}\n{}", driver.report())),
+            Err(cause) => Err(ScriptError::Run { cause, history: driver.report() }),
         };
         Ok(Outcome { result, log: driver.simulation.env().take_log() })
     })

@@ -36,6 +36,7 @@ pub mod network;
 mod node_context;
 pub mod reports;
 pub mod run;
+mod script_error;
 mod sim_node;
 mod simulation;
 mod socket;
@@ -43,4 +44,5 @@ pub mod workload;
 
 pub use environment::Environment;
 pub use node_context::{NodeContext, random_in};
+pub use script_error::ScriptError;
 pub use simulation::{SECOND, Simulation, Work, run_simulated};

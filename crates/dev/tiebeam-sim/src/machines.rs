@@ -17,6 +17,7 @@ pub use self::checker::{Cause, Expectation};
 use self::driver::Driver;
 pub use self::script::{Fault, Script, Step};
 use crate::log::Log;
+use crate::script_error::ScriptError;
 use crate::simulation::run_simulated;
 
 /// The result of a run.
@@ -24,7 +25,7 @@ use crate::simulation::run_simulated;
 #[non_exhaustive]
 pub struct Outcome {
     /// What the checks found, or the violation with the steps that led to it.
-    pub result: Result<String, String>,
+    pub result: Result<String, ScriptError>,
     /// The latest events of the run, and a hash by which two runs of a seed can be compared.
     pub log: Log,
 }
@@ -34,6 +35,6 @@ pub struct Outcome {
 pub fn run(seed: u64, script: Script, level: Level) -> Outcome {
     run_simulated(seed, move || match Driver::new(seed, script.fourth_node, level) {
         Ok(driver) => driver.run(&script.steps),
-        Err(error) => Outcome { result: Err(error.to_string()), log: Log::default() },
+        Err(cause) => Outcome { result: Err(ScriptError::Setup { cause }), log: Log::default() },
     })
 }

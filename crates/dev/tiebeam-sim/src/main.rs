@@ -167,7 +167,7 @@ fn main() -> anyhow::Result<ExitCode> {
 
 /// Measures membership in this process.
 fn members(plan: membership::Plan) -> anyhow::Result<ExitCode> {
-    let report = membership::measure(plan).map_err(anyhow::Error::msg)?;
+    let report = membership::measure(plan)?;
     let mut out = std::io::stdout().lock();
     writeln!(out, "{}\n{report}", membership::TABLE_HEAD)?;
     Ok(ExitCode::SUCCESS)
@@ -219,7 +219,7 @@ fn run_chain(cli: &Cli, seed: u64) -> anyhow::Result<ExitCode> {
     watch_panics();
     start_watchdog(command.clone());
     let chains::Outcome { result, log, .. } = chains::run(seed, script, cli.level)?;
-    print_result(cli, "chains", seed, &command, result, &log)
+    print_result(cli, "chains", seed, &command, result.map_err(|error| error.to_string()), &log)
 }
 
 /// Checks the reports of one seed in this process. After a success, the last line has the coverage as JSON.
@@ -248,7 +248,7 @@ fn run_machines(cli: &Cli, seed: u64) -> anyhow::Result<ExitCode> {
     start_watchdog(command.clone());
 
     let machines::Outcome { result, log, .. } = machines::run(seed, machines::Script::draw(seed, fault), cli.level);
-    let result = result.map(|summary| format!("{fault}, {summary}"));
+    let result = result.map(|summary| format!("{fault}, {summary}")).map_err(|error| error.to_string());
     print_result(cli, "machines", seed, &command, result, &log)
 }
 

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures::FutureExt;
 use tiebeam_cluster::MemberEvent;
+use tiebeam_net::ca::AuthorityError;
 use tiebeam_wire::{Incarnation, NodeId};
 use tiebeam_world::lock;
 use tracing::Level;
@@ -55,6 +56,34 @@ pub struct Report {
     pub edge_bytes_per_second: u64,
     /// How many times per hour a healthy node is considered lost while a fifth of all datagrams is lost.
     pub false_per_hour: u64,
+}
+
+/// Describes why a measurement has no result.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum MeasureError {
+    /// The certificates of the nodes could not be created.
+    #[error("{cause}")]
+    Certificates {
+        /// The error of the certificate authority.
+        cause: AuthorityError,
+    },
+    /// An invariant was violated, which ended the run early.
+    #[error("{failure}")]
+    Violation {
+        /// The first violation, as [`Environment::failure`](crate::Environment::failure) returns it.
+        failure: String,
+    },
+    /// Some node didn't observe a crash or a restart of another one.
+    #[error("{joins} joins and {deaths} deaths were seen, of {expected} each")]
+    Unobserved {
+        /// How often a node observed a restart.
+        joins: usize,
+        /// How often a node observed a crash.
+        deaths: usize,
+        /// The number of rounds times the number of the other nodes.
+        expected: usize,
+    },
 }
 
 /// A change of membership, as one node observed it.
@@ -121,16 +150,16 @@ impl Records {
 /// Measures a cluster on a thread of its own.
 ///
 /// # Errors
-/// A description of what went wrong.
-pub fn measure(plan: Plan) -> Result<Report, String> {
+/// If the cluster can't be created, violates an invariant, or misses a crash or a restart.
+pub fn measure(plan: Plan) -> Result<Report, MeasureError> {
     run_simulated(plan.seed, move || {
         let records = Records::default();
         let simulation = Simulation::with_roles(plan.seed, plan.nodes, plan.cores, Level::ERROR, records.work());
-        scenario(plan, simulation.map_err(|error| error.to_string())?, &records)
+        scenario(plan, simulation.map_err(|cause| MeasureError::Certificates { cause })?, &records)
     })
 }
 
-fn scenario(plan: Plan, mut simulation: Simulation, records: &Records) -> Result<Report, String> {
+fn scenario(plan: Plan, mut simulation: Simulation, records: &Records) -> Result<Report, MeasureError> {
     let nodes = simulation.nodes().to_vec();
     let count = nodes.len() as u64;
     simulation.env().stop_logging_datagrams();
@@ -172,10 +201,10 @@ fn scenario(plan: Plan, mut simulation: Simulation, records: &Records) -> Result
     deaths.sort_unstable();
     let expected = usize::try_from(plan.rounds * (count - 1)).unwrap_or(0);
     if let Some(failure) = simulation.env().failure() {
-        return Err(failure);
+        return Err(MeasureError::Violation { failure });
     }
     if (joins.len(), deaths.len()) != (expected, expected) {
-        return Err(format!("{} joins and {} deaths were seen, of {expected} each", joins.len(), deaths.len()));
+        return Err(MeasureError::Unobserved { joins: joins.len(), deaths: deaths.len(), expected });
     }
 
     Ok(Report {

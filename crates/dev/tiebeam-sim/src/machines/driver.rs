@@ -19,6 +19,7 @@ use super::process::Processes;
 use super::script::{COPY, FOUNDERS, FOURTH_NODE, Step};
 use crate::network::Network;
 use crate::node_context::random_in;
+use crate::script_error::ScriptError;
 use crate::simulation::{SECOND, Simulation};
 
 const MILLISECOND: u64 = SECOND / 1_000;
@@ -64,7 +65,7 @@ impl Driver {
                 let seconds = self.simulation.now() / SECOND;
                 Ok(format!("{writes} acknowledged writes in {seconds} s: {:?}", self.verdicts))
             }
-            Err(error) => Err(format!("{error:#}\n{}", self.history.join("\n"))),
+            Err(cause) => Err(ScriptError::Run { cause, history: self.history.join("\n") }),
         };
         Outcome { result, log: self.simulation.env().take_log() }
     }

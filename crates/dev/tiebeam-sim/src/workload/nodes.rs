@@ -138,7 +138,7 @@ impl Nodes {
                 lock(&self.versions).insert(node_ctx.node(), node_ctx.cluster.version());
                 let status = groups.status();
                 let checksums = groups.checksums().await;
-                lock(&self.replicas).record(node_ctx.node(), &status, &checksums).map_err(anyhow::Error::msg)?;
+                lock(&self.replicas).record(node_ctx.node(), &status, &checksums)?;
             }
         }
         env.log(node_ctx.node(), "is told to stop".to_owned());

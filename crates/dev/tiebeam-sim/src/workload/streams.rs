@@ -253,41 +253,60 @@ impl Handler<Note> for Sink {
     }
 }
 
+/// Why a sink should not have received a note.
+#[derive(Debug, thiserror::Error)]
+enum NoteViolation {
+    #[error("a note of the later incarnation {latest} was received before")]
+    OldIncarnation { latest: Incarnation },
+    #[error("it has the body of another note")]
+    WrongBody,
+    #[error("it was never cast")]
+    NeverCast,
+    #[error("it is not the first of its epoch")]
+    NotFirst,
+    #[error("epoch {latest} was received before")]
+    OldEpoch { latest: u64 },
+    #[error("the end of epoch {epoch} was not reported")]
+    MissingDown { epoch: u64 },
+    #[error("the end of its epoch was reported before")]
+    AfterDown,
+    #[error("the one before was {previous}")]
+    NotConsecutive { previous: u64 },
+}
+
 impl Sink {
     /// Checks the order and the contents of a note.
-    fn check_note(&mut self, note: &Note) -> Result<(), String> {
+    fn check_note(&mut self, note: &Note) -> Result<(), NoteViolation> {
         let latest = self.latest.entry(note.from.node).or_insert(note.from.incarnation);
         if note.from.incarnation < *latest {
-            return Err(format!("a note of the later incarnation {latest} was received before"));
+            return Err(NoteViolation::OldIncarnation { latest: *latest });
         }
         *latest = note.from.incarnation;
 
         if note.body.len() != body_bytes(note.number)
             || note.body.iter().any(|byte| *byte != note.number.to_be_bytes()[7])
         {
-            return Err("it has the body of another note".to_owned());
+            return Err(NoteViolation::WrongBody);
         }
         if lock(&self.records).cast.get(&note.from).is_none_or(|cast| *cast < note.number) {
-            return Err("it was never cast".to_owned());
+            return Err(NoteViolation::NeverCast);
         }
 
         let Some(state) = self.sources.get(&note.from).filter(|state| state.epoch == note.epoch) else {
             let former = self.sources.get(&note.from);
             return match former {
-                _ if note.number != note.first => Err("it is not the first of its epoch".to_owned()),
-                Some(state) if state.epoch > note.epoch => Err(format!("epoch {} was received before", state.epoch)),
-                Some(state) if state.monitor.is_some() => {
-                    Err(format!("the end of epoch {} was not reported", state.epoch))
-                }
+                _ if note.number != note.first => Err(NoteViolation::NotFirst),
+                Some(state) if state.epoch > note.epoch => Err(NoteViolation::OldEpoch { latest: state.epoch }),
+                Some(state) if state.monitor.is_some() => Err(NoteViolation::MissingDown { epoch: state.epoch }),
                 _ => Ok(()),
             };
         };
 
         if state.monitor.is_none() {
-            return Err("the end of its epoch was reported before".to_owned());
+            return Err(NoteViolation::AfterDown);
         }
         if note.number != state.number + 1 {
-            return Err(format!("the one before was {}", state.number));
+            return Err(NoteViolation::NotConsecutive { previous: state.number });
         }
         Ok(())
     }

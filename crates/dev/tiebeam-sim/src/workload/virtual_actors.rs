@@ -79,6 +79,16 @@ struct Step {
     serial: u64,
 }
 
+/// An action for a key that must not follow the last one.
+#[derive(Debug, thiserror::Error)]
+enum StepViolation {
+    /// An activation acts after a later one under the same lease has begun.
+    #[error("{step:?} follows {last:?}")]
+    Overlap { step: Step, last: Step },
+    #[error("{step:?} follows {last:?}, and its fence is no higher")]
+    StaleFence { step: Step, last: Step },
+}
+
 impl Workload for VirtualActors {
     fn begin(&self, node_ctx: NodeContext) -> BoxFuture<'static, ()> {
         let records = Arc::clone(&self.records);
@@ -134,7 +144,7 @@ fn name(key: u64) -> String {
 
 impl Records {
     /// Records an action for a key. Returns an error if it violates an invariant.
-    fn step(&mut self, key: &str, step: Step) -> Result<(), String> {
+    fn step(&mut self, key: &str, step: Step) -> Result<(), StepViolation> {
         let Some(last) = self.steps.insert(key.to_owned(), step) else {
             self.leases += 1;
             return Ok(());
@@ -147,7 +157,7 @@ impl Records {
         let is_same_holder = (node, incarnation) == (last.node, last.incarnation);
         let is_same_lease = is_same_holder && step.fence == last.fence;
         if is_same_lease && step.serial < last.serial {
-            return Err(format!("{step:?} follows {last:?}"));
+            return Err(StepViolation::Overlap { step, last });
         }
 
         // So many voters have restarted that the others are no majority. Fencing tokens may then start below the last
@@ -155,7 +165,7 @@ impl Records {
         let started = self.started_at.values().filter(|at| **at + VOTER_RECOVERY_MAX >= last.at).count();
         let can_forget = 2 * started >= self.started_at.len();
         if !is_same_lease && step.fence <= last.fence && !can_forget {
-            return Err(format!("{step:?} follows {last:?}, and its fence is no higher"));
+            return Err(StepViolation::StaleFence { step, last });
         }
         Ok(())
     }

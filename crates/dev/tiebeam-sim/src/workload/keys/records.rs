@@ -38,6 +38,19 @@ pub(super) enum Quiescing {
     Random,
 }
 
+/// What a watcher received contradicts what it or other watchers received before.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum WatchViolation {
+    #[error("watchers receive {revision:?} as {text}, and as {other}")]
+    DifferentChanges { revision: Revision, text: String, other: String },
+    #[error("a watcher received {from:?} and {to:?}, but not {revision:?}")]
+    MissedByAnother { revision: Revision, from: Revision, to: Revision },
+    #[error("{revision:?} is received after {last:?}")]
+    OutOfOrder { revision: Revision, last: Revision },
+    #[error("after {last:?} comes {revision:?}, and not {next:?}")]
+    Skipped { revision: Revision, last: Revision, next: Option<Revision> },
+}
+
 /// The changes that all watchers have received together.
 #[derive(Debug, Default)]
 pub(super) struct WatchedChanges {
@@ -56,25 +69,36 @@ impl fmt::Display for WatchedChanges {
 
 impl WatchedChanges {
     /// Records what a watcher received after `last`. Returns an error if it contradicts other watchers.
-    pub(super) fn record(&mut self, last: Option<Revision>, seen: &Changes) -> Result<(), String> {
-        let now = seen.revision;
+    pub(super) fn record(&mut self, last: Option<Revision>, seen: &Changes) -> Result<(), WatchViolation> {
+        let revision = seen.revision;
         self.reported += 1;
+
         let text = format!("{:?}", seen.changes);
-        if let Some(other) = self.changes.get(&now).filter(|other| **other != text) {
-            return Err(format!("watchers receive {now:?} as {text}, and as {other}"));
+        if let Some(other) = self.changes.get(&revision).filter(|other| **other != text) {
+            return Err(WatchViolation::DifferentChanges { revision, text, other: other.clone() });
         }
-        if let Some((from, to)) = self.gaps.range(..now).next_back().filter(|(_, to)| **to > now) {
-            return Err(format!("a watcher received {from:?} and {to:?}, but not {now:?}"));
+        if let Some((&from, &to)) = self.gaps.range(..revision).next_back().filter(|(_, to)| **to > revision) {
+            return Err(WatchViolation::MissedByAnother { revision, from, to });
         }
-        self.changes.insert(now, text);
+        self.changes.insert(revision, text);
+
         let Some(last) = last else { return Ok(()) };
-        if last >= now {
-            return Err(format!("{now:?} is received after {last:?}"));
+        if last >= revision {
+            return Err(WatchViolation::OutOfOrder { revision, last });
         }
-        let next = self.changes.range(last..).map(|(revision, _)| *revision).find(|revision| *revision > last);
-        self.gaps.insert(last, now);
-        if next == Some(now) { Ok(()) } else { Err(format!("after {last:?} comes {now:?}, and not {next:?}")) }
+
+        let next = self.changes.range(last..).map(|(known, _)| *known).find(|known| *known > last);
+        self.gaps.insert(last, revision);
+        if next == Some(revision) { Ok(()) } else { Err(WatchViolation::Skipped { revision, last, next }) }
     }
+}
+
+/// A caller got the lock with a fencing token that is no larger than an earlier one.
+#[derive(Debug, thiserror::Error)]
+#[error("with {fence:?}, after {before:?}")]
+pub(super) struct StaleFence {
+    fence: Revision,
+    before: Revision,
 }
 
 /// The history of the lock, recorded outside of the nodes.
@@ -94,9 +118,9 @@ impl fmt::Display for LockHistory {
 impl LockHistory {
     /// Records that a caller got the lock with `fence`. `before` was the largest fencing token when the caller began to
     /// wait.
-    pub(super) fn record(&mut self, before: Revision, fence: Revision) -> Result<(), String> {
+    pub(super) fn record(&mut self, before: Revision, fence: Revision) -> Result<(), StaleFence> {
         self.fence = self.fence.max(fence);
         self.acquisitions += 1;
-        if fence > before { Ok(()) } else { Err(format!("with {fence:?}, after {before:?}")) }
+        if fence > before { Ok(()) } else { Err(StaleFence { fence, before }) }
     }
 }

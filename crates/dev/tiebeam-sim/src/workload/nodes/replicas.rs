@@ -8,6 +8,15 @@ use tiebeam_wire::{GroupId, NodeId};
 
 use crate::workload::FinalState;
 
+/// A replica's state differs from that of a replica on `other` after the same entries.
+#[derive(Debug, thiserror::Error)]
+#[error("state of group {group} after {applied} entries differs from that on {other}")]
+pub(super) struct Divergence {
+    group: GroupId,
+    applied: u64,
+    other: NodeId,
+}
+
 /// What the replicas of all nodes have reported.
 #[derive(Debug, Default)]
 pub(super) struct Replicas {
@@ -35,15 +44,16 @@ impl Replicas {
         node: NodeId,
         status: &[GroupStatus],
         checksums: &[(GroupId, u64, u32)],
-    ) -> Result<(), String> {
+    ) -> Result<(), Divergence> {
         let led = status.iter().filter(|status| status.leader == Some(node));
         self.holders.extend(led.clone().map(|status| (status.group, status.holders.clone())));
         self.voters.extend(led.map(|status| (status.group, status.members.clone())));
+
         for &(group, applied, checksum) in checksums {
             self.applied.insert((group, node), applied);
             let (first, other) = *self.checksums.entry((group, applied)).or_insert((checksum, node));
             if first != checksum {
-                return Err(format!("state of group {group} after {applied} entries differs from that on {other}"));
+                return Err(Divergence { group, applied, other });
             }
             self.comparisons += u64::from(other != node);
         }
@@ -81,7 +91,7 @@ mod tests {
         replicas.record(NodeId(1), &[], &[(group, 5, 111)]).unwrap();
         replicas.record(NodeId(2), &[], &[(group, 6, 222)]).unwrap();
         replicas.record(NodeId(3), &[], &[(group, 5, 111)]).unwrap();
-        let error = replicas.record(NodeId(3), &[], &[(group, 6, 223)]).unwrap_err();
+        let error = replicas.record(NodeId(3), &[], &[(group, 6, 223)]).unwrap_err().to_string();
         assert!(error.contains("after 6 entries differs"), "{error}");
     }
 }

@@ -39,6 +39,17 @@ impl RecordId {
     }
 }
 
+/// An observation of a partition that contradicts an earlier one.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Contradiction {
+    #[error("offset {offset} has {id}, and had {other}")]
+    Replaced { offset: u64, id: RecordId, other: RecordId },
+    #[error("{id} is at offset {offset}, and at {other_offset}")]
+    Repeated { offset: u64, id: RecordId, other_offset: u64 },
+    #[error("{id} is at offset {offset}, but {other} at {other_offset}")]
+    Reordered { offset: u64, id: RecordId, other: RecordId, other_offset: u64 },
+}
+
 /// The records that anybody has seen in a partition.
 #[derive(Debug, Default)]
 pub(super) struct PartitionLog {
@@ -48,19 +59,21 @@ pub(super) struct PartitionLog {
 
 impl PartitionLog {
     /// Records that `id` is at `offset`. Returns an error if that contradicts earlier observations.
-    pub(super) fn observe(&mut self, offset: u64, id: RecordId) -> Result<(), String> {
+    pub(super) fn observe(&mut self, offset: u64, id: RecordId) -> Result<(), Contradiction> {
         let other = *self.by_offset.entry(offset).or_insert(id);
         if other != id {
-            return Err(format!("offset {offset} has {id}, and had {other}"));
+            return Err(Contradiction::Replaced { offset, id, other });
         }
-        let other = *self.offsets.entry(id).or_insert(offset);
-        if other != offset {
-            return Err(format!("{id} is at offset {offset}, and at {other}"));
+
+        let other_offset = *self.offsets.entry(id).or_insert(offset);
+        if other_offset != offset {
+            return Err(Contradiction::Repeated { offset, id, other_offset });
         }
+
         let before = self.offsets.range(..id).next_back().filter(|(_, at)| **at > offset);
         let after = self.offsets.range(id..).nth(1).filter(|(_, at)| **at < offset);
         match before.into_iter().chain(after).find(|(other, _)| other.producer == id.producer) {
-            Some((other, at)) => Err(format!("{id} is at offset {offset}, but {other} at {at}")),
+            Some((&other, &other_offset)) => Err(Contradiction::Reordered { offset, id, other, other_offset }),
             None => Ok(()),
         }
     }
@@ -91,7 +104,7 @@ impl PartitionLog {
 mod tests {
     use super::*;
 
-    fn observe(observations: &[(u64, u64, u64)]) -> Result<(), String> {
+    fn observe(observations: &[(u64, u64, u64)]) -> Result<(), Contradiction> {
         let mut log = PartitionLog::default();
         observations
             .iter()
@@ -100,8 +113,8 @@ mod tests {
 
     #[test]
     fn lost_repeated_and_reordered_records_are_found() {
-        assert_eq!(observe(&[(2, 1, 1), (0, 1, 0), (1, 2, 9), (0, 1, 0)]), Ok(()));
-        let error = |observations: &[_]| observe(observations).unwrap_err();
+        observe(&[(2, 1, 1), (0, 1, 0), (1, 2, 9), (0, 1, 0)]).unwrap();
+        let error = |observations: &[_]| observe(observations).unwrap_err().to_string();
         assert_eq!(
             error(&[(0, 1, 0), (0, 2, 0)]),
             "offset 0 has record 0 of producer 2, and had record 0 of producer 1"

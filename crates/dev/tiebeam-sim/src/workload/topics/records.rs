@@ -155,7 +155,7 @@ impl Client {
     /// Records that `id` is at `offset`.
     pub(super) fn observe(&self, partition: u32, offset: u64, id: RecordId) {
         if let Err(broken) = self.partition(partition, |partition| partition.log.observe(offset, id)) {
-            self.fail(partition, &broken);
+            self.fail(partition, &broken.to_string());
         }
     }
 

@@ -34,7 +34,7 @@ pub(super) async fn run(client: Client, workflows: Workflows) {
             let workflows = workflows.clone();
             drop(tiebeam_world::spawn("sim.instance", async move {
                 if let Err(error) = accompany(&client, &workflows, &id).await {
-                    client.check(&id, |_| Err(format!("{error:#}")));
+                    client.fail(&id, &format!("{error:#}"));
                 }
             }));
         }

@@ -27,6 +27,40 @@ pub(super) enum Kind {
 /// An incarnation of a node.
 pub(super) type Process = (NodeId, Incarnation);
 
+/// Something that an instance must not do.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Violation {
+    #[error("step {step} runs again after it was recorded")]
+    StepRepeated { step: String },
+    #[error("the result of step {step} changed from {first} to {value}")]
+    StepResultChanged { step: &'static str, first: u64, value: u64 },
+    #[error("the task accepts report {value} after report {first}")]
+    SecondReport { first: u64, value: u64 },
+    #[error("result {text} is no list of numbers")]
+    UnreadableResult { text: String },
+    #[error("result {text} is wrong: {reason}")]
+    WrongResult { text: String, reason: Mismatch },
+    #[error("{kind:?} is {status:?}; reserved: {is_reserved}, released: {is_released}")]
+    WrongStatus { kind: Kind, status: Status, is_reserved: bool, is_released: bool },
+}
+
+/// How the result of an instance contradicts what was observed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Mismatch {
+    #[error("it doesn't fit {kind:?}")]
+    WrongShape { kind: Kind },
+    #[error("report {accepted} was accepted")]
+    OtherReport { accepted: u64 },
+    #[error("{origin} never gave {value}")]
+    UnknownValue { origin: &'static str, value: u64 },
+    #[error("{recorded} was recorded for {origin}")]
+    OtherValueRecorded { origin: &'static str, recorded: u64 },
+    #[error("signal {signal} arrived twice")]
+    SignalRepeated { signal: u64 },
+    #[error("signal {signal} was lost or overtaken")]
+    SignalOvertaken { signal: u64 },
+}
+
 /// What happened to an instance, as seen from outside of the cluster.
 #[derive(Debug)]
 pub(super) struct Instance {
@@ -76,19 +110,19 @@ impl Instance {
     }
 
     /// Checks that `process` may run `step`. A deposed leader may run a step that it doesn't know to be recorded.
-    pub(super) fn check_unrecorded(&self, step: &str, process: Process) -> Result<(), String> {
+    pub(super) fn check_unrecorded(&self, step: &str, process: Process) -> Result<(), Violation> {
         if self.recorded.get(step).is_some_and(|(_, known_to)| known_to.contains(&process)) {
-            Err(format!("step {step} runs again after it was recorded"))
+            Err(Violation::StepRepeated { step: step.to_owned() })
         } else {
             Ok(())
         }
     }
 
     /// Records that `process` knows `value` as the recorded result of `step`.
-    pub(super) fn set_recorded(&mut self, step: &'static str, value: u64, process: Process) -> Result<(), String> {
+    pub(super) fn set_recorded(&mut self, step: &'static str, value: u64, process: Process) -> Result<(), Violation> {
         let (first, known_to) = self.recorded.entry(step).or_insert_with(|| (value, BTreeSet::new()));
         known_to.insert(process);
-        if *first == value { Ok(()) } else { Err(format!("the result of step {step} changed from {first} to {value}")) }
+        if *first == value { Ok(()) } else { Err(Violation::StepResultChanged { step, first: *first, value }) }
     }
 
     /// Records that a signal was acknowledged.
@@ -98,32 +132,30 @@ impl Instance {
     }
 
     /// Records that a report was accepted.
-    pub(super) fn accept(&mut self, token: &str, value: u64) -> Result<(), String> {
+    pub(super) fn accept(&mut self, token: &str, value: u64) -> Result<(), Violation> {
         match self.accepted.insert(token.to_owned(), value) {
-            Some(first) => Err(format!("the task accepts report {value} after report {first}")),
+            Some(first) => Err(Violation::SecondReport { first, value }),
             None => Ok(()),
         }
     }
 
     /// Records the end of the instance. Returns an error if that outcome isn't allowed.
-    pub(super) fn end(&mut self, status: Status, result: &[u8]) -> Result<(), String> {
+    pub(super) fn end(&mut self, status: Status, result: &[u8]) -> Result<(), Violation> {
         self.has_ended = true;
         let is_reserved = self.sources.values().any(|source| *source == "reserve");
         match (self.kind, status) {
             (Kind::DeclinedOrder | Kind::CancelledOrder, Status::Compensated) if self.is_released => Ok(()),
             (Kind::CancelledOrder, Status::Cancelled) if !is_reserved => Ok(()),
             (kind, Status::Completed) if kind != Kind::DeclinedOrder && !self.is_released => {
-                let text = String::from_utf8_lossy(result);
-                let values = parse_numbers(&text).ok_or_else(|| format!("result {text} is no list of numbers"))?;
-                self.check_result(&values).map_err(|reason| format!("result {text} is wrong: {reason}"))
+                let text = String::from_utf8_lossy(result).into_owned();
+                let Some(values) = parse_numbers(&text) else { return Err(Violation::UnreadableResult { text }) };
+                self.check_result(&values).map_err(|reason| Violation::WrongResult { text, reason })
             }
-            (kind, _) => {
-                Err(format!("{kind:?} is {status:?}; reserved: {is_reserved}, released: {}", self.is_released))
-            }
+            (kind, _) => Err(Violation::WrongStatus { kind, status, is_reserved, is_released: self.is_released }),
         }
     }
 
-    fn check_result(&self, values: &[u64]) -> Result<(), String> {
+    fn check_result(&self, values: &[u64]) -> Result<(), Mismatch> {
         match (self.kind, values) {
             (Kind::Order | Kind::CancelledOrder, &[reserve, first, second, quote, charge]) => {
                 let steps = [("reserve", reserve), ("quote", quote), ("charge", charge)];
@@ -134,7 +166,7 @@ impl Instance {
             }
             (Kind::Batch(items), &[counted, packed]) if counted == items => {
                 match self.accepted.values().find(|accepted| **accepted != packed) {
-                    Some(accepted) => Err(format!("report {accepted} was accepted")),
+                    Some(&accepted) => Err(Mismatch::OtherReport { accepted }),
                     None => self.check_value("pack", packed),
                 }
             }
@@ -142,32 +174,32 @@ impl Instance {
                 self.check_value("ship", shipped)?;
                 self.check_value("notify", notified)
             }
-            (kind, _) => Err(format!("it doesn't fit {kind:?}")),
+            (kind, _) => Err(Mismatch::WrongShape { kind }),
         }
     }
 
-    fn check_value(&self, source: &str, value: u64) -> Result<(), String> {
+    fn check_value(&self, source: &'static str, value: u64) -> Result<(), Mismatch> {
         if self.sources.get(&value) != Some(&source) {
-            return Err(format!("{source} never gave {value}"));
+            return Err(Mismatch::UnknownValue { origin: source, value });
         }
         match self.recorded.get(source).filter(|(recorded, _)| *recorded != value) {
-            Some((recorded, _)) => Err(format!("{recorded} was recorded for {source}")),
+            Some(&(recorded, _)) => Err(Mismatch::OtherValueRecorded { origin: source, recorded }),
             None => Ok(()),
         }
     }
 
     /// Checks that the two signals are the first ones. A signal without an acknowledgement may arrive at any time.
-    fn check_signals(&self, first: u64, second: u64) -> Result<(), String> {
+    fn check_signals(&self, first: u64, second: u64) -> Result<(), Mismatch> {
         self.check_value(SIGNAL, first)?;
         self.check_value(SIGNAL, second)?;
         if first == second {
-            return Err(format!("signal {first} arrived twice"));
+            return Err(Mismatch::SignalRepeated { signal: first });
         }
         let is_overtaken = |(signal, latest): &(&u64, &u64)| {
             **signal != first && (**latest < first || **signal != second && **latest < second)
         };
         match self.signals.iter().find(is_overtaken) {
-            Some((signal, _)) => Err(format!("signal {signal} was lost or overtaken")),
+            Some((&signal, _)) => Err(Mismatch::SignalOvertaken { signal }),
             None => Ok(()),
         }
     }
@@ -194,7 +226,7 @@ mod tests {
 
     #[test]
     fn only_results_that_explain_the_observations_are_allowed() {
-        let end = |result: &str| order().end(Status::Completed, result.as_bytes());
+        let end = |result: &str| order().end(Status::Completed, result.as_bytes()).map_err(|error| error.to_string());
         for allowed in ["[2,4,5,6,7]", "[2,3,4,6,7]", "[2,4,3,6,7]"] {
             assert_eq!(end(allowed), Ok(()));
         }
@@ -214,6 +246,6 @@ mod tests {
     fn recorded_step_keeps_its_result_and_does_not_run_again() {
         assert!(order().set_recorded("reserve", 1, PROCESS).is_err());
         assert!(order().check_unrecorded("reserve", PROCESS).is_err());
-        assert_eq!(order().check_unrecorded("reserve", (NodeId(2), Incarnation(1))), Ok(()));
+        order().check_unrecorded("reserve", (NodeId(2), Incarnation(1))).unwrap();
     }
 }

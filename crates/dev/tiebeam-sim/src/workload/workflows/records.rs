@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use tiebeam_world::lock;
 
-use super::instance::Instance;
+use super::instance::{Instance, Violation};
 use crate::node_context::NodeContext;
 
 #[derive(Debug, Default)]
@@ -40,10 +40,15 @@ impl Client {
     }
 
     /// As [`Client::instance`], and reports an error as a violated invariant.
-    pub(super) fn check(&self, path: &str, check: impl FnOnce(&mut Instance) -> Result<(), String>) {
-        if let Err(broken) = self.instance(path, check) {
-            self.node_ctx.env.fail(format!("workflow {path} on {}: {broken}", self.node_ctx.node()));
+    pub(super) fn check(&self, path: &str, check: impl FnOnce(&mut Instance) -> Result<(), Violation>) {
+        if let Err(violation) = self.instance(path, check) {
+            self.fail(path, &violation.to_string());
         }
+    }
+
+    /// Reports a violated invariant of an instance.
+    pub(super) fn fail(&self, path: &str, text: &str) {
+        self.node_ctx.env.fail(format!("workflow {path} on {}: {text}", self.node_ctx.node()));
     }
 
     /// Returns a new number, and records it as a value that `source` gave to an instance.

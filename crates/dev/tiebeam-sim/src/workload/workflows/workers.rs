@@ -66,7 +66,7 @@ async fn send_list(client: &Client, workflows: &Workflows, token: &str, items: u
             Err(OperateError::Workflows(_)) => sleep_ms_in(0..500).await,
             // A signal without an acknowledgement has arrived after all.
             Err(OperateError::Status { .. }) => return,
-            Err(error) => return client.check(id, |_| Err(error.to_string())),
+            Err(error) => return client.fail(id, &error.to_string()),
         }
     }
 }
@@ -79,7 +79,7 @@ async fn report(client: &Client, workflows: &Workflows, activity: &'static str, 
             Ok(()) => return client.check(token, |instance| instance.accept(token, value)),
             Err(OperateError::Workflows(_)) => sleep_ms_in(0..500).await,
             Err(OperateError::NoTask(_)) => return,
-            Err(error) => return client.check(token, |_| Err(error.to_string())),
+            Err(error) => return client.fail(token, &error.to_string()),
         }
     }
 }
