@@ -20,7 +20,7 @@ use tiebeam_resources::ResourceMonitor;
 use tiebeam_world::{blocking_io, error_chain, lock, timeout};
 
 use crate::hub::{Hub, SILENCE_MAX, is_hash};
-use crate::hub_retry::{HubError, Retries};
+use crate::hub_retry::{HubError, RequestFailed, Retries};
 
 /// How long a download is repeated without progress. The hub's rate limits last up to five minutes.
 const RETRY_TIME: Duration = Duration::from_secs(330);
@@ -39,6 +39,15 @@ pub(crate) struct FileCache {
     verified: Mutex<BTreeMap<PathBuf, Arc<tokio::sync::Mutex<Option<SystemTime>>>>>,
     /// Keeps deletions away from fetches.
     deleting: tokio::sync::RwLock<()>,
+}
+
+/// Why a node doesn't have the files of a model.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FetchError {
+    #[error("its files lie outside its folder")]
+    OutsideFolder,
+    #[error("{path} of {repository} can't be downloaded: {}", error_chain(.error))]
+    Download { path: String, repository: String, error: io::Error },
 }
 
 /// A file that is being downloaded.
@@ -69,9 +78,9 @@ impl FileCache {
         repository: &str,
         snapshot: &Snapshot,
         downloaded: &AtomicU64,
-    ) -> Result<(), String> {
+    ) -> Result<(), FetchError> {
         if !is_hash(&snapshot.commit, 40) || !snapshot.files.iter().all(|file| is_relative_path(&file.path)) {
-            return Err("its files lie outside its folder".to_owned());
+            return Err(FetchError::OutsideFolder);
         }
 
         let _fetching = self.deleting.read().await;
@@ -93,7 +102,7 @@ impl FileCache {
             if verified.is_none() {
                 let done = self.download(repository, &snapshot.commit, file, path, downloaded).await;
                 let failed =
-                    |error| format!("{} of {repository} can't be downloaded: {}", file.path, error_chain(&error));
+                    |error| FetchError::Download { path: file.path.clone(), repository: repository.to_owned(), error };
                 *verified = Some(done.map_err(failed)?);
             }
         }
@@ -169,7 +178,7 @@ impl FileCache {
 }
 
 impl Download<'_> {
-    async fn complete(&mut self, hub: &Hub) -> Result<(), String> {
+    async fn complete(&mut self, hub: &Hub) -> Result<(), RequestFailed> {
         let mut retries = Retries::within(RETRY_TIME);
         let mut furthest = self.bytes;
         while self.bytes < self.file.bytes {

@@ -17,7 +17,7 @@ use tiebeam_kv::settings::{Settings, SettingsError};
 use tiebeam_models::declaration::{Snapshot, SnapshotFile};
 use tiebeam_world::{error_chain, timeout};
 
-use crate::hub_retry::{HubError, Retries};
+use crate::hub_retry::{HubError, RequestFailed, Retries};
 
 /// The setting with the token for private and gated repositories.
 const TOKEN_SETTING: &str = "tiebeam/secrets/huggingface";
@@ -43,6 +43,21 @@ pub(crate) struct Hub {
     settings: Settings,
     /// Making it reads the machine's certificate authorities.
     client: OnceLock<HttpClient>,
+}
+
+/// Why the files of a model can't be listed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ResolveError {
+    #[error(transparent)]
+    Request(#[from] RequestFailed),
+    #[error("{url} can't be read: {error}")]
+    Malformed { url: String, error: serde_json::Error },
+    #[error("the hub names no commit for {revision}")]
+    NoCommit { revision: String },
+    #[error("the hub has no checksum of {path}; hint: a gated repository needs {}", TOKEN_SETTING)]
+    NoChecksum { path: String },
+    #[error("{repository} has no file {path}; of its kind it has {similar:?}")]
+    NoFile { repository: String, path: String, similar: Vec<String> },
 }
 
 #[derive(Deserialize)]
@@ -72,7 +87,7 @@ impl Hub {
     }
 
     /// Returns the files that a model needs, at the commit that its revision names now.
-    pub(crate) async fn resolve(&self, spec: &ModelSpec) -> Result<Option<Snapshot>, String> {
+    pub(crate) async fn resolve(&self, spec: &ModelSpec) -> Result<Option<Snapshot>, ResolveError> {
         let Some((files, repository)) = spec.files.as_ref().and_then(|of| Some((of, of.repository.as_ref()?))) else {
             return Ok(None);
         };
@@ -83,7 +98,7 @@ impl Hub {
         let (Revision { sha: commit }, _) =
             self.json(&format!("{api}/revision/{}", utf8_percent_encode(revision, SEGMENT)), &mut retries).await?;
         if !is_hash(&commit, 40) {
-            return Err(format!("the hub names no commit for {revision}"));
+            return Err(ResolveError::NoCommit { revision: revision.to_owned() });
         }
 
         let mut all = BTreeMap::new();
@@ -103,13 +118,11 @@ impl Hub {
         let needed = needed_files(spec, files.include.clone(), &all);
         let find = |path: &String| match all.get(path) {
             Some(file) if is_hash(&file.checksum, 40) || is_hash(&file.checksum, 64) => Ok(file.clone()),
-            Some(_) => {
-                Err(format!("the hub has no checksum of {path}; hint: a gated repository needs {TOKEN_SETTING}"))
-            }
+            Some(_) => Err(ResolveError::NoChecksum { path: path.clone() }),
             None => {
                 let extension = path.rfind('.').map_or("", |dot| &path[dot..]);
-                let similar: Vec<_> = all.keys().filter(|other| other.ends_with(extension)).take(10).collect();
-                Err(format!("{repository} has no file {path}; of its kind it has {similar:?}"))
+                let similar = all.keys().filter(|other| other.ends_with(extension)).take(10).cloned().collect();
+                Err(ResolveError::NoFile { repository: repository.clone(), path: path.clone(), similar })
             }
         };
         Ok(Some(Snapshot { commit, files: needed.iter().map(find).collect::<Result<_, _>>()? }))
@@ -128,14 +141,19 @@ impl Hub {
     }
 
     /// Returns a page, and the address of the next one.
-    async fn json<T: DeserializeOwned>(&self, url: &str, retries: &mut Retries) -> Result<(T, Option<String>), String> {
+    async fn json<T: DeserializeOwned>(
+        &self,
+        url: &str,
+        retries: &mut Retries,
+    ) -> Result<(T, Option<String>), ResolveError> {
         let (body, next) = loop {
             match self.page(url).await {
                 Ok(page) => break page,
                 Err(error) => retries.back_off(error).await?,
             }
         };
-        Ok((serde_json::from_slice(&body).map_err(|error| format!("{url} can't be read: {error}"))?, next))
+        let page = serde_json::from_slice(&body);
+        Ok((page.map_err(|error| ResolveError::Malformed { url: url.to_owned(), error })?, next))
     }
 
     async fn page(&self, url: &str) -> Result<(Bytes, Option<String>), HubError> {

@@ -22,6 +22,17 @@ pub(crate) enum HubError {
     },
 }
 
+/// Why a request to the hub isn't repeated any more.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum RequestFailed {
+    #[error("{reason}")]
+    Permanent { reason: String },
+    #[error("{reason}; hint: try again in {} s", .retry_after.as_secs())]
+    Busy { reason: String, retry_after: Duration },
+    #[error("{reason} (attempt {attempts})")]
+    Exhausted { reason: String, attempts: u32 },
+}
+
 /// Counts failures in a row.
 pub(crate) struct Retries {
     count: u32,
@@ -47,14 +58,14 @@ impl Retries {
     }
 
     /// Waits until the request may be repeated, or returns the reason to give up.
-    pub(crate) async fn back_off(&mut self, error: HubError) -> Result<(), String> {
+    pub(crate) async fn back_off(&mut self, error: HubError) -> Result<(), RequestFailed> {
         sleep(self.pause(error, now())?).await;
         Ok(())
     }
 
-    fn pause(&mut self, error: HubError, now: Instant) -> Result<Duration, String> {
+    fn pause(&mut self, error: HubError, now: Instant) -> Result<Duration, RequestFailed> {
         let (reason, retry_after) = match error {
-            HubError::Permanent(reason) => return Err(reason),
+            HubError::Permanent(reason) => return Err(RequestFailed::Permanent { reason }),
             HubError::Transient { reason, retry_after } => (reason, retry_after),
         };
 
@@ -62,8 +73,8 @@ impl Retries {
         self.count += 1;
         if self.count > RETRIES_MAX || pause > self.deadline.since(now) {
             return Err(match retry_after {
-                Some(time) => format!("{reason}; hint: try again in {} s", time.as_secs()),
-                None => format!("{reason} (attempt {})", self.count),
+                Some(retry_after) => RequestFailed::Busy { reason, retry_after },
+                None => RequestFailed::Exhausted { reason, attempts: self.count },
             });
         }
         tracing::warn!(reason, ?pause, "a request to the hub of models has failed, and will be repeated");
@@ -79,7 +90,7 @@ mod tests {
     fn repeats_are_bounded_and_wait_as_long_as_the_hub_asks() {
         let start = Instant::default();
         let mut retries = Retries { count: 0, deadline: start + Duration::from_secs(60) };
-        let mut pause = |error| retries.pause(error, start);
+        let mut pause = |error| retries.pause(error, start).map_err(|error| error.to_string());
         let busy =
             |seconds| HubError::Transient { reason: "busy".into(), retry_after: Some(Duration::from_secs(seconds)) };
         assert_eq!(pause(HubError::Permanent("gone".into())).unwrap_err(), "gone");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tiebeam_api::model::ModelReplicaState::{Draining, Waiting};
 use tiebeam_api::model::OnnxSpec;
-use tiebeam_deployments::Allowed;
+use tiebeam_deployments::{Allowed, NotAllowed};
 use tiebeam_models::ModelErrorKind;
 use tiebeam_subsystem::Context;
 use tiebeam_wire::Instant;
@@ -16,7 +16,7 @@ use crate::budget::{Decision, Usage};
 use crate::control::NodeAttributes;
 use crate::engine::Engine;
 use crate::engine::server::{self, Server};
-use crate::file_cache::FileCache;
+use crate::file_cache::{FetchError, FileCache};
 use crate::replicas::Owner;
 use crate::scheduler::Scheduler;
 use crate::section::ModelsSection;
@@ -36,6 +36,30 @@ pub(crate) struct LifeCycle {
     pub(crate) files: FileCache,
 }
 
+/// Why a replica hasn't become ready.
+#[derive(Debug, thiserror::Error)]
+enum ReplicaError {
+    #[error("this node doesn't know its engine")]
+    UnknownEngine,
+    #[error("its program was built without the feature onnx")]
+    WithoutOnnx,
+    #[error("its [env] has ${{FILES}}, but it has no [files]")]
+    NoFiles,
+    #[error(transparent)]
+    NotAllowed(#[from] NotAllowed),
+    #[error("it has no folder {}", .folder.display())]
+    NoFolder { folder: PathBuf },
+    #[error(transparent)]
+    Fetch(#[from] FetchError),
+    #[error("pinned models or its former version leave no room for it")]
+    NoRoom,
+    #[error(transparent)]
+    Server(#[from] server::StartError),
+    #[cfg(feature = "onnx")]
+    #[error(transparent)]
+    Onnx(#[from] crate::engine::onnx::LoadError),
+}
+
 impl LifeCycle {
     pub(crate) fn budget_bytes(&self) -> u64 {
         match self.section.memory_bytes {
@@ -46,11 +70,11 @@ impl LifeCycle {
 
     pub(crate) async fn run(self: Arc<Self>, owner: Owner) {
         if let Err(error) = self.load_and_serve(&owner).await {
-            fail(&owner, error);
+            fail(&owner, error.to_string());
         }
     }
 
-    async fn load_and_serve(&self, owner: &Owner) -> Result<(), String> {
+    async fn load_and_serve(&self, owner: &Owner) -> Result<(), ReplicaError> {
         let spec = &owner.declaration.spec;
         let is_draining = |usage: &Usage| usage.state == Draining;
         let folder = tokio::select! {
@@ -71,13 +95,13 @@ impl LifeCycle {
                 };
                 serve(owner, server, began).await;
             }
-            (None, None) => return Err("this node doesn't know its engine".to_owned()),
+            (None, None) => return Err(ReplicaError::UnknownEngine),
         }
         Ok(())
     }
 
     /// Checks what can be checked before other models make room, and returns the model's folder.
-    async fn fetch(&self, owner: &Owner) -> Result<PathBuf, String> {
+    async fn fetch(&self, owner: &Owner) -> Result<PathBuf, ReplicaError> {
         let spec = &owner.declaration.spec;
         let snapshot = owner.declaration.snapshot.as_ref();
         let own = spec.files.as_ref().and_then(|files| files.folder.as_ref()).map(PathBuf::from);
@@ -85,17 +109,16 @@ impl LifeCycle {
 
         if let Some(server) = &spec.server {
             if spec.files.is_none() && spec.env.values().any(|value| value.contains("${FILES}")) {
-                return Err("its [env] has ${FILES}, but it has no [files]".to_owned());
+                return Err(ReplicaError::NoFiles);
             }
             let command = server::command(&spec.name, server, &folder);
-            let permitted = self.allowed.permit_command(&command, &server::variables(spec, &folder));
-            permitted.map_err(|error| error.to_string())?;
+            self.allowed.permit_command(&command, &server::variables(spec, &folder))?;
         } else if cfg!(not(feature = "onnx")) {
-            return Err("its program was built without the feature onnx".to_owned());
+            return Err(ReplicaError::WithoutOnnx);
         }
 
         if own.as_deref().is_some_and(|folder| !Path::is_dir(folder)) {
-            return Err(format!("it has no folder {}", folder.display()));
+            return Err(ReplicaError::NoFolder { folder });
         }
         if let Some((repository, snapshot)) = spec.files.as_ref().and_then(|of| of.repository.as_ref()).zip(snapshot) {
             self.files.fetch(repository, snapshot, &owner.downloaded).await?;
@@ -104,7 +127,7 @@ impl LifeCycle {
     }
 
     /// Waits for room in the budget. Returns whether the replica has got it.
-    async fn reserve(&self, owner: &Owner) -> Result<bool, String> {
+    async fn reserve(&self, owner: &Owner) -> Result<bool, ReplicaError> {
         owner.enter(Waiting);
         loop {
             let changed = owner.replicas.changed.notified();
@@ -119,7 +142,7 @@ impl LifeCycle {
 
             match owner.reserve(self.budget_bytes()) {
                 Decision::Load => return Ok(true),
-                Decision::NoRoom => return Err("pinned models or its former version leave no room for it".to_owned()),
+                Decision::NoRoom => return Err(ReplicaError::NoRoom),
                 Decision::Wait(_) => drop(timeout(ROOM_POLL_INTERVAL, changed).await),
             }
         }
@@ -127,7 +150,7 @@ impl LifeCycle {
 
     /// The load isn't interrupted: the replica must keep its reservation until the memory is free.
     #[cfg(feature = "onnx")]
-    async fn serve_onnx(&self, owner: &Owner, onnx: &OnnxSpec, folder: PathBuf) -> Result<(), String> {
+    async fn serve_onnx(&self, owner: &Owner, onnx: &OnnxSpec, folder: PathBuf) -> Result<(), ReplicaError> {
         use crate::engine::onnx::{Onnx, Setup};
 
         let cores = (self.context.resources.capacity().cpu_millis as usize / 1_000).max(1);
@@ -148,8 +171,8 @@ impl LifeCycle {
     }
 
     #[cfg(not(feature = "onnx"))]
-    async fn serve_onnx(&self, _: &Owner, _: &OnnxSpec, _: PathBuf) -> Result<(), String> {
-        Err("its program was built without the feature onnx".to_owned())
+    async fn serve_onnx(&self, _: &Owner, _: &OnnxSpec, _: PathBuf) -> Result<(), ReplicaError> {
+        Err(ReplicaError::WithoutOnnx)
     }
 }
 

@@ -178,22 +178,41 @@ struct Room {
     free_bytes: i128,
 }
 
-fn room(declaration: &Declaration, purpose: Purpose, report: &Report) -> Result<Room, String> {
+/// Why a node can't load a model.
+#[derive(Debug, thiserror::Error)]
+enum Obstacle {
+    #[error("it is drained")]
+    Drained,
+    #[error("{reason}")]
+    NotSelected { reason: String },
+    #[error("its release ignores a model's pooling and last layers")]
+    OutdatedRelease,
+    #[error("{last_error}")]
+    HasFailed { last_error: String },
+    #[error("it has no room beside the former version, which is in use; hint: add room, or remove the model first")]
+    FormerVersion,
+    #[error("it needs {needed}, and models.memory_bytes is {budget}")]
+    SmallBudget { needed: Memory, budget: Memory },
+    #[error("it needs {needed}, and models.memory_bytes is {budget}, of which pinned models leave {left}")]
+    PinnedModels { needed: Memory, budget: Memory, left: Memory },
+}
+
+fn room(declaration: &Declaration, purpose: Purpose, report: &Report) -> Result<Room, Obstacle> {
     let Declaration { spec, build, .. } = declaration;
     if report.is_drained {
-        return Err("it is drained".to_owned());
+        return Err(Obstacle::Drained);
     }
     if let Some(reason) = mismatch(spec, report) {
-        return Err(reason);
+        return Err(Obstacle::NotSelected { reason });
     }
     if declaration.uses_own_layers && report.attributes.is_none() {
-        return Err("its release ignores a model's pooling and last layers".to_owned());
+        return Err(Obstacle::OutdatedRelease);
     }
 
     // A trial gives each node one attempt, so that it ends.
     let excludes = |of: &&FailureReport| of.build == *build && (of.is_paused || purpose == Purpose::Try);
     if let Some(failure) = report.failures.iter().find(excludes) {
-        return Err(failure.error.clone());
+        return Err(Obstacle::HasFailed { last_error: failure.error.clone() });
     }
 
     let is_replaced = |of: &ReplicaReport| purpose == Purpose::Serve && of.model == spec.name && !of.is_trial;
@@ -213,17 +232,15 @@ fn room(declaration: &Declaration, purpose: Purpose, report: &Report) -> Result<
     while bytes < i128::from(spec.memory.bytes) {
         let Some(evicted) = staying.pop() else {
             if has_former && spec.memory.bytes <= report.budget_bytes {
-                let hint = "add room, or remove the model first";
-                return Err(format!("it has no room beside the former version, which is in use; hint: {hint}"));
+                return Err(Obstacle::FormerVersion);
             }
             let budget = Memory { bytes: report.budget_bytes };
-            let left = u64::try_from(bytes).unwrap_or(0);
-            let pinned = if left < budget.bytes {
-                format!(", of which pinned models leave {}", Memory { bytes: left })
+            let left = Memory { bytes: u64::try_from(bytes).unwrap_or(0) };
+            return Err(if left < budget {
+                Obstacle::PinnedModels { needed: spec.memory, budget, left }
             } else {
-                String::new()
-            };
-            return Err(format!("it needs {}, and models.memory_bytes is {budget}{pinned}", spec.memory));
+                Obstacle::SmallBudget { needed: spec.memory, budget }
+            });
         };
 
         room.idle_ms = evicted.idle_ms;

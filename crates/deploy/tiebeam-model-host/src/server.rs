@@ -26,6 +26,11 @@ pub(crate) struct Server {
     pub(crate) local: Option<Local>,
 }
 
+/// A node without replicas was asked to do something with one.
+#[derive(Debug, thiserror::Error)]
+#[error("this node loads no models")]
+struct LoadsNoModels;
+
 impl Server {
     pub(crate) fn serve_on(self, cluster: &Cluster) {
         let server = Arc::new(self);
@@ -37,7 +42,7 @@ impl Server {
             return Ok(self.call(message, body).await);
         }
         let (control, _) = protocol::decode(&request).map_err(|error| format!("request can't be read: {error}"))?;
-        Box::pin(self.control(control)).await
+        Box::pin(self.control(control)).await.map_err(|error| error.to_string())
     }
 
     async fn call(&self, message: Message, body: Bytes) -> Bytes {
@@ -65,8 +70,8 @@ impl Server {
         }
     }
 
-    async fn control(&self, control: Control) -> Result<Bytes, String> {
-        let local = || self.local.as_ref().filter(|local| local.is_running()).ok_or("this node loads no models");
+    async fn control(&self, control: Control) -> Result<Bytes, LoadsNoModels> {
+        let local = || self.local.as_ref().filter(|local| local.is_running()).ok_or(LoadsNoModels);
         match control {
             Control::Try { declaration, is_first } => {
                 if is_first {

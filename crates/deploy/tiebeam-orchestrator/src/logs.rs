@@ -7,7 +7,7 @@ use futures::{StreamExt as _, stream};
 use tiebeam_admin::{Call, Problem};
 use tiebeam_api::deployment::{HostView, LogLineView, LogPage};
 use tiebeam_api::operations::GetDeploymentLogs;
-use tiebeam_cluster::{Cluster, Service};
+use tiebeam_cluster::{Cluster, RequestError, Service};
 use tiebeam_deployments::{LOG_LINES_MAX, LogLine, LogRequest};
 use tiebeam_kv::Revision;
 use tiebeam_wire::NodeId;
@@ -56,14 +56,25 @@ pub(crate) async fn logs(client: Client, _: Call, request: GetDeploymentLogs) ->
     Ok(page)
 }
 
-async fn ask(cluster: &Cluster, host: HostView, request: LogRequest) -> (HostView, Result<Vec<LogLine>, String>) {
+/// Why the output on a node can't be read.
+#[derive(Debug, thiserror::Error)]
+enum AskError {
+    #[error("the node doesn't report")]
+    Silent,
+    #[error("{}", error_chain(.error))]
+    Request { error: RequestError },
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+}
+
+async fn ask(cluster: &Cluster, host: HostView, request: LogRequest) -> (HostView, Result<Vec<LogLine>, AskError>) {
     let lines = async {
         if !host.up {
-            return Err("the node doesn't report".to_owned());
+            return Err(AskError::Silent);
         }
-        let body = serde_json::to_vec(&request).map_err(|error| error.to_string())?;
+        let body = serde_json::to_vec(&request)?;
         let answer = cluster.request(NodeId(host.node), Service::AGENT, body.into(), ANSWER_TIMEOUT).await;
-        serde_json::from_slice(&answer.map_err(|error| error_chain(&error))?).map_err(|error| error.to_string())
+        Ok(serde_json::from_slice(&answer.map_err(|error| AskError::Request { error })?)?)
     };
     let lines = lines.await;
     (host, lines)

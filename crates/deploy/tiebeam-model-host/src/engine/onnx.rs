@@ -1,5 +1,6 @@
 //! The engine that runs ONNX models. The node turns texts into tokens, and a child process computes their vectors.
 
+use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -8,16 +9,17 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, stream};
 use tiebeam_actor::System;
+use tiebeam_api::deployment::Memory;
 use tiebeam_api::model::{ModelSpec, ModelTask, OnnxSpec};
 use tiebeam_models::request::Request;
 use tiebeam_models::{ModelError, ModelErrorKind};
 use tiebeam_onnx::{Head, LongText, OnnxError, Tokenizer};
-use tiebeam_world::{blocking, now};
+use tiebeam_world::{TaskError, blocking, now};
 use tokio::sync::mpsc;
 
 use super::onnx_format::{self, Format};
-use super::onnx_head::TextRules;
-use super::onnx_runtime::Runtime;
+use super::onnx_head::{HeadError, TextRules};
+use super::onnx_runtime::{Runtime, RuntimeError};
 use super::{Engine, Part, Prepared, onnx_head};
 use crate::queue::Limits;
 
@@ -52,6 +54,30 @@ pub(crate) struct Work {
     vectors: mpsc::UnboundedSender<Vec<Vec<f32>>>,
 }
 
+/// Why an ONNX model isn't loaded.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LoadError {
+    #[error("{} can't be read: {error}", .file.display())]
+    Unreadable { file: PathBuf, error: io::Error },
+    #[error("{file} alone has {bytes} bytes, more than its memory of {memory}")]
+    TooLarge { file: String, bytes: u64, memory: Memory },
+    #[error(transparent)]
+    Tokenizer(#[from] OnnxError),
+    #[error(transparent)]
+    Head(#[from] HeadError),
+    #[error(transparent)]
+    Runtime(#[from] RuntimeError),
+    #[error(transparent)]
+    Thread(#[from] TaskError),
+    #[error("it fails with {tokens} tokens: {error}")]
+    Probe { tokens: usize, error: RuntimeError },
+    /// The probe with the longest text has failed, unlike the shorter ones.
+    #[error("{0}; hint: lower onnx.tokens_max")]
+    LongestText(Box<Self>),
+    #[error("config.json has {labels} labels, and the model {classes} classes")]
+    Labels { labels: usize, classes: usize },
+}
+
 /// A model's file, and what a node adds to it.
 pub(crate) struct Setup {
     pub(crate) spec: ModelSpec,
@@ -65,34 +91,30 @@ pub(crate) struct Setup {
 }
 
 impl Setup {
-    fn check_size(&self) -> Result<(), String> {
+    fn check_size(&self) -> Result<(), LoadError> {
         let file = self.folder.join(&self.onnx.file);
-        let bytes =
-            std::fs::metadata(&file).map_err(|error| format!("{} can't be read: {error}", file.display()))?.len();
+        let bytes = std::fs::metadata(&file).map_err(|error| LoadError::Unreadable { file, error })?.len();
         if bytes > self.spec.memory.bytes {
-            return Err(format!(
-                "{} alone has {bytes} bytes, more than its memory of {}",
-                self.onnx.file, self.spec.memory
-            ));
+            return Err(LoadError::TooLarge { file: self.onnx.file.clone(), bytes, memory: self.spec.memory });
         }
         Ok(())
     }
 
-    fn read_tokenizer(&self) -> Result<Tokenizer, String> {
+    fn read_tokenizer(&self) -> Result<Tokenizer, LoadError> {
         let rules = if self.uses_own_layers { TextRules::read(&self.folder)? } else { TextRules::default() };
         let tokens_max = rules.max_seq_length.unwrap_or(usize::MAX).min(self.onnx.tokens_max as usize);
         let long_text = if self.onnx.truncate { LongText::Truncate } else { LongText::Refuse };
         let loaded = Tokenizer::load(&self.folder.join("tokenizer.json"), tokens_max, long_text);
         // Loading takes memory for a moment, also if it fails.
         tiebeam_onnx::release_memory();
-        let tokenizer = loaded.map_err(|error| error.to_string())?;
+        let tokenizer = loaded?;
         Ok(if rules.do_lower_case { tokenizer.with_lower_case() } else { tokenizer })
     }
 
     /// Also returns a classifier's labels.
-    fn read_head(&self, outputs: &[String]) -> Result<(Head, Vec<String>), String> {
+    fn read_head(&self, outputs: &[String]) -> Result<(Head, Vec<String>), LoadError> {
         if self.spec.task == ModelTask::Classification {
-            return onnx_head::of_classifier(&self.folder);
+            return Ok(onnx_head::of_classifier(&self.folder)?);
         }
         let own = onnx_head::of_embedding(&self.folder, outputs, self.onnx.pooling);
         if self.uses_own_layers {
@@ -100,7 +122,7 @@ impl Setup {
         }
 
         let kept = onnx_head::of_setting(self.onnx.pooling);
-        if own != Ok(kept) {
+        if own.ok() != Some(kept) {
             tracing::warn!(
                 model = self.spec.name,
                 "model was added before cluster version 4, and keeps embeddings that may differ from its own; hint: \
@@ -112,7 +134,7 @@ impl Setup {
 }
 
 impl Onnx {
-    pub(crate) async fn start(system: &System, setup: Setup) -> Result<Self, String> {
+    pub(crate) async fn start(system: &System, setup: Setup) -> Result<Self, LoadError> {
         let runtime = Arc::new(Runtime::start(system, &setup.spec.name).await?);
         let loaded = Self::load(Arc::clone(&runtime), Arc::new(setup)).await;
         if loaded.is_err() {
@@ -121,18 +143,18 @@ impl Onnx {
         loaded
     }
 
-    async fn load(runtime: Arc<Runtime>, setup: Arc<Setup>) -> Result<Self, String> {
+    async fn load(runtime: Arc<Runtime>, setup: Arc<Setup>) -> Result<Self, LoadError> {
         let Setup { spec, onnx, .. } = &*setup;
         let files = Arc::clone(&setup);
         let tokenizer = blocking(move || files.check_size().and_then(|()| files.read_tokenizer()));
-        let tokenizer = tokenizer.await.map_err(|error| error.to_string())??;
+        let tokenizer = tokenizer.await??;
 
         let threads = if onnx.threads == 0 { setup.cores } else { onnx.threads as usize };
         let outputs = runtime.load(&setup.library, &setup.folder.join(&onnx.file), threads).await?;
         let files = Arc::clone(&setup);
-        let (head, labels) = blocking(move || files.read_head(&outputs)).await.map_err(|error| error.to_string())??;
+        let (head, labels) = blocking(move || files.read_head(&outputs)).await??;
 
-        let token = tokenizer.encode("a").map_err(|error| error.to_string())?[0];
+        let token = tokenizer.encode("a")?[0];
         let tokens_max = tokenizer.tokens_max();
         let width = probe(&runtime, head, token, 4).await?;
         let began = now();
@@ -142,10 +164,10 @@ impl Onnx {
 
         if setup.checks_limit {
             let longest = probe(&runtime, head, token, tokens_max).await;
-            longest.map_err(|error| format!("{error}; hint: lower onnx.tokens_max"))?;
+            longest.map_err(|error| LoadError::LongestText(Box::new(error)))?;
         }
         if spec.task == ModelTask::Classification && labels.len() != width {
-            return Err(format!("config.json has {} labels, and the model {width} classes", labels.len()));
+            return Err(LoadError::Labels { labels: labels.len(), classes: width });
         }
 
         let batch_size_max = onnx.batch.size_max as usize;
@@ -215,7 +237,7 @@ impl Engine for Onnx {
         })
     }
 
-    fn ended(&self) -> BoxFuture<'_, String> {
+    fn ended(&self) -> BoxFuture<'_, LoadError> {
         self.runtime.ended().boxed()
     }
 
@@ -239,9 +261,9 @@ impl Texts {
 }
 
 /// Runs a text that repeats one token, and returns the width of its vector.
-async fn probe(runtime: &Runtime, head: Head, token: u32, count: usize) -> Result<usize, String> {
+async fn probe(runtime: &Runtime, head: Head, token: u32, count: usize) -> Result<usize, LoadError> {
     let vectors = runtime.infer(head, vec![vec![token; count]]).await;
-    let vectors = vectors.map_err(|error| format!("it fails with {count} tokens: {error}"))?;
+    let vectors = vectors.map_err(|error| LoadError::Probe { tokens: count, error })?;
     Ok(vectors.first().map_or(0, Vec::len))
 }
 

@@ -4,14 +4,35 @@
 //! with the output `sentence_embedding`, or only the first one.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tiebeam_api::model::{Pooling, is_relative_path};
+use tiebeam_net::input::ReadError;
 use tiebeam_onnx::{Head, PoolingMode, SENTENCE_EMBEDDING};
 use tiebeam_world::error_chain;
+
+/// Why a model's files don't say what to make of its outputs.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum HeadError {
+    #[error("{}", error_chain(.error))]
+    Unreadable { error: ReadError },
+    #[error("{} is not valid: {error}", .path.display())]
+    Malformed { path: PathBuf, error: serde_json::Error },
+    #[error(
+        "it needs {}, but its graph has no output {}; hint: export all its layers, with \
+     `optimum-cli export onnx --library-name sentence_transformers`",
+    .layers.join(" and "),
+    SENTENCE_EMBEDDING
+)]
+    MissingLayers { layers: Vec<String> },
+    #[error("its output {} is pooled already; hint: remove onnx.pooling", SENTENCE_EMBEDDING)]
+    PooledAlready,
+    #[error("its files ask for another pooling, {0:?}; hint: remove onnx.pooling")]
+    OtherPooling(PoolingMode),
+}
 
 /// The part of a classifier's `config.json` that matters.
 #[derive(Deserialize)]
@@ -39,30 +60,26 @@ struct Layers {
 }
 
 /// Returns the head of a classifier, and its labels.
-pub(super) fn of_classifier(folder: &Path) -> Result<(Head, Vec<String>), String> {
+pub(super) fn of_classifier(folder: &Path) -> Result<(Head, Vec<String>), HeadError> {
     let Classes { id2label, problem_type } = read_json(&folder.join("config.json"))?;
     let is_multi_label = problem_type.as_deref() == Some("multi_label_classification");
     Ok((if is_multi_label { Head::Sigmoid } else { Head::Softmax }, id2label.into_values().collect()))
 }
 
 /// Returns the head that gives the model's own embeddings, or why there is none.
-pub(super) fn of_embedding(folder: &Path, outputs: &[String], setting: Option<Pooling>) -> Result<Head, String> {
+pub(super) fn of_embedding(folder: &Path, outputs: &[String], setting: Option<Pooling>) -> Result<Head, HeadError> {
     let layers = Layers::read(folder)?;
     let is_complete = outputs.iter().any(|name| name == SENTENCE_EMBEDDING);
     if !is_complete && !layers.unsupported.is_empty() {
-        return Err(format!(
-            "it needs {}, but its graph has no output {SENTENCE_EMBEDDING}; hint: export all its layers, with \
-             `optimum-cli export onnx --library-name sentence_transformers`",
-            layers.unsupported.join(" and ")
-        ));
+        return Err(HeadError::MissingLayers { layers: layers.unsupported });
     }
 
     if setting.is_some() && layers.pooling != Some(mode_of(setting)) {
         if is_complete {
-            return Err(format!("its output {SENTENCE_EMBEDDING} is pooled already; hint: remove onnx.pooling"));
+            return Err(HeadError::PooledAlready);
         }
         if let Some(own) = layers.pooling {
-            return Err(format!("its files ask for another pooling, {own:?}; hint: remove onnx.pooling"));
+            return Err(HeadError::OtherPooling(own));
         }
     }
 
@@ -91,14 +108,14 @@ pub(super) struct TextRules {
 }
 
 impl TextRules {
-    pub(super) fn read(folder: &Path) -> Result<Self, String> {
+    pub(super) fn read(folder: &Path) -> Result<Self, HeadError> {
         let path = folder.join("sentence_bert_config.json");
         if path.exists() { read_json(&path) } else { Ok(Self::default()) }
     }
 }
 
 impl Layers {
-    fn read(folder: &Path) -> Result<Self, String> {
+    fn read(folder: &Path) -> Result<Self, HeadError> {
         let mut layers = Self::default();
         let list = folder.join("modules.json");
         if !list.exists() {
@@ -127,7 +144,7 @@ impl Layers {
     }
 
     /// The file either names its modes in `pooling_mode`, or has a flag for each.
-    fn read_pooling(&mut self, path: &Path) -> Result<(), String> {
+    fn read_pooling(&mut self, path: &Path) -> Result<(), HeadError> {
         let config: BTreeMap<String, Value> = read_json(path)?;
         let modes: Vec<&str> = match config.get("pooling_mode") {
             Some(Value::String(mode)) => vec![mode.as_str()],
@@ -154,9 +171,9 @@ impl Layers {
     }
 }
 
-fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, String> {
-    let text = tiebeam_net::input::read_file(path).map_err(|error| error_chain(&error))?;
-    serde_json::from_str(&text).map_err(|error| format!("{} is not valid: {error}", path.display()))
+fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, HeadError> {
+    let text = tiebeam_net::input::read_file(path).map_err(|error| HeadError::Unreadable { error })?;
+    serde_json::from_str(&text).map_err(|error| HeadError::Malformed { path: path.to_owned(), error })
 }
 
 #[cfg(test)]
@@ -175,7 +192,7 @@ mod tests {
         std::fs::write(folder.path().join("modules.json"), format!("\u{feff}{modules}\r\n")).unwrap();
         std::fs::create_dir(folder.path().join("Pooling")).unwrap();
         std::fs::write(folder.path().join("Pooling/config.json"), pooling).unwrap();
-        of_embedding(folder.path(), &[output.to_owned()], setting)
+        of_embedding(folder.path(), &[output.to_owned()], setting).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -208,7 +225,9 @@ mod tests {
     #[test]
     fn without_files_the_setting_takes_effect_or_is_refused() {
         let folder = tempfile::tempdir().unwrap();
-        let head = |output: &str| of_embedding(folder.path(), &[output.to_owned()], Some(Pooling::Cls));
+        let head = |output: &str| {
+            of_embedding(folder.path(), &[output.to_owned()], Some(Pooling::Cls)).map_err(|error| error.to_string())
+        };
         assert_eq!(head("tokens"), Ok(Head::Pooled { mode: PoolingMode::Cls, normalizes: true }));
         assert!(head(SENTENCE_EMBEDDING).unwrap_err().contains("pooled already"));
     }

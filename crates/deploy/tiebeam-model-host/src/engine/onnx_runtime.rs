@@ -9,9 +9,9 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
 use serde::de::DeserializeOwned;
 use tiebeam_actor::{Addr, ExitReason, System};
-use tiebeam_onnx::{CHILD_VARIABLE, Command, Head, Worker};
+use tiebeam_onnx::{CHILD_VARIABLE, Command, Head, OnnxError, Worker};
 use tiebeam_ports::{Port, PortClient as _, PortConfig, PortError, Protocol};
-use tiebeam_world::{blocking, lock, timeout};
+use tiebeam_world::{TaskError, blocking, lock, timeout};
 use tokio::sync::Notify;
 
 use super::server::without_secrets;
@@ -38,6 +38,25 @@ pub(super) enum Runtime {
     },
 }
 
+/// Why ONNX Runtime hasn't carried out a command.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RuntimeError {
+    #[error("{0}")]
+    Start(ExitReason),
+    /// The process has answered with an error of the library.
+    #[error("{reason}")]
+    Refused { reason: String },
+    #[error("{reason}")]
+    Ended { reason: String },
+    /// The process gave no reply, and still runs.
+    #[error(transparent)]
+    Port(PortError),
+    #[error(transparent)]
+    Library(#[from] OnnxError),
+    #[error(transparent)]
+    Thread(#[from] TaskError),
+}
+
 /// Dropping it kills the process.
 pub(super) struct Child {
     system: System,
@@ -47,8 +66,8 @@ pub(super) struct Child {
 }
 
 impl Runtime {
-    pub(super) async fn start(system: &System, model: &str) -> Result<Self, String> {
-        if let Some(program) = blocking(tiebeam_onnx::child_program).await.map_err(|error| error.to_string())? {
+    pub(super) async fn start(system: &System, model: &str) -> Result<Self, RuntimeError> {
+        if let Some(program) = blocking(tiebeam_onnx::child_program).await? {
             return Child::start(system, program, model).await.map(Self::Child);
         }
         tracing::warn!(
@@ -59,12 +78,12 @@ impl Runtime {
     }
 
     /// Returns the names of the model's outputs.
-    pub(super) async fn load(&self, library: &Path, file: &Path, threads: usize) -> Result<Vec<String>, String> {
+    pub(super) async fn load(&self, library: &Path, file: &Path, threads: usize) -> Result<Vec<String>, RuntimeError> {
         self.call(Command::Load { library: library.into(), file: file.into(), threads }).await
     }
 
     /// Returns a vector for each text.
-    pub(super) async fn infer(&self, head: Head, texts: Vec<Vec<u32>>) -> Result<Vec<Vec<f32>>, String> {
+    pub(super) async fn infer(&self, head: Head, texts: Vec<Vec<u32>>) -> Result<Vec<Vec<f32>>, RuntimeError> {
         let mut vectors = Vec::with_capacity(texts.len());
         for texts in texts.chunks(TEXTS_PER_COMMAND) {
             let part: Vec<Vec<f32>> = self.call(Command::Infer { head, texts: texts.to_vec() }).await?;
@@ -95,24 +114,24 @@ impl Runtime {
         }
     }
 
-    async fn call<R: DeserializeOwned>(&self, command: Command) -> Result<R, String> {
+    async fn call<R: DeserializeOwned>(&self, command: Command) -> Result<R, RuntimeError> {
         let command = command.encode();
         let reply = match self {
             Self::Child(child) => child.call(command).await?,
             Self::InNode { worker, panicked } => {
                 let worker = Arc::clone(worker);
                 let handled = blocking(move || lock(&worker).handle(&command)).await;
-                let reply = handled.inspect_err(|_| panicked.notify_one()).map_err(|error| error.to_string())?;
-                Bytes::from(reply.map_err(|error| error.to_string())?)
+                let reply = handled.inspect_err(|_| panicked.notify_one())?;
+                Bytes::from(reply?)
             }
         };
-        tiebeam_onnx::decode(&reply).map_err(|error| error.to_string())
+        Ok(tiebeam_onnx::decode(&reply)?)
     }
 }
 
 impl Child {
-    async fn start(system: &System, program: &Path, model: &str) -> Result<Self, String> {
-        let port = system.spawn::<Port>(port_config(program, model)).await.map_err(|reason| reason.to_string())?;
+    async fn start(system: &System, program: &Path, model: &str) -> Result<Self, RuntimeError> {
+        let port = system.spawn::<Port>(port_config(program, model)).await.map_err(RuntimeError::Start)?;
         let exit = system.wait(port.pid()).map(|reason| match reason {
             ExitReason::Normal | ExitReason::NoProc => "the process of ONNX Runtime has ended".to_owned(),
             reason => reason.to_string(),
@@ -120,12 +139,15 @@ impl Child {
         Ok(Self { system: system.clone(), port, exit: exit.boxed().shared() })
     }
 
-    async fn call(&self, command: Vec<u8>) -> Result<Bytes, String> {
+    async fn call(&self, command: Vec<u8>) -> Result<Bytes, RuntimeError> {
         match self.port.request(command, COMMAND_TIMEOUT).await {
             Ok(reply) => Ok(reply),
-            Err(PortError::Program(reason)) => Err(reason),
+            Err(PortError::Program(reason)) => Err(RuntimeError::Refused { reason }),
             // The wait also keeps the next batch away from a process that is ending.
-            Err(error) => Err(timeout(EXIT_WAIT, self.exit.clone()).await.unwrap_or_else(|_| error.to_string())),
+            Err(error) => match timeout(EXIT_WAIT, self.exit.clone()).await {
+                Ok(reason) => Err(RuntimeError::Ended { reason }),
+                Err(_) => Err(RuntimeError::Port(error)),
+            },
         }
     }
 }

@@ -16,6 +16,7 @@ use hyper::body::Incoming;
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 use tiebeam_actor::{Addr, ExitReason, System};
+use tiebeam_api::deployment::TimeSpan;
 use tiebeam_api::model::{ModelSpec, ServerSpec};
 use tiebeam_http::HttpClient;
 use tiebeam_models::request::{Endpoint, Request};
@@ -63,6 +64,19 @@ pub(crate) struct Work {
     parts: mpsc::Sender<Result<Part, ModelError>>,
 }
 
+/// Why a server hasn't become ready.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StartError {
+    #[error("no TCP port is free: {0}")]
+    NoPort(std::io::Error),
+    #[error("{0}")]
+    Spawn(ExitReason),
+    #[error("{reason}")]
+    Ended { reason: String },
+    #[error("its server gave no success at {path} within {timeout}")]
+    TimedOut { path: String, timeout: TimeSpan },
+}
+
 /// Returns the words of a server's command, except for its port.
 pub(crate) fn command(name: &str, spec: &ServerSpec, folder: &Path) -> Vec<String> {
     spec.command.iter().map(|word| substitute(word, name, folder)).collect()
@@ -95,10 +109,10 @@ impl Server {
         model: &ModelSpec,
         spec: ServerSpec,
         folder: &Path,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, StartError> {
         let name = model.name.as_str();
         let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
-        let address = address.map_err(|error| format!("no TCP port is free: {error}"))?;
+        let address = address.map_err(StartError::NoPort)?;
 
         let mut words =
             command(name, &spec, folder).into_iter().map(|word| word.replace("${PORT}", &address.port().to_string()));
@@ -110,7 +124,7 @@ impl Server {
             config = config.env(name, value.replace("${PORT}", &address.port().to_string()));
         }
 
-        let port = system.spawn::<Port>(config.observer(observer)).await.map_err(|reason| reason.to_string())?;
+        let port = system.spawn::<Port>(config.observer(observer)).await.map_err(StartError::Spawn)?;
         let exit = system.wait(port.pid()).map(|reason| match reason {
             ExitReason::Normal | ExitReason::NoProc => "its server has ended".to_owned(),
             reason => reason.to_string(),
@@ -129,9 +143,9 @@ impl Server {
         };
         let ServerSpec { health, start_timeout, .. } = &server.spec;
         let failure = tokio::select! {
-            reason = server.exit.clone() => Some(reason),
+                        reason = server.exit.clone() => Some(StartError::Ended { reason }),
             ready = timeout(start_timeout.duration(), ready) => {
-                ready.err().map(|_| format!("its server gave no success at {health} within {start_timeout}"))
+                ready.err().map(|_| StartError::TimedOut { path: health.clone(), timeout: *start_timeout })
             }
         };
 
