@@ -38,7 +38,7 @@ impl Strictness {
 pub struct Finding {
     /// Which of the [`RULES`].
     pub rule: &'static str,
-    /// The severity.
+    /// Whether this is an error or only a warning.
     pub severity: Severity,
     /// The location in the definition.
     pub location: Location,
@@ -81,11 +81,13 @@ pub fn audit(definition: &Value, strictness: Strictness) -> Vec<Finding> {
             return problems.into_iter().map(finding).collect();
         }
     };
+
     let mut findings = Findings(Vec::new());
     if strictness >= Strictness::Paranoid && machine.timeout_seconds.is_none() {
         let message = "The state machine has no 'TimeoutSeconds': an execution that hangs is never noticed";
         findings.add("machine-without-timeout", Severity::Warning, Location::default(), message);
     }
+
     for (location, flow) in machine.flows() {
         let states = location.field("States");
         check_loops(flow, &states, &mut findings);
@@ -109,6 +111,7 @@ pub fn audit(definition: &Value, strictness: Strictness) -> Vec<Finding> {
             }
         }
     }
+
     findings.0
 }
 
@@ -180,6 +183,7 @@ fn check_loops(flow: &Flow, states: &Location, findings: &mut Findings) {
             predecessors.entry(target).or_default().push(name);
         }
     }
+
     let mut ending: BTreeSet<&str> = BTreeSet::new();
     let ends = flow.states.iter().filter(|(_, state)| state.is_end());
     let mut open: Vec<&str> = ends.map(|(name, _)| &**name).collect();
@@ -188,6 +192,7 @@ fn check_loops(flow: &Flow, states: &Location, findings: &mut Findings) {
             open.extend(predecessors.get(name).into_iter().flatten().copied());
         }
     }
+
     let stuck: Vec<&str> = flow.states.keys().map(|name| &**name).filter(|name| !ending.contains(name)).collect();
     if let Some(first) = stuck.first() {
         let names = stuck.iter().map(|name| format!("'{name}'")).collect::<Vec<_>>().join(", ");

@@ -87,6 +87,7 @@ impl<'a> Checker<'a> {
                 self.error("DUPLICATE_STATE_NAME", location.field(name), message);
             }
         }
+
         let mut variables = BTreeSet::new();
         for (name, state) in fields(flow.get("States")) {
             for (location, holder) in with_rules(state, &location.field(name)) {
@@ -97,6 +98,7 @@ impl<'a> Checker<'a> {
                 }
             }
         }
+
         self.scopes.push(variables);
         for (name, state) in fields(flow.get("States")) {
             self.check_state(state, &location.field(name));
@@ -123,6 +125,7 @@ impl<'a> Checker<'a> {
                 self.schema_error(location.field(field).index(index), "States.ALL must be in the last entry");
             }
         }
+
         let seconds = |field: &str| state.get(field).and_then(Value::as_i64);
         if seconds("HeartbeatSeconds")
             .zip(seconds("TimeoutSeconds"))
@@ -133,11 +136,13 @@ impl<'a> Checker<'a> {
         if text(state, "Timestamp").is_some_and(|time| !time.starts_with("{%") && timestamp::parse(time).is_none()) {
             self.schema_error(location.field("Timestamp"), "Expected a timestamp such as 2016-03-14T01:59:00Z");
         }
+
         if [state, &self.document.value].iter().any(|holder| text(holder, "QueryLanguage") == Some("JSONata")) {
             self.check_jsonata(state, location);
         } else {
             self.check_paths(state, location);
         }
+
         for (index, branch) in array(state, "Branches").iter().enumerate() {
             self.check_flow(branch, &location.field("Branches").index(index));
         }
@@ -171,6 +176,7 @@ impl<'a> Checker<'a> {
                 self.warn("NEEDS_DISTRIBUTED_MODE", location.field(field), message);
             }
         }
+
         if state.get("ItemBatcher").is_some_and(|batcher| BATCH_LIMITS.iter().all(|limit| batcher.get(limit).is_none()))
         {
             self.schema_error(
@@ -178,6 +184,7 @@ impl<'a> Checker<'a> {
                 "An ItemBatcher needs MaxItemsPerBatch or MaxInputBytesPerBatch",
             );
         }
+
         let Some(label) = text(state, "Label") else { return };
         let is_illegal =
             |next: char| next.is_whitespace() || next.is_control() || "?*<>{}[]:;,\\|^~$#%&`\"".contains(next);
@@ -200,6 +207,7 @@ impl<'a> Checker<'a> {
                 self.schema_error(location.field(field), "The field must be a reference path such as $.a.b[0]");
             }
         }
+
         for (field, value) in fields(Some(state)) {
             let (code, message) = match field {
                 "Result" => ("PASS_RESULT_IS_STATIC", "A Result isn't evaluated; use Parameters for paths"),
@@ -209,6 +217,7 @@ impl<'a> Checker<'a> {
                 }
                 _ => continue,
             };
+
             let is_unevaluated =
                 |name: &str, text: &str| (field == "Result" || !name.ends_with(".$")) && looks_like_path(text);
             if has_text(field, value, &is_unevaluated) {
@@ -235,6 +244,7 @@ impl<'a> Checker<'a> {
                             || other.starts_with("$states.")
                     }
                 };
+
                 let is_wrong = |name: &str, text: &str| {
                     (field, name) != ("ItemReader", "CSVHeaders") && references(text).iter().any(is_unavailable)
                 };

@@ -37,14 +37,14 @@ pub struct StateMachine {
     pub comment: Option<Arc<str>>,
     /// Seconds after which an execution fails with `States.Timeout`.
     pub timeout_seconds: Option<u64>,
-    /// The states.
+    /// The states at the top level. Branches and processors of maps have flows of their own.
     pub flow: Arc<Flow>,
 }
 
 /// A set of connected states: those of a machine, of a branch or of a map's processor.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Flow {
-    /// The first state.
+    /// `StartAt`: the name of the state that is entered first.
     pub start_at: Arc<str>,
     /// All states by name, in the order they were written.
     pub states: IndexMap<Arc<str>, Arc<State>>,
@@ -53,7 +53,7 @@ pub struct Flow {
 /// A state, with the fields that several types of states share.
 #[derive(Clone, Debug, PartialEq)]
 pub struct State {
-    /// Its name.
+    /// The state's key in `States`, by which `Next` and the history refer to it.
     pub name: Arc<str>,
     /// `Comment`
     pub comment: Option<Arc<str>>,
@@ -224,7 +224,7 @@ impl Retrier {
 pub struct Catcher {
     /// The names of the errors that it matches.
     pub error_equals: Vec<Arc<str>>,
-    /// The next state.
+    /// `Next`: the name of the state at which the flow continues after a caught error.
     pub next: Arc<str>,
     /// `ResultPath`; none discards the error.
     pub result_path: Option<Source>,
@@ -270,6 +270,7 @@ impl StateMachine {
                     resource if resource.waits_for_token() => "'.waitForTaskToken' service integration ",
                     _ => continue,
                 };
+
                 problems.push(Problem {
                     code: ProblemCode::SchemaValidationFailed,
                     severity: Severity::Error,

@@ -363,6 +363,7 @@ impl Encoded for Value {
         if let Some(&(number, _)) = address.and_then(|address| to.shared.get(&address)) {
             return to.put(&(tag::SHARED + number));
         }
+
         match self {
             Self::Null => to.put(&tag::NULL),
             Self::Bool(value) => to.put(&(tag::BOOL, *value)),
@@ -380,6 +381,7 @@ impl Encoded for Value {
                 to.put::<Fields>(fields);
             }
         }
+
         if let Some(address) = address {
             to.shared.insert(address, (to.shared.len() as u64, self.clone()));
         }

@@ -46,6 +46,7 @@ impl ExpressionScope<'_> {
         let failed = |path: &str, error| {
             if error == PathError::TooManySteps { invalid_path(path, &error) } else { missing(path) }
         };
+
         let before = self.work.bytes();
         let value = match source {
             Source::Path(path) => path.find_counted(scope, &mut self.work).map_err(|error| failed(path.text(), error)),
@@ -90,6 +91,7 @@ impl ExpressionScope<'_> {
     pub(crate) fn template(&mut self, template: &Template, input: &Value, field: &str) -> Result<Value, Failure> {
         self.count_work(FIELD_BYTES + field.len())?;
         self.created_bytes += FIELD_BYTES;
+
         let value = match template {
             Template::Literal(value) => value.clone(),
             Template::Source { field, source } => self.source(source, input, field)?,
@@ -107,17 +109,24 @@ impl ExpressionScope<'_> {
                 fields.into()
             }
         };
+
         check_size(value, field)
     }
 
     pub(crate) fn jsonata(&mut self, expression: &jsonata::Expression, field: &str) -> Result<Value, Failure> {
         let text = expression.text();
         let error_prefix = || format!("The JSONata expression '{text}' specified for the field '{field}'");
+
         let mut states = Fields::new();
         states.insert("input".into(), self.input.clone());
         states.insert("context".into(), self.context.clone());
-        states.extend(self.result.map(|result| ("result".into(), result.clone())));
-        states.extend(self.error.map(|error| ("errorOutput".into(), error.clone())));
+        if let Some(result) = self.result {
+            states.insert("result".into(), result.clone());
+        }
+        if let Some(error) = self.error {
+            states.insert("errorOutput".into(), error.clone());
+        }
+
         let mut variables = self.variables.clone();
         variables.insert("states".into(), states.into());
         let environment = jsonata::Environment { now_ms: self.now_ms, random: self.random };
@@ -207,6 +216,7 @@ impl ExpressionScope<'_> {
             },
             Source::Call(_) => Some(self.source(variable, input, "Variable")?),
         };
+
         let found = match (found, test) {
             (found, Test::Is { kind: "Present", expected }) => return Ok(found.is_some() == *expected),
             (Some(found), _) => found,
@@ -217,17 +227,18 @@ impl ExpressionScope<'_> {
                 return Err(Failure::runtime(cause));
             }
         };
+
         self.count_work(found.as_str().map_or(0, str::len))?;
         match test {
             Test::Is { kind, expected } => {
-                let is = match *kind {
+                let is_of_kind = match *kind {
                     "Boolean" => found.as_bool().is_some(),
                     "Null" => found == Value::Null,
                     "Numeric" => found.as_f64().is_some(),
                     "String" => found.as_str().is_some(),
                     _ => found.as_str().and_then(timestamp::parse).is_some(),
                 };
-                Ok(is == *expected)
+                Ok(is_of_kind == *expected)
             }
             Test::Compare { kind, comparison, operand } => {
                 let other = self.operand(operand, input)?;
@@ -236,6 +247,7 @@ impl ExpressionScope<'_> {
                     let texts = found.as_str().zip(other.as_str());
                     return Ok(texts.is_some_and(|(text, pattern)| matches(text, pattern)));
                 }
+
                 let order = match *kind {
                     "Boolean" => found.as_bool().zip(other.as_bool()).map(|(a, b)| a.cmp(&b)),
                     "Numeric" => numeric_order(&found, &other),
@@ -245,6 +257,7 @@ impl ExpressionScope<'_> {
                         time(&found).zip(time(&other)).map(|(a, b)| a.cmp(&b))
                     }
                 };
+
                 Ok(order.is_some_and(|order| match comparison {
                     Comparison::Equals | Comparison::Matches => order.is_eq(),
                     Comparison::LessThan => order.is_lt(),
@@ -295,16 +308,16 @@ fn matches(text: &str, pattern: &str) -> bool {
             _ => part.push(next),
         }
     }
+
     let Some((first, between)) = parts.split_first() else { return text == part };
     let Some(rest) = text.strip_prefix(&**first) else { return false };
     let Some(mut rest) = rest.strip_suffix(&*part) else { return false };
-    between.iter().all(|part| match rest.find(&**part) {
-        Some(at) => {
-            rest = &rest[at + part.len()..];
-            true
-        }
-        None => false,
-    })
+
+    for part in between {
+        let Some(at) = rest.find(&**part) else { return false };
+        rest = &rest[at + part.len()..];
+    }
+    true
 }
 
 /// The failure of an expression that returned a value of another type.

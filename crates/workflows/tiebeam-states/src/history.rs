@@ -139,9 +139,9 @@ pub enum TaskTarget {
     Activity,
     /// A service, or anything else.
     Service {
-        /// The service.
+        /// The service, which the events show as `resourceType`.
         resource_type: Arc<str>,
-        /// The action.
+        /// The service's action, which the events show as `resource`.
         resource: Arc<str>,
     },
 }
@@ -253,6 +253,7 @@ impl HistoryKind {
             |name: &Arc<str>, index: usize| Some(Details::new().with("name", Arc::clone(name)).with("index", index));
         let redrive =
             |arn: Option<&str>, count| Some(Details::new().with_some("mapRunArn", arn).with("redriveCount", count));
+
         match self {
             Self::ExecutionStarted { input, role_arn } => named(
                 "ExecutionStarted",
@@ -365,6 +366,7 @@ impl TaskEvent {
         let details = Details::new()
             .with_some("resourceType", service.map(|(resource_type, _)| Arc::clone(resource_type)))
             .with_some("resource", service.map(|(_, resource)| Arc::clone(resource)));
+
         Some(match self {
             Self::Scheduled { resource, input, region, timeout_seconds, heartbeat_seconds, credentials } => {
                 let details = details

@@ -95,6 +95,7 @@ pub(crate) fn batches(
     };
     let (empty_bytes, comma_bytes) =
         if revision == Revision::First { (0, 0) } else { (batch(Vec::new()).encoded_len(), 1) };
+
     let mut batches: Vec<Vec<Value>> = Vec::new();
     let mut bytes = 0;
     for (_, item) in items {
@@ -110,6 +111,7 @@ pub(crate) fn batches(
             }
         }
     }
+
     batches.into_iter().map(|items| (None, batch(items))).collect()
 }
 

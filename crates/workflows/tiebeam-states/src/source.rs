@@ -14,7 +14,7 @@ use crate::value::Value;
 /// A document and where its parts are.
 #[derive(Clone, Debug)]
 pub struct Document {
-    /// The parsed value.
+    /// The document's content as JSON, whether it was written in JSON or in YAML.
     pub value: Value,
     positions: Positions,
 }
@@ -22,9 +22,9 @@ pub struct Document {
 /// A line and a column, both from 1; columns count characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
-    /// The line.
+    /// The line, counted from 1.
     pub line: usize,
-    /// The column.
+    /// The character within the line, counted from 1.
     pub column: usize,
 }
 
@@ -68,6 +68,7 @@ impl Document {
             let message = format!("the document has {size} bytes, more than the limit of {DEFINITION_BYTES_MAX}");
             return Err(DocumentError::new(message, None));
         }
+
         if text.trim_start().starts_with(['{', '[']) {
             return json::read(text);
         }
@@ -76,6 +77,7 @@ impl Document {
             if text.trim_start().starts_with('/') {
                 return json::read(text).err().unwrap_or(error);
             }
+
             if let Some(position) = error.position {
                 // The parser takes such a space for text, and may fail only in a later line.
                 let line = text.lines().take(position.line).position(|line| !toml_hint(line, 1).is_empty());

@@ -51,13 +51,15 @@ pub(super) fn parse(machine: &Fields<'_>, problems: &mut Problems) -> Vec<(Strin
             return Vec::new();
         }
     };
-    let each = declared.iter().filter_map(|(name, path)| {
+
+    let attributes = declared.iter().filter_map(|(name, path)| {
         let location = location.field(name);
         let is_legal = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-');
         if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.chars().all(is_legal) {
             let message = format!("A name has 1 to {NAME_BYTES_MAX} bytes of letters, digits, hyphens or underscores");
             problems.schema(&location, message);
         }
+
         let Some(path) = path.as_str() else {
             problems.schema(&location, "Expected a path into the input, such as $.customer.id");
             return None;
@@ -65,7 +67,7 @@ pub(super) fn parse(machine: &Fields<'_>, problems: &mut Problems) -> Vec<(Strin
         let Source::Path(path) = Source::parse_reference(path, &location, problems)? else { return None };
         Some((name.to_string(), path))
     });
-    each.collect()
+    attributes.collect()
 }
 
 #[cfg(test)]

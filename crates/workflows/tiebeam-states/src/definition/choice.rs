@@ -34,7 +34,7 @@ pub enum Condition {
     Test {
         /// `Variable`
         variable: Source,
-        /// The comparison.
+        /// What must be true of that value for the condition to hold.
         test: Test,
     },
     /// `Condition`
@@ -140,6 +140,7 @@ impl Condition {
         let known: Vec<&str> =
             operators.iter().copied().chain(["Variable"]).chain(RULE_FIELDS.into_iter().filter(|_| top)).collect();
         fields.refuse_others(&known, "a rule", problems);
+
         let found: Vec<&str> = operators.into_iter().filter(|name| fields.has(name)).collect();
         let [operator] = *found else {
             let message = match *found {
@@ -149,6 +150,7 @@ impl Condition {
             problems.schema(&fields.location, message);
             return None;
         };
+
         match operator {
             "And" | "Or" => {
                 let inner = fields.objects(operator, problems);

@@ -57,11 +57,13 @@ pub(super) fn check(flow: &Flow, fields: &Fields<'_>, problems: &mut Problems) {
     let missing = |target: &str, problems: &Problems| {
         format!("Missing target: there is no state '{target}' here{}", problems.hint(target, names()))
     };
+
     if !flow.states.contains_key(&flow.start_at) {
         let message = missing(&flow.start_at, problems);
         problems.add(ProblemCode::MissingTransitionTarget, &fields.at("StartAt"), message);
         return;
     }
+
     let states = fields.at("States");
     let mut linked = true;
     for (name, state) in &flow.states {
@@ -77,11 +79,13 @@ pub(super) fn check(flow: &Flow, fields: &Fields<'_>, problems: &mut Problems) {
     if !linked {
         return;
     }
+
     let reachable = flow.reachable();
     for name in flow.states.keys().filter(|name| !reachable.contains(&***name)) {
         let message = format!("The state '{name}' is not reachable: no 'Next', 'Default' or 'StartAt' leads to it");
         problems.add(ProblemCode::MissingTransitionTarget, &states.field(name), message);
     }
+
     if !flow.states.values().any(|state| state.is_end()) {
         let message = "No state ends the flow: one needs 'End': true, or the type Succeed or Fail";
         problems.add(ProblemCode::MissingEndState, &states, message);

@@ -43,7 +43,7 @@ pub struct Map {
 pub struct Reader {
     /// The resource that reads the items.
     pub resource: Arc<str>,
-    /// Its input.
+    /// The template of the reading task's input: `Parameters`, or `Arguments` in JSONata.
     pub parameters: Option<Template>,
     /// The format of its result.
     pub config: ReaderConfig,
@@ -84,7 +84,7 @@ pub struct Batcher {
 pub struct Writer {
     /// The resource that writes the results.
     pub resource: Option<Arc<str>>,
-    /// Its input.
+    /// The template of the destination, such as a bucket and a prefix: `Parameters`, or `Arguments` in JSONata.
     pub parameters: Option<Template>,
     /// The entry that it writes for an iteration that succeeded.
     pub form: ResultForm,
@@ -97,7 +97,7 @@ pub struct Writer {
 pub enum ResultForm {
     /// The iteration with its input, output, status and times.
     Described,
-    /// Its output.
+    /// Only the iteration's output, without its input, status and times.
     Compact,
     /// Its output, or the items of an output that is an array.
     Flatten,
@@ -130,21 +130,24 @@ impl Map {
                 let valid = value.as_f64().is_some_and(|number| (0.0..=100.0).contains(&number));
                 if valid { Ok(()) } else { Err("a number from 0 to 100".to_owned()) }
             });
+
         fields.require_at_most_one(&["ItemProcessor", "Iterator"], problems);
         fields.require_at_most_one(&["ItemSelector", "Parameters"], problems);
         let selector = if fields.has("ItemSelector") { "ItemSelector" } else { "Parameters" };
-        let processor_fields = ["ItemProcessor", "Iterator"]
+        let is_distributed = ["ItemProcessor", "Iterator"]
             .into_iter()
             .find_map(|name| Some(fields.get(name)?.get("ProcessorConfig")?.get("Mode")?.as_str()? == "DISTRIBUTED"));
+
         let has_parts = fields.get("Items").is_some_and(|items| items.as_str().is_none());
-        let items_template = has_parts.then(|| Template::field(fields, "Items", language, problems)).flatten();
+        let items_template = if has_parts { Template::field(fields, "Items", language, problems) } else { None };
+
         Self {
             items,
             items_template: items_template.filter(|template| !matches!(template, Template::Literal(_))),
             item_selector: Template::field(fields, selector, language, problems),
             processor,
             processor_field: if fields.has("Iterator") { "Iterator" } else { "ItemProcessor" },
-            distributed: processor_fields.unwrap_or(false),
+            distributed: is_distributed.unwrap_or(false),
             max_concurrency,
             tolerated_failure_count,
             tolerated_failure_percentage,
@@ -189,6 +192,7 @@ impl ReaderConfig {
             "ManifestType", "MaxItems", "MaxItemsPath",
         ];
         fields.refuse_others(&known, "a ReaderConfig", problems);
+
         let delimiters = [("COMMA", b','), ("PIPE", b'|'), ("SEMICOLON", b';'), ("SPACE", b' '), ("TAB", b'\t')];
         let transformations = [("NONE", false), ("LOAD_AND_FLATTEN", true)];
         let items_pointer = fields.text("ItemsPointer", problems);
@@ -196,6 +200,7 @@ impl ReaderConfig {
             problems
                 .schema(&fields.at("ItemsPointer"), "The field 'ItemsPointer' must be a pointer such as /data/items");
         }
+
         let first_row = fields.one_of("CSVHeaderLocation", &[("FIRST_ROW", true), ("GIVEN", false)], problems);
         let headers = fields.array("CSVHeaders", problems).unwrap_or_default();
         Self {
@@ -232,6 +237,7 @@ impl Writer {
         if config.is_none() || fields.has("Resource") || fields.has(arguments(language)) {
             fields.require(&["Resource", arguments(language)], problems);
         }
+
         let default_form = if fields.has("Resource") { ResultForm::Described } else { ResultForm::Compact };
         let mut form = None;
         let mut writes_lines = None;
@@ -242,6 +248,7 @@ impl Writer {
             form = config.one_of("Transformation", &forms, problems);
             writes_lines = config.one_of("OutputType", &[("JSON", false), ("JSONL", true)], problems);
         }
+
         Self {
             resource: fields.text("Resource", problems),
             parameters: Template::field(fields, arguments(language), language, problems),

@@ -23,12 +23,14 @@ pub fn find_immediate_retry(machine: &StateMachine) -> Option<Location> {
         let index = retry.iter().position(|retrier| retrier.interval_seconds == 0)?;
         Some(holder.field("Retry").index(index).field("IntervalSeconds"))
     };
+
     for (location, flow) in machine.flows() {
         for (name, state) in &flow.states {
             let location = location.field("States").field(name);
             if let Some(found) = find_in(&state.retry, &location) {
                 return Some(found);
             }
+
             if let StateKind::Task(task) = &state.kind
                 && let Some(compensation) = &task.compensation
                 && let Some(found) = find_in(&compensation.retry, &location.field("Compensate"))

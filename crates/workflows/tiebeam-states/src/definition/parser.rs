@@ -42,10 +42,12 @@ fn machine(definition: &Value, problems: &mut Problems) -> Option<StateMachine> 
         problems.schema(&Location::default(), message);
         return None;
     }
+
     let fields = Fields::new(definition, &Location::default(), problems)?;
     let known =
         ["States", "StartAt", "QueryLanguage", "TimeoutSeconds", "Version", "Comment", SEARCH_ATTRIBUTES, MAX_EVENTS];
     fields.refuse_others(&known, "a state machine", problems);
+
     attributes::parse(&fields, problems);
     max_events::parse(&fields, problems);
     if let Some(version) = fields.text("Version", problems)
@@ -53,6 +55,7 @@ fn machine(definition: &Value, problems: &mut Problems) -> Option<StateMachine> 
     {
         problems.schema(&fields.at("Version"), format!("The version '{version}' is not supported; use '1.0'"));
     }
+
     let language = language(&fields, problems).unwrap_or_default();
     let flow = FlowParser { machine: language, problems }.flow(&fields, &[])?;
     Some(StateMachine {
@@ -123,10 +126,12 @@ impl FlowParser<'_> {
             fields.refuse_others(&known, "a branch", self.problems);
         }
         fields.require(&["States", "StartAt"], self.problems);
+
         let start_at = fields.text("StartAt", self.problems);
         let states = fields.get("States")?;
         let location = fields.at("States");
         let named = Fields::new(states, &location, self.problems)?;
+
         let mut parsed = indexmap::IndexMap::new();
         let mut complete = true;
         for (name, state) in states.as_object()? {
@@ -142,6 +147,7 @@ impl FlowParser<'_> {
                 None => complete = false,
             }
         }
+
         let flow = Flow { start_at: start_at?, states: parsed };
         // A state that can't be parsed still exists, so links to it are valid.
         if complete {
@@ -159,6 +165,7 @@ impl FlowParser<'_> {
                 .schema(&fields.at("Type"), format!("The field 'Type' should have one of these values: [{known}]"));
             return None;
         };
+
         let language = match language(fields, self.problems) {
             Some(QueryLanguage::JsonPath) if self.machine == QueryLanguage::Jsonata => {
                 let message = "'QueryLanguage' can not be 'JSONPath' if set to 'JSONata' for whole state machine";
@@ -167,6 +174,7 @@ impl FlowParser<'_> {
             }
             language => language.unwrap_or(self.machine),
         };
+
         let (own, language_name) = match language {
             QueryLanguage::JsonPath => (json_path, "JSONPath"),
             QueryLanguage::Jsonata => (jsonata, "JSONata"),
@@ -176,6 +184,7 @@ impl FlowParser<'_> {
         if known.contains(&"End") {
             self.transition(fields);
         }
+
         let kind = self.kind(&kind, fields, language)?;
         // A map's parameters are for each item, not for the state.
         let parameters = match &kind {
@@ -183,6 +192,7 @@ impl FlowParser<'_> {
             _ if language == QueryLanguage::Jsonata => self.template(fields, "Arguments", language),
             _ => self.template(fields, "Parameters", language),
         };
+
         let retry = fields.objects("Retry", self.problems);
         let catch = fields.objects("Catch", self.problems);
         Some(State {
@@ -274,12 +284,14 @@ impl FlowParser<'_> {
         let known =
             ["ErrorEquals", "IntervalSeconds", "MaxAttempts", "BackoffRate", "MaxDelaySeconds", "JitterStrategy"];
         fields.refuse_others(&known, "a retrier", self.problems);
+
         let error_equals = self.errors(fields);
         let jitter = fields.text("JitterStrategy", self.problems);
         if let Some(other) = jitter.as_deref().filter(|strategy| !["FULL", "NONE"].contains(strategy)) {
             let message = format!("The strategy '{other}' is unknown; use 'FULL' or 'NONE'");
             self.problems.schema(&fields.at("JitterStrategy"), message);
         }
+
         Some(Retrier {
             error_equals,
             // The specification demands a positive interval, but AWS accepts 0.
@@ -378,8 +390,10 @@ impl FlowParser<'_> {
         if let Some(name_problem) = resource.name_problem() {
             self.problems.schema(&fields.at("Resource"), name_problem);
         }
+
         let timeout_seconds = self.seconds(fields, ("TimeoutSeconds", "TimeoutSecondsPath"), language, 1);
         let heartbeat_seconds = self.seconds(fields, ("HeartbeatSeconds", "HeartbeatSecondsPath"), language, 1);
+
         if let Some(value) = fields.get("Credentials")
             && let Some(credentials) = Fields::new(value, &fields.at("Credentials"), self.problems)
             && matches!(resource, Resource::Service { .. } | Resource::Lambda(_) | Resource::Activity(_))
@@ -389,6 +403,7 @@ impl FlowParser<'_> {
             let message = "The field 'RoleArn' is required but was missing";
             self.problems.schema(&credentials.location, message);
         }
+
         let credentials = self.template(fields, "Credentials", language);
         let compensation = self.compensation(fields, language);
         Some(Task { resource, timeout_seconds, heartbeat_seconds, credentials, compensation })

@@ -8,7 +8,7 @@ use std::sync::Arc;
 pub struct Problem {
     /// Which kind, as AWS Step Functions names it.
     pub code: ProblemCode,
-    /// The severity.
+    /// Whether this is an error or only a warning.
     pub severity: Severity,
     /// The location in the definition.
     pub location: Location,

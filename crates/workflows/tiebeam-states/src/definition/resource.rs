@@ -15,7 +15,7 @@ pub enum Resource {
     Activity(Arc<str>),
     /// `arn:aws:states:::service:action.pattern`
     Service {
-        /// The whole name.
+        /// The resource's name with its prefix, service, action and pattern.
         arn: Arc<str>,
         /// The service, such as `lambda` or `aws-sdk:s3`.
         service: Arc<str>,

@@ -105,6 +105,7 @@ impl Template {
                         parts.push((Arc::clone(name), Self::parse(item, language, &location, problems)));
                         continue;
                     };
+
                     if fields.contains_key(plain) {
                         problems.schema(&location, format!("The field '{plain}' appears twice, with and without `.$`"));
                     }
@@ -118,10 +119,12 @@ impl Template {
                         );
                         continue;
                     };
+
                     if let Some(source) = Source::parse(text, &location, problems) {
                         parts.push((plain.into(), Self::Source { field: Arc::clone(name), source }));
                     }
                 }
+
                 if parts.iter().all(|(_, part)| part.is_literal()) {
                     Self::Literal(value.clone())
                 } else {
@@ -180,20 +183,24 @@ fn jsonata(text: &str, location: &Location, problems: &mut Problems) -> Option<E
         }
         return None;
     }
+
     let inner = text[2..text.len() - 2].trim();
     if !problems.may_parse() {
         return None;
     }
+
     let mut bytes = 0;
     let parsed = Expression::parse_counted(inner, &mut bytes);
     problems.count_expression(bytes, location);
-    parsed
-        .map_err(|error| {
+    match parsed {
+        Ok(expression) => Some(expression),
+        Err(error) => {
             let at = error.at.map(|at| format!(" at character {}", at + 1)).unwrap_or_default();
             let message = format!("The JSONata expression '{inner}' is not valid: {error}{at}");
             problems.add(ProblemCode::InvalidJsonata, location, message);
-        })
-        .ok()
+            None
+        }
+    }
 }
 
 /// A single value that can come from several fields: `Seconds` or `SecondsPath`.
@@ -227,6 +234,7 @@ impl Operand {
         check: impl Fn(&Value) -> Result<(), String>,
     ) -> Option<Self> {
         fields.require_at_most_one(&[field, path_field], problems);
+
         if let Some(value) = fields.get(path_field) {
             let location = fields.at(path_field);
             let Some(text) = value.as_str() else {
@@ -236,6 +244,7 @@ impl Operand {
             let source = Source::parse(text, &location, problems)?;
             return Some(Self { field: path_field, value: OperandValue::Source(source) });
         }
+
         let value = fields.get(field)?;
         if let (QueryLanguage::Jsonata, Value::String(text)) = (language, value)
             && text.starts_with("{%")
@@ -243,6 +252,7 @@ impl Operand {
             let expression = jsonata(text, &fields.at(field), problems)?;
             return Some(Self { field, value: OperandValue::Jsonata(expression) });
         }
+
         if let Err(wanted) = check(value) {
             problems.schema(&fields.at(field), format!("The field '{field}' must be {wanted}"));
         }

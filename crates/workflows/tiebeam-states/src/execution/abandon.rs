@@ -61,19 +61,24 @@ impl Execution {
         let run = map.map.as_ref()?;
         let writer = run.map.writer.as_ref()?;
         let resource = writer.resource.as_ref()?;
+
         let begun = running.keys().filter_map(|index| run.iterations.get(index)).flat_map(|iteration| &iteration.items);
         let pending: Vec<Item> = begun.chain(run.waiting.iter().flat_map(|queued| &queued.items)).cloned().collect();
+
         // Items may share a large part, which each would repeat in a file.
-        let all = pending.iter().map(|(_, item)| item).chain(run.iterations.values().map(|of| &of.input));
+        let inputs = run.iterations.values().map(|iteration| &iteration.input);
+        let all = pending.iter().map(|(_, item)| item).chain(inputs);
         let Some(left) = bytes_left.checked_sub(all.map(Value::expanded_bytes).fold(0, usize::saturating_add)) else {
             return Some(Err(format!("the items of {} have more than {WORK_BYTES_MAX} bytes", run.name)));
         };
         *bytes_left = left;
+
         // The failure that exceeds the tolerance isn't among the results.
         let mut ended = results.clone();
         for index in run.iterations.keys().filter(|index| !running.contains_key(*index)) {
             ended.entry(*index).or_default();
         }
+
         let entries = self.result_entries(run, writer, ended.into_iter());
         Some(match self.destination(id, run, writer) {
             Ok(parameters) => Ok(plan_files(run, (resource, writer), &parameters, entries, pending_files(pending))),

@@ -303,12 +303,14 @@ impl MapRun {
         let Some(iteration) = self.iterations.get_mut(&index) else { return };
         iteration.stopped_ms = now_ms;
         self.stream.running_bytes -= iteration.input_bytes;
+
         let described_bytes = DESCRIPTION_BYTES + iteration.input_bytes;
         let Some(output) = output else {
             let cause_bytes = iteration.failure.cause.as_ref().map_or(0, |cause| cause.len());
             self.stream.failed_bytes += described_bytes + cause_bytes;
             return;
         };
+
         if self.map.distributed {
             self.stream.succeeded_bytes += output.encoded_len() + RESULT_INDEX_BYTES;
         }

@@ -28,6 +28,7 @@ impl Execution {
     /// its open `tasks`. From now on, the reports of its map runs only count the iterations that have succeeded so far.
     pub fn checkpoint(&mut self, tasks: &[TaskRequest]) -> Vec<u8> {
         self.map_runs.shorten();
+
         let mut to = Encoder::new(&self.machine);
         to.put(&self.revision);
         to.put(&self.identity.redrive_count);
@@ -50,6 +51,7 @@ impl Execution {
         to.put(&self.redrive.last_ms);
         to.put(&self.signals);
         to.put(&self.truncated_rows);
+
         to.put_all(tasks.iter());
         to.finish()
     }
@@ -65,6 +67,7 @@ impl Execution {
     pub fn restore(mut self, checkpoint: &[u8]) -> Option<(Self, Vec<TaskRequest>)> {
         let mut from = Decoder::new(&self.machine, checkpoint)?;
         self.phase = Phase::Running;
+
         self.revision = from.take()?;
         self.identity.redrive_count = from.take()?;
         self.random = from.take()?;
@@ -86,6 +89,7 @@ impl Execution {
         self.redrive.last_ms = from.take()?;
         self.signals = from.take()?;
         self.truncated_rows = from.take()?;
+
         Some((self, from.take_last()?))
     }
 

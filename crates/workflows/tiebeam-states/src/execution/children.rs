@@ -85,15 +85,18 @@ impl Execution {
             None => Ok(None),
         };
         let concurrency = count(&map.max_concurrency)?.and_then(|limit| usize::try_from(limit).ok());
+
         let items = if map.reader.is_some() { Vec::new() } else { self.items(id, state, map, &input)? };
         self.record_next_event(id, HistoryKind::MapStateStarted { length: items.len() });
         let tolerated = self.tolerance(id, map, &input)?.filter(|_| map.distributed);
+
         let mut arn = Arc::from("");
         if map.distributed {
             let map_run_arn = self.new_map_run_arn(map);
             arn = map_run_arn.as_str().into();
             self.record_next_event(id, HistoryKind::MapRunStarted { map_run_arn });
         }
+
         let concurrency_limit = if map.distributed { DISTRIBUTED_CONCURRENCY_MAX } else { INLINE_CONCURRENCY_MAX };
         let run = MapRun {
             name: Arc::clone(&state.name),
@@ -108,6 +111,7 @@ impl Execution {
             iterations: BTreeMap::new(),
             stream: Stream::default(),
         };
+
         let children = Box::new(Children { map: Some(run), ..Children::default() });
         match &map.reader {
             Some(reader) => self.start_reading(id, reader, children),
@@ -171,20 +175,24 @@ impl Execution {
         if let Some(selector) = run.map.item_selector.as_ref().filter(|_| self.revision > Revision::First) {
             self.select_all(id, run, selector, &mut selected)?;
         }
+
         // Making batches reads all items.
         if selected.iter().map(|(_, item)| item.expanded_bytes()).fold(0, usize::saturating_add) > WORK_BYTES_MAX {
             return Err(Failure::too_large("input", &run.name));
         }
+
         let items_max = self.limit(id, batcher.max_items.as_ref(), &run.input)?;
         let bytes_max = self.limit(id, batcher.max_bytes.as_ref(), &run.input)?.min(PAYLOAD_BYTES_MAX);
         let input = batcher.input.as_ref().map(|input| {
             self.evaluate(id, AttemptValues::default(), |scope| scope.template(input, &run.input, "BatchInput"))
         });
         let input = input.transpose()?;
+
         let selected: Vec<Item> = run.stream.open_batch.iter().cloned().chain(selected).collect();
         // Only the selected items of a batch have a bounded size, so the others don't outlast their page.
         let is_whole = run.has_all_items() && run.stream.open_batch.is_empty();
         let mut reported = if is_whole { items.into_iter() } else { selected.clone().into_iter() };
+
         let batches = items::batches(selected, items_max, bytes_max, input.as_ref(), self.revision);
         let queued = |item: Item| {
             let length = item.1.get("Items").and_then(Value::as_array).map_or(0, <[Value]>::len);
@@ -204,12 +212,14 @@ impl Execution {
         };
         let count = value(&map.tolerated_failure_count)?;
         let percentage = value(&map.tolerated_failure_percentage)?;
+
         if count.is_some_and(|count| count < 0.0) {
             return Err(Failure::runtime("ToleratedFailureCount cannot be negative."));
         }
         if percentage.is_some_and(|percentage| !(0.0..=100.0).contains(&percentage)) {
             return Err(Failure::runtime("ToleratedFailurePercentage must be between 0 and 100."));
         }
+
         #[expect(
             clippy::cast_possible_truncation,
             clippy::cast_sign_loss,
@@ -237,6 +247,7 @@ impl Execution {
             }
             (None, None) => input.clone(),
         };
+
         match (items, &map.items) {
             (Value::Array(items), _) => Ok(items.into_items().into_iter().map(|item| (None, item)).collect()),
             (
@@ -267,15 +278,18 @@ impl Execution {
         branch.previous_event = previous_event;
         let Pending::Children(children) = &mut branch.pending else { return Ok(()) };
         let Some(run) = &mut children.map else { return Ok(()) };
+
         // The item waits until its iteration has started, so that a redrive finds it if the start fails.
         let has_room = children.running.len() < run.concurrency_max && run.stream.has_room();
         let Some(next) = run.waiting.front().filter(|_| has_room) else { return Ok(()) };
+
         let (key, item) = next.item.clone();
         let index = run.started;
         let name = Arc::clone(&run.name);
         let map = Arc::clone(&run.map);
         let input = run.input.clone();
         let child_of = (map.distributed && self.revision > Revision::First).then(|| Arc::clone(&run.arn));
+
         let map_context = map_context(index, key, item.clone());
         let is_selected = map.batcher.is_some() && self.revision > Revision::First;
         let item = match map.item_selector.as_ref().filter(|_| !is_selected) {
@@ -284,11 +298,13 @@ impl Execution {
         };
         self.admit_children(id, &name, 1, &item)?;
         let input_bytes = if self.is_streamed(&map) { item.encoded_len() } else { 0 };
+
         let started = if map.distributed {
             previous_event
         } else {
             self.record_branch_event(id, previous_event, HistoryKind::MapIterationStarted { name, index })
         };
+
         let child = self.spawn_child(id, index, &map.processor, item.clone(), Some(map_context));
         let Some(child) = child else { return Ok(()) };
         if let Some(branch) = self.branches.get_mut(&child) {
@@ -301,6 +317,7 @@ impl Execution {
                 branch.child_execution = Some(Arc::new(child));
             }
         }
+
         if let Some(branch) = self.branches.get_mut(&id)
             && let Pending::Children(children) = &mut branch.pending
             && let Some(run) = &mut children.map
@@ -362,11 +379,13 @@ impl Execution {
         let is_streamed = self.map_children(id).is_some_and(|(_, run)| self.is_streamed(&run.map));
         let Some(branch) = self.branches.get_mut(&id) else { return };
         let Pending::Children(children) = &mut branch.pending else { return };
+
         children.running.remove(&index);
         if let Some(run) = &mut children.map {
             run.end_iteration(index, output.as_ref(), self.now_ms);
         }
         children.results.insert(index, output);
+
         let idle = children.running.is_empty();
         let mut last = previous_event;
         if let Some(run) = &children.map {
@@ -385,6 +404,7 @@ impl Execution {
                 return;
             }
         }
+
         if let Some(branch) = self.branches.get_mut(&id) {
             branch.previous_event = last;
         }
@@ -399,6 +419,7 @@ impl Execution {
     pub(super) fn end_children(&mut self, id: BranchId, last: u64) {
         let Some(branch) = self.branches.get_mut(&id) else { return };
         let Pending::Children(children) = std::mem::take(&mut branch.pending) else { return };
+
         match &children.map {
             Some(run) => {
                 if let Some(writer) = &run.map.writer {
@@ -413,6 +434,7 @@ impl Execution {
             }
             None => drop(self.record_branch_event(id, last, HistoryKind::ParallelStateSucceeded)),
         }
+
         let tolerated = |index: usize| {
             let run = children.map.as_ref().filter(|_| self.revision > Revision::First)?;
             Some(self.describe_iteration(run, index, run.iterations.get(&index)?, None))
@@ -426,23 +448,27 @@ impl Execution {
     pub(super) fn child_failed(&mut self, id: BranchId, index: usize, failure: Failure, previous_event: u64) {
         let Some(branch) = self.branches.get_mut(&id) else { return };
         let Pending::Children(children) = &mut branch.pending else { return };
+
         children.running.remove(&index);
         children.failed += 1;
         if let Some(iteration) = children.map.as_mut().and_then(|run| run.iterations.get_mut(&index)) {
             iteration.failure = failure.clone();
             iteration.stopped_ms = self.now_ms;
         }
+
         let Some(run) = &children.map else {
             branch.previous_event = previous_event;
             self.record_aborted_children(id, previous_event);
             return self.fail(id, failure);
         };
+
         if run.tolerated.is_some() {
             if !children.has_too_many_failures() {
                 return self.end_child(id, index, None, previous_event);
             }
             return self.fail_map_run(id);
         }
+
         branch.previous_event = previous_event;
         let name = Arc::clone(&run.name);
         self.record_aborted_children(id, previous_event);
@@ -455,11 +481,13 @@ impl Execution {
         if let Some(run) = &children.map {
             self.cancel_stream(&run.stream);
         }
+
         for (index, child) in &children.running {
             let Some(branch) = self.branches.get_mut(child) else { continue };
             let pending = std::mem::take(&mut branch.pending);
             let previous_event = branch.previous_event;
             self.cancel(pending);
+
             if let Some(run) = children.map.as_ref().filter(|_| self.revision < Revision::Third) {
                 let name = Arc::clone(&run.name);
                 self.record_branch_event(

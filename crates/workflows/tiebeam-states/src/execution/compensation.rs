@@ -183,6 +183,7 @@ impl Execution {
         let Some(compensation) = compensable.compensation().cloned() else { return };
         let state = Arc::clone(&compensable.state.name);
         let entry = compensable.entry;
+
         let input = Value::object([
             ("Input", compensable.input.clone()),
             ("Output", compensable.output.clone()),
@@ -210,14 +211,17 @@ impl Execution {
             // A retry would fail in the same way.
             Err(failure) => return self.undo_failed(failure, true),
         };
+
         let resource = compensation.resource.redacted_name().into();
         self.record_compensation_event(&state, CompensationEvent::Started { resource, input: input.clone() });
+
         let task = TaskId(self.next_id());
         let timer = compensation.timeout_seconds.map(|seconds| {
             let timer = TimerId(self.next_id());
             self.outputs.push(Output::SetTimer { timer, at_ms: self.after_seconds(seconds) });
             timer
         });
+
         let Some(undoing) = &mut self.undoing else { return };
         undoing.step = Step::Task(task, timer);
         let attempt = 1 + undoing.retries.iter().sum::<u64>();
@@ -261,15 +265,21 @@ impl Execution {
     /// Handles an event while compensations run. They can't be stopped.
     pub(super) fn handle_while_compensating(&mut self, event: Event) {
         let Some(undoing) = &self.undoing else { return };
+
         match (&undoing.step, event) {
             (Step::Task(current, timer), Event::TaskSucceeded { task, output }) if *current == task => {
-                self.outputs.extend(timer.map(Output::CancelTimer));
+                if let Some(timer) = *timer {
+                    self.outputs.push(Output::CancelTimer(timer));
+                }
+
                 let Some(compensable) = self.undoing.as_mut().and_then(|undoing| undoing.due.pop()) else { return };
                 self.record_compensation_event(&compensable.state.name, CompensationEvent::Succeeded { output });
                 self.undo_next();
             }
             (Step::Task(current, timer), Event::TaskFailed { task, error, cause }) if *current == task => {
-                self.outputs.extend(timer.map(Output::CancelTimer));
+                if let Some(timer) = *timer {
+                    self.outputs.push(Output::CancelTimer(timer));
+                }
                 self.undo_failed(Failure::reported(error, cause), false);
             }
             (Step::Task(task, Some(timer)), Event::TimerFired { timer: fired }) if *timer == fired => {
@@ -286,14 +296,16 @@ impl Execution {
     fn undo_failed(&mut self, failure: Failure, is_permanent: bool) {
         let Some(compensable) = self.undoing.as_ref().and_then(|undoing| undoing.due.last()) else { return };
         let state = Arc::clone(&compensable.state.name);
-        let retriers = compensable.compensation().map(|of| of.retry.clone());
+        let retriers = compensable.compensation().map(|compensation| compensation.retry.clone());
+
         let error = failure.error.clone();
         let cause = failure.cause.clone();
         self.record_compensation_event(&state, CompensationEvent::Failed { error, cause });
+
         let retriers = retriers.unwrap_or_default();
-        let at = retriers.iter().position(|retrier| failure.is_one_of(&retrier.error_equals)).filter(|_| !is_permanent);
+        let index = retriers.iter().position(|retrier| !is_permanent && failure.is_one_of(&retrier.error_equals));
         let Some(undoing) = &mut self.undoing else { return };
-        let retry = at.and_then(|at| Some((&retriers[at], undoing.retries.get_mut(at)?)));
+        let retry = index.and_then(|index| Some((&retriers[index], undoing.retries.get_mut(index)?)));
         if let Some((retrier, done)) = retry.filter(|(retrier, done)| **done < retrier.max_attempts) {
             let before = *done;
             *done += 1;
@@ -305,6 +317,7 @@ impl Execution {
             }
             return;
         }
+
         let description = [failure.error, failure.cause].into_iter().flatten().filter(|text| !text.is_empty());
         let description = description.map(|text| text.to_string()).collect::<Vec<_>>().join(": ");
         undoing.step = Step::Failed(format!("compensation of {state} failed: {description}"));

@@ -23,7 +23,7 @@ pub struct TimerId(pub u64);
 pub enum Event {
     /// The execution begins. This must be the first event, and the only one of its kind.
     Started {
-        /// Its input.
+        /// The input of the first state, which the context object shows as `Execution.Input`.
         input: Value,
     },
     /// A worker took the task of an activity.
@@ -49,7 +49,7 @@ pub enum Event {
     TaskSucceeded {
         /// Which task.
         task: TaskId,
-        /// Its result.
+        /// What the task returned, before `ResultSelector` or `Output` applies.
         output: Value,
     },
     /// A task failed.
@@ -70,7 +70,7 @@ pub enum Event {
     Stopped {
         /// The name of an error.
         error: Option<Arc<str>>,
-        /// The reason.
+        /// The caller's explanation, which the history records with the abort.
         cause: Option<Arc<str>>,
     },
     /// Retries the compensation that has failed permanently.
@@ -113,7 +113,7 @@ pub struct TaskRequest {
     pub attempt: u64,
     /// The resource that does it.
     pub resource: Resource,
-    /// Its input.
+    /// What the resource is called with, after `Parameters` or `Arguments` has applied.
     pub input: Value,
     /// The value of `$$.Task.Token` in the input, with which the task's outcome can be reported.
     pub token: Arc<str>,

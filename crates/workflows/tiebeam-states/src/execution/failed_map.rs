@@ -15,10 +15,12 @@ impl Execution {
         let Some((children, run)) = begun.filter(|_| self.writes_files(id)) else {
             return self.fail_file_task(id, error, cause.into());
         };
+
         if !run.has_all_items() {
             let items = run.stream.queued_items;
             cause = add_sentence(&cause, &format!("The result files cover only the first {items} items."));
         }
+
         let mut children = Box::new(children.clone());
         let mut bytes_left = WORK_BYTES_MAX;
         let writing = match self.plan_unfinished_map(id, &children, &mut bytes_left) {
@@ -26,6 +28,7 @@ impl Execution {
             Some(Err(reason)) => return self.fail_file_task(id, error, without_manifest(&cause, &reason).into()),
             None => return self.fail_file_task(id, error, cause.into()),
         };
+
         for child in children.running.values() {
             self.keep_aborted(id, *child);
         }

@@ -111,6 +111,7 @@ impl Execution {
         if self.map_children(id).is_some() {
             return self.end_stream_task(id, task, outcome);
         }
+
         let Some(branch) = self.branches.get_mut(&id) else { return };
         match (std::mem::take(&mut branch.pending), outcome) {
             (Pending::Reading(_, children), Ok(content)) => self.file_read(id, children, content),
@@ -141,6 +142,7 @@ impl Execution {
         let map = Arc::clone(&run.map);
         let reading = &mut run.reading;
         let Some(Reader { config, .. }) = &map.reader else { return };
+
         let known = reading.items.len();
         let taken = parts::join(std::mem::take(&mut reading.parts), content).and_then(|content| {
             if config.loads_listed_files && reading.unread.is_none() {
@@ -153,21 +155,25 @@ impl Execution {
         if let Err(cause) = taken {
             return self.fail_file_task(id, names::ITEM_READER_FAILED, cause.into());
         }
+
         let items_max = match self.limit(id, config.max_items.as_ref(), &run.input) {
             Ok(items_max) => items_max,
             Err(failure) => return self.fail(id, failure),
         };
         reading.items.truncate(items_max);
+
         // The rows of a small file can take much memory, and a list can name many files.
         let added = reading.items.iter().skip(known).map(|(_, item)| item.expanded_bytes());
         if let Err(failure) = self.count_created(added.fold(0, usize::saturating_add)) {
             return self.fail(id, failure);
         }
+
         if let Some(key) = reading.unread.as_mut().and_then(Vec::pop).filter(|_| reading.items.len() < items_max) {
             let input = Value::object([("Bucket", reading.bucket.clone()), ("Key", key)]);
             let task = self.start_file_task(id, &run.name, GET_OBJECT, input);
             return self.set_pending(id, Pending::Reading(task, children));
         }
+
         let items = std::mem::take(&mut reading.items);
         if let Err(failure) = self.start_items(id, children, items) {
             self.fail(id, failure);
@@ -231,6 +237,7 @@ impl Execution {
         // The name of a run continues that of its map, as in `arn:aws:states:REGION:ACCOUNT:mapRun:MACHINE/LABEL:ID`.
         let label_at = run.arn.find('/').unwrap_or_default();
         let machine = run.arn[label_at..].find(':').map_or(&*run.arn, |length| &run.arn[..label_at + length]);
+
         let included = || Value::object([("Included", Value::from(true))]);
         let mut fields = Fields::new();
         let mut add = |name: &str, value: Value| drop(fields.insert(name.into(), value));
@@ -243,6 +250,7 @@ impl Execution {
         add("StateMachineArn", machine.replacen(":mapRun:", ":stateMachine:", 1).into());
         add("Status", if output.is_some() { "SUCCEEDED" } else { "FAILED" }.into());
         add("StopDate", timestamp::format(iteration.stopped_ms).into());
+
         if let Some(output) = output {
             add("Output", output.to_string().into());
             add("OutputDetails", included());
@@ -328,6 +336,7 @@ pub(super) fn plan_files(
         let entries: Vec<Value> = entries.into_iter().map(|(_, entry)| entry).collect();
         Vec::from_iter((!entries.is_empty()).then(|| file_text(&entries, writer)))
     });
+
     let folder = ResultFolder::new(&run.arn, writer, parameters);
     let mut files = Vec::from_iter(run.stream.file.clone());
     let mut listed = Fields::new();
@@ -346,11 +355,13 @@ pub(super) fn plan_files(
         };
         listed.insert(status.into(), sizes.into_iter().enumerate().map(entry).collect::<Vec<_>>().into());
     }
+
     let arn = Value::from(Arc::clone(&run.arn));
     let key = format!("{}/manifest.json", folder.path);
     let bucket = folder.bucket.clone();
     let manifest = [("DestinationBucket", bucket.clone()), ("MapRunArn", arn.clone()), ("ResultFiles", listed.into())];
     files.insert(0, folder.file(&key, Value::object(manifest).to_string()));
+
     let details = Value::object([("Bucket", bucket), ("Key", key.into())]);
     let output = Value::object([("MapRunArn", arn), ("ResultWriterDetails", details)]);
     Writing { state: Arc::clone(&run.name), resource: Arc::clone(resource), files, output }

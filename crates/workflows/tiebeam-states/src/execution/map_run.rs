@@ -48,7 +48,7 @@ pub enum RunStatus {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RunState {
-    /// The status.
+    /// How far the run or the iteration has come.
     pub status: RunStatus,
     /// When it first started.
     pub started_ms: i64,
@@ -214,6 +214,7 @@ impl MapRuns {
     pub(super) fn finalize_failures(&mut self, id: BranchId) {
         let Some(run) = self.of_branch(id) else { return };
         run.not_redrivable = run.count(RunStatus::Failed);
+
         let mut bytes = 0;
         let mut listed = 0;
         run.iterations.retain_mut(|iteration| {
@@ -224,6 +225,7 @@ impl MapRuns {
                 run.unlisted_failed.include(iteration);
                 return false;
             }
+
             bytes += 256 + iteration.item.expanded_bytes() + iteration.failure().1.map_or(0, str::len);
             listed += 1;
             if bytes > DETAILED_FAILURES_BYTES {
@@ -434,19 +436,22 @@ impl Execution {
         let pending = self.branches.get(&id).map(|branch| &branch.pending);
         let Some(Pending::Children(children) | Pending::Reading(_, children)) = pending else { return };
         let (Some(run), Some(report)) = (&children.map, self.map_runs.of_branch(id)) else { return };
+
         report.concurrency_max = run.concurrency_max;
         report.writes_results = run.map.writer.as_ref().is_some_and(|writer| writer.resource.is_some());
         report.tolerated_failure_count = run.tolerated.map_or(0, |tolerance| tolerance.count);
         report.tolerated_failure_percentage = run.tolerated.map_or(0.0, |tolerance| tolerance.percentage);
+
         if !records_iterations {
             report.unlist_succeeded();
         }
         let reported = report.iteration_count();
         for (index, queued) in (run.started..).zip(&run.waiting).filter(|(index, _)| *index >= reported) {
             let (key, item) = match &queued.items[..] {
-                [one] if run.map.batcher.is_none() => one.clone(),
+                [only] if run.map.batcher.is_none() => only.clone(),
                 items => (None, items.iter().map(|(_, item)| item.clone()).collect::<Vec<_>>().into()),
             };
+
             let item = if item.expanded_bytes() <= REPORTED_ITEM_BYTES_MAX { item } else { Value::Null };
             let item_count = queued.items.len();
             report.iterations.push(IterationReport { index, item, key, item_count, ..IterationReport::default() });
@@ -463,19 +468,23 @@ impl Execution {
             (HistoryKind::MapRunStarted { map_run_arn }, _) => {
                 let state = RunState { status: RunStatus::Running, started_ms: now_ms, ..RunState::default() };
                 runs.current.insert(id, runs.runs.len());
-                let state_name = self.branches.get(&id).map(|of| Arc::clone(&of.state_name)).unwrap_or_default();
+                let state_name =
+                    self.branches.get(&id).map(|branch| Arc::clone(&branch.state_name)).unwrap_or_default();
                 runs.runs.push(MapRunReport { arn: map_run_arn.clone(), state_name, state, ..MapRunReport::default() });
             }
             _ => {}
         }
+
         let records_iterations = runs.records_iterations;
         if runs.current.is_empty() {
             return;
         }
+
         let parent_of = |id: &BranchId| self.branches.get(id)?.parent;
         let mut parents = std::iter::successors(parent_of(&id), |(parent, _)| parent_of(parent));
         let Some((parent, index)) = parents.find(|(parent, _)| runs.current.contains_key(parent)) else { return };
         let Some(iteration) = runs.of_branch(parent).and_then(|run| run.iteration_mut(index)) else { return };
+
         if let (RunStatus::Pending, HistoryKind::StateEntered { input, .. }) = (iteration.state.status, kind) {
             iteration.state = RunState { status: RunStatus::Running, started_ms: now_ms, ..RunState::default() };
             let role_arn = Arc::clone(&self.identity.role_arn);

@@ -4,16 +4,13 @@ use std::sync::Arc;
 
 use super::branch::{BranchId, Pending, Purpose};
 use super::map_run::RunStatus;
-use super::states::AttemptValues;
+use super::states::{AttemptValues, Templates};
 use super::{Execution, Outcome};
 use crate::definition::{Catcher, QueryLanguage, Retrier, Source, State, StateKind, Template};
 use crate::failure::{Failure, names};
 use crate::history::HistoryKind;
 use crate::limits::{NESTING_MAX, PAYLOAD_BYTES_MAX, VARIABLES_BYTES_MAX};
 use crate::value::{Fields, Value};
-
-/// The templates that make a state's output and variables.
-type Templates<'a> = (Option<&'a Template>, Option<&'a Template>);
 
 impl Execution {
     /// Completes a state. States that only pass their input on have no result.
@@ -23,8 +20,9 @@ impl Execution {
         let state = branch.state();
         self.leave_map_run(id, RunStatus::Succeeded);
         self.forget_failed(id);
+
         let values = AttemptValues { result: result.as_ref(), ..AttemptValues::default() };
-        let templates = (state.output.as_ref(), state.assign.as_ref());
+        let templates = Templates { output: state.output.as_ref(), assign: state.assign.as_ref() };
         if let Err(failure) = self.leave(id, result.as_ref(), values, templates, state.next.as_ref()) {
             self.fail(id, failure);
         }
@@ -41,30 +39,33 @@ impl Execution {
     ) -> Result<(), Failure> {
         let Some(branch) = self.branches.get(&id) else { return Ok(()) };
         let state = branch.state();
+
         let (output, assigned) = self.evaluate(id, values, |scope| match state.language {
             QueryLanguage::Jsonata => {
-                let output = match templates.0 {
+                let output = match templates.output {
                     Some(output) => scope.template(output, scope.input, "Output")?,
                     None => result.unwrap_or(scope.input).clone(),
                 };
-                Ok((output, assigned(scope, templates.1, scope.input)?))
+                Ok((output, assigned(scope, templates.assign, scope.input)?))
             }
             QueryLanguage::JsonPath => {
                 let Some(result) = result else {
                     let selected = scope.select(&state.input_path, scope.input)?;
-                    let assigned = assigned(scope, templates.1, &selected)?;
+                    let assigned = assigned(scope, templates.assign, &selected)?;
                     return Ok((scope.select(&state.output_path, &selected)?, assigned));
                 };
+
                 let result = match &state.result_selector {
                     Some(selector) => scope.template(selector, result, "ResultSelector")?,
                     None => result.clone(),
                 };
-                let assigned = assigned(scope, templates.1, &result)?;
+                let assigned = assigned(scope, templates.assign, &result)?;
                 scope.created_bytes += result_path_bytes(state.result_path.as_ref(), scope.input);
                 let placed = apply_result_path(state.result_path.as_ref(), scope.input, result)?;
                 Ok((scope.select(&state.output_path, &placed)?, assigned))
             }
         })?;
+
         self.exit_state(id, &state, output, assigned, next)
     }
 
@@ -79,6 +80,7 @@ impl Execution {
         if output.levels() > NESTING_MAX || output.is_longer_than(PAYLOAD_BYTES_MAX) {
             return Err(Failure::too_large("result", &state.name));
         }
+
         let Some(branch) = self.branches.get_mut(&id) else { return Ok(()) };
         if !assigned.is_empty() {
             branch.variables.extend(assigned.iter().map(|(name, value)| (Arc::clone(name), value.clone())));
@@ -87,10 +89,12 @@ impl Execution {
                 return Err(Failure::too_large("variables", &state.name));
             }
         }
+
         branch.input = output.clone();
         let state_type = state.kind.name();
         let name = Arc::clone(&state.name);
         self.record_next_event(id, HistoryKind::StateExited { state_type, name, output: output.clone(), assigned });
+
         let Some(branch) = self.branches.get_mut(&id) else { return Ok(()) };
         match next {
             Some(next) => {
@@ -125,6 +129,7 @@ impl Execution {
         let state = branch.state();
         let pending = std::mem::take(&mut branch.pending);
         let own = failure.add_state(&state.name, branch.entered_event);
+
         // The test of a state learns from this event of any failure that is retried or caught.
         let is_inspected = self.is_test && !(state.retry.is_empty() && state.catch.is_empty());
         let evaluation = failure.jsonata_field.take().or_else(|| is_inspected.then_some(None));
@@ -141,8 +146,10 @@ impl Execution {
                 HistoryKind::EvaluationFailed { state: Arc::clone(&state.name), error, cause, location },
             );
         }
+
         let progress = self.interrupt(id, &pending, RunStatus::Failed);
         self.cancel(pending);
+
         let fatal = own && failure.is_fatal();
         if !fatal {
             let retrier = state.retry.iter().position(|retrier| failure.is_one_of(&retrier.error_equals));
@@ -151,11 +158,13 @@ impl Execution {
             {
                 return;
             }
+
             match state.kind {
                 StateKind::Map(_) => self.record_next_event(id, HistoryKind::MapStateFailed),
                 StateKind::Parallel { .. } => self.record_next_event(id, HistoryKind::ParallelStateFailed),
                 _ => {}
             }
+
             if let Some(catcher) = state.catch.iter().find(|catcher| failure.is_one_of(&catcher.error_equals)) {
                 match self.catch(id, &state, catcher, &failure) {
                     Ok(()) => return,
@@ -169,13 +178,16 @@ impl Execution {
             }
             self.record_aborted_task(id);
         }
+
         let Some(mut branch) = self.branches.remove(&id) else { return };
         if let Some((parent, _)) = branch.parent {
             self.return_events(parent, std::mem::take(&mut branch.counted_events));
         }
+
         let parent = branch.parent;
         let previous_event = branch.previous_event;
         self.keep_failed(id, branch, progress);
+
         let Some((parent, index)) = parent else { return self.end_failed(previous_event, failure) };
         let outcome = Outcome::Failed { error: failure.error.clone(), cause: failure.cause.clone() };
         self.end_iteration(parent, index, &outcome);

@@ -127,6 +127,7 @@ impl Execution {
         if let Pending::Failing(_, failing) = pending {
             return self.interrupt(id, &Pending::Children(failing.children.clone()), status);
         }
+
         let map_run = self.leave_map_run(id, status);
         let Held { failed: mut unfinished, queued } = self.redrive.held.remove(&id).unwrap_or_default();
         match pending {
@@ -142,6 +143,7 @@ impl Execution {
             Pending::Writing(..) => unfinished.clear(),
             _ => return None,
         }
+
         unfinished.sort_by_key(Suspended::index);
         Some(Progress { pending: pending.clone(), unfinished, map_run })
     }
@@ -188,6 +190,7 @@ impl Execution {
             self.redrive.held.insert(id, Held { failed: Vec::new(), queued: unfinished.into() });
             map_run = run;
         }
+
         if is_entered {
             self.redrive.resuming.insert(id);
         }
@@ -223,12 +226,14 @@ impl Execution {
         let Some(Branch { pending: Pending::Children(children), previous_event, .. }) = self.branches.get(&id) else {
             return;
         };
+
         let previous_event = *previous_event;
         let queued = self.queued_count(id);
         let (limit, waiting) =
             children.map.as_ref().map_or((queued, 0), |run| (run.concurrency_max, run.waiting.len()));
         let room = limit.saturating_sub(children.running.len() - queued);
         let inline_map = children.map.as_ref().filter(|run| !run.map.distributed).map(|run| Arc::clone(&run.name));
+
         for _ in 0..room.min(queued + waiting) {
             if let Some(child) = self.redrive.held.get_mut(&id).and_then(|held| held.queued.pop_front()) {
                 let index = child.index();

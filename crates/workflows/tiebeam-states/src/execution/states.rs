@@ -9,7 +9,7 @@ use super::branch::{Branch, BranchId, ChildExecution, Pending, Purpose};
 use super::map_run::{iteration_arn, iteration_name};
 use super::test_state::DEFAULT_STATE_NAME;
 use super::{Execution, Revision, TimerId};
-use crate::definition::{QueryLanguage, State, StateKind, Wait};
+use crate::definition::{QueryLanguage, State, StateKind, Template, Wait};
 use crate::evaluation::{ExpressionScope, wait_seconds, wait_timestamp};
 use crate::failure::{Failure, names};
 use crate::history::HistoryKind;
@@ -21,6 +21,13 @@ pub(super) struct AttemptValues<'a> {
     pub(super) result: Option<&'a Value>,
     pub(super) error: Option<&'a Value>,
     pub(super) token: Option<&'a str>,
+}
+
+/// The templates that make a state's output and variables.
+#[derive(Clone, Copy)]
+pub(super) struct Templates<'a> {
+    pub(super) output: Option<&'a Template>,
+    pub(super) assign: Option<&'a Template>,
 }
 
 impl Execution {
@@ -66,6 +73,7 @@ impl Execution {
         if self.is_full() {
             return self.end_full(id);
         }
+
         let Some(branch) = self.branches.get_mut(&id) else { return };
         let state = branch.state();
         self.entries += 1;
@@ -73,6 +81,7 @@ impl Execution {
         branch.event_before_state = branch.previous_event;
         branch.entered_ms = self.now_ms;
         branch.retries = vec![0; state.retry.len()];
+
         let state_type = state.kind.name();
         let name = Arc::clone(&state.name);
         let input = branch.input.clone();
@@ -126,11 +135,12 @@ impl Execution {
                     }
                     Ok(None)
                 })?;
+
                 if let Some(rule) = chosen {
-                    let output = rule.output.as_ref();
-                    let assign = rule.assign.as_ref();
-                    return self.leave(id, None, AttemptValues::default(), (output, assign), Some(&rule.next));
+                    let templates = Templates { output: rule.output.as_ref(), assign: rule.assign.as_ref() };
+                    return self.leave(id, None, AttemptValues::default(), templates, Some(&rule.next));
                 }
+
                 let Some(default) = default else {
                     let name = &state.name;
                     let cause = format!(
@@ -138,7 +148,7 @@ impl Execution {
                     );
                     return Err(Failure::new(names::NO_CHOICE_MATCHED, cause));
                 };
-                let templates = (state.output.as_ref(), state.assign.as_ref());
+                let templates = Templates { output: state.output.as_ref(), assign: state.assign.as_ref() };
                 self.leave(id, None, AttemptValues::default(), templates, Some(default))?;
             }
             StateKind::Wait(wait) => {
@@ -154,6 +164,7 @@ impl Execution {
             }
             StateKind::Map(map) => self.start_map(id, state, map)?,
         }
+
         Ok(())
     }
 
@@ -209,6 +220,7 @@ impl Execution {
     ) -> Result<T, Failure> {
         let Some(branch) = self.branches.get(&id) else { return Err(Failure::runtime("the branch is gone")) };
         let context = self.context(branch, values.token);
+
         let mut scope = ExpressionScope {
             context: &context,
             variables: &branch.variables,
@@ -221,6 +233,7 @@ impl Execution {
             created_bytes: 0,
         };
         let result = evaluate(&mut scope);
+
         let cause_bytes =
             result.as_ref().err().and_then(|failure| failure.cause.as_ref()).map_or(0, |cause| cause.len());
         let created_bytes = scope.created_bytes + cause_bytes;
@@ -245,9 +258,12 @@ impl Execution {
     pub(super) fn context(&self, branch: &Branch, token: Option<&str>) -> Value {
         if let Some(given) = &self.given_context {
             let mut context = given.as_object().cloned().unwrap_or_default();
-            context.extend(branch.map.clone().map(|map| ("Map".into(), map)));
+            if let Some(map) = &branch.map {
+                context.insert("Map".into(), map.clone());
+            }
             return context.into();
         }
+
         let name = |id: &str| Value::from(id.rsplit(':').next().unwrap_or_default());
         let identity = &self.identity;
         let lacks_role = self.is_test && identity.role_arn.is_empty();
@@ -270,6 +286,7 @@ impl Execution {
         ];
         let execution = Value::object(execution.into_iter().filter_map(|(name, value)| Some((name, value?))));
         let machine = Value::object([("Id", machine_id), ("Name", name(&identity.state_machine_id))]);
+
         let mut state = Fields::new();
         // AWS Step Functions tests each state under this name.
         let name = if self.is_test { DEFAULT_STATE_NAME.into() } else { Arc::clone(&branch.state_name).into() };
@@ -280,14 +297,17 @@ impl Execution {
             let retriers = if self.is_test { 1 } else { branch.retries.len() };
             state.insert("RetryCount".into(), branch.retries.iter().take(retriers).sum::<u64>().into());
         }
+
         let mut context = Fields::new();
         context.insert("Execution".into(), execution);
         context.insert("StateMachine".into(), machine);
         context.insert("State".into(), state.into());
-        context.extend(branch.map.clone().map(|map| ("Map".into(), map)));
-        context.extend(
-            token.map(|token| ("Task".into(), Value::object([("Token", token)].map(|(k, v)| (k, Value::from(v)))))),
-        );
+        if let Some(map) = &branch.map {
+            context.insert("Map".into(), map.clone());
+        }
+        if let Some(token) = token {
+            context.insert("Task".into(), Value::object([("Token", Value::from(token))]));
+        }
         context.into()
     }
 

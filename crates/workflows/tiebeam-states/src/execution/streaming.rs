@@ -142,6 +142,7 @@ impl Execution {
             self.map_runs.confirm_written(id);
             return self.advance(id);
         }
+
         stream.read_task = None;
         let page = outcome.map_err(|cause| PageError::File(cause.to_string()));
         match page.and_then(|page| self.with_children(id, |this, children| this.take_page(id, children, page))) {
@@ -163,10 +164,12 @@ impl Execution {
     fn take_page(&mut self, id: BranchId, children: &mut Children, page: Value) -> Result<(), PageError> {
         let Some(run) = &mut children.map else { return Ok(()) };
         let (Some(reader), Some(mut source)) = (&run.map.reader, run.stream.source.clone()) else { return Ok(()) };
+
         let page = parts::join(std::mem::take(&mut run.reading.parts), page).map_err(PageError::File)?;
         let mut truncated_rows = 0;
         let items = source.read(page, &reader.config, &mut truncated_rows).map_err(PageError::File)?;
         check_compensable(run, &source).map_err(PageError::File)?;
+
         let is_whole = source.has_ended() && source.pages == 1;
         if run.stream.is_counting && !is_whole {
             if source.has_ended() {
@@ -177,8 +180,10 @@ impl Execution {
             run.stream.source = Some(source);
             return Ok(());
         }
+
         let bytes = items.iter().map(|(_, item)| item.expanded_bytes()).fold(0, usize::saturating_add);
         self.count_created(bytes).map_err(PageError::State)?;
+
         let before = run.stream.source.replace(source);
         if let Err(failure) = self.queue_items(id, run, items) {
             run.stream.source = before;
@@ -193,17 +198,20 @@ impl Execution {
     fn release_results(&mut self, id: BranchId, children: &mut Children) -> Result<(), Failure> {
         let Some(run) = &mut children.map else { return Ok(()) };
         let Stream { succeeded_bytes, failed_bytes, .. } = run.stream;
+
         let is_output = self.branches.get(&id).is_some_and(|branch| outputs_result(&branch.state()));
         if is_output && run.map.writer.is_none() && run.stream.source.is_some() {
             // The state would fail with this output, so further iterations are in vain.
             let bytes = succeeded_bytes.saturating_sub((RESULT_INDEX_BYTES - 1) * children.results.len());
             check_kept_results(&run.name, bytes, PAYLOAD_BYTES_MAX)?;
         }
+
         let is_last_chance = run.stream.read_error.is_some() && children.running.is_empty();
         let has_succeeded = succeeded_bytes >= RESULT_FILE_BYTES || (is_last_chance && succeeded_bytes > 0);
         if run.stream.file.is_some() || (!has_succeeded && failed_bytes <= REDRIVABLE_BYTES_MAX) {
             return Ok(());
         }
+
         let map = Arc::clone(&run.map);
         let writer = map.writer.as_ref().filter(|writer| writer.resource.is_some());
         if let Some(writer) = writer {
@@ -211,10 +219,12 @@ impl Execution {
         } else if self.branches.get(&id).is_some_and(|branch| uses_result(&branch.state())) {
             return check_kept_results(&run.name, succeeded_bytes + failed_bytes, MAP_RESULTS_BYTES_MAX);
         }
+
         let (released, kept): (Vec<_>, Vec<_>) = std::mem::take(&mut children.results)
             .into_iter()
             .partition(|(_, output)| output.is_some() == has_succeeded);
         children.results = kept.into_iter().collect();
+
         if let (Some(writer), Some(destination)) = (writer, &run.stream.destination) {
             let entries = self.result_entries(run, writer, released.iter().cloned());
             let entries: Vec<Value> = entries.into_iter().map(|(_, entry)| entry).collect();
@@ -229,6 +239,7 @@ impl Execution {
             sizes.push(text.len());
             run.stream.file = Some(folder.file(&key, text));
         }
+
         for (index, _) in &released {
             run.iterations.remove(index);
         }

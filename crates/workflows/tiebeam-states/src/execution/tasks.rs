@@ -47,6 +47,7 @@ impl Execution {
         if input.is_longer_than(PAYLOAD_BYTES_MAX) {
             return Err(Failure::too_large("input", &state.name));
         }
+
         let timeout_seconds = self.positive_seconds(id, task.timeout_seconds.as_ref())?;
         let heartbeat_seconds = self.positive_seconds(id, task.heartbeat_seconds.as_ref())?;
         let credentials = match &task.credentials {
@@ -58,6 +59,7 @@ impl Execution {
         if credentials.as_ref().is_some_and(|credentials| credentials.is_longer_than(BRANCH_INPUT_BYTES_MAX)) {
             return Err(Failure::too_large("input", &state.name));
         }
+
         let target = target(&task.resource);
         let scheduled = TaskEvent::Scheduled {
             resource: task.resource.redacted_name().into(),
@@ -71,21 +73,25 @@ impl Execution {
             }),
         };
         self.record_next_event(id, HistoryKind::Task { target: target.clone(), event: scheduled });
+
         // An activity starts when a worker asks for it, anything else at once.
         let is_started = target != TaskTarget::Activity;
         if is_started {
             self.record_next_event(id, HistoryKind::Task { target, event: TaskEvent::Started { worker: None } });
         }
+
         let task_id = TaskId(self.next_id());
         self.tasks.insert(task_id, id);
         let (entry, attempt) = self.entry_and_attempt(id);
         let resource = task.resource.clone();
         let state = Arc::clone(&state.name);
         self.track_attempt(id, task, &input);
+
         if let Some(payload) = self.read_returned_signal(id) {
             self.task_succeeded(task_id, payload);
             return Ok(());
         }
+
         let request = TaskRequest {
             id: task_id,
             state,
@@ -99,6 +105,7 @@ impl Execution {
             is_compensation: false,
         };
         self.outputs.push(Output::StartTask(Box::new(request)));
+
         let running = RunningTask { id: task_id, timeout: None, heartbeat: None, timeout_seconds, heartbeat_seconds };
         self.set_pending(id, Pending::Task(running));
         if is_started || self.revision == Revision::First {
@@ -203,8 +210,10 @@ impl Execution {
         if let Some(id) = self.file_task(task) {
             return self.end_file_task(id, task, Ok(output));
         }
+
         let Some((id, target)) = self.end_task(task) else { return };
         self.track_success(id, &output);
+
         if output.encoded_len() > PAYLOAD_BYTES_MAX {
             let name = match &target {
                 TaskTarget::Service { resource_type, .. } => Arc::clone(resource_type),
@@ -219,6 +228,7 @@ impl Execution {
             let Failure { error, cause, .. } = Failure::too_large("result", &name);
             return self.end_with_failure(id, target, error, cause);
         }
+
         self.record_next_event(
             id,
             HistoryKind::Task { target, event: TaskEvent::Succeeded { output: output.clone() } },

@@ -58,6 +58,7 @@ impl StateTest {
         let Some(state) = machine.flow.states.get(&*name).cloned() else {
             return Err(invalid("State not found in definition"));
         };
+
         let mock = mock(request, &state)?;
         check_error_origin(request, find(definition, &name).unwrap_or(definition))?;
         if let Some(context) = request.get("context") {
@@ -66,6 +67,7 @@ impl StateTest {
             }
             check_context(context, &state)?;
         }
+
         let mut execution = Execution::new(Arc::new(machine), identity);
         execution.phase = Phase::Running;
         execution.now_ms = now_ms;
@@ -74,6 +76,7 @@ impl StateTest {
         execution.input = input.clone();
         execution.given_context = request.get("context").cloned();
         execution.is_test = true;
+
         let variables = request.get("variables").and_then(Value::as_object).cloned().unwrap_or_default();
         let setting = |name: &str| request.get("stateConfiguration").and_then(|settings| settings.get(name));
         let count = |name: &str| setting(name).and_then(Value::as_i64).and_then(|count| u64::try_from(count).ok());
@@ -82,6 +85,7 @@ impl StateTest {
         branch.entered_ms = now_ms;
         let id = execution.spawn(branch);
         execution.ready.clear();
+
         let mut inspected = Fields::new();
         inspected.insert("input".into(), input);
         let mut map_test = MapTest::new(request, &state)?;
@@ -90,6 +94,7 @@ impl StateTest {
             request.get("mock").and_then(|mock| mock.get("fieldValidationMode")?.as_str()).map(Arc::from);
         let failure = execution.run_with_mock(id, &state, mock, &mut map_test, &mut inspected);
         map_test.check_failures()?;
+
         let is_inspected = request.get("inspectionLevel").and_then(Value::as_str).is_some_and(|level| level != "INFO");
         Ok(Self { execution, id, state, variables, inspected, is_inspected, failure, mocked_result, validation_mode })
     }
@@ -163,6 +168,7 @@ impl Execution {
                 return None;
             }
         };
+
         let failure = match mock {
             Some(Mock::Result(result)) if !exceeded => {
                 self.inspect_result(id, state, &result, inspected);
@@ -181,6 +187,7 @@ impl Execution {
                     let effective = result.clone().or_else(|| inspected.get("afterParameters").cloned());
                     self.inspect_result(id, state, &effective.unwrap_or_default(), inspected);
                 }
+
                 self.run_state(id);
                 if self.timers.values().any(|timer| *timer == (id, Purpose::Wait)) {
                     self.complete(id, None);
@@ -188,6 +195,7 @@ impl Execution {
                 return None;
             }
         };
+
         self.fail(id, failure.clone());
         Some(failure)
     }
@@ -196,16 +204,19 @@ impl Execution {
     fn inspect_input(&mut self, id: BranchId, state: &State, inspected: &mut Fields) -> Result<Value, Failure> {
         let mut note = |name: &str, value: Value| drop(inspected.insert(name.into(), value));
         let has_result = matches!(state.kind, StateKind::Pass { result: Some(_) });
+
         let mut input =
             self.evaluate(id, AttemptValues::default(), |scope| scope.select(&state.input_path, scope.input))?;
         if state.language == QueryLanguage::JsonPath && !has_result && !matches!(state.kind, StateKind::Parallel { .. })
         {
             note("afterInputPath", input.clone());
         }
+
         if !matches!(state.kind, StateKind::Map(_)) {
             let token = has_token(state).then_some("token");
             input = self.effective_input(id, state, token)?;
         }
+
         match (&state.kind, state.language) {
             (StateKind::Task(_), QueryLanguage::Jsonata) if state.parameters.is_some() => {
                 note("afterArguments", input.clone())
@@ -227,6 +238,7 @@ impl Execution {
         if matches!(state.kind, StateKind::Task(_) | StateKind::Pass { result: Some(_) }) {
             inspected.insert("result".into(), result.clone());
         }
+
         let values = AttemptValues { result: Some(result), ..AttemptValues::default() };
         let selected = self.evaluate(id, values, |scope| match &state.result_selector {
             Some(selector) => scope.template(selector, result, "ResultSelector"),
@@ -234,6 +246,7 @@ impl Execution {
         });
         let Ok(selected) = selected else { return };
         inspected.insert("afterResultSelector".into(), selected.clone());
+
         let placed = self.evaluate(id, values, |scope| {
             super::outcome::apply_result_path(state.result_path.as_ref(), scope.input, selected)
         });
@@ -246,14 +259,19 @@ impl Execution {
     fn answer(&mut self, id: BranchId, state: &State, mocked: Option<Failure>, inspected: &mut Fields) -> Fields {
         let outputs = std::mem::take(&mut self.outputs);
         let failure = mocked.or_else(|| outputs.iter().find_map(failure));
+
         let mut answer = Fields::new();
         if let Some(Failure { error, cause, .. }) = &failure {
-            answer.extend(error.clone().map(|error| ("error".into(), error.into())));
-            // The caller knows the state, so the prefix that names it is removed.
-            let cause =
-                cause.as_deref().map(|cause| cause.split_once("event id #0). ").map_or(cause, |(_, cause)| cause));
-            answer.extend(cause.map(|cause| ("cause".into(), cause.into())));
+            if let Some(error) = error {
+                answer.insert("error".into(), Arc::clone(error).into());
+            }
+            if let Some(cause) = cause.as_deref() {
+                // The caller knows the state, so the prefix that names it is removed.
+                let cause = cause.split_once("event id #0). ").map_or(cause, |(_, cause)| cause);
+                answer.insert("cause".into(), cause.into());
+            }
         }
+
         let mut status = |status: &str| drop(answer.insert("status".into(), status.into()));
         let mut details = Fields::new();
         let retried = failure
@@ -276,12 +294,17 @@ impl Execution {
                     let caught = failure.as_ref().and_then(|failure| {
                         state.catch.iter().position(|catcher| failure.is_one_of(&catcher.error_equals))
                     });
-                    details.extend(caught.map(|at| ("catchIndex".into(), at.into())));
+                    if let Some(index) = caught {
+                        details.insert("catchIndex".into(), index.into());
+                    }
                 }
                 None => status("FAILED"),
             },
         }
-        details.extend(retried.map(|at| ("retryIndex".into(), at.into())));
+
+        if let Some(index) = retried {
+            details.insert("retryIndex".into(), index.into());
+        }
         if !details.is_empty() {
             inspected.insert("errorDetails".into(), details.into());
         }

@@ -39,6 +39,7 @@ impl HistoryArchive {
             }
             _ => {}
         }
+
         self.0.push(event);
     }
 

@@ -16,6 +16,7 @@ pub(super) fn rows(text: &str, config: &ReaderConfig) -> Result<Value, String> {
     let mut reader =
         ReaderBuilder::new().delimiter(delimiter).has_headers(false).flexible(true).from_reader(text.as_bytes());
     let mut rows = reader.records();
+
     let mut headers = config.csv_headers.clone();
     if config.csv_first_row {
         let first = rows.next().transpose().map_err(|error| error.to_string())?.unwrap_or_default();
@@ -24,6 +25,7 @@ pub(super) fn rows(text: &str, config: &ReaderConfig) -> Result<Value, String> {
     if headers.iter().collect::<BTreeSet<_>>().len() < headers.len() {
         return Err(DUPLICATE_HEADERS.to_owned());
     }
+
     // Each row has a field for every header, so short rows would take far more memory than their text.
     let fields_max = text.len().max(VALUE_BYTES_MAX / FIELD_BYTES);
     let mut items: Vec<Value> = Vec::new();

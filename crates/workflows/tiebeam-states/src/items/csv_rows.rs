@@ -53,6 +53,7 @@ impl CsvRows {
         // Each row has a field for every header, so short rows would take far more memory than their text.
         let fields_max = text.len().max(VALUE_BYTES_MAX / FIELD_BYTES);
         let mut rows = self.take_rows(text, config)?;
+
         if !config.csv_first_row {
             self.headers.clone_from(&config.csv_headers);
             if self.headers.is_empty() {
@@ -61,6 +62,7 @@ impl CsvRows {
         } else if self.headers.is_empty() && !rows.is_empty() {
             self.headers = rows.remove(0);
         }
+
         if self.rows == 0 {
             self.check_delimiter(&rows, config)?;
             self.find_columns(&rows, config)?;
@@ -68,6 +70,7 @@ impl CsvRows {
         if rows.len().saturating_mul(self.headers.len()) > fields_max {
             return Err(format!("The rows of the file have more than {fields_max} fields."));
         }
+
         let mut items = Vec::with_capacity(rows.len());
         for mut row in rows {
             self.rows += 1;
@@ -102,15 +105,18 @@ impl CsvRows {
                 Split::Incomplete => break,
                 Split::OpenQuote => return Err(self.open_quote()),
             };
+
             let line = &text[at..at + length];
             match line.as_bytes() {
                 [_line_end] => {}
                 [b's', b'e', b'p', b'=', delimiter, _] if self.lines == 0 => self.declared = Some(*delimiter),
                 _ => rows.push(row),
             }
+
             self.lines += line.matches('\n').count();
             at += length;
         }
+
         text.replace_range(..at, "");
         Ok(rows)
     }
@@ -123,16 +129,19 @@ impl CsvRows {
             // A single column of lists looks the same. Its definition says so by naming the delimiter.
             let expects_columns =
                 self.headers.len() > 1 || (config.csv_first_row && config.csv_delimiter.is_none() && rows.len() > 1);
+
             // Decimal commas split some rows of a file with semicolons.
             let fields =
                 |row: &Row| 1 + row.iter().flat_map(|field| field.bytes()).filter(|byte| *byte == other).count();
             let fits_better = self.headers.len() > 1
                 && rows.iter().all(|row| fields(row) == self.headers.len())
                 && rows.iter().any(|row| row.len() != self.headers.len());
+
             let is_in_all_rows = config.csv_delimiter.is_none()
                 && fields(&self.headers) > 1
                 && !rows.is_empty()
                 && rows.iter().all(|row| fields(row) == fields(&self.headers));
+
             if is_in_header
                 || is_in_all_rows
                 || fits_better
@@ -187,16 +196,19 @@ fn is_title(first: &[Arc<str>], rows: &[Row]) -> bool {
     if rows.iter().any(|row| row.len() > first.len()) {
         return false;
     }
+
     let Some(at) = rows.iter().position(|row| filled(row) > 1) else { return false };
     let names = &rows[at];
     let data = &rows[at + 1..];
     let is_number = |field: &Arc<str>| field.trim().parse::<f64>().is_ok_and(f64::is_finite);
+
     if first.iter().filter(|field| field.is_empty()).count() > 1 {
         return true;
     }
     if filled(first) == 1 {
         return !is_number(&names[0]);
     }
+
     // Words above numbers may be missing values, so they count only below a gap. The first header doesn't make one,
     // since R and pandas leave it empty.
     let has_gap = first.iter().skip(1).any(|field| field.is_empty()) || filled(&rows[0]) == 0;
@@ -216,6 +228,7 @@ fn split_row(text: &[u8], delimiter: u8) -> Split {
     let mut field = Vec::new();
     let mut is_quoted = false;
     let mut rest = text;
+
     while let [byte, after @ ..] = rest {
         rest = after;
         match (*byte, after) {
@@ -243,5 +256,6 @@ fn split_row(text: &[u8], delimiter: u8) -> Split {
             }
         }
     }
+
     Split::Incomplete
 }

@@ -26,12 +26,14 @@ impl JsonItems {
     pub(super) fn read(&mut self, text: &str, member: &mut String, config: &ReaderConfig) -> Result<Vec<Item>, String> {
         let steps = pointer_steps(config);
         let mut items = Vec::new();
+
         for character in text.chars() {
             let is_direct = self.depth == self.matched;
             let is_among_items = self.matched > steps.len();
             if self.is_past_items && self.depth == 0 && !character.is_whitespace() {
                 return Err("The file is no JSON: it has several values. Is its InputType JSONL?".to_owned());
             }
+
             match self.follow(character).filter(|_| is_direct) {
                 _ if self.is_past_items => {}
                 Some('[' | '{') if !is_among_items && self.is_on_path(member, &steps) => {
@@ -48,6 +50,7 @@ impl JsonItems {
                     if self.is_past_items && !is_among_items {
                         return Err(missing_step(&steps[self.matched - 1]));
                     }
+
                     let is_empty = self.is_past_items && self.index == 0 && member.trim().is_empty();
                     if is_among_items && !is_empty {
                         items.push(self.parse(member)?);

@@ -80,6 +80,7 @@ impl ItemSource {
     ) -> Result<Vec<Item>, String> {
         let page = ItemPage::of_result(result);
         self.pages += 1;
+
         let mut items = Vec::new();
         if let Some(key) = self.listed.last() {
             let read = self.parser.read(&page, config, truncated_rows);
@@ -96,6 +97,7 @@ impl ItemSource {
             items = self.parser.read(&page, config, truncated_rows)?;
             self.cursor = page.next;
         }
+
         items.truncate(self.items_max - self.items);
         self.items += items.len();
         self.bytes += page.content.as_str().map_or_else(|| page.content.encoded_len(), str::len);
@@ -109,6 +111,7 @@ impl FileParser {
         let text = if self.has_begun { text } else { text.trim_start_matches('\u{feff}') };
         let is_last = page.next.is_none();
         self.has_begun = true;
+
         let items = match config.input_type.as_deref() {
             None | Some("JSON") => {
                 let items = self.json.read(text, &mut self.rest, config)?;
@@ -122,6 +125,7 @@ impl FileParser {
                 if is_last {
                     self.rest.push('\n');
                 }
+
                 let rows = match format {
                     "CSV" => self.csv.read(&mut self.rest, config, truncated)?,
                     _ => self.read_lines()?,
@@ -133,6 +137,7 @@ impl FileParser {
             }
             Some(other) => return Err(format!("The input type {other} is not supported.")),
         };
+
         match config.input_type.as_deref() {
             _ if self.rest.len() <= ITEM_TEXT_BYTES_MAX => Ok(items),
             Some("CSV") if self.rest.contains('\n') => Err(self.csv.open_quote()),

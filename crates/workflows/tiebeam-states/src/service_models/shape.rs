@@ -92,9 +92,10 @@ impl Check<'_> {
     fn value(&self, field: &str, value: &Value, reference: &Reference) -> Result<(), String> {
         let shape = self.shapes.get(&reference.shape).filter(|shape| !shape.is_document && !reference.is_json);
         let Some(shape) = shape else { return Ok(()) };
-        let part = |name: String, part: &Value, of: &Option<Reference>| {
-            of.as_ref().map_or(Ok(()), |reference| self.value(&name, part, reference))
+        let part = |name: String, part: &Value, reference: &Option<Reference>| {
+            reference.as_ref().map_or(Ok(()), |reference| self.value(&name, part, reference))
         };
+
         let problem = match (&*shape.kind, value) {
             ("structure", Value::Object(fields)) => return self.structure(fields, shape),
             ("map", Value::Object(fields)) => {
@@ -124,6 +125,7 @@ impl Check<'_> {
             ("boolean", _) => Some("must be a boolean"),
             _ => None,
         };
+
         problem.map_or(Ok(()), |problem| Err(format!("Field '{field}' {problem}")))
     }
 

@@ -69,32 +69,40 @@ impl<'a> Scanner<'a> {
         let mut children = Vec::new();
         match self.peek() {
             Some('"') => drop(self.text()),
-            Some(open @ ('{' | '[')) => {
-                self.next();
-                loop {
-                    self.skip_whitespace();
-                    let position = self.position;
-                    match self.peek() {
-                        None | Some('}' | ']') => break,
-                        Some(',') => drop(self.next()),
-                        Some(_) if open == '[' => children.push((Step::Index(children.len()), self.value(position))),
-                        Some(_) => {
-                            let name: String = serde_json::from_str(self.text()).unwrap_or_default();
-                            self.skip_whitespace();
-                            self.next();
-                            self.skip_whitespace();
-                            children.push((Step::Field(name.into()), self.value(position)));
-                        }
-                    }
-                }
-                self.next();
-            }
+            Some(open @ ('{' | '[')) => children = self.members(open),
             _ => {
                 while self.peek().is_some_and(|next| !next.is_whitespace() && !",]}".contains(next)) {
                     self.next();
                 }
             }
         }
+
         Positions { position, children }
+    }
+
+    /// Consumes an array or an object, from its bracket `open` to the closing one.
+    fn members(&mut self, open: char) -> Vec<(Step, Positions)> {
+        self.next();
+
+        let mut children = Vec::new();
+        loop {
+            self.skip_whitespace();
+            let position = self.position;
+            match self.peek() {
+                None | Some('}' | ']') => break,
+                Some(',') => drop(self.next()),
+                Some(_) if open == '[' => children.push((Step::Index(children.len()), self.value(position))),
+                Some(_) => {
+                    let name: String = serde_json::from_str(self.text()).unwrap_or_default();
+                    self.skip_whitespace();
+                    self.next();
+                    self.skip_whitespace();
+                    children.push((Step::Field(name.into()), self.value(position)));
+                }
+            }
+        }
+
+        self.next();
+        children
     }
 }

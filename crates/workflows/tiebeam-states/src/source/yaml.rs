@@ -71,6 +71,7 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, I>
         if level > NESTING_MAX {
             return fail(format!("more than {NESTING_MAX} levels of lists and mappings"));
         }
+
         let (node, anchor) = match event {
             Event::Alias(anchor) => match self.anchors.get(&anchor) {
                 Some((value, values)) => {
@@ -89,6 +90,7 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, I>
             Event::MappingStart(anchor, _) => (self.mapping(at, level)?, anchor),
             _ => return fail("a value is missing".to_owned()),
         };
+
         self.values += if anchor == 0 { node.values } else { 1 };
         if self.values.max(node.values) > VALUES_MAX || node.value.levels() > NESTING_MAX {
             return fail(format!("the document has more than {VALUES_MAX} values or {NESTING_MAX} levels"));
@@ -96,6 +98,7 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, I>
         if self.alias_bytes > ALIAS_BYTES_MAX {
             return fail(format!("the aliases of the document repeat values of more than {ALIAS_BYTES_MAX} bytes"));
         }
+
         if anchor > 0 {
             self.anchors.insert(anchor, (node.value.clone(), node.values));
         }
@@ -124,17 +127,20 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, I>
         let mut children = Vec::new();
         let mut values = 1;
         let mut merged: Vec<Value> = Vec::new();
+
         loop {
             let (event, span) = self.next()?;
             if event == Event::MappingEnd {
                 break;
             }
+
             let begins = position(span.start);
             let merges = matches!(&event, Event::Scalar(text, ScalarStyle::Plain, ..) if text == "<<");
             let key: Arc<str> = match event {
                 Event::Scalar(text, ..) => (&*text).into(),
                 _ => return Err(DocumentError::new("a key must be a string", Some(begins))),
             };
+
             let (event, span) = self.next()?;
             let mut node = self.node(event, span, level + 1)?;
             values += node.values;
@@ -142,12 +148,14 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, I>
                 merged.push(node.value);
                 continue;
             }
+
             node.positions.position = begins;
             children.push((Step::Field(Arc::clone(&key)), node.positions));
             if fields.insert(Arc::clone(&key), node.value).is_some() {
                 return Err(DocumentError::new(format!("the key '{key}' appears twice"), Some(begins)));
             }
         }
+
         if !merged.is_empty() {
             let mut all = Fields::new();
             let sources =
@@ -160,6 +168,7 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, I>
             all.extend(fields);
             fields = all;
         }
+
         Ok(Node { value: fields.into(), positions: Positions { position: at, children }, values })
     }
 }

@@ -10,6 +10,7 @@ impl FlowParser<'_> {
     pub(super) fn compensation(&mut self, fields: &Fields<'_>, language: QueryLanguage) -> Option<Compensation> {
         let value = fields.get("Compensate")?;
         let location = fields.at("Compensate");
+
         let compensation = if let Value::String(name) = value {
             let resource = Resource::new(name);
             Compensation {
@@ -24,6 +25,7 @@ impl FlowParser<'_> {
             let known = ["Resource", "TimeoutSeconds", "Retry", input];
             fields.refuse_others(&known, "a compensation", self.problems);
             fields.require(&["Resource"], self.problems);
+
             let retry = fields.objects("Retry", self.problems);
             let retry: Vec<Retrier> = retry.iter().filter_map(|fields| self.retrier(fields)).collect();
             Compensation {
@@ -33,6 +35,7 @@ impl FlowParser<'_> {
                 retry: if fields.has("Retry") { retry } else { vec![Retrier::default_for_compensations()] },
             }
         };
+
         if compensation.resource.waits_for_token() {
             self.problems.schema(&location, "A compensation can't wait for a task token; it ends with its call");
         }

@@ -65,6 +65,7 @@ impl Execution {
             test.item_count = Some(items.len());
             self.inspect_items(id, map, input, items, inspected)?;
         }
+
         inspected.insert("maxConcurrency".into(), 0_i64.into());
         for (name, operand) in [
             ("maxConcurrency", &map.max_concurrency),
@@ -75,6 +76,7 @@ impl Execution {
             let value = self.evaluate(id, AttemptValues::default(), |scope| scope.operand(operand, input))?;
             inspected.insert(name.into(), value);
         }
+
         // As in AWS, a tested map without a threshold tolerates all failures.
         let has_threshold = map.tolerated_failure_count.is_some() || map.tolerated_failure_percentage.is_some();
         let tolerance = self.tolerance(id, map, input)?.filter(|_| has_threshold);

@@ -38,6 +38,7 @@ pub(super) fn machine(definition: &Value, name: Option<&Value>) -> Result<(Arc<s
         (Some(_), None) => return Err(invalid("With a stateName, the definition must be that of a state machine.")),
         (None, _) => (DEFAULT_STATE_NAME, definition),
     };
+
     let mut states = Fields::new();
     states.insert(name.into(), state.clone());
     let rules = ["Choices", "Catch"].into_iter().filter_map(|field| state.get(field)?.as_array()).flatten();
@@ -45,15 +46,16 @@ pub(super) fn machine(definition: &Value, name: Option<&Value>) -> Result<(Arc<s
     for target in targets.filter_map(Value::as_str) {
         states.entry(target.into()).or_insert_with(|| Value::object([("Type", Value::from("Succeed"))]));
     }
+
     let mut machine = Fields::new();
     machine.insert("StartAt".into(), name.into());
-    machine.extend(
-        definition
-            .get("QueryLanguage")
-            .filter(|_| name != DEFAULT_STATE_NAME)
-            .map(|l| ("QueryLanguage".into(), l.clone())),
-    );
+    if let Some(language) = definition.get("QueryLanguage")
+        && name != DEFAULT_STATE_NAME
+    {
+        machine.insert("QueryLanguage".into(), language.clone());
+    }
     machine.insert("States".into(), states.into());
+
     StateMachine::new(&machine.into()).map(|machine| (name.into(), machine)).map_err(|problems| {
         let first = problems.first().map(ToString::to_string).unwrap_or_default();
         TestStateError { code: "InvalidDefinition", message: format!("Invalid State Machine Definition: '{first}'") }
@@ -109,6 +111,7 @@ pub(super) fn check_context(context: &Value, state: &State) -> Result<(), TestSt
             "Map" => return refuse("'Map' field is not supported when mocking a Context object".into()),
             _ => return refuse(format!("Field '{group}' is not allowed")),
         };
+
         for (field, value) in fields.as_object().into_iter().flatten() {
             if !known.contains(&&**field) {
                 return refuse(format!("Field '{field}' is not allowed"));
@@ -138,6 +141,7 @@ pub(super) fn mock(request: &Value, state: &State) -> Result<Option<Mock>, TestS
             _ => Ok(None),
         };
     };
+
     if !takes_mock {
         let kind = state.kind.name();
         return Err(invalid(format!("State type '{kind}' is not supported when a mock is specified")));
@@ -145,6 +149,7 @@ pub(super) fn mock(request: &Value, state: &State) -> Result<Option<Mock>, TestS
     if request.get("revealSecrets").and_then(Value::as_bool) == Some(true) {
         return Err(invalid("TestState does not support RevealSecrets when a mock is specified."));
     }
+
     let text = |value: &Value, name: &str| value.get(name).and_then(Value::as_str).map(Arc::from);
     let result = match (mock.get("result"), mock.get("errorOutput")) {
         (Some(_), Some(_)) => {
@@ -156,6 +161,7 @@ pub(super) fn mock(request: &Value, state: &State) -> Result<Option<Mock>, TestS
         }
         (Some(result), None) => result,
     };
+
     let parsed = result.as_str().map_or_else(|| Ok(result.clone()), Value::parse);
     let result = parsed.map_err(|_| invalid("Mocked result must be valid JSON"))?;
     match (&state.kind, result.as_array()) {

@@ -28,17 +28,20 @@ impl StateTest {
                 return Err(invalid(format!("fieldValidationMode is {other:?}, but must be STRICT, PRESENT or NONE")));
             }
         };
+
         let Some(models) = models else {
             return cannot_check("the API models of AWS aren't known; hint: set tasks.aws_models");
         };
         let (StateKind::Task(task), Some(result)) = (&self.state.kind, &self.mocked_result) else { return Ok(()) };
         let Resource::Service { arn, service, action } = &task.resource else { return Ok(()) };
+
         // These return the answer of whatever they call.
         let is_proxy =
             matches!((&**service, &**action), ("http" | "apigateway", _) | ("eks", "call" | "runJob" | "runJob.sync"));
         if is_proxy || task.resource.waits_for_token() {
             return Ok(());
         }
+
         let reply = models.reply(service, action);
         match reply.map_err(|error| invalid(format!("The API model of {arn} can't be read: {error}")))? {
             Some(reply) => reply
