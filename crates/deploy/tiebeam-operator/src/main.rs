@@ -77,26 +77,45 @@ async fn main() -> ExitCode {
     logger.with_ansi(false).with_writer(std::io::stderr).init();
     let ended = match Command::parse() {
         Command::Run(options) => Box::pin(run(options)).await,
-        Command::Crds => {
-            writeln!(std::io::stdout(), "{:#}", resource::definitions()).map_err(|error| error.to_string())
-        }
+        Command::Crds => writeln!(std::io::stdout(), "{:#}", resource::definitions()).map_err(FatalError::Output),
     };
     ended.inspect_err(|error| tracing::error!("{error}")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }
 
-async fn run(Options { all_namespaces, listen, ipv6, platform_assigns_users, pod }: Options) -> Result<(), String> {
+/// Why the operator ends with a failure.
+#[derive(Debug, thiserror::Error)]
+enum FatalError {
+    #[error("SIGTERM can't be handled: {0}")]
+    Signal(std::io::Error),
+    #[error("Kubernetes can't be found: {}", error_chain(.error))]
+    Config { error: Box<kube::config::InferConfigError> },
+    #[error("Kubernetes can't be used: {}", error_chain(.error))]
+    Client { error: Box<kube::Error> },
+    #[error("address {address} can't be used: {error}")]
+    Listen { address: SocketAddr, error: std::io::Error },
+    #[error("{0} are no longer reconciled")]
+    Stalled(&'static str),
+    #[error("this operator no longer leads, or can't confirm that it does")]
+    Deposed,
+    #[error("Kubernetes doesn't answer")]
+    ResignTimedOut,
+    #[error(transparent)]
+    Resign(error::Error),
+    #[error(transparent)]
+    Output(std::io::Error),
+}
+
+async fn run(Options { all_namespaces, listen, ipv6, platform_assigns_users, pod }: Options) -> Result<(), FatalError> {
     let platform = Platform { is_ipv6: ipv6 || platform::detect_ipv6(), assigns_users: platform_assigns_users };
     let listen = listen.unwrap_or_else(|| platform.any_address(METRICS_PORT));
-    let mut terminate =
-        signal(SignalKind::terminate()).map_err(|error| format!("SIGTERM can't be handled: {error}"))?;
-    let mut config =
-        kube::Config::infer().await.map_err(|error| format!("Kubernetes can't be found: {}", error_chain(&error)))?;
+    let mut terminate = signal(SignalKind::terminate()).map_err(FatalError::Signal)?;
+    let mut config = kube::Config::infer().await.map_err(|error| FatalError::Config { error: Box::new(error) })?;
     // The client would repeat an eviction that a disruption budget refuses for minutes. Reconciliations are repeated anyway.
     config.default_retry = false;
     let client = kube::Client::try_from(config);
-    let client = client.map_err(|error| format!("Kubernetes can't be used: {}", error_chain(&error)))?;
+    let client = client.map_err(|error| FatalError::Client { error: Box::new(error) })?;
     let listener = tokio::net::TcpListener::bind(listen).await;
-    let listener = listener.map_err(|error| format!("address {listen} can't be used: {error}"))?;
+    let listener = listener.map_err(|error| FatalError::Listen { address: listen, error })?;
     let metrics = Arc::new(Metrics::new());
     let _server = tiebeam_world::spawn("operator.metrics", Arc::clone(&metrics).serve(listener)).into_guard();
 
@@ -111,11 +130,11 @@ async fn run(Options { all_namespaces, listen, ipv6, platform_assigns_users, pod
     let context = Arc::new(Context::new(client, namespace, &pod, metrics, platform));
     // Dropping the controllers cancels their reconciliations.
     tokio::select! {
-        () = cluster::run(&context) => return Err("clusters are no longer reconciled".to_owned()),
-        () = declared::run(&context) => return Err("declared objects are no longer reconciled".to_owned()),
-        () = election.lost(confirmed) => return Err("this operator no longer leads, or can't confirm that it does".to_owned()),
+        () = cluster::run(&context) => return Err(FatalError::Stalled("clusters")),
+        () = declared::run(&context) => return Err(FatalError::Stalled("declared objects")),
+        () = election.lost(confirmed) => return Err(FatalError::Deposed),
         _ = terminate.recv() => {}
     }
     let resigned = tiebeam_world::timeout(Duration::from_secs(5), election.resign()).await;
-    resigned.map_err(|_| "Kubernetes doesn't answer".to_owned())?.map_err(|error| error.to_string())
+    resigned.map_err(|_| FatalError::ResignTimedOut)?.map_err(FatalError::Resign)
 }
