@@ -1,5 +1,6 @@
 //! Intrinsic functions: `States.Format('{} of {}', $.part, $.whole)`.
 
+mod error;
 mod functions;
 
 use std::sync::Arc;
@@ -129,7 +130,7 @@ impl Call {
             arguments.push(value);
         }
 
-        let result = self.function.call(&arguments, random, work).map_err(|message| self.refused(message))?;
+        let result = self.function.call(&arguments, random, work).map_err(|error| self.refused(error.to_string()))?;
         if result.expanded_bytes() > VALUE_BYTES_MAX {
             return Err(self.refused(format!("the result takes more than {VALUE_BYTES_MAX} bytes")));
         }

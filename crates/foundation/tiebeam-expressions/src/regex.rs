@@ -16,6 +16,16 @@ const SLOT_BYTES: usize = 32;
 /// The largest tables of a search, in bytes.
 const TABLE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
+/// Why a pattern can't be compiled.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RegexError {
+    /// Its syntax is wrong, or it exceeds the size or the nesting that the caller allows.
+    #[error(transparent)]
+    Invalid(regex_lite::Error),
+    #[error("the pattern has too many groups: a search needs more than {TABLE_BYTES_MAX} bytes")]
+    TooManyGroups,
+}
+
 /// A compiled pattern, with an upper bound of its size.
 #[derive(Clone, Debug)]
 pub(crate) struct SizedRegex {
@@ -25,19 +35,19 @@ pub(crate) struct SizedRegex {
 
 impl SizedRegex {
     /// Compiles a pattern of at most `bytes_max` bytes.
-    pub(crate) fn new(builder: &mut RegexBuilder, bytes_max: usize) -> Result<Self, String> {
+    pub(crate) fn new(builder: &mut RegexBuilder, bytes_max: usize) -> Result<Self, RegexError> {
         // The library doesn't tell the size of a pattern, so this finds the smallest limit that it fits in.
         let mut bytes = 512;
         let regex = loop {
             match builder.size_limit(bytes).build() {
                 Ok(regex) => break regex,
-                Err(error) if bytes >= bytes_max => return Err(error.to_string()),
+                Err(error) if bytes >= bytes_max => return Err(RegexError::Invalid(error)),
                 Err(_) => bytes = (bytes * 2).min(bytes_max),
             }
         };
         let sized = Self { regex, states: bytes / STATE_BYTES };
         if sized.table_bytes() > TABLE_BYTES_MAX {
-            return Err(format!("the pattern has too many groups: a search needs more than {TABLE_BYTES_MAX} bytes"));
+            return Err(RegexError::TooManyGroups);
         }
         Ok(sized)
     }

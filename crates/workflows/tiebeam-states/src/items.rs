@@ -2,6 +2,7 @@
 
 mod csv_file;
 mod csv_rows;
+pub(crate) mod error;
 mod json_items;
 pub(crate) mod page;
 pub(crate) mod parts;
@@ -9,6 +10,7 @@ pub(crate) mod source;
 
 use std::sync::Arc;
 
+use self::error::ReadError;
 use crate::definition::ReaderConfig;
 use crate::execution::Revision;
 use crate::value::{Fields, Value};
@@ -16,15 +18,11 @@ use crate::value::{Fields, Value};
 /// An item, with its key if it comes from an object.
 pub(crate) type Item = (Option<Arc<str>>, Value);
 
-const NO_HEADERS: &str = "A CSV file needs the CSVHeaderLocation FIRST_ROW, or GIVEN with CSVHeaders.";
-const DUPLICATE_HEADERS: &str = "CSV headers cannot contain duplicates.";
-const NOT_ITERABLE: &str = "Attempting to map over non-iterable node.";
-
 /// Returns the items of a whole file, as the first two revisions read it. `ItemsPath` doesn't apply to it.
-pub(crate) fn of_file(content: Value, config: &ReaderConfig, revision: Revision) -> Result<Vec<Item>, String> {
+pub(crate) fn of_file(content: Value, config: &ReaderConfig, revision: Revision) -> Result<Vec<Item>, ReadError> {
     let is_csv = config.input_type.as_deref() == Some("CSV") && content.as_str().is_some();
     if is_csv && !config.csv_first_row && config.csv_headers.is_empty() && revision > Revision::First {
-        return Err(NO_HEADERS.to_owned());
+        return Err(ReadError::NoHeaders);
     }
     of_value(read(content, config)?, config)
 }
@@ -34,49 +32,42 @@ fn pointer_steps(config: &ReaderConfig) -> Vec<String> {
     steps.map(|step| step.replace("~1", "/").replace("~0", "~")).collect()
 }
 
-fn missing_step(step: &str) -> String {
-    format!("The file has no '{step}' where ItemsPointer expects it.")
-}
-
 /// Returns the items of a parsed file.
-fn of_value(mut items: Value, config: &ReaderConfig) -> Result<Vec<Item>, String> {
+fn of_value(mut items: Value, config: &ReaderConfig) -> Result<Vec<Item>, ReadError> {
     for step in pointer_steps(config) {
         let found = items.get(&step).or_else(|| items.as_array()?.get(step.parse::<usize>().ok()?));
-        items = found.ok_or_else(|| missing_step(&step))?.clone();
+        items = found.ok_or(ReadError::MissingStep { step })?.clone();
     }
     match items {
         Value::Array(items) => Ok(items.into_items().into_iter().map(|item| (None, item)).collect()),
         Value::Object(fields) if config.items_pointer.is_some() => {
             Ok(fields.into_fields().into_iter().map(|(key, item)| (Some(key), item)).collect())
         }
-        _ => Err(NOT_ITERABLE.to_owned()),
+        _ => Err(ReadError::NotIterable),
     }
 }
 
 /// Returns the keys of the files in a list of objects, the first one last. Empty objects, such as those that stand for
 /// folders, have no items.
-pub(crate) fn listed_keys(list: &Value) -> Result<Vec<Value>, String> {
-    let files = list.as_array().ok_or("The list of files is no array.")?.iter().rev();
+pub(crate) fn listed_keys(list: &Value) -> Result<Vec<Value>, ReadError> {
+    let files = list.as_array().ok_or(ReadError::ListNotArray)?.iter().rev();
     let files = files.filter(|file| file.get("Size").and_then(Value::as_i64) != Some(0));
-    files.map(|file| file.get("Key").cloned().ok_or_else(|| "A listed file has no Key.".to_owned())).collect()
+    files.map(|file| file.get("Key").cloned().ok_or(ReadError::ListedWithoutKey)).collect()
 }
 
 /// Parses the content of a file by its input type. Content that isn't a string is already parsed and is returned
 /// unchanged.
-fn read(content: Value, config: &ReaderConfig) -> Result<Value, String> {
+fn read(content: Value, config: &ReaderConfig) -> Result<Value, ReadError> {
     let Value::String(text) = content else { return Ok(content) };
     let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
     match config.input_type.as_deref() {
         Some("CSV") => csv_file::rows(text, config),
         Some("JSONL") => {
             let lines = text.lines().filter(|line| !line.trim().is_empty()).map(Value::parse);
-            Ok(lines
-                .collect::<Result<Vec<_>, _>>()
-                .map_err(|error| format!("The file is no JSON Lines: {error}"))?
-                .into())
+            Ok(lines.collect::<Result<Vec<_>, _>>().map_err(ReadError::NotJsonLines)?.into())
         }
-        None | Some("JSON") => Value::parse(text).map_err(|error| format!("The file is no JSON: {error}")),
-        Some(other) => Err(format!("The input type {other} is not supported.")),
+        None | Some("JSON") => Value::parse(text).map_err(ReadError::NotJson),
+        Some(other) => Err(ReadError::UnsupportedType(other.to_owned())),
     }
 }
 

@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
 use super::Argument;
+use super::error::FunctionError;
 use crate::distinct::Distinct;
 use crate::hash;
 use crate::limits::{INTRINSIC_ITEMS_MAX, INTRINSIC_TEXT_BYTES_MAX, NESTING_MAX, PAYLOAD_BYTES_MAX, VALUE_BYTES_MAX};
@@ -107,7 +108,12 @@ impl Function {
         }
     }
 
-    pub(super) fn call(self, arguments: &[Value], random: &mut Random, work: &mut Work) -> Result<Value, String> {
+    pub(super) fn call(
+        self,
+        arguments: &[Value],
+        random: &mut Random,
+        work: &mut Work,
+    ) -> Result<Value, FunctionError> {
         let argument = |at: usize| arguments.get(at).unwrap_or(&Value::Null);
         let array = |at: usize| argument(at).as_array().ok_or_else(|| type_error(at, "an array", argument(at)));
         let text = |at: usize| argument(at).as_str().ok_or_else(|| type_error(at, "a text", argument(at)));
@@ -120,15 +126,15 @@ impl Function {
                 let items = array(0)?;
                 let index = integer(1)?;
                 let item = usize::try_from(index).ok().and_then(|index| items.get(index));
-                item.cloned().ok_or_else(|| format!("index {index} is outside the array of {} items", items.len()))?
+                item.cloned().ok_or(FunctionError::IndexOutOfRange { index, length: items.len() })?
             }
             Self::ArrayLength => array(0)?.len().into(),
             Self::ArrayPartition => partition(array(0)?, integer(1)?)?,
             Self::ArrayRange => range(integer(0)?, integer(1)?, integer(2)?)?.into(),
             Self::ArrayUnique => unique(array(0)?, work)?,
             Self::Base64Decode => {
-                let bytes = BASE64.decode(check_length(text(0)?)?).map_err(|error| format!("no Base64: {error}"))?;
-                String::from_utf8(bytes).map_err(|_| "the decoded bytes are no UTF-8".to_owned())?.into()
+                let bytes = BASE64.decode(check_length(text(0)?)?).map_err(FunctionError::NotBase64)?;
+                String::from_utf8(bytes).map_err(|_| FunctionError::NotUtf8)?.into()
             }
             Self::Base64Encode => BASE64.encode(check_length(text(0)?)?).into(),
             Self::Format => format(text(0)?, &arguments[1..])?,
@@ -138,28 +144,26 @@ impl Function {
                     other => json_text(other)?,
                 };
 
-                hash::hex(check_length(&data)?, text(1)?)
-                    .ok_or("the algorithms are MD5, SHA-1, SHA-256, SHA-384, SHA-512")?
-                    .into()
+                hash::hex(check_length(&data)?, text(1)?).ok_or(FunctionError::UnknownAlgorithm)?.into()
             }
             Self::JsonMerge => match (argument(0), argument(1), argument(2)) {
-                (_, _, Value::Bool(true)) => return Err("deep merging is not supported; use false".to_owned()),
+                (_, _, Value::Bool(true)) => return Err(FunctionError::DeepMerge),
                 (Value::Object(a), Value::Object(b), Value::Bool(false)) => {
                     let mut merged: Fields = (**a).clone();
                     merged.extend(b.iter().map(|(key, value)| (key.clone(), value.clone())));
                     merged.into()
                 }
-                _ => return Err("it merges two objects; the third argument is false".to_owned()),
+                _ => return Err(FunctionError::NotMergeable),
             },
             Self::JsonToString => json_text(argument(0))?.into(),
-            Self::MathAdd => integer(0)?.checked_add(integer(1)?).ok_or("the sum is out of range")?.into(),
+            Self::MathAdd => integer(0)?.checked_add(integer(1)?).ok_or(FunctionError::SumOutOfRange)?.into(),
             Self::MathRandom => {
                 let from = integer(0)?;
                 let to = integer(1)?;
                 let mut seeded = arguments.get(2).and_then(rounded).map(|seed| Random::new([seed.cast_unsigned(), 0]));
 
                 let random = seeded.as_mut().unwrap_or(random);
-                random.between(from, to).ok_or("the end must be greater than the start")?.into()
+                random.between(from, to).ok_or(FunctionError::EmptyInterval)?.into()
             }
             Self::StringSplit => split(text(0)?, text(1)?)?,
             Self::StringToJson => match text(0)?.trim() {
@@ -171,19 +175,19 @@ impl Function {
     }
 }
 
-fn type_error(at: usize, wanted: &str, found: &Value) -> String {
-    format!("argument {} must be {wanted}, not {} {}", at + 1, found.kind(), found.abbreviated(40))
+fn type_error(at: usize, wanted: &'static str, found: &Value) -> FunctionError {
+    FunctionError::WrongType { position: at + 1, wanted, kind: found.kind(), beginning: found.abbreviated(40) }
 }
 
-fn json_text(value: &Value) -> Result<String, String> {
-    value.text_within(VALUE_BYTES_MAX).map_err(|_| format!("the text has more than {VALUE_BYTES_MAX} bytes"))
+fn json_text(value: &Value) -> Result<String, FunctionError> {
+    value.text_within(VALUE_BYTES_MAX).map_err(|_| FunctionError::TextTooLong { bytes_max: VALUE_BYTES_MAX })
 }
 
-fn parse(text: &str) -> Result<Value, String> {
+fn parse(text: &str) -> Result<Value, FunctionError> {
     if text.len() > PAYLOAD_BYTES_MAX {
-        return Err(format!("the text has more than {PAYLOAD_BYTES_MAX} bytes"));
+        return Err(FunctionError::TextTooLong { bytes_max: PAYLOAD_BYTES_MAX });
     }
-    let value = Value::parse(text).map_err(|error| format!("no JSON: {error}"))?;
+    let value = Value::parse(text).map_err(FunctionError::NotJson)?;
     // Java's parser, which reads this at AWS, has no negative zero among integers.
     Ok(if value == Value::from(0_i64) { 0_i64.into() } else { value })
 }
@@ -193,21 +197,21 @@ fn rounded(value: &Value) -> Option<i64> {
     value.as_i64().or_else(|| crate::value::whole((value.as_f64()? + 0.5).floor()))
 }
 
-fn check_length(text: &str) -> Result<&str, String> {
+fn check_length(text: &str) -> Result<&str, FunctionError> {
     if text.len() > INTRINSIC_TEXT_BYTES_MAX {
-        return Err(format!("the text has more than {INTRINSIC_TEXT_BYTES_MAX} bytes"));
+        return Err(FunctionError::TextTooLong { bytes_max: INTRINSIC_TEXT_BYTES_MAX });
     }
     Ok(text)
 }
 
-pub(crate) fn partition(items: &[Value], size: i64) -> Result<Value, String> {
-    let size = usize::try_from(size).ok().filter(|size| *size > 0).ok_or("the size of a chunk must be at least 1")?;
+pub(crate) fn partition(items: &[Value], size: i64) -> Result<Value, FunctionError> {
+    let size = usize::try_from(size).ok().filter(|size| *size > 0).ok_or(FunctionError::EmptyChunk)?;
     Ok(items.chunks(size).map(|chunk| chunk.to_vec().into()).collect::<Vec<_>>().into())
 }
 
-pub(crate) fn range(from: i64, to: i64, step: i64) -> Result<Vec<Value>, String> {
+pub(crate) fn range(from: i64, to: i64, step: i64) -> Result<Vec<Value>, FunctionError> {
     let count = match (to.checked_sub(from), step) {
-        (_, 0) => return Err("the step must not be 0".to_owned()),
+        (_, 0) => return Err(FunctionError::ZeroStep),
         (Some(distance), _) if distance.signum() * step.signum() >= 0 => distance.checked_div(step).unwrap_or(i64::MAX),
         (Some(_), _) => return Ok(Vec::new()),
         (None, _) => i64::MAX,
@@ -215,32 +219,32 @@ pub(crate) fn range(from: i64, to: i64, step: i64) -> Result<Vec<Value>, String>
     if usize::try_from(count).is_ok_and(|count| count < INTRINSIC_ITEMS_MAX) {
         return Ok((0..=count).map(|at| (from + at * step).into()).collect());
     }
-    Err(format!("the range has more than {INTRINSIC_ITEMS_MAX} items"))
+    Err(FunctionError::RangeTooLong)
 }
 
-fn unique(items: &[Value], work: &mut Work) -> Result<Value, String> {
+fn unique(items: &[Value], work: &mut Work) -> Result<Value, FunctionError> {
     const UNIQUE_MAX: usize = 10_000;
     let mut kept = Vec::new();
     let mut seen = Distinct::default();
     for item in items {
-        if seen.insert(item, work).map_err(|error| error.to_string())? {
+        if seen.insert(item, work)? {
             kept.push(item.clone());
         }
         if kept.len() > UNIQUE_MAX {
-            return Err(format!("the array has more than {UNIQUE_MAX} different items"));
+            return Err(FunctionError::TooManyDifferentItems { items_max: UNIQUE_MAX });
         }
     }
     Ok(kept.into())
 }
 
 /// Splits at each character of `delimiters` and omits empty parts.
-fn split(text: &str, delimiters: &str) -> Result<Value, String> {
+fn split(text: &str, delimiters: &str) -> Result<Value, FunctionError> {
     let mut known = BTreeSet::new();
     known.extend(delimiters.chars());
     let parts = text.split(|next: char| known.contains(&next)).filter(|part| !part.is_empty());
     let parts: Vec<Value> = parts.map(Value::from).take(INTRINSIC_ITEMS_MAX + 1).collect();
     if parts.len() > INTRINSIC_ITEMS_MAX {
-        return Err(format!("the text has more than {INTRINSIC_ITEMS_MAX} parts"));
+        return Err(FunctionError::TooManyParts);
     }
     Ok(parts.into())
 }
@@ -263,7 +267,7 @@ pub(super) fn unescape(text: &str) -> String {
 }
 
 /// Puts `values` where `template` has `{}`.
-fn format(template: &str, values: &[Value]) -> Result<Value, String> {
+fn format(template: &str, values: &[Value]) -> Result<Value, FunctionError> {
     let mut text = String::new();
     let mut used = 0;
     let mut rest = template.chars().peekable();
@@ -279,21 +283,21 @@ fn format(template: &str, values: &[Value]) -> Result<Value, String> {
                 match values.get(used) {
                     Some(Value::String(value)) => text.push_str(value),
                     Some(value) => write_as_java(value, &mut text),
-                    None => return Err(format!("the template has more than {} places", values.len())),
+                    None => return Err(FunctionError::TooFewValues { values: values.len() }),
                 }
                 used += 1;
             }
-            '{' | '}' => return Err(format!("`{next}` of the template needs a backslash")),
+            '{' | '}' => return Err(FunctionError::UnescapedBrace(next)),
             _ => text.push(next),
         }
 
         if text.len() > PAYLOAD_BYTES_MAX {
-            return Err(format!("the text has more than {PAYLOAD_BYTES_MAX} bytes"));
+            return Err(FunctionError::TextTooLong { bytes_max: PAYLOAD_BYTES_MAX });
         }
     }
 
     if used != values.len() {
-        return Err(format!("the template has {used} places for {} values", values.len()));
+        return Err(FunctionError::TooManyValues { places: used, values: values.len() });
     }
     Ok(text.into())
 }

@@ -219,7 +219,7 @@ impl<'a> Lexer<'a> {
                     let flags = self.cursor.take_while(|next| next == 'i' || next == 'm');
                     return Pattern::new(source, flags)
                         .map(Token::Pattern)
-                        .map_err(|reason| self.fail("S0303", reason));
+                        .map_err(|error| self.fail("S0303", format!("Unsupported regular expression: {error}")));
                 }
                 Some('(' | '[' | '{') => depth += 1,
                 Some(')' | ']' | '}') => depth -= 1,

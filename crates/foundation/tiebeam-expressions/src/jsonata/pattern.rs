@@ -7,7 +7,7 @@ use std::sync::Arc;
 use regex_lite::RegexBuilder;
 
 use self::partial::partial_pattern;
-use crate::regex::SizedRegex;
+use crate::regex::{RegexError, SizedRegex};
 use crate::work::{TooMuchWork, Work};
 
 /// Maximum number of bytes of a compiled pattern.
@@ -43,7 +43,7 @@ pub(super) struct Match<'t> {
 }
 
 impl Pattern {
-    pub(super) fn new(source: &str, flags: &str) -> Result<Self, String> {
+    pub(super) fn new(source: &str, flags: &str) -> Result<Self, RegexError> {
         let compile = |text: &str, nesting_max: Option<u32>, bytes_max: usize| {
             let mut builder = RegexBuilder::new(text);
             builder.case_insensitive(flags.contains('i')).multi_line(flags.contains('m'));
@@ -54,8 +54,7 @@ impl Pattern {
         };
 
         let text = remove_needless_escapes(source);
-        let regex = compile(&text, None, PATTERN_BYTES_MAX);
-        let regex = regex.map_err(|error| format!("Unsupported regular expression: {error}"))?;
+        let regex = compile(&text, None, PATTERN_BYTES_MAX)?;
 
         let read_ahead = if ["|", ")?", ")*", ")+", "){"].iter().any(|choice| text.contains(choice)) {
             let partial = partial_pattern(&text);

@@ -264,7 +264,7 @@ impl Parser<'_> {
                 let spelled = if flags.contains('i') { format!("(?i){pattern}") } else { pattern };
 
                 let regex = SizedRegex::new(&mut RegexBuilder::new(&spelled), COMPILED_BYTES_MAX);
-                let regex = regex.map_err(|error| self.cursor.error(error))?;
+                let regex = regex.map_err(|error| self.cursor.error(error.to_string()))?;
 
                 *self.bytes += regex.memory_bytes();
                 if *self.bytes > EXPRESSIONS_MEMORY_BYTES_MAX {

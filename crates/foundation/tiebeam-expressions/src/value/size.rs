@@ -71,21 +71,28 @@ impl Value {
     }
 
     /// Returns the JSON text if it has at most `bytes_max` bytes, and otherwise its beginning as the error.
-    pub(crate) fn text_within(&self, bytes_max: usize) -> Result<String, String> {
+    pub(crate) fn text_within(&self, bytes_max: usize) -> Result<String, TextTooLong> {
         let mut writer = Limited { bytes: Vec::new(), bytes_max };
         let written = serde_json::to_writer(&mut writer, self);
         // The limit may cut a character in two.
         let text = writer.bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid()).to_owned();
-        if written.is_ok() { Ok(text) } else { Err(text) }
+        if written.is_ok() { Ok(text) } else { Err(TextTooLong { beginning: text }) }
     }
 
     /// Returns the first `chars_max` characters of the JSON text, for messages.
     #[doc(hidden)]
     #[must_use]
     pub fn abbreviated(&self, chars_max: usize) -> String {
-        let text = self.text_within((chars_max + 2) * 4).unwrap_or_else(|beginning| beginning);
+        let text = self.text_within((chars_max + 2) * 4).unwrap_or_else(|error| error.beginning);
         if text.chars().count() > chars_max { text.chars().take(chars_max).chain(['…']).collect() } else { text }
     }
+}
+
+/// The JSON text of a value exceeds the caller's limit.
+#[derive(Debug)]
+pub(crate) struct TextTooLong {
+    /// The whole characters that fit.
+    beginning: String,
 }
 
 /// A buffer that refuses what exceeds its limit.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tiebeam_units::timestamp;
 
 use super::fields::{Fields, Problems};
-use super::template::{Operand, OperandValue, QueryLanguage, Source, Template};
+use super::template::{Expected, Operand, OperandValue, QueryLanguage, Source, Template};
 use crate::value::Value;
 
 /// A rule of a choice.
@@ -115,8 +115,7 @@ impl Rule {
         let condition = if language == QueryLanguage::Jsonata {
             fields.refuse_others(&["Condition", "Next", "Assign", "Output"], "a rule with JSONata", problems);
             fields.require(&["Condition"], problems);
-            let check =
-                |value: &Value| value.as_bool().map(drop).ok_or_else(|| "a boolean or a JSONata expression".to_owned());
+            let check = |value: &Value| value.as_bool().map(drop).ok_or(Expected::Condition);
             Operand::parse(fields, ("Condition", ""), language, problems, check).map(Condition::Expression)
         } else {
             Condition::parse(fields, true, problems)
@@ -185,12 +184,10 @@ impl Test {
         let (plain, path, kind, comparison) =
             *COMPARISONS.iter().find(|(plain, path, ..)| [*plain, *path].contains(&operator))?;
         let check = |value: &Value| match kind {
-            "Boolean" if value.as_bool().is_none() => Err("a boolean".to_owned()),
-            "Numeric" if value.as_f64().is_none() => Err("a number".to_owned()),
-            "String" if value.as_str().is_none() => Err("a string".to_owned()),
-            "Timestamp" if value.as_str().and_then(timestamp::parse).is_none() => {
-                Err("a timestamp such as 2016-03-14T01:59:00Z".to_owned())
-            }
+            "Boolean" if value.as_bool().is_none() => Err(Expected::Boolean),
+            "Numeric" if value.as_f64().is_none() => Err(Expected::Number),
+            "String" if value.as_str().is_none() => Err(Expected::Text),
+            "Timestamp" if value.as_str().and_then(timestamp::parse).is_none() => Err(Expected::Timestamp),
             _ => Ok(()),
         };
         let operand = Operand::parse(fields, (plain, path), QueryLanguage::JsonPath, problems, check)?;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Flow;
 use super::fields::{Fields, Problems};
-use super::template::{Operand, QueryLanguage, Template};
+use super::template::{Expected, Operand, QueryLanguage, Template};
 use crate::value::Value;
 
 /// Runs a flow for each item.
@@ -104,8 +104,8 @@ pub enum ResultForm {
 }
 
 /// Checks a literal of a field that takes an integer of at least 0.
-pub(super) fn check_non_negative(value: &Value) -> Result<(), String> {
-    value.as_i64().filter(|number| *number >= 0).map(drop).ok_or_else(|| "an integer of at least 0".to_owned())
+pub(super) fn check_non_negative(value: &Value) -> Result<(), Expected> {
+    value.as_i64().filter(|number| *number >= 0).map(drop).ok_or(Expected::NonNegative)
 }
 
 impl Map {
@@ -117,10 +117,10 @@ impl Map {
         problems: &mut Problems,
     ) -> Self {
         let mut operand =
-            |names, check: fn(&Value) -> Result<(), String>| Operand::parse(fields, names, language, problems, check);
+            |names, check: fn(&Value) -> Result<(), Expected>| Operand::parse(fields, names, language, problems, check);
         let items = operand(("Items", "ItemsPath"), |value| {
             let valid = value.as_array().is_some() || value.as_object().is_some();
-            if valid { Ok(()) } else { Err("an array, an object or a JSONata expression".to_owned()) }
+            if valid { Ok(()) } else { Err(Expected::Items) }
         });
         let max_concurrency = operand(("MaxConcurrency", "MaxConcurrencyPath"), check_non_negative);
         let tolerated_failure_count =
@@ -128,7 +128,7 @@ impl Map {
         let tolerated_failure_percentage =
             operand(("ToleratedFailurePercentage", "ToleratedFailurePercentagePath"), |value| {
                 let valid = value.as_f64().is_some_and(|number| (0.0..=100.0).contains(&number));
-                if valid { Ok(()) } else { Err("a number from 0 to 100".to_owned()) }
+                if valid { Ok(()) } else { Err(Expected::Percentage) }
             });
 
         fields.require_at_most_one(&["ItemProcessor", "Iterator"], problems);

@@ -13,7 +13,7 @@ use super::max_events::{self, MAX_EVENTS};
 use super::problem::{Location, Problem, ProblemCode, Severity};
 use super::reference::reference_text;
 use super::resource::Resource;
-use super::template::{Operand, QueryLanguage, Source, Template};
+use super::template::{Expected, Operand, QueryLanguage, Source, Template};
 use super::{Catcher, Flow, Retrier, Selector, State, StateKind, StateMachine, Task, Wait};
 use crate::limits::{STATE_NAME_CHARS_MAX, VALUE_BYTES_MAX};
 use crate::value::Value;
@@ -325,7 +325,7 @@ impl FlowParser<'_> {
         names: (&'static str, &'static str),
         language: QueryLanguage,
     ) -> Option<Operand> {
-        let check = |value: &Value| value.as_str().map(drop).ok_or_else(|| "a string".to_owned());
+        let check = |value: &Value| value.as_str().map(drop).ok_or(Expected::Text);
         Operand::parse(fields, names, language, self.problems, check)
     }
 
@@ -338,7 +338,7 @@ impl FlowParser<'_> {
     ) -> Option<Operand> {
         Operand::parse(fields, names, language, self.problems, |value| {
             let valid = value.as_i64().is_some_and(|number| number >= min && number.unsigned_abs() <= SECONDS_MAX);
-            if valid { Ok(()) } else { Err(format!("an integer from {min} to {SECONDS_MAX}")) }
+            if valid { Ok(()) } else { Err(Expected::Integer { min, max: SECONDS_MAX }) }
         })
     }
 

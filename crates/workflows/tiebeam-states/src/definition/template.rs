@@ -223,6 +223,29 @@ pub enum OperandValue {
     Jsonata(Expression),
 }
 
+/// What the literal of an [`Operand`] should have been. The text follows "must be".
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(super) enum Expected {
+    #[error("a boolean")]
+    Boolean,
+    #[error("a boolean or a JSONata expression")]
+    Condition,
+    #[error("a number")]
+    Number,
+    #[error("a number from 0 to 100")]
+    Percentage,
+    #[error("an integer of at least 0")]
+    NonNegative,
+    #[error("an integer from {min} to {max}")]
+    Integer { min: i64, max: u64 },
+    #[error("a string")]
+    Text,
+    #[error("a timestamp such as 2016-03-14T01:59:00Z")]
+    Timestamp,
+    #[error("an array, an object or a JSONata expression")]
+    Items,
+}
+
 impl Operand {
     /// Reads `field` or `path_field`, of which only one may exist. `check` returns the expected type if a literal is
     /// invalid.
@@ -231,7 +254,7 @@ impl Operand {
         (field, path_field): (&'static str, &'static str),
         language: QueryLanguage,
         problems: &mut Problems,
-        check: impl Fn(&Value) -> Result<(), String>,
+        check: impl Fn(&Value) -> Result<(), Expected>,
     ) -> Option<Self> {
         fields.require_at_most_one(&[field, path_field], problems);
 

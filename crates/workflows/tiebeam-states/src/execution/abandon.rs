@@ -1,5 +1,7 @@
 //! Saves the work of maps whose execution can't continue, so that another one can do the rest.
 
+use std::sync::Arc;
+
 use super::branch::{BranchId, Children, Pending, Writing};
 use super::files::plan_files;
 use super::{Execution, TaskRequest};
@@ -9,6 +11,18 @@ use crate::value::Value;
 
 /// The size at which a file of pending items ends, in bytes. The journal that reads it keeps room for results.
 const PENDING_FILE_BYTES: usize = 2 * 1024 * 1024;
+
+/// Why no files can be written for an unfinished map.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PlanError {
+    #[error("{map} hasn't read all its items")]
+    UnreadItems { map: Arc<str> },
+    #[error("the items of {map} have more than {WORK_BYTES_MAX} bytes")]
+    TooLarge { map: Arc<str> },
+    /// The template of the `ResultWriter` can't be evaluated.
+    #[error("{cause}")]
+    Destination { cause: Arc<str> },
+}
 
 impl Execution {
     /// Returns, for each unfinished map with a `ResultWriter`, the tasks that write its results so far and the items
@@ -27,6 +41,7 @@ impl Execution {
                 Pending::Children(children) => self.abandon_map(id, &children, &mut bytes_left)?,
                 _ => return None,
             };
+            let writing = writing.map_err(|error| error.to_string());
             Some(writing.map(|Writing { state, resource, files, .. }| {
                 files.into_iter().rev().map(|input| self.file_request(id, &state, &resource, input)).collect()
             }))
@@ -42,10 +57,15 @@ impl Execution {
     }
 
     /// Returns `None` if the state writes no files.
-    fn abandon_map(&mut self, id: BranchId, map: &Children, bytes_left: &mut usize) -> Option<Result<Writing, String>> {
+    fn abandon_map(
+        &mut self,
+        id: BranchId,
+        map: &Children,
+        bytes_left: &mut usize,
+    ) -> Option<Result<Writing, PlanError>> {
         let run = map.map.as_ref()?;
         if run.map.writer.as_ref()?.resource.is_some() && !run.has_all_items() {
-            return Some(Err(format!("{} hasn't read all its items", run.name)));
+            return Some(Err(PlanError::UnreadItems { map: Arc::clone(&run.name) }));
         }
         self.plan_unfinished_map(id, map, bytes_left)
     }
@@ -56,7 +76,7 @@ impl Execution {
         id: BranchId,
         map: &Children,
         bytes_left: &mut usize,
-    ) -> Option<Result<Writing, String>> {
+    ) -> Option<Result<Writing, PlanError>> {
         let Children { running, results, .. } = map;
         let run = map.map.as_ref()?;
         let writer = run.map.writer.as_ref()?;
@@ -69,7 +89,7 @@ impl Execution {
         let inputs = run.iterations.values().map(|iteration| &iteration.input);
         let all = pending.iter().map(|(_, item)| item).chain(inputs);
         let Some(left) = bytes_left.checked_sub(all.map(Value::expanded_bytes).fold(0, usize::saturating_add)) else {
-            return Some(Err(format!("the items of {} have more than {WORK_BYTES_MAX} bytes", run.name)));
+            return Some(Err(PlanError::TooLarge { map: Arc::clone(&run.name) }));
         };
         *bytes_left = left;
 
@@ -82,7 +102,7 @@ impl Execution {
         let entries = self.result_entries(run, writer, ended.into_iter());
         Some(match self.destination(id, run, writer) {
             Ok(parameters) => Ok(plan_files(run, (resource, writer), &parameters, entries, pending_files(pending))),
-            Err(failure) => Err(failure.cause.unwrap_or_default().to_string()),
+            Err(failure) => Err(PlanError::Destination { cause: failure.cause.unwrap_or_default() }),
         })
     }
 }

@@ -25,7 +25,9 @@ impl Execution {
         let mut bytes_left = WORK_BYTES_MAX;
         let writing = match self.plan_unfinished_map(id, &children, &mut bytes_left) {
             Some(Ok(writing)) => writing,
-            Some(Err(reason)) => return self.fail_file_task(id, error, without_manifest(&cause, &reason).into()),
+            Some(Err(reason)) => {
+                return self.fail_file_task(id, error, without_manifest(&cause, &reason.to_string()).into());
+            }
             None => return self.fail_file_task(id, error, cause.into()),
         };
 

@@ -152,8 +152,8 @@ impl Execution {
             }
             Ok(())
         });
-        if let Err(cause) = taken {
-            return self.fail_file_task(id, names::ITEM_READER_FAILED, cause.into());
+        if let Err(error) = taken {
+            return self.fail_file_task(id, names::ITEM_READER_FAILED, error.to_string().into());
         }
 
         let items_max = match self.limit(id, config.max_items.as_ref(), &run.input) {

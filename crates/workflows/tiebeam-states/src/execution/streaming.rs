@@ -10,6 +10,7 @@ use super::files::{ResultFolder, file_text, has_compensation};
 use super::{Execution, Output, Revision, TaskId};
 use crate::definition::{Map, QueryLanguage, Selector, State, StateKind, Template};
 use crate::failure::{Failure, names};
+use crate::items::error::ReadError;
 use crate::items::parts;
 use crate::items::source::ItemSource;
 use crate::limits::{
@@ -25,6 +26,13 @@ enum PageError {
     /// The file is wrong, for this cause.
     File(String),
     State(Failure),
+}
+
+/// Checkpoints store the cause, so it becomes a text here.
+impl From<ReadError> for PageError {
+    fn from(error: ReadError) -> Self {
+        Self::File(error.to_string())
+    }
 }
 
 impl Execution {
@@ -165,10 +173,10 @@ impl Execution {
         let Some(run) = &mut children.map else { return Ok(()) };
         let (Some(reader), Some(mut source)) = (&run.map.reader, run.stream.source.clone()) else { return Ok(()) };
 
-        let page = parts::join(std::mem::take(&mut run.reading.parts), page).map_err(PageError::File)?;
+        let page = parts::join(std::mem::take(&mut run.reading.parts), page)?;
         let mut truncated_rows = 0;
-        let items = source.read(page, &reader.config, &mut truncated_rows).map_err(PageError::File)?;
-        check_compensable(run, &source).map_err(PageError::File)?;
+        let items = source.read(page, &reader.config, &mut truncated_rows)?;
+        check_compensable(run, &source)?;
 
         let is_whole = source.has_ended() && source.pages == 1;
         if run.stream.is_counting && !is_whole {
@@ -269,7 +277,7 @@ impl Execution {
 /// Refuses a map with `Compensate` whose file and outcomes can't fit into one journal. A checkpoint has every task that
 /// may have to be undone, so such a map can't count on compaction. The sum is a lower bound, since earlier revisions
 /// run every map that fits.
-fn check_compensable(run: &MapRun, source: &ItemSource) -> Result<(), String> {
+fn check_compensable(run: &MapRun, source: &ItemSource) -> Result<(), ReadError> {
     let flow = &run.map.processor;
     let starts_with_task =
         flow.states.get(&flow.start_at).is_some_and(|state| matches!(state.kind, StateKind::Task(_)));
@@ -277,12 +285,7 @@ fn check_compensable(run: &MapRun, source: &ItemSource) -> Result<(), String> {
     if source.bytes + tasks * TASK_OUTCOME_BYTES <= COMPENSABLE_ITEMS_BYTES_MAX || !has_compensation(flow) {
         return Ok(());
     }
-    Err(format!(
-        "The map '{}' is too large for tasks with Compensate: its first {} items need more than the \
-         {COMPENSABLE_ITEMS_BYTES_MAX} bytes that an execution keeps. Split the file among several executions, or \
-         remove Compensate and undo the map in a Catch.",
-        run.name, source.items
-    ))
+    Err(ReadError::TooLargeToCompensate { map: Arc::clone(&run.name), items: source.items })
 }
 
 fn check_kept_results(state: &str, bytes: usize, bytes_max: usize) -> Result<(), Failure> {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use csv::ReaderBuilder;
 
-use super::DUPLICATE_HEADERS;
+use super::error::ReadError;
 use crate::definition::ReaderConfig;
 use crate::limits::VALUE_BYTES_MAX;
 use crate::value::{FIELD_BYTES, Fields, Value};
 
 /// Returns an array with an object for each row.
-pub(super) fn rows(text: &str, config: &ReaderConfig) -> Result<Value, String> {
+pub(super) fn rows(text: &str, config: &ReaderConfig) -> Result<Value, ReadError> {
     let delimiter = config.csv_delimiter.unwrap_or(b',');
     let mut reader =
         ReaderBuilder::new().delimiter(delimiter).has_headers(false).flexible(true).from_reader(text.as_bytes());
@@ -19,11 +19,11 @@ pub(super) fn rows(text: &str, config: &ReaderConfig) -> Result<Value, String> {
 
     let mut headers = config.csv_headers.clone();
     if config.csv_first_row {
-        let first = rows.next().transpose().map_err(|error| error.to_string())?.unwrap_or_default();
+        let first = rows.next().transpose()?.unwrap_or_default();
         headers = first.iter().map(Arc::from).collect();
     }
     if headers.iter().collect::<BTreeSet<_>>().len() < headers.len() {
-        return Err(DUPLICATE_HEADERS.to_owned());
+        return Err(ReadError::DuplicateHeaders);
     }
 
     // Each row has a field for every header, so short rows would take far more memory than their text.
@@ -31,9 +31,9 @@ pub(super) fn rows(text: &str, config: &ReaderConfig) -> Result<Value, String> {
     let mut items: Vec<Value> = Vec::new();
     for row in rows {
         if (items.len() + 1).saturating_mul(headers.len()) > fields_max {
-            return Err(format!("The rows of the file have more than {fields_max} fields."));
+            return Err(ReadError::TooManyFields { fields_max });
         }
-        let row = row.map_err(|error| error.to_string())?;
+        let row = row?;
         let field = |(at, header): (usize, &Arc<str>)| (Arc::clone(header), row.get(at).unwrap_or_default().into());
         items.push(headers.iter().enumerate().map(field).collect::<Fields>().into());
     }

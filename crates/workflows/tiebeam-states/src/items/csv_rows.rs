@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{DUPLICATE_HEADERS, NO_HEADERS};
+use super::error::ReadError;
 use crate::definition::ReaderConfig;
 use crate::encoding::encoded_struct;
 use crate::limits::VALUE_BYTES_MAX;
@@ -14,8 +14,6 @@ use crate::value::{FIELD_BYTES, Fields, Value};
 
 /// The delimiters that a wrong `CSVDelimiter` is recognised by. Spaces are too common within fields.
 const DELIMITERS: [(u8, &str); 4] = [(b';', "SEMICOLON"), (b'\t', "TAB"), (b'|', "PIPE"), (b',', "COMMA")];
-
-const TITLE: &str = "If the first line is a title, remove it.";
 
 type Row = Vec<Arc<str>>;
 
@@ -49,7 +47,7 @@ impl CsvRows {
         text: &mut String,
         config: &ReaderConfig,
         truncated_rows: &mut usize,
-    ) -> Result<Vec<Value>, String> {
+    ) -> Result<Vec<Value>, ReadError> {
         // Each row has a field for every header, so short rows would take far more memory than their text.
         let fields_max = text.len().max(VALUE_BYTES_MAX / FIELD_BYTES);
         let mut rows = self.take_rows(text, config)?;
@@ -57,7 +55,7 @@ impl CsvRows {
         if !config.csv_first_row {
             self.headers.clone_from(&config.csv_headers);
             if self.headers.is_empty() {
-                return Err(NO_HEADERS.to_owned());
+                return Err(ReadError::NoHeaders);
             }
         } else if self.headers.is_empty() && !rows.is_empty() {
             self.headers = rows.remove(0);
@@ -68,7 +66,7 @@ impl CsvRows {
             self.find_columns(&rows, config)?;
         }
         if rows.len().saturating_mul(self.headers.len()) > fields_max {
-            return Err(format!("The rows of the file have more than {fields_max} fields."));
+            return Err(ReadError::TooManyFields { fields_max });
         }
 
         let mut items = Vec::with_capacity(rows.len());
@@ -84,19 +82,15 @@ impl CsvRows {
     }
 
     /// Describes a quotation mark in the next row that isn't closed.
-    pub(super) fn open_quote(&self) -> String {
-        format!(
-            "The quotation mark in line {} of the CSV file is not closed. A backslash before a closing one must be \
-             doubled.",
-            self.lines + 1
-        )
+    pub(super) const fn open_quote(&self) -> ReadError {
+        ReadError::OpenQuote { line: self.lines + 1 }
     }
 
     fn delimiter(&self, config: &ReaderConfig) -> u8 {
         self.declared.or(config.csv_delimiter).unwrap_or(b',')
     }
 
-    fn take_rows(&mut self, text: &mut String, config: &ReaderConfig) -> Result<Vec<Row>, String> {
+    fn take_rows(&mut self, text: &mut String, config: &ReaderConfig) -> Result<Vec<Row>, ReadError> {
         let mut rows = Vec::new();
         let mut at = 0;
         loop {
@@ -122,7 +116,7 @@ impl CsvRows {
     }
 
     /// Refuses a file that would be read as one column, because it has another delimiter.
-    fn check_delimiter(&self, rows: &[Row], config: &ReaderConfig) -> Result<(), String> {
+    fn check_delimiter(&self, rows: &[Row], config: &ReaderConfig) -> Result<(), ReadError> {
         for (other, name) in DELIMITERS.into_iter().filter(|(other, _)| *other != self.delimiter(config)) {
             let is_joined = |row: &Row| matches!(&row[..], [field] if field.as_bytes().contains(&other));
             let is_in_header = config.csv_first_row && is_joined(&self.headers);
@@ -147,18 +141,14 @@ impl CsvRows {
                 || fits_better
                 || (expects_columns && !rows.is_empty() && rows.iter().all(is_joined))
             {
-                return Err(format!(
-                    "The fields of the CSV file seem to be separated by {:?}. Set CSVDelimiter to {name}, or to the \
-                     delimiter that the file has. {TITLE}",
-                    char::from(other)
-                ));
+                return Err(ReadError::OtherDelimiter { delimiter: char::from(other), name });
             }
         }
         Ok(())
     }
 
     /// Checks the headers against the first rows.
-    fn find_columns(&mut self, rows: &[Row], config: &ReaderConfig) -> Result<(), String> {
+    fn find_columns(&mut self, rows: &[Row], config: &ReaderConfig) -> Result<(), ReadError> {
         self.columns = self.headers.len();
         // The recorded cases `csv_headers_decl_extra_fields` and `csv_first_row_extra_fields` of AWS select the first
         // columns of a wider file: by headers in the definition, and by a first row that ends with a delimiter. A single
@@ -168,26 +158,20 @@ impl CsvRows {
             self.columns = self.columns.max(narrowest.unwrap_or_default());
         }
         if config.csv_first_row && is_title(&self.headers, rows) {
-            return Err(format!("The first row of the CSV file doesn't seem to name all its columns. {TITLE}"));
+            return Err(ReadError::IncompleteHeaders);
         }
         if self.headers.iter().collect::<BTreeSet<_>>().len() < self.headers.len() {
-            return Err(DUPLICATE_HEADERS.to_owned());
+            return Err(ReadError::DuplicateHeaders);
         }
         Ok(())
     }
 
     /// Refuses a row with data beyond the columns of the file, as a delimiter in an unquoted field causes it.
-    fn check_width(&self, number: usize, row: &[Arc<str>]) -> Result<(), String> {
+    fn check_width(&self, number: usize, row: &[Arc<str>]) -> Result<(), ReadError> {
         if filled(row) <= self.columns {
             return Ok(());
         }
-        let cause = format!(
-            "Data row {number} of the CSV file has {} fields, but the file has {} columns. Quote each field that \
-             contains the delimiter.",
-            filled(row),
-            self.columns
-        );
-        Err(if number == 1 { format!("{cause} {TITLE}") } else { cause })
+        Err(ReadError::RowTooWide { number, fields: filled(row), columns: self.columns })
     }
 }
 

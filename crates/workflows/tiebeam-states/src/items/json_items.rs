@@ -1,7 +1,8 @@
 //! Finds the items in a JSON file that arrives in pages. It follows only brackets and strings; each item is parsed on
 //! its own.
 
-use super::{Item, NOT_ITERABLE, missing_step, pointer_steps};
+use super::error::ReadError;
+use super::{Item, pointer_steps};
 use crate::definition::ReaderConfig;
 use crate::encoding::encoded_struct;
 use crate::value::Value;
@@ -23,7 +24,12 @@ encoded_struct!(JsonItems: depth, matched, is_object, index, is_in_string, is_es
 
 impl JsonItems {
     /// Returns the items that end in `text`. `member` keeps the text of the current member from page to page.
-    pub(super) fn read(&mut self, text: &str, member: &mut String, config: &ReaderConfig) -> Result<Vec<Item>, String> {
+    pub(super) fn read(
+        &mut self,
+        text: &str,
+        member: &mut String,
+        config: &ReaderConfig,
+    ) -> Result<Vec<Item>, ReadError> {
         let steps = pointer_steps(config);
         let mut items = Vec::new();
 
@@ -31,7 +37,7 @@ impl JsonItems {
             let is_direct = self.depth == self.matched;
             let is_among_items = self.matched > steps.len();
             if self.is_past_items && self.depth == 0 && !character.is_whitespace() {
-                return Err("The file is no JSON: it has several values. Is its InputType JSONL?".to_owned());
+                return Err(ReadError::SeveralValues);
             }
 
             match self.follow(character).filter(|_| is_direct) {
@@ -42,13 +48,13 @@ impl JsonItems {
                     self.index = 0;
                     member.clear();
                     if self.is_object && config.items_pointer.is_none() {
-                        return Err(NOT_ITERABLE.to_owned());
+                        return Err(ReadError::NotIterable);
                     }
                 }
                 Some(',' | ']' | '}') if self.matched > 0 => {
                     self.is_past_items = character != ',';
                     if self.is_past_items && !is_among_items {
-                        return Err(missing_step(&steps[self.matched - 1]));
+                        return Err(ReadError::MissingStep { step: steps[self.matched - 1].clone() });
                     }
 
                     let is_empty = self.is_past_items && self.index == 0 && member.trim().is_empty();
@@ -66,12 +72,12 @@ impl JsonItems {
     }
 
     /// Checks that the file is complete.
-    pub(super) fn finish(&self, member: &str) -> Result<(), String> {
+    pub(super) fn finish(&self, member: &str) -> Result<(), ReadError> {
         match Value::parse(member) {
             _ if self.is_past_items && self.depth == 0 => Ok(()),
-            _ if self.matched > 0 => Err("The file is no JSON: it ends too early.".to_owned()),
-            Ok(_) => Err(NOT_ITERABLE.to_owned()),
-            Err(error) => Err(format!("The file is no JSON: {error}")),
+            _ if self.matched > 0 => Err(ReadError::EndsEarly),
+            Ok(_) => Err(ReadError::NotIterable),
+            Err(error) => Err(ReadError::NotJson(error)),
         }
     }
 
@@ -97,15 +103,15 @@ impl JsonItems {
         Value::parse(before.trim_end().trim_end_matches(':')).is_ok_and(|key| key.as_str() == Some(step.as_str()))
     }
 
-    fn parse(&self, member: &str) -> Result<Item, String> {
+    fn parse(&self, member: &str) -> Result<Item, ReadError> {
         let number = self.index + 1;
-        let invalid = |error: serde_json::Error| format!("The file is no JSON: {error}, counted from item {number}");
+        let invalid = |error: serde_json::Error| ReadError::ItemNotJson { number, error };
         if !self.is_object {
             return Ok((None, Value::parse(member).map_err(invalid)?));
         }
         let object = Value::parse(&format!("{{{member}}}")).map_err(invalid)?;
         let field = object.as_object().and_then(|fields| fields.first());
-        let (key, item) = field.ok_or_else(|| format!("The file is no JSON: item {number} is empty."))?;
+        let (key, item) = field.ok_or(ReadError::EmptyItem { number })?;
         Ok((Some(key.clone()), item.clone()))
     }
 }

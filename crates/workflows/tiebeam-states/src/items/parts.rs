@@ -4,6 +4,7 @@
 //! `{"tiebeam.parts": "text"}` if the result is the joined text, or with `"json"` if that is its JSON. Journals store
 //! these values.
 
+use super::error::ReadError;
 use crate::limits::PAYLOAD_BYTES_MAX;
 use crate::value::Value;
 
@@ -42,12 +43,12 @@ pub(crate) fn append(text: &mut String, part: &Value) {
 }
 
 /// Returns the result of a task that has submitted `text` and succeeded with `end`.
-pub(crate) fn join(text: String, end: Value) -> Result<Value, String> {
+pub(crate) fn join(text: String, end: Value) -> Result<Value, ReadError> {
     match end.get(FORM_FIELD).and_then(Value::as_str) {
         None => Ok(end),
-        Some(_) if text.is_empty() => Err("The parts of the file are missing.".to_owned()),
+        Some(_) if text.is_empty() => Err(ReadError::PartsMissing),
         Some("text") => Ok(text.into()),
-        Some(_) => Value::parse(&text).map_err(|error| format!("The parts of the file are no JSON: {error}")),
+        Some(_) => Value::parse(&text).map_err(ReadError::PartsNotJson),
     }
 }
 
@@ -72,7 +73,7 @@ mod tests {
             let mut text = String::new();
             assert!(parts.iter().all(|part| part.to_string().len() <= PAYLOAD_BYTES_MAX));
             parts.iter().chain(&parts).for_each(|part| append(&mut text, part));
-            assert_eq!(join(text, end), Ok(file));
+            assert_eq!(join(text, end).unwrap(), file);
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Follows an `ItemReader` through the pages of its file, or of its list and the listed files.
 
 use super::csv_rows::CsvRows;
+use super::error::ReadError;
 use super::json_items::JsonItems;
 use super::page::ItemPage;
 use super::{Item, listed_keys, of_value};
@@ -77,14 +78,14 @@ impl ItemSource {
         result: Value,
         config: &ReaderConfig,
         truncated_rows: &mut usize,
-    ) -> Result<Vec<Item>, String> {
+    ) -> Result<Vec<Item>, ReadError> {
         let page = ItemPage::of_result(result);
         self.pages += 1;
 
         let mut items = Vec::new();
         if let Some(key) = self.listed.last() {
             let read = self.parser.read(&page, config, truncated_rows);
-            items = read.map_err(|cause| format!("{cause} (file {key})"))?;
+            items = read.map_err(|cause| ReadError::InListedFile { key: key.clone(), cause: Box::new(cause) })?;
             self.listed_cursor.clone_from(&page.next);
             if page.next.is_none() {
                 self.listed.pop();
@@ -106,7 +107,7 @@ impl ItemSource {
 }
 
 impl FileParser {
-    fn read(&mut self, page: &ItemPage, config: &ReaderConfig, truncated: &mut usize) -> Result<Vec<Item>, String> {
+    fn read(&mut self, page: &ItemPage, config: &ReaderConfig, truncated: &mut usize) -> Result<Vec<Item>, ReadError> {
         let Some(text) = page.content.as_str() else { return of_value(page.content.clone(), config) };
         let text = if self.has_begun { text } else { text.trim_start_matches('\u{feff}') };
         let is_last = page.next.is_none();
@@ -135,23 +136,23 @@ impl FileParser {
                 }
                 rows.into_iter().map(|row| (None, row)).collect()
             }
-            Some(other) => return Err(format!("The input type {other} is not supported.")),
+            Some(other) => return Err(ReadError::UnsupportedType(other.to_owned())),
         };
 
         match config.input_type.as_deref() {
             _ if self.rest.len() <= ITEM_TEXT_BYTES_MAX => Ok(items),
             Some("CSV") if self.rest.contains('\n') => Err(self.csv.open_quote()),
-            _ => Err(format!("An item of the file has more than {ITEM_TEXT_BYTES_MAX} bytes.")),
+            _ => Err(ReadError::ItemTooLarge),
         }
     }
 
-    fn read_lines(&mut self) -> Result<Vec<Value>, String> {
+    fn read_lines(&mut self) -> Result<Vec<Value>, ReadError> {
         let end = self.rest.rfind('\n').map_or(0, |at| at + 1);
         let mut values = Vec::new();
         for line in self.rest[..end].lines() {
             self.lines += 1;
             if !line.trim().is_empty() {
-                let invalid = |error| format!("The file is no JSON Lines: {error}, counted from line {}", self.lines);
+                let invalid = |error| ReadError::LineNotJson { line: self.lines, error };
                 values.push(Value::parse(line).map_err(invalid)?);
             }
         }
@@ -179,7 +180,7 @@ mod tests {
         let mut truncated = 0;
         for (number, text) in (1_usize..).zip(pages) {
             let page = ItemPage::new((*text).into(), (number < pages.len()).then(|| number.into()));
-            for (key, item) in source.read(page.into(), config, &mut truncated)? {
+            for (key, item) in source.read(page.into(), config, &mut truncated).map_err(|error| error.to_string())? {
                 shown.push(format!("{}{item}", key.unwrap_or_default()));
             }
         }

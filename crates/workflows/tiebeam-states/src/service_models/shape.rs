@@ -76,10 +76,19 @@ impl Reply {
     }
 
     /// Returns the first mismatch. Fields that the model doesn't have are allowed.
-    pub(crate) fn check(&self, result: &Value, needs_required: bool) -> Result<(), String> {
+    pub(crate) fn check(&self, result: &Value, needs_required: bool) -> Result<(), Mismatch> {
         let check = Check { shapes: &self.shapes, needs_required };
         self.output.as_ref().map_or(Ok(()), |output| check.value("result", result, output))
     }
+}
+
+/// A part of a result that doesn't fit the model.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Mismatch {
+    #[error("Field '{field}' {problem}")]
+    Invalid { field: String, problem: &'static str },
+    #[error("Required field '{field}' is missing")]
+    Missing { field: String },
 }
 
 struct Check<'a> {
@@ -89,7 +98,7 @@ struct Check<'a> {
 
 impl Check<'_> {
     /// `field` is the name of the innermost field, followed by the keys and positions within it.
-    fn value(&self, field: &str, value: &Value, reference: &Reference) -> Result<(), String> {
+    fn value(&self, field: &str, value: &Value, reference: &Reference) -> Result<(), Mismatch> {
         let shape = self.shapes.get(&reference.shape).filter(|shape| !shape.is_document && !reference.is_json);
         let Some(shape) = shape else { return Ok(()) };
         let part = |name: String, part: &Value, reference: &Option<Reference>| {
@@ -126,16 +135,16 @@ impl Check<'_> {
             _ => None,
         };
 
-        problem.map_or(Ok(()), |problem| Err(format!("Field '{field}' {problem}")))
+        problem.map_or(Ok(()), |problem| Err(Mismatch::Invalid { field: field.to_owned(), problem }))
     }
 
     /// A field that is `null` counts as missing.
-    fn structure(&self, fields: &Fields, shape: &Shape) -> Result<(), String> {
+    fn structure(&self, fields: &Fields, shape: &Shape) -> Result<(), Mismatch> {
         let present = || fields.iter().filter(|(_, value)| !matches!(value, Value::Null));
         let is_missing = |member: &&String| !present().any(|(field, _)| is_field_of(field, member));
         if let Some(member) = shape.required.iter().filter(|_| self.needs_required).find(is_missing) {
             let (first, rest) = member.split_at_checked(1).unwrap_or(("", member));
-            return Err(format!("Required field '{}{rest}' is missing", first.to_ascii_uppercase()));
+            return Err(Mismatch::Missing { field: format!("{}{rest}", first.to_ascii_uppercase()) });
         }
         present().try_for_each(|(field, value)| {
             let member = shape.members.iter().find(|(member, _)| is_field_of(field, member));

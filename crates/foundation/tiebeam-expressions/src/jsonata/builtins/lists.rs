@@ -349,7 +349,7 @@ pub(super) fn partition(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> 
     let Some(items) = arguments.items()? else { return Ok(Data::Undefined) };
     let size = integer(arguments.number())?;
     evaluator.count_work(4 * items.len() * size_of::<Value>())?;
-    let chunks = intrinsic::partition(&items, size).map_err(|message| Error::new("D3137", message))?;
+    let chunks = intrinsic::partition(&items, size).map_err(|error| Error::new("D3137", error.to_string()))?;
     evaluator.build(chunks).map(Data::Json)
 }
 
@@ -359,5 +359,5 @@ pub(super) fn range(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data,
     let last = arguments.number();
     let step = arguments.number();
     let items = intrinsic::range(integer(first)?, integer(last)?, integer(step)?);
-    items.map(Data::sequence).map_err(|message| Error::new("D3137", message))
+    items.map(Data::sequence).map_err(|error| Error::new("D3137", error.to_string()))
 }
