@@ -94,6 +94,9 @@ impl Calls {
     pub(crate) fn expire(&self) {
         let is_abandoned = |_: &u64, call: &mut Call| now().since(call.fetched) > ABANDONED_AFTER;
         let abandoned: Vec<_> = lock(&self.open).extract_if(.., is_abandoned).collect();
+        if !abandoned.is_empty() {
+            tracing::debug!(calls = abandoned.len(), "ending calls whose callers no longer fetch the answer");
+        }
         drop(abandoned);
     }
 }
@@ -108,6 +111,7 @@ async fn answer(mut used: Use, head: CallHead, body: Bytes) -> Result<Parts, Mod
 
     let loading = || ModelErrorKind::Overloaded.because("it is being loaded, and won't be ready by the deadline");
     if is_fast && used.load_time_left > wait_max {
+        tracing::debug!(build = %head.build, left = ?used.load_time_left, "request is refused: its model still loads");
         return Err(loading());
     }
 
@@ -119,7 +123,12 @@ async fn answer(mut used: Use, head: CallHead, body: Bytes) -> Result<Parts, Mod
     };
 
     let request = Request { endpoint: head.endpoint, is_stream: head.is_stream, body };
-    let parts = replica.submit(request, Some(deadline).filter(|_| is_fast)).await?;
+    let submitted = replica.submit(request, Some(deadline).filter(|_| is_fast)).await;
+    if let Err(error) = &submitted {
+        // The text may quote the request.
+        tracing::debug!(build = %head.build, kind = error.kind().as_str(), "replica has refused a request");
+    }
+    let parts = submitted?;
 
     // This future keeps the replica loaded as long as the stream lives.
     let interrupted = async move {

@@ -148,7 +148,10 @@ pub(crate) async fn reports(cluster: &Cluster, timeout: impl Fn(NodeId) -> Durat
     for (report, Member { node, name, .. }) in futures::stream::iter(requests).buffered(128).collect::<Vec<_>>().await {
         match report {
             Ok(report) => reports.by_node.extend(report.map(|report| (node, report))),
-            Err(error) => reports.unanswered.push((node, UnansweredNode { node: name, reason: error.to_string() })),
+            Err(error) => {
+                tracing::debug!(%node, %error, "node gave no report about its models");
+                reports.unanswered.push((node, UnansweredNode { node: name, reason: error.to_string() }));
+            }
         }
     }
     reports

@@ -132,6 +132,7 @@ impl Coordinator {
                 }
             }
             Evacuation::Unload(nodes) => {
+                tracing::debug!(%model, ?nodes, "idle model leaves drained nodes, and loads at its next request");
                 let unload = Control::Unload { model: model.clone(), build: Some(declaration.build.clone()) };
                 for node in nodes {
                     self.send(node, &unload).await;
@@ -147,6 +148,13 @@ impl Coordinator {
 
     async fn place(&self, declaration: &Declaration, purpose: Purpose, priority: Priority, reports: &Reports) -> Plan {
         let plan = placement::plan(declaration, purpose, &reports.by_node);
+        let model = &declaration.spec.name;
+        let build = &declaration.build;
+        if !plan.load.is_empty() || !plan.unload.is_empty() {
+            let Plan { load, unload, .. } = &plan;
+            tracing::debug!(%model, %build, ?purpose, ?load, ?unload, "asking nodes to load or unload replicas");
+        }
+
         let is_trial = purpose == Purpose::Try;
         let unload =
             |build: &String| Control::Unload { model: declaration.spec.name.clone(), build: Some(build.clone()) };
@@ -188,6 +196,7 @@ impl Coordinator {
 fn trial(declaration: &Declaration, plan: Plan, reports: &Reports) -> Result<Trial, ModelError> {
     if plan.replicas.is_empty() {
         let reason = placement::explain(declaration, Purpose::Try, &reports.by_node);
+        tracing::debug!(model = %declaration.spec.name, %reason, "model gets no replica for its trial");
         let Some((_, silent)) = reports.unanswered.first() else { return Ok(Err(reason)) };
         return Err(ModelErrorKind::Unavailable.because(format!("{} doesn't answer, and {reason}", silent.node)));
     }
@@ -211,6 +220,9 @@ fn location(mut declaration: Declaration, plan: &Plan, reports: &Reports) -> Res
         none if none.is_empty() => Err(placement::explain(&declaration, Purpose::Serve, &reports.by_node)),
         replicas => Ok(replicas),
     };
+    if let Err(reason) = &replicas {
+        tracing::debug!(model = %declaration.spec.name, %reason, "model gets no replica");
+    }
 
     // Callers don't need these keys, and those of an earlier release would refuse them.
     declaration.spec.placement = PlacementSpec::default();

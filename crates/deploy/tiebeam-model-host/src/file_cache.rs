@@ -100,6 +100,7 @@ impl FileCache {
             *verified = blocking_io(verify).await.unwrap_or(None);
 
             if verified.is_none() {
+                tracing::debug!(repository, file = %file.path, "file is missing or damaged, downloading it");
                 let done = self.download(repository, &snapshot.commit, file, path, downloaded).await;
                 let failed =
                     |error| FetchError::Download { path: file.path.clone(), repository: repository.to_owned(), error };
@@ -138,6 +139,7 @@ impl FileCache {
                 return Err(io::Error::other(format!("its {bytes} bytes don't have the checksum {}", file.checksum)));
             }
             // A power loss may have damaged the part that was kept.
+            tracing::debug!(repository, file = %file.path, "continued download has a wrong checksum, starting anew");
             downloaded.fetch_sub(bytes, Ordering::Relaxed);
         }
     }
@@ -166,6 +168,7 @@ impl FileCache {
                 if used.contains(&name) {
                     has_files = true;
                 } else if is_hash(&name, 40) {
+                    tracing::debug!(commit = %name, "deleting files that no model uses");
                     fs::remove_dir_all(entry)?;
                 }
             }

@@ -76,6 +76,7 @@ impl LifeCycle {
 
     async fn load_and_serve(&self, owner: &Owner) -> Result<(), ReplicaError> {
         let spec = &owner.declaration.spec;
+        tracing::debug!(model = %spec.name, build = %owner.declaration.build, "replica starts, and prepares its files");
         let is_draining = |usage: &Usage| usage.state == Draining;
         let folder = tokio::select! {
             folder = self.fetch(owner) => folder?,
@@ -129,6 +130,7 @@ impl LifeCycle {
     /// Waits for room in the budget. Returns whether the replica has got it.
     async fn reserve(&self, owner: &Owner) -> Result<bool, ReplicaError> {
         owner.enter(Waiting);
+        tracing::debug!(model = %owner.declaration.spec.name, "replica has its files, and asks for room in the budget");
         loop {
             let changed = owner.replicas.changed.notified();
             let usage = owner.usage();
@@ -136,6 +138,7 @@ impl LifeCycle {
             if usage.state == Draining {
                 return Ok(false);
             } else if !is_needed && now().since(usage.since) > ROOM_WAIT_MAX {
+                tracing::debug!(model = %owner.declaration.spec.name, "replica gives up: it got no room in time");
                 owner.refuse(ModelErrorKind::Overloaded.because("models of the fast path need its room"));
                 return Ok(false);
             }

@@ -250,7 +250,10 @@ impl Replicas {
                 None if unreadable.contains(&slot.declaration.spec.name) => {}
                 // It may have been stored since the declarations were read.
                 None if now.since(slot.usage.used) < TRIAL_KEPT_FOR => {}
-                None => slot.drain(),
+                None => {
+                    tracing::debug!(model = %slot.declaration.spec.name, "replica drains: its build isn't declared");
+                    slot.drain();
+                }
             }
         }
 
@@ -359,10 +362,13 @@ impl Owner {
         for (id, slot) in slots {
             match &decision {
                 Decision::Load if *id == self.id => {
+                    tracing::debug!(model = %slot.declaration.spec.name, budget_bytes, "replica has room, and loads");
                     slot.usage.is_reserved = true;
                     slot.enter(Loading);
                 }
                 Decision::Wait(drained) if drained.contains(id) => {
+                    let model = &slot.declaration.spec.name;
+                    tracing::debug!(%model, needed_by = %self.declaration.spec.name, "replica is evicted to make room");
                     slot.enter(Draining);
                     metrics
                         .entry(slot.declaration.spec.name.clone())
@@ -410,6 +416,7 @@ impl Owner {
         let paused_until = now() + pause.unwrap_or_default();
 
         let model = self.declaration.spec.name.clone();
+        tracing::debug!(%model, failed_loads = count, ?pause, "failed replica ends, and may be loaded again");
         table.failures.insert(build.clone(), Failure { model, error, count, paused_until });
         table.slots.entry(self.id).and_modify(|slot| slot.enter(Draining));
     }

@@ -91,6 +91,7 @@ impl Server {
                 }
             }
             Control::Unload { model, build } => {
+                tracing::debug!(%model, ?build, "replicas drain, as the coordinator or an operation has asked");
                 local()?
                     .replicas
                     .drain(|of| of.spec.name == model && build.as_ref().is_none_or(|build| *build == of.build));

@@ -9,6 +9,7 @@ use tiebeam_actor::{Actor, ChildSpec, Ctx, ExitReason, Shutdown};
 use tiebeam_models::declaration::Declaration;
 use tiebeam_world::{lock, tick};
 use tokio::sync::{mpsc, oneshot};
+use tracing::Instrument as _;
 
 use crate::calls::Calls;
 use crate::life_cycle::LifeCycle;
@@ -68,17 +69,19 @@ impl Local {
                 owner = starts.recv() => {
                     let Some(owner) = owner else { break };
                     let life_cycle = Arc::clone(&self.life_cycle);
-                                        let (sender, ended) = oneshot::channel::<()>();
+                    let (sender, ended) = oneshot::channel::<()>();
+                    let span = tracing::debug_span!("model", model = %owner.declaration.spec.name);
                     let replica = async move {
                         Box::pin(life_cycle.run(owner)).await;
                         drop(sender);
                     };
-                    let guard = tiebeam_world::spawn("models.replica", replica).into_guard();
+                    let guard = tiebeam_world::spawn("models.replica", replica.instrument(span)).into_guard();
                     running.push(async move { drop((ended.await, guard)) });
                 }
             }
         }
 
+        tracing::debug!("the node is stopping, so all replicas drain");
         self.replicas.drain(|_| true);
         running.count().await;
     }
@@ -96,7 +99,13 @@ impl Local {
             }
 
             let last_id = self.replicas.last_id();
-            let Ok(listing) = store.list::<Declaration>().await else { continue };
+            let listing = match store.list::<Declaration>().await {
+                Ok(listing) => listing,
+                Err(error) => {
+                    tracing::debug!(%error, "models can't be read, so replicas and files stay as they are");
+                    continue;
+                }
+            };
             let declared: Vec<Declaration> = listing.readable.into_values().collect();
             self.replicas.reconcile(&declared, &listing.unreadable, last_id);
 

@@ -76,11 +76,14 @@ impl Workers {
             let concurrency = declarations.iter().find(|of| of.spec.name == model).map_or(CONCURRENCY_MAX, concurrency);
             if jobs.is_none() {
                 // Its queue may be missing.
-                drop(self.models.jobs().create_queue(&model).await);
+                if let Err(error) = self.models.jobs().create_queue(&model).await {
+                    tracing::debug!(%model, %error, "queue of jobs can't be created, trying again");
+                }
             } else if workers.get(&model).is_none_or(|(former, _)| *former != concurrency) {
                 // The model may be a server outside the cluster.
                 drill::ended(&self.kv).await;
                 let worker = self.start(&model, concurrency).await?;
+                tracing::debug!(%model, concurrency, "this core now takes the jobs of a model");
                 workers.insert(model, (concurrency, worker));
             }
         }
@@ -119,11 +122,17 @@ async fn handle(models: &Models, model: String, job: Job) -> Result<(), ModelErr
     loop {
         let outcome = models.get(&id.model).slow().call_bytes(job.value.clone().unwrap_or_default()).await;
         match outcome.as_ref().map_err(ModelError::kind) {
-            Err(ModelErrorKind::Engine) if job.deliveries < ATTEMPTS_MAX => return outcome.map(drop),
+            Err(ModelErrorKind::Engine) if job.deliveries < ATTEMPTS_MAX => {
+                tracing::debug!(model = %id.model, deliveries = job.deliveries, "engine failed, so the job returns");
+                return outcome.map(drop);
+            }
             Ok(_) | Err(ModelErrorKind::Engine | ModelErrorKind::Invalid | ModelErrorKind::NotFound) => {
                 return jobs.finish(&id, outcome).await;
             }
-            Err(_) => sleep(POLL_INTERVAL).await,
+            Err(kind) => {
+                tracing::debug!(model = %id.model, kind = kind.as_str(), "model can't take a job now, retrying");
+                sleep(POLL_INTERVAL).await;
+            }
         }
     }
 }

@@ -128,6 +128,7 @@ impl Context {
         }
 
         self.metrics.count_write(&kind);
+        tracing::debug!(%kind, %name, exists = live.is_some(), "object differs from the wanted one, writing it");
         let written = api.patch(&name, &PatchParams::apply(OPERATOR).force(), &Patch::Apply(&wanted)).await?;
         if !json::contains(&json!(written), &wanted) {
             lock(&self.rewritten).insert(written.uid(), written.resource_version());
@@ -209,6 +210,8 @@ impl Context {
         self.api::<K>(&namespace).patch_status(&name, &parameters, &Patch::Apply(patch)).await?;
 
         let reason = pending.map_or("Ready", |pending| pending.reason);
+        let message = pending.map(|pending| &pending.message);
+        tracing::debug!(%kind, %namespace, %name, reason, waits_for = ?message, "status has changed");
         if old.and_then(|old| old.condition("Ready")).is_none_or(|old| old.reason != reason) {
             match pending {
                 None => self.report(resource, "Ready", "the spec is reached").await,

@@ -63,6 +63,7 @@ impl Election {
             let metadata = ObjectMeta { name: Some(LEASE.to_owned()), ..ObjectMeta::default() };
             self.leases.create(&PostParams::default(), &Lease { metadata, spec: Some(self.claim()) }).await?;
             // The lease of a leader that still works may have been deleted.
+            tracing::debug!("created the lease, and waits until no former leader can work");
             sleep(VALIDITY + MARGIN).await;
             return Ok(true);
         };
@@ -75,6 +76,7 @@ impl Election {
         }
 
         if holder.as_ref() != Some(&self.identity) {
+            tracing::debug!(?holder, "taking the lease, which no ready pod holds");
             lease.spec = Some(self.claim());
             self.leases.replace(LEASE, &PostParams::default(), &lease).await?;
         }

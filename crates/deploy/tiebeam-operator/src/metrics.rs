@@ -79,9 +79,13 @@ impl Metrics {
     /// Answers `/metrics` and `/healthz` for ever.
     pub(crate) async fn serve(self: Arc<Self>, listener: TcpListener) {
         loop {
-            let Ok((stream, _)) = listener.accept().await else {
-                tiebeam_world::sleep(Duration::from_millis(100)).await;
-                continue;
+            let stream = match listener.accept().await {
+                Ok((stream, _)) => stream,
+                Err(error) => {
+                    tracing::debug!(%error, "connection for metrics can't be accepted, retrying");
+                    tiebeam_world::sleep(Duration::from_millis(100)).await;
+                    continue;
+                }
             };
 
             let metrics = Arc::clone(&self);

@@ -81,7 +81,10 @@ impl Client {
         loop {
             match self.orchestrator.send(body.clone(), deadline.since(now()).max(RETRY_PAUSE)).await {
                 Ok(answer) => return serde_json::from_slice(&answer).map_err(Problem::internal),
-                Err(_) if now() + RETRY_PAUSE < deadline => tiebeam_world::sleep(RETRY_PAUSE).await,
+                Err(reason) if now() + RETRY_PAUSE < deadline => {
+                    tracing::debug!(%reason, "orchestrator can't be asked, retrying");
+                    tiebeam_world::sleep(RETRY_PAUSE).await;
+                }
                 Err(reason) => return Err(Problem::unavailable(format!("the orchestrator can't be asked: {reason}"))),
             }
         }

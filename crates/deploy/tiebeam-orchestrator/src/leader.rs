@@ -14,6 +14,7 @@ use tiebeam_wire::{ClusterVersion, GroupId, Instant};
 use tiebeam_world::{error_chain, now};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::decision_log::{DecisionLog, log_change};
 use crate::events::{StateChanges, record_failed_update, record_placement};
 use crate::inbox::{EVENTS_MAX, Event, Inbox, Summary};
 use crate::store::{RoundError, decode, decode_deployment, store};
@@ -54,6 +55,7 @@ async fn lead(context: &Context, meta: Group<KvState>, inbox: &Inbox) -> RoundEr
         return error;
     }
 
+    tracing::debug!("this core leads meta, so it runs the orchestrator");
     let mut leader = Leader::new(context, meta.clone(), inbox);
     let mut logged = String::new();
     loop {
@@ -114,6 +116,7 @@ struct Leader<'a> {
     /// The failed version of each deployment that was logged last.
     logged_failures: BTreeMap<String, u64>,
     state_changes: StateChanges,
+    decisions: DecisionLog,
     confirmed_at: Instant,
     summary_due: Instant,
 }
@@ -131,6 +134,7 @@ impl<'a> Leader<'a> {
             questions: Vec::new(),
             logged_failures: BTreeMap::new(),
             state_changes: StateChanges::default(),
+            decisions: DecisionLog::default(),
             confirmed_at: now(),
             summary_due: now(),
         }
@@ -170,6 +174,7 @@ impl<'a> Leader<'a> {
             self.summary_due = now() + SUMMARY_INTERVAL;
             let summary = self.summary();
             if !self.planner.is_warming_up(now()) {
+                self.decisions.log_states(&self.planner);
                 self.state_changes.record(self.context, summary.deployments.iter().map(|(view, _)| view));
             }
             self.inbox.publish(summary);
@@ -187,6 +192,7 @@ impl<'a> Leader<'a> {
             confirm(&self.meta).await?;
             let assignments = list(keys::ASSIGNMENTS).iter().map(decode).collect::<Result<_, _>>()?;
             self.planner.reload(fence.0, assignments, now());
+            tracing::debug!(fence = fence.0, "orchestrator has taken the fence, and has read the assignments");
             self.known.values_mut().for_each(|revision| *revision = Revision(0));
             self.fence = Some(fence);
         }
@@ -216,7 +222,10 @@ impl<'a> Leader<'a> {
     fn receive(&mut self, event: Event) {
         match event {
             Event::Request(Request::Report(report)) => self.planner.report(*report, now()),
-            Event::Request(Request::Wake(name)) => _ = self.planner.wake(&name, now()),
+            Event::Request(Request::Wake(name)) => {
+                let scales_by_load = self.planner.wake(&name, now());
+                tracing::debug!(deployment = %name, scales_by_load, "a call waits for an instance");
+            }
             Event::Lag(name, lag) => self.planner.set_lag(&name, lag, now()),
             Event::Question(question, reply) => self.questions.push((question, reply)),
         }
@@ -261,6 +270,7 @@ impl<'a> Leader<'a> {
     fn log(&mut self, changes: &[Change]) {
         let mut placed = BTreeMap::<_, u32>::new();
         for change in changes {
+            log_change(change);
             record_placement(self.context, change);
             match change {
                 Change::Assign(new) if !new.is_waiting => {

@@ -13,6 +13,7 @@
 
 mod backup;
 mod client;
+mod decision_log;
 mod events;
 mod files;
 mod inbox;

@@ -68,6 +68,7 @@ pub(crate) async fn store(kv: &Kv, fence: Revision, changes: &[Change]) -> Resul
             if !pairs.iter().any(|pair| pair.key == keys::FENCE && pair.revision == fence) {
                 return Err(RoundError::Fenced);
             }
+            tracing::debug!("a deployment has changed since the planner's decision, so it decides again");
         }
     }
     Ok(())

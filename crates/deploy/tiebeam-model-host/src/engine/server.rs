@@ -143,7 +143,7 @@ impl Server {
         };
         let ServerSpec { health, start_timeout, .. } = &server.spec;
         let failure = tokio::select! {
-                        reason = server.exit.clone() => Some(StartError::Ended { reason }),
+            reason = server.exit.clone() => Some(StartError::Ended { reason }),
             ready = timeout(start_timeout.duration(), ready) => {
                 ready.err().map(|_| StartError::TimedOut { path: health.clone(), timeout: *start_timeout })
             }
@@ -214,6 +214,9 @@ impl Engine for Server {
             while failures < HEALTH_FAILURES_MAX {
                 sleep(HEALTH_INTERVAL).await;
                 failures = if self.is_healthy().await { 0 } else { failures + 1 };
+                if failures > 0 {
+                    tracing::debug!(model = %self.name, failures, "server has failed a check of its health");
+                }
             }
             format!("its server has failed {HEALTH_FAILURES_MAX} checks at {}", self.spec.health)
         };
