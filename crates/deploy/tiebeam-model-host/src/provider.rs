@@ -37,8 +37,9 @@ impl Provider for ModelProvider {
         Box::pin(async move {
             let spec = validate(draft.name, draft.spec)?;
             for (name, other) in draft.planned.of("models") {
-                let is_related = other["fallback"] == draft.name || spec.fallback.as_ref() == Some(name);
-                if is_related && !other.is_null() && other["task"] != draft.spec["task"] {
+                let Some(other) = decode_normalized(name, other) else { continue };
+                let is_related = other.fallback.as_deref() == Some(draft.name) || spec.fallback.as_ref() == Some(name);
+                if is_related && other.task != spec.task {
                     return Err(Problem::invalid(format!(
                         "task: a fallback links it to {name}, which has another task"
                     )));
@@ -70,4 +71,9 @@ impl Provider for ModelProvider {
 
 fn validate(name: &str, spec: &Value) -> Result<ModelSpec, Problem> {
     ModelSpec::from_json(&named(name, spec)?).map_err(Problem::invalid)
+}
+
+/// Returns `None` for the null that takes the place of an invalid spec.
+fn decode_normalized(name: &str, spec: &Value) -> Option<ModelSpec> {
+    serde_json::from_value(named(name, spec).ok()?).ok()
 }

@@ -45,12 +45,20 @@ impl Provider for DeploymentProvider {
         Box::pin(async move { Ok(unnamed(&validate(draft.name, draft.spec)?.spec())) })
     }
 
-    fn references(&self, _: &str, spec: &Value, _: &Resources) -> Vec<Reference> {
+    fn references(&self, name: &str, spec: &Value, _: &Resources) -> Vec<Reference> {
+        let Some(typed) = decode_normalized(name, spec) else { return Vec::new() };
+
         let mut references = Reference::secrets(spec);
-        references.extend(spec["image"]["login"].as_str().map(|path| Reference::secret("image.login", path)));
-        references.extend(Reference::at(spec, "scale.topic", Relation::Reads, "topics"));
-        for topic in spec["module"]["allow"]["topics"].as_array().into_iter().flatten().filter_map(Value::as_str) {
-            references.push(Reference::new("module.allow.topics", Relation::Feeds, "topics", topic).optional());
+        if let Some(path) = &typed.image.login {
+            references.push(Reference::secret("image.login", path));
+        }
+        if let Some(topic) = typed.scale.as_ref().and_then(|scale| scale.topic.as_ref()) {
+            references.push(Reference::new("scale.topic", Relation::Reads, "topics", topic));
+        }
+        if let Some(module) = &typed.module {
+            for topic in &module.allow.topics {
+                references.push(Reference::new("module.allow.topics", Relation::Feeds, "topics", topic).optional());
+            }
         }
         references
     }
@@ -100,6 +108,12 @@ impl Provider for DeploymentProvider {
 fn validate(name: &str, spec: &Value) -> Result<Deployment, Problem> {
     let spec = ServiceSpec::from_json(&named(name, spec)?).map_err(Problem::invalid)?;
     Ok(Deployment::new(spec, "", 0))
+}
+
+/// Returns `None` for the null that takes the place of an invalid spec. It doesn't check limits, since a spec that an
+/// earlier release has stored still uses its resources.
+fn decode_normalized(name: &str, spec: &Value) -> Option<ServiceSpec> {
+    serde_json::from_value(named(name, spec).ok()?).ok()
 }
 
 /// Adds the keys that name local files, which the command replaces with hashes.
