@@ -258,6 +258,7 @@ impl Actor for Watcher {
 
     async fn info(&mut self, info: Info, ctx: &mut Ctx<Self>) {
         let me = ctx.pid();
+
         match info {
             Info::Timer(NEXT_ACTION) if self.children.len() < CHILDREN_MAX && random_in(0..3) == 0 => {
                 self.start(ctx).await;

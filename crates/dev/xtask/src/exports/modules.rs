@@ -172,6 +172,7 @@ impl Modules {
 
     fn read_import(&mut self, module: ModuleId, item: &syn::ItemUse, tree: &UseTree, mut path: Vec<String>) {
         let binding = |path| Binding::new(Target::Path(path), &item.vis, &item.attrs);
+
         match tree {
             UseTree::Path(step) => {
                 path.push(step.ident.to_string());
