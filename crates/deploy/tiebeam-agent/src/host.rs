@@ -27,7 +27,7 @@ const CPU_TIMES_AGE_MAX: Duration = Duration::from_millis(500);
 /// The parts of a node's configuration that its agent needs, beside its own section.
 #[derive(Clone, Debug)]
 pub struct NodeDescription {
-    /// The data directory.
+    /// The node's data directory, which keeps its assignments, and by default the data and output of instances.
     pub dir: PathBuf,
     /// The zone; empty for none.
     pub zone: String,

@@ -104,6 +104,7 @@ pub(crate) async fn read_secret(
             }
         }
     };
+
     match known {
         Some(known) => timeout(READ_TIMEOUT, read).await.unwrap_or_else(|_| {
             tracing::debug!(path, "no core has answered, so the restart uses the last value of the secret");

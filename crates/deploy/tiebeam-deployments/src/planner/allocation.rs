@@ -151,7 +151,8 @@ impl Allocation {
     /// its state.
     pub(super) fn has_state(&self, host: &Host) -> bool {
         let is_down = |it: &InstanceReport| matches!(it.state, InstanceState::Failed(_) | InstanceState::Unhealthy(_));
-        self.assignment.module.is_some() && host.reported(self.assignment.id).is_some_and(|it| !is_down(it))
+        self.assignment.module.is_some()
+            && host.reported(self.assignment.id).is_some_and(|allocation| !is_down(allocation))
     }
 
     /// Returns whether it has given up an upgrade, and kept its code.

@@ -107,7 +107,9 @@ impl<'a> Pass<'a> {
             self.tracked.instances.truncate(count, self.hosts, self.now, self.changes);
         }
 
-        let is_proven = self.all().any(|it| self.which(it) == Some(Which::Target) && it.health == Health::Healthy);
+        let is_proven = self
+            .all()
+            .any(|allocation| self.which(allocation) == Some(Which::Target) && allocation.health == Health::Healthy);
         self.is_proven = is_proven;
         if self.record().is_deleted {
             self.finish_deletion();
@@ -131,7 +133,8 @@ impl<'a> Pass<'a> {
             self.remove_from_unsuitable_nodes();
         }
         (0..self.tracked.instances.end()).for_each(|number| self.settle(number));
-        self.in_flight = self.tracked.instances.newest().filter(|it| self.is_in_flight(it)).count() as u32;
+        self.in_flight =
+            self.tracked.instances.newest().filter(|allocation| self.is_in_flight(allocation)).count() as u32;
         (0..self.tracked.instances.end()).for_each(|number| self.repair(number));
         match count {
             Some(count) => (0..count).for_each(|number| self.place_if_missing(number)),
@@ -145,7 +148,8 @@ impl<'a> Pass<'a> {
 
     fn wait_for_reports(&mut self, count: Option<u32>) {
         self.tracked.blocked_since = None;
-        let placed = self.tracked.instances.newest().filter(|it| it.health != Health::Lost).count() as u32;
+        let placed =
+            self.tracked.instances.newest().filter(|allocation| allocation.health != Health::Lost).count() as u32;
         let missing = count.unwrap_or(1).saturating_sub(placed);
         if missing > 0 && !self.hosts.is_warming_up(self.now) {
             self.tracked.unplaced.insert(NO_NODES.to_owned(), missing);
@@ -155,24 +159,29 @@ impl<'a> Pass<'a> {
 
     fn schedule(&mut self, count: Option<u32>) {
         let instances = &self.tracked.instances;
-        let is_moving = |it: &Allocation| it.assignment.cause == Cause::Balance && self.is_in_flight(it);
-        let moves = instances.newest().filter(|it| is_moving(it));
-        let moving = moves.flat_map(|it| instances.of(it.assignment.instance)).map(|it| it.host).collect();
+        let is_moving =
+            |allocation: &Allocation| allocation.assignment.cause == Cause::Balance && self.is_in_flight(allocation);
+        let moves = instances.newest().filter(|allocation| is_moving(allocation));
+        let moving = moves
+            .flat_map(|allocation| instances.of(allocation.assignment.instance))
+            .map(|allocation| allocation.host)
+            .collect();
 
-        let is_current = |it: &Allocation| self.which(it) == Some(Which::Target);
+        let is_current = |allocation: &Allocation| self.which(allocation) == Some(Which::Target);
         let is_complete = self.hosts.is_informed()
             && self.record().rollout == Rollout::Done
             && !self.record().is_deleted
             && self.tracked.unplaced.is_empty()
             && instances.all().all(is_current);
-        let may_balance =
-            is_complete && count.is_some() && instances.newest().all(|it| is_moving(it) || !self.delays_balance(it));
+        let may_balance = is_complete
+            && count.is_some()
+            && instances.newest().all(|allocation| is_moving(allocation) || !self.delays_balance(allocation));
 
         let is_at_rest = is_complete
-            && instances.all().all(|it| it.health == Health::Healthy)
+            && instances.all().all(|allocation| allocation.health == Health::Healthy)
             && self.tracked.proposed_at.is_none()
             && !matches!(self.record().scaling, Scaling::ByLoad { .. });
-        let pause = if instances.all().any(|it| it.health == Health::Waiting) {
+        let pause = if instances.all().any(|allocation| allocation.health == Health::Waiting) {
             Duration::ZERO
         } else if is_at_rest {
             IDLE_PAUSE
@@ -181,7 +190,7 @@ impl<'a> Pass<'a> {
         };
 
         let on_each_node = || {
-            let placed = instances.newest().filter(|it| it.health != Health::Lost).count() as u32;
+            let placed = instances.newest().filter(|allocation| allocation.health != Health::Lost).count() as u32;
             placed.max(self.nodes_that_need_one().count() as u32).max(1)
         };
         let desired = count.unwrap_or_else(on_each_node);
@@ -209,7 +218,8 @@ impl<'a> Pass<'a> {
     fn batch(&self) -> u32 {
         let count = self.tracked.instances.end();
         let module = self.record().target.spec.module.as_ref();
-        let batch = if self.is_proven { count / BATCH_DIVISOR } else { count * module.map_or(0, |it| it.canary) / 100 };
+        let batch =
+            if self.is_proven { count / BATCH_DIVISOR } else { count * module.map_or(0, |module| module.canary) / 100 };
         batch.max(1)
     }
 

@@ -41,8 +41,9 @@ pub(super) fn deployment(tracked: &Tracked, hosts: &Hosts) -> DeploymentView {
     });
     view.addresses = record.claims().describe();
     view.awaited_nodes = awaited_nodes(tracked, hosts);
-    view.preparing =
-        tracked.instances.all().any(|it| it.health != Health::Failing && it.preparing(&hosts[it.host]).is_some());
+    view.preparing = tracked.instances.all().any(|allocation| {
+        allocation.health != Health::Failing && allocation.preparing(&hosts[allocation.host]).is_some()
+    });
 
     let (state, waiting_for) = state(tracked, hosts, &view);
     view.state = state;

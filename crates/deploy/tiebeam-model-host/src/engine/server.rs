@@ -190,6 +190,7 @@ impl Engine for Server {
     fn run(&self, batch: Vec<(Arc<Work>, Range<usize>)>) -> BoxFuture<'static, Result<(), ModelError>> {
         let client = self.client.clone();
         let url = self.url.clone();
+
         Box::pin(async move {
             for (work, _) in batch {
                 // The connection closes with this future, at which the server stops computing.
@@ -198,6 +199,7 @@ impl Engine for Server {
                     forwarded = forward(&client, &url, &work) => forwarded,
                     () = work.parts.closed() => return Err(ModelErrorKind::Timeout.because("the caller has gone")),
                 };
+
                 if forwarded.as_ref().is_err_and(|error| error.kind() == ModelErrorKind::Engine) {
                     // The server may be ending, and must get no further request until that is known.
                     sleep(EXIT_WAIT).await;

@@ -93,7 +93,8 @@ impl Pass<'_> {
     pub(super) fn stop_released(&mut self) {
         for number in 0..self.tracked.instances.end() {
             while self.tracked.is_released(number)
-                && let Some(index) = self.tracked.instances.of(number).iter().position(|it| self.tracked.has_data(it))
+                && let Some(index) =
+                    self.tracked.instances.of(number).iter().position(|allocation| self.tracked.has_data(allocation))
             {
                 self.unassign(number, index);
             }
@@ -105,7 +106,8 @@ impl Pass<'_> {
         let needs_numbers = next.keeps_unused_locations();
         for (number, node) in self.tracked.data_nodes() {
             let is_released = self.tracked.is_released(number);
-            let is_in_use = self.tracked.instances.of(number).iter().any(|it| self.tracked.has_data(it));
+            let is_in_use =
+                self.tracked.instances.of(number).iter().any(|allocation| self.tracked.has_data(allocation));
             let target = self.record().data.get(&number).and_then(|location| location.target);
             let used_storage = self.used_storage(number, node);
 
@@ -131,7 +133,7 @@ impl Pass<'_> {
     }
 
     fn used_storage(&self, number: u32, node: NodeId) -> Option<u32> {
-        let newest = self.tracked.instances.of(number).last().filter(|it| it.health == Health::Healthy);
+        let newest = self.tracked.instances.of(number).last().filter(|allocation| allocation.health == Health::Healthy);
         let in_use = newest.and_then(|allocation| self.record().storage_of(allocation.assignment.version));
         in_use.or_else(|| self.record().data.get(&number).filter(|location| location.node == node)?.used_storage)
     }

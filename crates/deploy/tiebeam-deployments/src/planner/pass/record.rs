@@ -73,8 +73,11 @@ impl Pass<'_> {
             next.probation = None;
             return;
         }
-        let instances = || self.tracked.instances.newest().filter(|it| self.which(it) == Some(Which::Target));
-        let crashing: Vec<_> = instances().filter_map(|it| Some((it, it.crash_loop(&self.hosts[it.host])?))).collect();
+        let instances =
+            || self.tracked.instances.newest().filter(|allocation| self.which(allocation) == Some(Which::Target));
+        let crashing: Vec<_> = instances()
+            .filter_map(|allocation| Some((allocation, allocation.crash_loop(&self.hosts[allocation.host])?)))
+            .collect();
         if let Some((first, reason)) = crashing.first()
             && crashing.len() * 2 > instances().count()
         {
@@ -99,7 +102,8 @@ impl Pass<'_> {
     }
 
     pub(super) fn failing(&self) -> impl Iterator<Item = &Allocation> {
-        self.all().filter(|it| it.health == Health::Failing && self.which(it) == Some(Which::Target))
+        self.all()
+            .filter(|allocation| allocation.health == Health::Failing && self.which(allocation) == Some(Which::Target))
     }
 
     /// Instances that have no node, also those of lost nodes, don't hold an update up (Nomad's issue 11774).
@@ -108,8 +112,11 @@ impl Pass<'_> {
     }
 
     fn has_outdated(&self) -> bool {
-        self.all()
-            .any(|it| self.which(it) != Some(Which::Target) && it.health != Health::Lost && !self.is_left_behind(it))
+        self.all().any(|allocation| {
+            self.which(allocation) != Some(Which::Target)
+                && allocation.health != Health::Lost
+                && !self.is_left_behind(allocation)
+        })
     }
 
     /// Returns why an update or a first version can't get any further, if that is certain or has lasted too long.
@@ -126,7 +133,7 @@ impl Pass<'_> {
         // A first version can replace healthy instances too, if the one before it had not started all of them.
         let is_first = self.record().rollout == Rollout::First;
         self.failing()
-            .find(|it| has_no_other_node || is_first && is_update(it))
+            .find(|allocation| has_no_other_node || is_first && is_update(allocation))
             .map(|failed| failed.describe_failure(&self.hosts[failed.host]))
     }
 
@@ -156,18 +163,17 @@ impl Pass<'_> {
         });
 
         // On another node, an instance would become healthy with an empty volume.
-        for failed in self.failing().filter(|it| {
-            !self.is_on_each_node() && !self.tracked.has_data(it) && !it.is_not_upgraded(&self.hosts[it.host])
+        for failed in self.failing().filter(|allocation| {
+            !self.is_on_each_node()
+                && !self.tracked.has_data(allocation)
+                && !allocation.is_not_upgraded(&self.hosts[allocation.host])
         }) {
             let host = &self.hosts[failed.host];
             let instance = failed.assignment.instance;
             let has_worked_elsewhere = failed.assignment.cause == Cause::Balance
-                || self
-                    .tracked
-                    .instances
-                    .of(instance)
-                    .iter()
-                    .any(|it| it.health == Health::Healthy && self.which(it) == Some(Which::Target));
+                || self.tracked.instances.of(instance).iter().any(|allocation| {
+                    allocation.health == Health::Healthy && self.which(allocation) == Some(Which::Target)
+                });
             let may_move = if self.is_proven {
                 failures.iter().filter(|failure| failure.instance == instance).count() < FAILURES_OF_INSTANCE_MAX
             } else {
@@ -189,8 +195,8 @@ impl Pass<'_> {
         }
         let of_target = || self.all().filter(move |allocation| allocation.assignment.version == target);
         // The assignments still have a digest that a node of an earlier release has dropped from the record.
-        let assigned = of_target().find_map(|it| it.assignment.terms.image_digest.as_ref());
-        let resolved = of_target().find_map(|it| it.resolved_digest(&self.hosts[it.host]));
+        let assigned = of_target().find_map(|allocation| allocation.assignment.terms.image_digest.as_ref());
+        let resolved = of_target().find_map(|allocation| allocation.resolved_digest(&self.hosts[allocation.host]));
         let Some(digest) = assigned.or(resolved) else { return false };
         next.image_digests.insert(target, digest.clone());
         true
@@ -199,9 +205,14 @@ impl Pass<'_> {
     fn scale(&mut self, next: &mut Deployment) {
         let Scaling::ByLoad { scale, count } = &mut next.scaling else { return };
         let healthy = self.all().filter(|allocation| allocation.health == Health::Healthy);
-        let loads = healthy.filter_map(|it| Some(self.hosts[it.host].reported(it.assignment.id)?.load)).collect();
-        let is_incomplete =
-            self.tracked.instances.newest().any(|it| (Health::Waiting..Health::Healthy).contains(&it.health));
+        let loads = healthy
+            .filter_map(|allocation| Some(self.hosts[allocation.host].reported(allocation.assignment.id)?.load))
+            .collect();
+        let is_incomplete = self
+            .tracked
+            .instances
+            .newest()
+            .any(|allocation| (Health::Waiting..Health::Healthy).contains(&allocation.health));
         // A new version gets one instance to prove itself, so that no caller is the first to find it broken.
         let is_on_trial = next.rollout != Rollout::Done;
         let decided = self.tracked.autoscaler.decide(scale, *count, &Sample { loads, is_incomplete }, self.now);
