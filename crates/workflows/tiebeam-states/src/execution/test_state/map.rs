@@ -91,17 +91,19 @@ impl Execution {
         file: Value,
         input: &Value,
     ) -> Result<Vec<Item>, Failure> {
-        let failed = |cause: String| Failure::reported(Some(names::ITEM_READER_FAILED.into()), Some(cause.into()));
         let items_max = self.limit(id, reader.config.max_items.as_ref(), input)?;
+
         // AWS documents the text of the file, but takes the rows of a CSV file as a JSON array.
         let is_csv = reader.config.input_type.as_deref() == Some("CSV");
         let file = match file.as_str().filter(|_| is_csv).map(Value::parse) {
             Some(Ok(rows @ Value::Array(_))) => rows,
             _ => file,
         };
+
         // No listed file could be read, so the data stands for their content.
         let config = ReaderConfig { loads_listed_files: false, ..reader.config.clone() };
-        ItemSource::new(Value::Null, items_max).read(file, &config, &mut 0).map_err(failed)
+        let items = ItemSource::new(Value::Null, items_max).read(file, &config, &mut 0);
+        items.map_err(|error| Failure::reported(Some(names::ITEM_READER_FAILED.into()), Some(error.to_string().into())))
     }
 
     fn inspect_items(
