@@ -202,6 +202,7 @@ impl ExpressionScope<'_> {
                     OperandValue::Jsonata(expression) => self.jsonata(expression, field)?,
                     _ => self.operand(operand, input)?,
                 };
+
                 value.as_bool().ok_or_else(|| unexpected_in(operand, field, "boolean", &value))
             }
         }

@@ -347,11 +347,7 @@ impl FlowParser<'_> {
             "Pass" => StateKind::Pass { result: fields.get("Result").cloned() },
             "Task" => StateKind::Task(Box::new(self.task(fields, language)?)),
             "Choice" => {
-                fields.require(&["Choices"], self.problems);
-                let rules = fields.objects("Choices", self.problems);
-                if fields.has("Choices") && rules.is_empty() {
-                    self.problems.schema(&fields.at("Choices"), "Value cannot be empty");
-                }
+                let rules = self.required_objects(fields, "Choices");
                 StateKind::Choice {
                     rules: rules.iter().filter_map(|fields| Rule::parse(fields, language, self.problems)).collect(),
                     default: fields.text("Default", self.problems),
@@ -364,21 +360,28 @@ impl FlowParser<'_> {
                 cause: self.text(fields, ("Cause", "CausePath"), language),
             },
             "Parallel" => {
-                fields.require(&["Branches"], self.problems);
-                let branches = fields.objects("Branches", self.problems);
-                if fields.has("Branches") && branches.is_empty() {
-                    self.problems.schema(&fields.at("Branches"), "Value cannot be empty");
-                }
+                let branches = self.required_objects(fields, "Branches");
                 StateKind::Parallel { branches: branches.iter().filter_map(|fields| self.flow(fields, &[])).collect() }
             }
             _ => {
                 let name = if fields.has("Iterator") { "Iterator" } else { "ItemProcessor" };
                 fields.require(&[name], self.problems);
+
                 let processor = Fields::new(fields.get(name)?, &fields.at(name), self.problems)?;
                 let processor = self.flow(&processor, &["ProcessorConfig"])?;
                 StateKind::Map(Box::new(Map::parse(fields, processor, language, self.problems)))
             }
         })
+    }
+
+    /// Reads an array of objects, and reports it if it is missing or empty.
+    fn required_objects<'f>(&mut self, fields: &Fields<'f>, name: &str) -> Vec<Fields<'f>> {
+        fields.require(&[name], self.problems);
+        let objects = fields.objects(name, self.problems);
+        if fields.has(name) && objects.is_empty() {
+            self.problems.schema(&fields.at(name), "Value cannot be empty");
+        }
+        objects
     }
 
     fn task(&mut self, fields: &Fields<'_>, language: QueryLanguage) -> Option<Task> {

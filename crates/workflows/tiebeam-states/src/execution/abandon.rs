@@ -33,6 +33,7 @@ impl Execution {
         let parent_of = |id: &BranchId| Some(self.branches.get(id)?.parent?.0);
         let is_nested = |id| std::iter::successors(parent_of(id), parent_of).any(|parent| self.writes_files(parent));
         let ids: Vec<BranchId> = self.branches.keys().filter(|id| !is_nested(id)).copied().collect();
+
         let mut bytes_left = WORK_BYTES_MAX;
         let tasks = |id| {
             let writing = match std::mem::take(&mut self.branches.get_mut(&id)?.pending) {
@@ -41,6 +42,7 @@ impl Execution {
                 Pending::Children(children) => self.abandon_map(id, &children, &mut bytes_left)?,
                 _ => return None,
             };
+
             let writing = writing.map_err(|error| error.to_string());
             Some(writing.map(|Writing { state, resource, files, .. }| {
                 files.into_iter().rev().map(|input| self.file_request(id, &state, &resource, input)).collect()
@@ -111,13 +113,13 @@ impl Execution {
 fn pending_files(items: Vec<Item>) -> Vec<String> {
     let mut files = Vec::<Vec<Item>>::new();
     let mut bytes = 0;
-    for item in items {
-        let size = item.1.encoded_len() + item.0.as_ref().map_or(0, |key| key.len());
+    for (key, item) in items {
+        let size = item.encoded_len() + key.as_ref().map_or(0, |key| key.len());
         bytes += size;
         if let Some(file) = files.last_mut().filter(|_| bytes <= PENDING_FILE_BYTES) {
-            file.push(item);
+            file.push((key, item));
         } else {
-            files.push(vec![item]);
+            files.push(vec![(key, item)]);
             bytes = size;
         }
     }

@@ -194,9 +194,9 @@ impl Execution {
         let mut reported = if is_whole { items.into_iter() } else { selected.clone().into_iter() };
 
         let batches = items::batches(selected, items_max, bytes_max, input.as_ref(), self.revision);
-        let queued = |item: Item| {
-            let length = item.1.get("Items").and_then(Value::as_array).map_or(0, <[Value]>::len);
-            QueuedItem { item, items: reported.by_ref().take(length).collect() }
+        let queued = |(key, batch): Item| {
+            let length = batch.get("Items").and_then(Value::as_array).map_or(0, <[Value]>::len);
+            QueuedItem { item: (key, batch), items: reported.by_ref().take(length).collect() }
         };
         Ok(batches.into_iter().map(queued).collect())
     }

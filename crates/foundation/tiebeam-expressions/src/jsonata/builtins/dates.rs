@@ -163,14 +163,21 @@ const fn weekday(days: i64) -> i64 {
     (days + 3).rem_euclid(7) + 1
 }
 
-/// The number of `day`'s week, and to which of the periods it belongs: -1 for the one before, 1 for the one after.
-fn week(day: i64, [before, this, after]: [i64; 3]) -> (i64, i64) {
+struct Week {
+    /// Counted from 1 within its year or month.
+    number: i64,
+    /// The year or month that it belongs to: -1 for the one before the day's, 1 for the one after, otherwise 0.
+    period: i64,
+}
+
+/// Returns the week of `day`, given the days on which the first weeks of three periods begin.
+fn week(day: i64, [before, this, after]: [i64; 3]) -> Week {
     if day < this {
-        ((day - before) / 7 + 1, -1)
+        Week { number: (day - before) / 7 + 1, period: -1 }
     } else if day >= after {
-        ((day - after) / 7 + 1, 1)
+        Week { number: (day - after) / 7 + 1, period: 1 }
     } else {
-        ((day - this) / 7 + 1, 0)
+        Week { number: (day - this) / 7 + 1, period: 0 }
     }
 }
 
@@ -194,10 +201,13 @@ fn component(date: DateTime, component: char) -> i64 {
         'D' => day,
         'd' => today - days_since_1970(year, 1, 1) + 1,
         'F' => weekday(today),
-        'W' => years().0,
-        'w' => months().0,
-        'X' => year + years().1,
-        'x' => neighbour(months().1).1,
+        'W' => years().number,
+        'w' => months().number,
+        'X' => year + years().period,
+        'x' => {
+            let (_, month) = neighbour(months().period);
+            month
+        }
         'H' => date.hour,
         'h' => (date.hour + 11) % 12 + 1,
         'm' => date.minute,

@@ -181,7 +181,11 @@ pub(super) fn keys(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Resul
     let mut found = Fields::new();
     match Arguments::new(arguments).next() {
         Data::Function(_) => {}
-        other => other.into_json()?.iter().for_each(|value| collect(value, &mut found)),
+        other => {
+            if let Some(value) = other.into_json()? {
+                collect(&value, &mut found);
+            }
+        }
     }
     evaluator.count_steps(found.len())?;
     Ok(Data::sequence(found.into_keys().map(Value::from).collect()))
