@@ -36,4 +36,4 @@ pub use self::process::{Process, TIMEOUT, signal};
 pub use self::site::Site;
 #[cfg(feature = "node")]
 pub use self::test_cluster::TestCluster;
-pub use self::wait::{Wait, until};
+pub use self::wait::{Wait, poll_until, until};

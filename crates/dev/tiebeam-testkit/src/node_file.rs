@@ -8,7 +8,7 @@ use std::process::Output;
 use tiebeam_node::wire::Role;
 
 use crate::process::tiebeam_command;
-use crate::wait::Wait;
+use crate::wait::{Wait, poll_until};
 
 /// The cluster's name in each [`NodeFile`].
 pub const CLUSTER: &str = "tests";
@@ -63,6 +63,26 @@ impl NodeFile {
         command.args(arguments).env("TIEBEAM_NODE", self.http.to_string());
         let Output { status, stdout, stderr } = command.output().unwrap();
         (status.code().unwrap(), String::from_utf8(stdout).unwrap() + &String::from_utf8(stderr).unwrap())
+    }
+
+    /// Runs a command once, asserts that it exits with `code` and prints `text`, and returns all that it wrote.
+    #[track_caller]
+    pub fn expect(&self, arguments: &[&str], code: i32, text: &str) -> String {
+        let (found, printed) = self.tiebeam(arguments);
+        assert!(found == code && printed.contains(text), "{arguments:?} exits with {found}: {printed}");
+        printed
+    }
+
+    /// Repeats a command until it succeeds, and returns what it wrote then.
+    #[track_caller]
+    pub fn until_ok(&self, arguments: &[&str]) -> String {
+        poll_until(|| self.tiebeam(arguments), |(code, _)| *code == 0).1
+    }
+
+    /// Repeats a command until it prints `text`, whatever its status.
+    #[track_caller]
+    pub fn until_printed(&self, arguments: &[&str], text: &str) {
+        poll_until(|| self.tiebeam(arguments).1, |printed| printed.contains(text));
     }
 
     /// Returns the table of `cluster status`. The machine of the tests may be low on disk, which adds warnings.

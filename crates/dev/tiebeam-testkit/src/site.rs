@@ -85,6 +85,13 @@ impl Site {
         self.dir.path().join(name)
     }
 
+    /// Writes a file in the site's directory, and returns its path as an argument for a command.
+    pub fn write_file(&self, name: &str, text: &str) -> String {
+        let path = self.path(name);
+        std::fs::write(&path, text).unwrap();
+        path.display().to_string()
+    }
+
     /// Writes a node's configuration file; returns its path.
     pub fn write(&self, text: &str) -> PathBuf {
         let id = text.lines().find_map(|line| line.strip_prefix("id = ")?.parse::<u64>().ok());

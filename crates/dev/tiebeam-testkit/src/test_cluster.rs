@@ -62,6 +62,11 @@ impl TestCluster {
         &self.nodes[name].node
     }
 
+    /// Returns the handle of `core-1`, which must be running.
+    pub fn handle(&self) -> &tiebeam_node::Handle {
+        self.node("core-1").handle()
+    }
+
     /// Returns the running nodes in order of name.
     pub fn running(&self) -> impl Iterator<Item = &Node> {
         self.nodes.values().map(|running| &running.node)

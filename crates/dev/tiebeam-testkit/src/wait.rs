@@ -15,6 +15,13 @@ pub async fn until(what: &str, condition: impl AsyncFnMut() -> bool) {
     Wait::secs(180).until(what, condition).await;
 }
 
+/// Blocks the thread until `read` returns a value that satisfies `condition`, for up to 90 seconds, and returns that
+/// value. It reads five times a second, which suits a `read` that runs a command.
+#[track_caller]
+pub fn poll_until<T: Debug>(read: impl FnMut() -> T, condition: impl Fn(&T) -> bool) -> T {
+    Wait::secs(90).every_ms(200).block_until_value("the expected answer", read, condition)
+}
+
 impl Wait {
     /// Waits for up to `seconds`, with 20 ms between checks.
     #[must_use]
@@ -40,7 +47,31 @@ impl Wait {
         assert!(result.is_ok(), "timed out waiting for: {what}");
     }
 
+    /// Waits until `read` returns a value that satisfies `condition`, and returns that value. The panic shows the last
+    /// value.
+    pub async fn until_value<T: Debug>(
+        self,
+        what: &str,
+        mut read: impl AsyncFnMut() -> T,
+        condition: impl Fn(&T) -> bool,
+    ) -> T {
+        let mut last = None;
+        let wanted = async {
+            loop {
+                let found = read().await;
+                if condition(&found) {
+                    return found;
+                }
+                last = Some(found);
+                tiebeam_world::sleep(self.interval).await;
+            }
+        };
+        let result = tiebeam_world::timeout(self.timeout, wanted).await;
+        result.unwrap_or_else(|_| panic!("timed out waiting for: {what}; found {last:#?}"))
+    }
+
     /// Blocks the thread until `condition` holds.
+    #[track_caller]
     pub fn block_until(self, what: &str, condition: impl FnMut() -> bool) {
         self.block_until_value(what, condition, |holds| *holds);
     }
@@ -48,6 +79,7 @@ impl Wait {
     /// Blocks the thread until `read` returns a value that satisfies `condition`, and returns that value. The panic
     /// shows the last value.
     #[expect(clippy::disallowed_methods, reason = "the test waits for real processes")]
+    #[track_caller]
     pub fn block_until_value<T: Debug>(
         self,
         what: &str,
