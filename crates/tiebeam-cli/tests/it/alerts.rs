@@ -14,7 +14,7 @@ use crate::health::until_qa;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Repeats a command with JSON output until its objects satisfy `condition`, and returns them.
-fn until(node: &NodeFile, command: &[&str], condition: impl Fn(&[Value]) -> bool) -> Vec<Value> {
+fn until_listed(node: &NodeFile, command: &[&str], condition: impl Fn(&[Value]) -> bool) -> Vec<Value> {
     let read = || node.tiebeam(&[command, &["--output", "json"]].concat()).1;
     let objects =
         |printed: &str| -> Vec<Value> { printed.lines().filter_map(|line| serde_json::from_str(line).ok()).collect() };
@@ -24,7 +24,7 @@ fn until(node: &NodeFile, command: &[&str], condition: impl Fn(&[Value]) -> bool
 }
 
 fn until_firing(node: &NodeFile, rule: &str, on: &[&str]) {
-    until(node, &["alerts"], |alerts| {
+    until_listed(node, &["alerts"], |alerts| {
         let firing = alerts.iter().filter(|alert| alert["rule"] == rule && alert["firing"] == true);
         firing.map(|alert| alert["node"].as_str().unwrap()).eq(on.iter().copied())
     });
@@ -73,11 +73,14 @@ fn rules_fire_on_each_node_also_without_a_majority_and_become_events() {
 
     // The alert outlasts a crash of its node, so it is resolved later.
     let is_saved = || std::fs::read_to_string(edge.dir.join("alerts.json")).is_ok_and(|text| text.contains("Refusals"));
-    until(&core, &["events", "--kind", "alert", "--correlation", "Refusals"], |events| events.len() == 1 && is_saved());
+    until_listed(&core, &["events", "--kind", "alert", "--correlation", "Refusals"], |events| {
+        events.len() == 1 && is_saved()
+    });
     drop(edge_process);
     let _edge_process = start(&edge);
     core.run_ok(&["alerts", "disable", "Refusals"]);
-    let events = until(&core, &["events", "--kind", "alert", "--correlation", "Refusals"], |events| events.len() == 2);
+    let events =
+        until_listed(&core, &["events", "--kind", "alert", "--correlation", "Refusals"], |events| events.len() == 2);
     let shown: Vec<_> = events.iter().map(|e| json!([e["kind"], e["node"], e["data"]["summary"]])).collect();
     assert_eq!(shown, [json!(["alert.firing", "edge-2", "<b> 4xx"]), json!(["alert.resolved", "edge-2", "<b> 4xx"])]);
     // A rule that is created again isn't disabled.
@@ -91,12 +94,13 @@ fn rules_fire_on_each_node_also_without_a_majority_and_become_events() {
     until_firing(&edge, "TiebeamCutOff", &["edge-2"]);
     assert!(edge.run_ok(&["alerts"]).contains("warning: node core-1 is missing"));
     let _core_process = start(&core);
-    let events = until(&core, &["events", "--correlation", "TiebeamCutOff", "--from", "edge-2"], |all| all.len() >= 2);
+    let events =
+        until_listed(&core, &["events", "--correlation", "TiebeamCutOff", "--from", "edge-2"], |all| all.len() >= 2);
     assert_eq!([&events[0]["kind"], &events[1]["kind"]], ["alert.firing", "alert.resolved"]);
 
     core.run_ok(&["alerts", "delete", "TiebeamCutOff"]);
     let is_restored = |rule: &Value| rule["name"] == "TiebeamCutOff" && rule["for_ms"] == 60_000;
-    until(&edge, &["alerts", "rules"], |rules| rules.iter().any(is_restored));
+    until_listed(&edge, &["alerts", "rules"], |rules| rules.iter().any(is_restored));
 }
 
 /// Answers one request with `status`, and returns its head and its body.

@@ -6,85 +6,76 @@ use std::process::{Command, Stdio};
 
 use tiebeam_api::{BackupJobView, BackupView};
 use tiebeam_node::wire::Role;
-use tiebeam_testkit::{NodeFile, Process, Site, Wait};
+use tiebeam_testkit::{Site, Wait};
 
 use crate::EXE;
+use crate::cluster::Cluster;
 
 const WAITS: &str = "StartAt: A\nStates:\n  A: {Type: Task, Resource: 'signal:go', TimeoutSeconds: 3600, End: true}\n";
 
-/// A cluster of one core.
-struct Cluster {
-    process: Process,
-    node: NodeFile,
-    site: Site,
-}
+const WAIT: Wait = Wait::secs(120).every_ms(200);
 
 impl Cluster {
-    fn start(repository: &Path, more: &str) -> Self {
-        let site = Site::new();
-        let node = site.node(1, Role::Core);
-        Self::start_on(site, node, repository, more)
+    /// Starts one core, with `more` in its section `[backup]`.
+    fn for_backups(repository: &Path, more: &str) -> Self {
+        Self::new(1, 0).start_with_repository(repository, more)
     }
 
-    fn start_on(site: Site, node: NodeFile, repository: &Path, more: &str) -> Self {
-        let process = site.start(&format!("{}[backup]\nlocation = {repository:?}\n{more}", node.text()));
-        node.run_ok(&["backup", "jobs"]);
-        Self { process, node, site }
+    fn start_with_repository(mut self, repository: &Path, more: &str) -> Self {
+        self.start_node(0, &format!("[backup]\nlocation = {repository:?}\n{more}"));
+        self.core().run_ok(&["backup", "jobs"]);
+        self
     }
 
-    /// Kills the node, and starts it again after `change` has run on its data directory.
-    fn restart(self, repository: &Path, more: &str, change: impl FnOnce(&Path)) -> Self {
-        let Self { process, node, site } = self;
-        drop(process);
-        change(&node.dir);
-        Self::start_on(site, node, repository, more)
+    /// Kills the core, and starts it again after `change` has run on its data directory.
+    fn restart(mut self, repository: &Path, more: &str, change: impl FnOnce(&Path)) -> Self {
+        self.kill("core-1");
+        change(&self.core().dir);
+        self.start_with_repository(repository, more)
     }
 
     /// Writes a key, an event, records and a workflow that waits, and returns the id of their backup.
     fn fill_and_back_up(&self) -> String {
         let definition = self.site.path("waits.asl.yaml");
         std::fs::write(&definition, WAITS).unwrap();
-        self.node.run_ok(&["kv", "put", "greeting", "hello"]);
-        self.node.run_ok(&["topic", "create", "orders"]);
-        self.node.run_ok(&["events", "record", "shop.opened"]);
-        self.node.run_ok(&["workflow", "deploy", definition.to_str().unwrap()]);
-        self.node.run_ok(&["workflow", "start", "waits", "--id", "w"]);
+        self.core().run_ok(&["kv", "put", "greeting", "hello"]);
+        self.core().run_ok(&["topic", "create", "orders"]);
+        self.core().run_ok(&["events", "record", "shop.opened"]);
+        self.core().run_ok(&["workflow", "deploy", definition.to_str().unwrap()]);
+        self.core().run_ok(&["workflow", "start", "waits", "--id", "w"]);
         // Random enough for a pack of its own.
         let number = |_| format!("{:016x}", tiebeam_world::random());
         let lines: String = (0..100).map(|_| (0..500).map(number).collect::<String>() + "\n").collect();
         let mut produce = Command::new(EXE);
-        produce.args(["topic", "produce", "orders", "--node", &self.node.http.to_string()]);
+        produce.args(["topic", "produce", "orders", "--node", &self.core().http.to_string()]);
         let mut produce = produce.stdin(Stdio::piped()).spawn().unwrap();
         produce.stdin.take().unwrap().write_all(lines.as_bytes()).unwrap();
         assert!(produce.wait().unwrap().success());
-        let job: BackupJobView = serde_json::from_str(&self.run(&["backup", "create", "--output", "json"])).unwrap();
+        let job: BackupJobView =
+            serde_json::from_str(&self.run_once(&["backup", "create", "--output", "json"])).unwrap();
         job.backup
     }
 
     /// Runs a command once.
-    fn run(&self, arguments: &[&str]) -> String {
-        let (code, printed) = self.node.tiebeam(arguments);
+    fn run_once(&self, arguments: &[&str]) -> String {
+        let (code, printed) = self.core().tiebeam(arguments);
         assert_eq!(code, 0, "{arguments:?}: {printed}");
         printed
     }
 
     fn assert_refused(&self, arguments: &[&str], reason: &str) {
-        let (code, printed) = self.node.tiebeam(arguments);
+        let (code, printed) = self.core().tiebeam(arguments);
         assert!(code == 1 && printed.contains(reason), "{arguments:?}: {printed}");
     }
 
     fn records(&self, topic: &str) -> String {
-        self.node.run_ok(&["topic", "consume", topic, "--from", "beginning"])
+        self.core().run_ok(&["topic", "consume", topic, "--from", "beginning"])
     }
 
     fn backups(&self) -> Vec<BackupView> {
-        let printed = self.node.run_ok(&["backup", "list", "--output", "json"]);
+        let printed = self.core().run_ok(&["backup", "list", "--output", "json"]);
         printed.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
-}
-
-fn until(what: &str, holds: impl Fn() -> bool) {
-    Wait::secs(120).every_ms(200).block_until(what, holds);
 }
 
 /// Flips a bit in the largest pack, or flips it back.
@@ -108,13 +99,13 @@ fn flip_bit_of_workflows(repository: &Path) {
 #[test]
 fn restore_that_failed_at_a_flipped_bit_continues_and_its_workflow_finishes() {
     let repository = tempfile::tempdir().unwrap();
-    let old = Cluster::start(repository.path(), "");
+    let old = Cluster::for_backups(repository.path(), "");
     let id = old.fill_and_back_up();
     let records = old.records("orders");
-    old.run(&["backup", "verify"]);
+    old.run_once(&["backup", "verify"]);
     drop(old);
 
-    let new = Cluster::start(repository.path(), "");
+    let new = Cluster::for_backups(repository.path(), "");
     let [listed] = new.backups().try_into().unwrap();
     assert_eq!((&listed.id, listed.is_own, listed.counts["records"]), (&id, false, 100));
     flip_bit(repository.path());
@@ -122,36 +113,36 @@ fn restore_that_failed_at_a_flipped_bit_continues_and_its_workflow_finishes() {
     new.assert_refused(&["backup", "restore", &id], "is damaged");
     new.assert_refused(&["backup", "create"], "hasn't finished");
     flip_bit(repository.path());
-    new.run(&["backup", "restore", &id]);
+    new.run_once(&["backup", "restore", &id]);
 
-    assert_eq!(new.run(&["kv", "get", "greeting"]), "hello");
+    assert_eq!(new.run_once(&["kv", "get", "greeting"]), "hello");
     assert!(new.records("orders") == records && records.lines().count() == 100);
-    assert_eq!(new.run(&["events", "--kind", "shop"]).matches("shop.opened").count(), 1);
-    assert!(new.run(&["events", "--kind", "audit"]).contains("path=/api/topics/orders"));
-    new.node.run_ok(&["workflow", "signal", "w", "go"]);
-    until("the workflow finishes", || new.node.run_ok(&["workflow", "show", "w"]).contains("completed"));
+    assert_eq!(new.run_once(&["events", "--kind", "shop"]).matches("shop.opened").count(), 1);
+    assert!(new.run_once(&["events", "--kind", "audit"]).contains("path=/api/topics/orders"));
+    new.core().run_ok(&["workflow", "signal", "w", "go"]);
+    WAIT.block_until("the workflow finishes", || new.core().run_ok(&["workflow", "show", "w"]).contains("completed"));
     assert_eq!(std::fs::read_dir(repository.path().join("pins")).unwrap().count(), 0);
-    new.run(&["backup", "create"]);
+    new.run_once(&["backup", "create"]);
 }
 
 #[test]
 fn running_cluster_takes_one_topic_under_a_new_name_but_nothing_is_overwritten() {
     let repository = tempfile::tempdir().unwrap();
-    let cluster = Cluster::start(repository.path(), "");
+    let cluster = Cluster::for_backups(repository.path(), "");
     let id = cluster.fill_and_back_up();
-    cluster.run(&["kv", "put", "greeting", "newer"]);
+    cluster.run_once(&["kv", "put", "greeting", "newer"]);
     cluster.assert_refused(&["backup", "restore", &id], "empty");
     cluster.assert_refused(&["backup", "restore", &id, "--topic", "orders"], "orders");
     cluster.assert_refused(&["backup", "restore", &id, "--topic", "unknown"], "unknown");
     cluster.assert_refused(&["backup", "restore", "20200101-000000-00000000"], "there is no backup");
     cluster.assert_refused(&["backup", "verify", "../packs/a"], "is not the id of a backup");
-    cluster.run(&["backup", "restore", &id, "--topic", "orders", "--as", "copy"]);
+    cluster.run_once(&["backup", "restore", &id, "--topic", "orders", "--as", "copy"]);
     assert!(cluster.records("copy") == cluster.records("orders"));
-    assert_eq!(cluster.run(&["kv", "get", "greeting"]), "newer");
+    assert_eq!(cluster.run_once(&["kv", "get", "greeting"]), "newer");
 
-    cluster.run(&["topic", "delete", "copy"]);
-    cluster.run(&["backup", "create"]);
-    cluster.run(&["backup", "create", "--full"]);
+    cluster.run_once(&["topic", "delete", "copy"]);
+    cluster.run_once(&["backup", "create"]);
+    cluster.run_once(&["backup", "create", "--full"]);
     let mut sent: Vec<u64> = cluster.backups().iter().map(|backup| backup.sent_bytes).collect();
     sent.sort_unstable();
     assert!(sent[0] < 10_000 && sent[1] > 400_000, "{sent:?}");
@@ -160,19 +151,19 @@ fn running_cluster_takes_one_topic_under_a_new_name_but_nothing_is_overwritten()
 #[test]
 fn schedule_makes_backups_and_keeps_the_newest() {
     let repository = tempfile::tempdir().unwrap();
-    let cluster = Cluster::start(repository.path(), "interval_ms = 1000\nkeep = 2\n");
-    until("two of at least four backups are left", || {
-        cluster.node.run_ok(&["backup", "jobs"]).matches("succeeded").count() >= 4 && cluster.backups().len() == 2
+    let cluster = Cluster::for_backups(repository.path(), "interval_ms = 1000\nkeep = 2\n");
+    WAIT.block_until("two of at least four backups are left", || {
+        cluster.core().run_ok(&["backup", "jobs"]).matches("succeeded").count() >= 4 && cluster.backups().len() == 2
     });
     let metrics =
-        ureq::get(format!("http://{}/metrics", cluster.node.http)).call().unwrap().body_mut().read_to_string();
+        ureq::get(format!("http://{}/metrics", cluster.core().http)).call().unwrap().body_mut().read_to_string();
     assert!(!metrics.unwrap().contains("tiebeam_backup_last_success_timestamp_seconds 0"));
 }
 
 #[test]
 fn backups_that_keep_failing_do_not_fill_the_repository() {
     let repository = tempfile::tempdir().unwrap();
-    let cluster = Cluster::start(repository.path(), "");
+    let cluster = Cluster::for_backups(repository.path(), "");
     cluster.fill_and_back_up();
     // From now on everything is sent, and then the manifest can't be written.
     let manifests = repository.path().join("backups");
@@ -189,31 +180,31 @@ fn backups_that_keep_failing_do_not_fill_the_repository() {
 #[test]
 fn restored_cluster_is_backed_up_at_once_and_each_cluster_verifies_its_own_backup() {
     let repository = tempfile::tempdir().unwrap();
-    let old = Cluster::start(repository.path(), "");
+    let old = Cluster::for_backups(repository.path(), "");
     let id = old.fill_and_back_up();
-    let new = Cluster::start(repository.path(), "interval_ms = 86400000\n");
-    new.process.until("the schedule waits for a restore");
+    let new = Cluster::for_backups(repository.path(), "interval_ms = 86400000\n");
+    new.processes["core-1"].until("the schedule waits for a restore");
     new.assert_refused(&["backup", "create"], "cluster is new and empty");
     new.assert_refused(&["backup", "create", "--full"], "cluster is new and empty");
     assert_eq!(new.backups().len(), 1);
-    new.run(&["backup", "restore", &id]);
-    until("the restored cluster has a backup", || {
+    new.run_once(&["backup", "restore", &id]);
+    WAIT.block_until("the restored cluster has a backup", || {
         new.backups().iter().any(|backup| backup.is_own && backup.counts.get("records") == Some(&100))
     });
-    assert!(old.run(&["backup", "verify"]).contains(&id));
+    assert!(old.run_once(&["backup", "verify"]).contains(&id));
     assert!(new.backups().iter().all(|backup| backup.is_own == (backup.id != id)));
 }
 
 #[test]
 fn new_cluster_in_a_shared_repository_is_backed_up_once_it_has_data() {
     let repository = tempfile::tempdir().unwrap();
-    Cluster::start(repository.path(), "").run(&["backup", "create"]);
-    let new = Cluster::start(repository.path(), "interval_ms = 86400000\n");
-    new.process.until("the schedule waits for a restore");
-    new.node.run_ok(&["user", "set", "ops", "--role", "administrator"]);
+    Cluster::for_backups(repository.path(), "").run_once(&["backup", "create"]);
+    let new = Cluster::for_backups(repository.path(), "interval_ms = 86400000\n");
+    new.processes["core-1"].until("the schedule waits for a restore");
+    new.core().run_ok(&["user", "set", "ops", "--role", "administrator"]);
     new.assert_refused(&["backup", "create"], "cluster is new and empty");
-    new.node.run_ok(&["kv", "put", "greeting", "hello"]);
-    until("the new cluster has a backup", || new.backups().len() == 2);
+    new.core().run_ok(&["kv", "put", "greeting", "hello"]);
+    WAIT.block_until("the new cluster has a backup", || new.backups().len() == 2);
 }
 
 #[cfg(feature = "encryption")]
@@ -225,13 +216,13 @@ fn encrypted_backup_is_restored_only_with_its_key() {
     };
     let repository = tempfile::tempdir().unwrap();
     let key = keygen();
-    let old = Cluster::start(repository.path(), &format!("encryption_key = {key:?}\n"));
+    let old = Cluster::for_backups(repository.path(), &format!("encryption_key = {key:?}\n"));
     let id = old.fill_and_back_up();
     let other = format!("encryption_key = {:?}\n", keygen());
-    let new = Cluster::start(repository.path(), &other);
+    let new = Cluster::for_backups(repository.path(), &other);
     new.assert_refused(&["backup", "restore", &id], "is encrypted with key");
     let new = new.restart(repository.path(), &format!("{other}encryption_keys_previous = [{key:?}]\n"), |_| {});
-    new.run(&["backup", "restore", &id]);
+    new.run_once(&["backup", "restore", &id]);
     assert!(new.records("orders") == old.records("orders"));
     let new = new.restart(repository.path(), "", |_| {});
     new.assert_refused(&["backup", "create"], "was restored from an encrypted backup");
@@ -250,7 +241,7 @@ fn empty_variable_does_not_turn_encryption_off() {
 #[test]
 fn backups_are_listed_without_a_majority() {
     let repository = tempfile::tempdir().unwrap();
-    let id = Cluster::start(repository.path(), "").fill_and_back_up();
+    let id = Cluster::for_backups(repository.path(), "").fill_and_back_up();
     let site = Site::new();
     let mut node = site.node(1, Role::Core);
     let absent = site.node(2, Role::Core);
@@ -264,39 +255,39 @@ fn backups_are_listed_without_a_majority() {
 fn cluster_from_a_copy_of_a_data_directory_leaves_the_backups_of_the_original() {
     let repository = tempfile::tempdir().unwrap();
     let keep = "keep = 1\n";
-    let cluster = Cluster::start(repository.path(), keep);
+    let cluster = Cluster::for_backups(repository.path(), keep);
     cluster.fill_and_back_up();
     let copy = cluster.site.path("copy");
     let original = cluster.restart(repository.path(), keep, |dir| {
         assert!(Command::new("cp").arg("-a").arg(dir).arg(&copy).status().unwrap().success());
     });
-    original.run(&["backup", "create"]);
+    original.run_once(&["backup", "create"]);
     let [of_original] = original.backups().try_into().unwrap();
     let copied = original.restart(repository.path(), keep, |dir| {
         std::fs::remove_dir_all(dir).unwrap();
         std::fs::rename(&copy, dir).unwrap();
     });
     for _ in 0..2 {
-        copied.run(&["backup", "create"]);
+        copied.run_once(&["backup", "create"]);
     }
     let [newest, oldest] = copied.backups().try_into().unwrap();
     assert_eq!((newest.is_own, oldest.is_own, &oldest.id), (true, false, &of_original.id));
-    copied.run(&["backup", "verify", &oldest.id]);
+    copied.run_once(&["backup", "verify", &oldest.id]);
 }
 
 /// The first attempt restores all topics, and fails at the workflows.
 #[test]
 fn repeated_restore_brings_back_a_topic_that_was_deleted_after_the_first_attempt() {
     let repository = tempfile::tempdir().unwrap();
-    let old = Cluster::start(repository.path(), "");
+    let old = Cluster::for_backups(repository.path(), "");
     let id = old.fill_and_back_up();
     let records = old.records("orders");
-    let new = Cluster::start(repository.path(), "");
+    let new = Cluster::for_backups(repository.path(), "");
     flip_bit_of_workflows(repository.path());
     new.assert_refused(&["backup", "restore", &id], "is damaged");
-    new.run(&["topic", "delete", "orders"]);
+    new.run_once(&["topic", "delete", "orders"]);
     flip_bit_of_workflows(repository.path());
-    new.run(&["backup", "restore", &id]);
+    new.run_once(&["backup", "restore", &id]);
     assert!(new.records("orders") == records);
 }
 
@@ -304,9 +295,9 @@ fn repeated_restore_brings_back_a_topic_that_was_deleted_after_the_first_attempt
 fn drill_keeps_all_work_paused_through_a_restart_until_it_is_ended() {
     const SERVICES: &str = "[services]\non_core = true\nallow_programs = ['sleep']\n";
     let repository = tempfile::tempdir().unwrap();
-    let old = Cluster::start(repository.path(), SERVICES);
+    let old = Cluster::for_backups(repository.path(), SERVICES);
     old.fill_and_back_up();
-    old.run(&["topic", "create", "copies"]);
+    old.run_once(&["topic", "create", "copies"]);
     for (command, text) in [
         ("route", "name = 'copy'\nfrom.events = ['shop.closed']\nto.topic = 'copies'"),
         ("schedule", "name = 'yearly'\nworkflow = 'waits'\ncron = '0 0 1 7 *'"),
@@ -314,31 +305,31 @@ fn drill_keeps_all_work_paused_through_a_restart_until_it_is_ended() {
     ] {
         let file = old.site.path("resource.toml");
         std::fs::write(&file, text).unwrap();
-        old.run(&[command, "apply", file.to_str().unwrap()]);
+        old.run_once(&[command, "apply", file.to_str().unwrap()]);
     }
-    let job: BackupJobView = serde_json::from_str(&old.run(&["backup", "create", "--output", "json"])).unwrap();
+    let job: BackupJobView = serde_json::from_str(&old.run_once(&["backup", "create", "--output", "json"])).unwrap();
     drop(old);
 
-    let new = Cluster::start(repository.path(), SERVICES);
+    let new = Cluster::for_backups(repository.path(), SERVICES);
     new.assert_refused(&["backup", "resume"], "isn't paused for a drill");
-    new.run(&["backup", "restore", &job.backup, "--drill"]);
-    new.run(&["events", "record", "shop.closed"]);
-    new.node.run_ok(&["workflow", "signal", "w", "go"]);
+    new.run_once(&["backup", "restore", &job.backup, "--drill"]);
+    new.run_once(&["events", "record", "shop.closed"]);
+    new.core().run_ok(&["workflow", "signal", "w", "go"]);
     let new = new.restart(repository.path(), SERVICES, |_| {});
-    let shows = |arguments: &[&str], text: &str| new.node.tiebeam(arguments).1.contains(text);
-    until("the drill is a problem", || shows(&["qa"], "was restored for a drill"));
-    until("the deployment waits", || shows(&["deploy", "status", "sleeper"], "the end of the drill"));
+    let shows = |arguments: &[&str], text: &str| new.core().tiebeam(arguments).1.contains(text);
+    WAIT.block_until("the drill is a problem", || shows(&["qa"], "was restored for a drill"));
+    WAIT.block_until("the deployment waits", || shows(&["deploy", "status", "sleeper"], "the end of the drill"));
     assert!(shows(&["deploy", "status", "sleeper"], "0 of 1 instances"));
     assert!(shows(&["route", "list"], "paused") && shows(&["schedule", "list"], "restoring"));
     new.assert_refused(&["backup", "create"], "makes no backups");
     new.assert_refused(&["route", "resume", "copy"], "during a drill");
     assert_eq!((new.records("orders").lines().count(), new.records("copies").lines().count()), (100, 0));
-    assert!(!new.run(&["workflow", "show", "w"]).contains("completed"));
+    assert!(!new.run_once(&["workflow", "show", "w"]).contains("completed"));
 
-    new.run(&["backup", "resume"]);
-    until("the route sends", || new.records("copies").contains("shop.closed"));
-    until("the workflow finishes", || shows(&["workflow", "show", "w"], "completed"));
-    until("the deployment runs", || shows(&["deploy", "status", "sleeper"], "is running"));
-    assert!(!new.run(&["schedule", "list"]).contains("restoring"));
-    new.run(&["backup", "create"]);
+    new.run_once(&["backup", "resume"]);
+    WAIT.block_until("the route sends", || new.records("copies").contains("shop.closed"));
+    WAIT.block_until("the workflow finishes", || shows(&["workflow", "show", "w"], "completed"));
+    WAIT.block_until("the deployment runs", || shows(&["deploy", "status", "sleeper"], "is running"));
+    assert!(!new.run_once(&["schedule", "list"]).contains("restoring"));
+    new.run_once(&["backup", "create"]);
 }

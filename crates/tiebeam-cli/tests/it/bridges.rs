@@ -2,9 +2,7 @@
 
 use tiebeam_node::wire::Role;
 use tiebeam_node::{AccessRole, token_entry};
-use tiebeam_testkit::{Site, http_request};
-
-use crate::deployments::until;
+use tiebeam_testkit::{Site, http_request, poll_until};
 
 #[test]
 fn bridge_moves_to_an_edge_and_back_when_that_dies() {
@@ -14,7 +12,7 @@ fn bridge_moves_to_an_edge_and_back_when_that_dies() {
     edge.cores.clone_from(&core.cores);
     let _core = site.start(&core.text());
     let expect = |arguments: &[&str], code: i32, text: &str| {
-        until(|| core.tiebeam(arguments), |(found, printed)| *found == code && printed.contains(text));
+        poll_until(|| core.tiebeam(arguments), |(found, printed)| *found == code && printed.contains(text));
     };
     // The node's own listener for HTTP stands in for a broker that doesn't work.
     let spec = format!(
@@ -30,7 +28,10 @@ fn bridge_moves_to_an_edge_and_back_when_that_dies() {
     expect(&["bridge", "status", "in"], 0, &format!("node: {}", edge.name));
     drop(edge_process);
     expect(&["bridge", "status", "in"], 0, &format!("node: {}", core.name));
-    until(|| core.tiebeam(&["qa", "--section", "topics"]), |(_, printed)| printed.contains("tiebeam bridge status in"));
+    poll_until(
+        || core.tiebeam(&["qa", "--section", "topics"]),
+        |(_, printed)| printed.contains("tiebeam bridge status in"),
+    );
 
     expect(&["bridge", "pause", "in"], 0, "in is paused");
     expect(&["bridge", "list", "--output", "json"], 0, r#""state":"paused""#);
@@ -62,7 +63,8 @@ fn clients_of_the_registry_sign_in_with_a_token_as_their_password() {
         let headers = format!("Authorization: Basic {credentials}\r\n");
         let body = r#"{"schemaType":"JSON","schema":"{}"}"#;
         // A new cluster takes a moment to reach the version that has schemas.
-        let answer = until(|| http_request(file.http, request, &headers, body), |answer| !answer.contains("42205"));
+        let answer =
+            poll_until(|| http_request(file.http, request, &headers, body), |answer| !answer.contains("42205"));
         assert!(answer.starts_with(&format!("HTTP/1.1 {status}")) && answer.contains(text), "{request}: {answer}");
     }
 }

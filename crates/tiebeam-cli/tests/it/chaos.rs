@@ -1,7 +1,7 @@
 //! Chaos mode on a real node, and its findings in `tiebeam qa`.
 
 use tiebeam_node::wire::Role;
-use tiebeam_testkit::{NodeFile, Site, http_request};
+use tiebeam_testkit::{NodeFile, Site, http_request, poll_until};
 
 use crate::health::until_qa;
 
@@ -53,7 +53,7 @@ fn nodes_get_no_faults_unless_they_allow_chaos_mode() {
         "{printed}"
     );
     // After its start, a node reports groups without a leader for a moment, and may warn of slow keys.
-    let (_, printed) = crate::deployments::until(
+    let (_, printed) = poll_until(
         || file.tiebeam(&["qa", "--verbose"]),
         |(code, printed)| *code == 0 && printed.contains("a key was written, read and deleted"),
     );

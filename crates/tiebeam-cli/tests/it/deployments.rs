@@ -4,61 +4,36 @@ mod files;
 mod modules;
 mod operations;
 
-use std::collections::BTreeMap;
-
 use tiebeam_api::BackupJobView;
 use tiebeam_api::deployment::DeploymentDetails;
-use tiebeam_node::wire::Role;
-use tiebeam_testkit::{NodeFile, Process, Site, Wait, http_request, set_founders, signal};
+use tiebeam_testkit::{http_request, poll_until, signal};
+
+use crate::cluster::Cluster;
 
 /// Says who it is, and runs until it is stopped, or fails at once if it is told to.
 const SCRIPT: &str = "echo \"$WORD from $TIEBEAM_INSTANCE\" >&2\n[ \"$WORD\" = broken ] && exit 3\nexec sleep 100000\n";
 
-/// Cores, and then edges that may run [`SCRIPT`].
-struct Cluster {
-    processes: BTreeMap<u64, Process>,
-    nodes: Vec<NodeFile>,
-    site: Site,
-}
-
 impl Cluster {
-    /// Starts the nodes, with `more` in the configuration of the cores.
-    fn start(cores: u64, edges: u64, more: &str) -> Self {
-        let site = Site::new();
-        std::fs::write(site.path("serve.sh"), SCRIPT).unwrap();
-        let role = |id| if id <= cores { Role::Core } else { Role::Edge };
-        let mut nodes: Vec<_> = (1..=cores + edges).map(|id| site.node(id, role(id))).collect();
-        set_founders(&mut nodes, cores as usize);
-        let allowed = format!(
-            "[services]\nallow_files = true\nallow_nodes = true\nallow_programs = [\"sh {}\"]\n",
-            site.path("serve.sh").display()
-        );
-        let start =
-            |node: &NodeFile| site.start(&(node.text() + if node.role == Role::Core { more } else { &allowed }));
-        let cluster = Self { processes: nodes.iter().map(|node| (node.id, start(node))).collect(), nodes, site };
+    /// Starts cores with `more` in their configuration, and edges that may run [`SCRIPT`].
+    fn for_deployments(cores: u64, edges: u64, more: &str) -> Self {
+        let mut cluster = Self::new(cores, edges).with_permits();
+        let script = cluster.site.write_file("serve.sh", SCRIPT);
+        let allowed =
+            format!("[services]\nallow_files = true\nallow_nodes = true\nallow_programs = [\"sh {script}\"]\n");
+        cluster.start(more, &allowed);
+
         for node in &cluster.nodes {
-            until(|| node.tiebeam(&["deploy", "list"]), |(code, _)| *code == 0);
+            node.until_ok(&["deploy", "list"]);
         }
         // The orchestrator knows an edge only from its first report on.
         for edge in &cluster.nodes[cores as usize..] {
-            until(|| cluster.get(0, "/api/hosts"), |hosts| hosts.contains(&format!("\"{}\"", edge.name)));
+            poll_until(|| cluster.get(0, "/api/hosts"), |hosts| hosts.contains(&format!("\"{}\"", edge.name)));
         }
         cluster
     }
 
-    /// Runs a command once at the last node.
-    fn tiebeam(&self, arguments: &[&str]) -> (i32, String) {
-        self.nodes.last().unwrap().tiebeam(arguments)
-    }
-
-    #[track_caller]
-    fn expect(&self, arguments: &[&str], code: i32, text: &str) {
-        let (found, printed) = self.tiebeam(arguments);
-        assert!(found == code && printed.contains(text), "{arguments:?} exits with {found}: {printed}");
-    }
-
     /// Writes the file of the deployment `talk`, whose script prints `word`, and returns its path.
-    fn file(&self, word: &str, first: &str, last: &str) -> String {
+    fn talk_file(&self, word: &str, first: &str, last: &str) -> String {
         let script = self.site.path("serve.sh");
         let file = self.site.path("talk.toml");
         // A script that is slow to fail must not pass its trial meanwhile.
@@ -77,32 +52,20 @@ impl Cluster {
             let printed = self.tiebeam(&["deploy", "status", "talk", "--output", "json"]).1;
             serde_json::from_str::<DeploymentDetails>(&printed).map_err(|_| printed)
         };
-        _ = until(read, |details| {
+        _ = poll_until(read, |details| {
             let Ok(DeploymentDetails { instances, .. }) = details else { return false };
             let mut found: Vec<_> = instances.iter().map(|of| (of.version, &*of.node)).collect();
             found.sort_unstable();
             found == expected && instances.iter().all(|of| of.state == "healthy")
         });
     }
-
-    fn until_printed(&self, arguments: &[&str], text: &str) {
-        until(|| self.tiebeam(arguments).1, |printed| printed.contains(text));
-    }
-
-    fn get(&self, node: usize, path: &str) -> String {
-        http_request(self.nodes[node].http, &format!("GET {path}"), "", "")
-    }
-}
-
-pub(crate) fn until<T: std::fmt::Debug>(read: impl Fn() -> T, holds: impl Fn(&T) -> bool) -> T {
-    Wait::secs(90).every_ms(200).block_until_value("the expected answer", read, holds)
 }
 
 #[test]
 fn program_is_deployed_updated_rolled_back_scaled_and_deleted() {
-    let cluster = Cluster::start(1, 1, "");
+    let cluster = Cluster::for_deployments(1, 1, "");
     let edge = &*cluster.nodes[1].name;
-    let file = cluster.file("hello", "count = 2", "");
+    let file = cluster.talk_file("hello", "count = 2", "");
     cluster.expect(&["deploy", "apply", &file], 0, "talk: version 1 runs with 2 instances");
     cluster.expect(&["deploy", "apply", &file], 0, "talk is unchanged: version 1 runs with 2 instances");
     cluster.expect(&["deploy", "status", "talk"], 0, "talk is running: 2 of 2 instances are healthy");
@@ -110,8 +73,12 @@ fn program_is_deployed_updated_rolled_back_scaled_and_deleted() {
     assert!(cluster.get(1, "/deployments").contains("deployment?name=talk"));
     assert!(cluster.get(1, "/deployment?name=talk").contains(&format!(">{edge}<")));
 
-    cluster.expect(&["deploy", "apply", &cluster.file("hi", "count = 2", "")], 0, "version 2 runs with 2 instances");
-    let broken = cluster.file("broken", "count = 2", "");
+    cluster.expect(
+        &["deploy", "apply", &cluster.talk_file("hi", "count = 2", "")],
+        0,
+        "version 2 runs with 2 instances",
+    );
+    let broken = cluster.talk_file("broken", "count = 2", "");
     cluster.expect(&["deploy", "apply", &broken], 1, "version 3 of talk was rolled back to version 2");
     cluster.expect(&["deploy", "logs", "talk"], 0, "v3: broken from");
     cluster.until_instances(&[(2, edge), (2, edge)]);
@@ -123,8 +90,8 @@ fn program_is_deployed_updated_rolled_back_scaled_and_deleted() {
     cluster.expect(&["deploy", "status", "talk"], 1, "there is no deployment \"talk\"");
     assert!(!cluster.get(0, "/api/kv?prefix=tiebeam/deployments/").contains("talk"));
 
-    cluster.expect(&["deploy", "apply", &cluster.file("again", "", "")], 0, "version 1 runs");
-    let logs = until(|| cluster.tiebeam(&["deploy", "logs", "talk"]).1, |logs| logs.contains("v1: again from 0"));
+    cluster.expect(&["deploy", "apply", &cluster.talk_file("again", "", "")], 0, "version 1 runs");
+    let logs = poll_until(|| cluster.tiebeam(&["deploy", "logs", "talk"]).1, |logs| logs.contains("v1: again from 0"));
     assert!(!logs.contains("hello") && !logs.contains("v3"), "{logs}");
 
     let kinds = "applied running assigned unassigned instance-failed update-failed rolled-back scaled deleted";
@@ -135,13 +102,13 @@ fn program_is_deployed_updated_rolled_back_scaled_and_deleted() {
 
 #[test]
 fn instance_without_a_node_is_explained_and_is_a_problem_of_the_cluster() {
-    let cluster = Cluster::start(1, 1, "");
-    let file = cluster.file("hello", "", "[placement]\nlabels = { gpu = \"yes\" }");
+    let cluster = Cluster::for_deployments(1, 1, "");
+    let file = cluster.talk_file("hello", "", "[placement]\nlabels = { gpu = \"yes\" }");
     cluster.expect(&["deploy", "apply", &file, "--timeout", "1s"], 1, "the change is stored, but isn't complete");
     cluster.until_printed(&["deploy", "status", "talk"], "1 not placed: ");
     cluster.expect(&["deploy", "status", "talk"], 0, "gpu");
     let problem = "deployment talk is degraded: 0 of 1 instances are healthy";
-    until(|| cluster.get(1, "/api/cluster/health"), |health| health.contains(problem));
+    poll_until(|| cluster.get(1, "/api/cluster/health"), |health| health.contains(problem));
     let metrics = cluster.get(0, "/metrics");
     for metric in ["degraded", "unplaced_instances"] {
         assert!(metrics.contains(&format!("tiebeam_orchestrator_{metric}{{deployment=\"talk\"}} 1\n")), "{metrics}");
@@ -154,8 +121,8 @@ fn instance_without_a_node_is_explained_and_is_a_problem_of_the_cluster() {
 
 #[test]
 fn first_version_that_lacks_a_secret_runs_when_that_is_set_and_the_file_is_applied_again() {
-    let cluster = Cluster::start(1, 1, "");
-    let file = cluster.file("hello", "", "[secrets]\nKEY = \"tiebeam/secrets/key\"");
+    let cluster = Cluster::for_deployments(1, 1, "");
+    let file = cluster.talk_file("hello", "", "[secrets]\nKEY = \"tiebeam/secrets/key\"");
     cluster.expect(&["deploy", "apply", &file], 1, "there is no setting tiebeam/secrets/key");
     cluster.nodes[0].run_ok(&["config", "set", "tiebeam/secrets/key", "\"sesame\""]);
     cluster.expect(&["deploy", "apply", &file], 0, "talk is unchanged: version 1 runs with 1 instance");
@@ -167,11 +134,11 @@ fn first_version_that_lacks_a_secret_runs_when_that_is_set_and_the_file_is_appli
 
 #[test]
 fn instances_leave_a_drained_edge_and_a_lost_one_after_the_orchestrator_was_killed() {
-    let mut cluster = Cluster::start(3, 2, "");
+    let mut cluster = Cluster::for_deployments(3, 2, "");
     let [a, b] = [3, 4].map(|at| cluster.nodes[at].name.clone());
-    cluster.expect(&["deploy", "apply", &cluster.file("hello", "count = \"each-node\"", "")], 0, "version 1 runs");
+    cluster.expect(&["deploy", "apply", &cluster.talk_file("hello", "count = \"each-node\"", "")], 0, "version 1 runs");
     cluster.until_instances(&[(1, &a), (1, &b)]);
-    cluster.expect(&["deploy", "apply", &cluster.file("hello", "count = 2", "")], 0, "version 1 runs with 2");
+    cluster.expect(&["deploy", "apply", &cluster.talk_file("hello", "count = 2", "")], 0, "version 1 runs with 2");
 
     cluster.expect(&["node", "drain", "5", "--wait"], 0, "node 5 is drained");
     cluster.until_instances(&[(1, &a), (1, &a)]);
@@ -181,32 +148,33 @@ fn instances_leave_a_drained_edge_and_a_lost_one_after_the_orchestrator_was_kill
     }
 
     let find_leader = || (0..3).find(|at| cluster.get(*at, "/metrics").contains("tiebeam_orchestrator_active 1"));
-    let leader = until(find_leader, Option::is_some).unwrap();
-    cluster.processes.retain(|id, _| ![cluster.nodes[leader].id, 4].contains(id));
+    let leader = poll_until(find_leader, Option::is_some).unwrap();
+    cluster.kill(&format!("core-{}", leader + 1));
+    cluster.kill("edge-4");
     cluster.until_instances(&[(1, &b), (1, &b)]);
 }
 
 #[test]
 fn instances_on_each_node_neither_fail_nor_delay_the_drain_of_a_running_or_a_dead_edge() {
-    let mut cluster = Cluster::start(1, 2, "");
+    let mut cluster = Cluster::for_deployments(1, 2, "");
     let [a, b] = [1, 2].map(|at| cluster.nodes[at].name.clone());
-    cluster.expect(&["deploy", "apply", &cluster.file("hello", "count = \"each-node\"", "")], 0, "version 1 runs");
+    cluster.expect(&["deploy", "apply", &cluster.talk_file("hello", "count = \"each-node\"", "")], 0, "version 1 runs");
     cluster.until_instances(&[(1, &a), (1, &b)]);
     cluster.expect(&["node", "drain", "9"], 1, "there is no node \"9\"");
 
-    cluster.processes.remove(&2);
+    cluster.kill("edge-2");
     cluster.until_printed(&["deploy", "status", "talk", "--output", "json"], "\"lost\"");
     cluster.expect(&["node", "drain", "2", "--wait"], 0, "they stop when it returns");
     cluster.expect(&["node", "drain", "3", "--wait"], 0, "node 3 is drained");
     let is_drained = |line: &str| line.contains(&b) && line.contains("drains");
-    until(|| cluster.tiebeam(&["cluster", "members"]).1, |members| members.lines().any(is_drained));
+    poll_until(|| cluster.tiebeam(&["cluster", "members"]).1, |members| members.lines().any(is_drained));
 }
 
 #[test]
 fn lag_of_a_group_that_has_never_run_starts_instances() {
-    let cluster = Cluster::start(1, 1, "");
+    let cluster = Cluster::for_deployments(1, 1, "");
     let scale = "[scale]\nmin = 0\nmax = 3\nby = \"lag\"\ntarget = 1\ntopic = \"jobs\"\ngroup = \"talkers\"";
-    let file = cluster.file("hello", "", scale);
+    let file = cluster.talk_file("hello", "", scale);
     cluster.expect(&["deploy", "apply", &file], 1, "jobs");
     cluster.nodes[0].run_ok(&["topic", "create", "jobs"]);
     cluster.expect(&["deploy", "apply", &file], 0, "version 1 runs");
@@ -218,16 +186,16 @@ fn lag_of_a_group_that_has_never_run_starts_instances() {
 fn restored_cluster_has_the_deployments_with_their_versions_and_none_of_the_old_assignments() {
     let repository = tempfile::tempdir().unwrap();
     let backup = format!("[backup]\nlocation = {:?}\n", repository.path());
-    let old = Cluster::start(1, 1, &backup);
+    let old = Cluster::for_deployments(1, 1, &backup);
     for word in ["hello", "hi"] {
-        old.expect(&["deploy", "apply", &old.file(word, "", "")], 0, "runs with 1 instance");
+        old.expect(&["deploy", "apply", &old.talk_file(word, "", "")], 0, "runs with 1 instance");
     }
     let job = old.nodes[0].run_ok(&["backup", "create", "--output", "json"]);
     let id = serde_json::from_str::<BackupJobView>(job.lines().next().unwrap()).unwrap().backup;
     assert!(old.nodes[0].tiebeam(&["backup", "restore", &id]).1.contains("it has deployments"));
     drop(old);
 
-    let new = Cluster::start(1, 0, &backup);
+    let new = Cluster::for_deployments(1, 0, &backup);
     new.expect(&["backup", "restore", &id], 0, "succeeded");
     new.until_instances(&[]);
     new.expect(&["deploy", "roll-back", "talk", "--no-wait"], 0, "talk: version 1 is stored");
@@ -236,16 +204,16 @@ fn restored_cluster_has_the_deployments_with_their_versions_and_none_of_the_old_
 
 #[test]
 fn exclusive_program_of_a_frozen_node_is_killed() {
-    let cluster = Cluster::start(1, 1, "");
+    let cluster = Cluster::for_deployments(1, 1, "");
     let pid_file = cluster.site.path("pid");
     std::fs::write(cluster.site.path("serve.sh"), format!("echo $$ > {pid_file:?}\n{SCRIPT}")).unwrap();
-    cluster.expect(&["deploy", "apply", &cluster.file("hello", "exclusive = true", "")], 0, "version 1 runs");
+    cluster.expect(&["deploy", "apply", &cluster.talk_file("hello", "exclusive = true", "")], 0, "version 1 runs");
     cluster.until_printed(&["deploy", "logs", "talk"], "hello from 0");
     let stat = format!("/proc/{}/stat", std::fs::read_to_string(pid_file).unwrap().trim());
-    signal("-STOP", cluster.processes[&2].id());
+    signal("-STOP", cluster.processes["edge-2"].id());
     // It stays a zombie, because its frozen parent can't reap it.
-    until(|| std::fs::read_to_string(&stat).unwrap(), |stat| stat.contains(") Z "));
-    signal("-CONT", cluster.processes[&2].id());
+    poll_until(|| std::fs::read_to_string(&stat).unwrap(), |stat| stat.contains(") Z "));
+    signal("-CONT", cluster.processes["edge-2"].id());
     cluster.until_printed(&["deploy", "logs", "talk"], "has lost its lease");
     cluster.until_instances(&[(1, &cluster.nodes[1].name)]);
 }

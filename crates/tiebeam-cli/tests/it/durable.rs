@@ -8,9 +8,7 @@ use serde_json::{Value, json};
 use tiebeam_node::durable::Tx;
 use tiebeam_node::wire::Role;
 use tiebeam_node::{Config, Node};
-use tiebeam_testkit::{NodeFile, Site};
-
-use crate::deployments::until;
+use tiebeam_testkit::{NodeFile, Site, poll_until};
 
 #[derive(Default, Serialize, Deserialize)]
 struct Cart {
@@ -65,10 +63,9 @@ fn actors_on_an_edge_are_called_shown_and_deleted_through_a_stock_core() {
     let config = site.write(&(edge.text() + "[apps.cart]\n"));
     let host = runtime.block_on(Node::start(Config::load(&config, []).unwrap(), vec![Arc::new(Cart::APP)])).unwrap();
     let expect = |arguments: &[&str], code: i32, text: &str| {
-        let (found, printed) = core.tiebeam(&[&["durable"], arguments].concat());
-        assert!(found == code && printed.contains(text), "{arguments:?} exits with {found}: {printed}");
+        core.expect(&[&["durable"], arguments].concat(), code, text);
     };
-    until(|| core.tiebeam(&["durable", "list"]), |(_, printed)| printed.contains("| cart "));
+    poll_until(|| core.tiebeam(&["durable", "list"]), |(_, printed)| printed.contains("| cart "));
     expect(&["call", "cart", "bob", "add_later", r#"{"item":"dodo"}"#], 0, "null");
 
     let item = r#"{"item":"<b>pears</b>"}"#;
@@ -101,10 +98,10 @@ fn actors_on_an_edge_are_called_shown_and_deleted_through_a_stock_core() {
     core.run_ok(&["route", "apply", site.path("route.toml").to_str().unwrap()]);
     let record = tiebeam_node::topics::batch::Record::new(r#"{"item":"figs"}"#).with_key("eve");
     runtime.block_on(host.handle().topics().publish("orders", record)).unwrap();
-    until(|| core.tiebeam(&["durable", "show", "cart", "eve"]), |(_, printed)| printed.contains(r#"["figs"]"#));
+    poll_until(|| core.tiebeam(&["durable", "show", "cart", "eve"]), |(_, printed)| printed.contains(r#"["figs"]"#));
 
     let letters =
-        until(|| core.run_ok(&["durable", "dead-letters", "cart", "--output", "json"]), |all| !all.is_empty());
+        poll_until(|| core.run_ok(&["durable", "dead-letters", "cart", "--output", "json"]), |all| !all.is_empty());
     assert!(page(&core, "durable-kind?kind=cart").contains("add of the timer later"));
     let id = serde_json::from_str::<Value>(&letters).unwrap()["id"].to_string();
     expect(&["retry", "cart", &id], 0, "is sent again");
@@ -134,7 +131,10 @@ fn large_integer_keeps_its_digits_in_replies_and_views() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let node = runtime.block_on(Node::start(config, vec![Arc::new(Wallet::APP)])).unwrap();
     let quoted = format!("\"{}\"", u128::MAX);
-    until(|| core.tiebeam(&["durable", "call", "wallet", "ada", "fill"]), |(_, printed)| printed.contains(&quoted));
+    poll_until(
+        || core.tiebeam(&["durable", "call", "wallet", "ada", "fill"]),
+        |(_, printed)| printed.contains(&quoted),
+    );
     assert_eq!(core.run_ok(&["durable", "show", "wallet", "ada"]).matches(&quoted).count(), 2);
     let answer = tiebeam_testkit::http_request(core.http, "POST /api/durable/wallet/ada/fill", "", "");
     assert!(answer.ends_with(&u128::MAX.to_string()), "{answer}");

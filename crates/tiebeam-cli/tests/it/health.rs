@@ -15,19 +15,16 @@ use crate::workflows::endpoint::Endpoint;
 
 /// Longest wait for a state. It only affects how long a failing test takes.
 const TIMEOUT: Duration = Duration::from_secs(120);
+const WAIT: Wait = Wait::secs(TIMEOUT.as_secs());
 
 /// Starts three cores, of which the first `founders` found the cluster, and waits until they are ready
 /// and have all their replicas.
 fn start(site: &Site, founders: usize) -> ([NodeFile; 3], [Process; 3]) {
     let files = site.cores::<3>(founders);
     let processes = files.each_ref().map(|file| site.start(&file.text()));
-    until("all cores are ready", || files.iter().all(is_ready));
+    WAIT.block_until("all cores are ready", || files.iter().all(is_ready));
     until_in_sync(&files[0], 19);
     (files, processes)
-}
-
-fn until(what: &str, holds: impl Fn() -> bool) {
-    Wait::secs(120).block_until(what, holds);
 }
 
 /// Waits until there are `count` groups, each with a leader and with all replicas in sync. A leader alone doesn't
@@ -83,13 +80,13 @@ fn offline_partition_is_named_everywhere_and_the_others_go_on() {
     let (code, unknown) = file.tiebeam(&["cluster", "can-stop", "core-9"]);
     assert!(code == 1 && unknown.contains("\"core-9\" is unknown"), "{unknown}");
     let links = || row(&file.run_ok(&["cluster", "links"]), 0, "core-2")[1..4].join(" ");
-    until("gossip has spread the links", || links() == "direct - direct");
+    WAIT.block_until("gossip has spread the links", || links() == "direct - direct");
 
     drop(third);
-    until("the node that is down has no links", || links() == "direct - -");
+    WAIT.block_until("the node that is down has no links", || links() == "direct - -");
     let gauges =
         ["offline\"} 1\n", "under_replicated\"} 20\n"].map(|end| format!("tiebeam_health_groups{{condition=\"{end}"));
-    until("the metrics count it", || {
+    WAIT.block_until("the metrics count it", || {
         get(file, "/metrics").is_some_and(|text| gauges.iter().all(|of| text.contains(of)))
     });
     for section in ["groups", "topics"] {
@@ -104,9 +101,9 @@ fn offline_partition_is_named_everywhere_and_the_others_go_on() {
     assert!(cells[1] == "none" && cells[6].starts_with("partition is offline") && cells[7] == "offline", "{described}");
     let (code, refusal) = file.tiebeam(&["cluster", "can-stop", "2"]);
     assert!(code == 1 && refusal.contains("without it meta, workflow/0"), "{refusal}");
-    until("the others are ready", || files[..2].iter().all(is_ready));
+    WAIT.block_until("the others are ready", || files[..2].iter().all(is_ready));
     file.run_ok(&["topic", "create", "late"]);
-    until("a topic that began with two replicas is under-replicated", || {
+    WAIT.block_until("a topic that began with two replicas is under-replicated", || {
         row(&file.run_ok(&["topic", "describe", "late"]), 0, "0")[7] == "under-replicated"
     });
 
@@ -116,7 +113,7 @@ fn offline_partition_is_named_everywhere_and_the_others_go_on() {
     assert!(read.contains(&format!("partitions [{lost}] of scratch don't answer")), "{read}");
 
     let _third = site.start(&files[2].text());
-    until("all is well", || file.tiebeam(&["qa", "--section", "groups"]).1.contains("all is well"));
+    WAIT.block_until("all is well", || file.tiebeam(&["qa", "--section", "groups"]).1.contains("all is well"));
     assert_eq!(topic_with(file, &["produce", "scratch", "--partition", &lost.to_string()], b"z\n").0, 0);
 }
 
@@ -126,7 +123,7 @@ fn qa_names_a_lost_majority_without_asking_it() {
     let site = Site::new();
     let (files, [_first, second, third]) = start(&site, 3);
     drop((second, third));
-    until("both are down", || files[0].tiebeam(&["cluster", "status"]).1.contains("2 down, 3 down"));
+    WAIT.block_until("both are down", || files[0].tiebeam(&["cluster", "status"]).1.contains("2 down, 3 down"));
     let (code, qa) = files[0].tiebeam(&["qa"]);
     assert!(code == 1 && qa.contains("problem the keys are offline") && !qa.contains("can't be checked"), "{qa}");
     assert!(qa.contains("cluster recover") && !qa.contains("cluster remove"), "{qa}");
@@ -142,7 +139,9 @@ async fn program_outside_the_cluster_does_not_wait_for_an_offline_partition() {
     let (files, [_first, _second, third]) = start(&site, 3);
     create_scratch(&files[0]);
     drop(third);
-    until("it is offline", || files[0].run_ok(&["topic", "describe", "scratch"]).contains("partition is offline"));
+    WAIT.block_until("it is offline", || {
+        files[0].run_ok(&["topic", "describe", "scratch"]).contains("partition is offline")
+    });
     let topics = topics_client(&site, "reader", &files[0]);
     let read = async {
         topics.publish_all("scratch", vec![(None, Record::new("y")); 30]).await.unwrap();
@@ -186,7 +185,7 @@ fn wiped_core_is_ready_only_when_the_next_one_can_stop() {
         drop(third);
         std::fs::remove_dir_all(&files[2].dir).unwrap();
         let _third = site.start(&files[2].text());
-        until("the wiped core is ready", || is_ready(&files[2]));
+        WAIT.block_until("the wiped core is ready", || is_ready(&files[2]));
         drop(second);
         assert_eq!(topic_with(&files[0], &["produce", "orders"], b"y\n").0, 0, "{founders} founders");
         files[0].run_ok(&["kv", "put", "a", "1"]);
@@ -199,7 +198,7 @@ fn wiped_core_gets_ready_although_one_of_its_groups_is_offline() {
     let site = Site::new();
     let files = site.cores::<5>(5);
     let mut processes = files.each_ref().map(|file| Some(site.start(&file.text())));
-    until("all cores are ready", || files.iter().all(is_ready));
+    WAIT.block_until("all cores are ready", || files.iter().all(is_ready));
     until_in_sync(&files[0], 19);
     let status = files[0].run_ok(&["cluster", "status"]);
     let voters: Vec<usize> =
@@ -209,7 +208,7 @@ fn wiped_core_gets_ready_although_one_of_its_groups_is_offline() {
     (processes[voters[0] - 1], processes[dead]) = (None, None);
     std::fs::remove_dir_all(&wiped.dir).unwrap();
     let _wiped = site.start(&wiped.text());
-    until("the wiped core is ready", || is_ready(wiped));
+    WAIT.block_until("the wiped core is ready", || is_ready(wiped));
     assert!(row(&wiped.run_ok(&["cluster", "status"]), 1, "workflow/0")[7].starts_with("offline"));
 }
 

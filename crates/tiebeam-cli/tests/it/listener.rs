@@ -5,58 +5,51 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
 use tiebeam_node::wire::Role;
-use tiebeam_testkit::{
-    NodeFile, Process, Site, http_request, http_send, http_status, scrape_metrics, set_founders, signal,
-};
+use tiebeam_testkit::{Process, Site, http_request, http_send, http_status, poll_until, scrape_metrics, signal};
 
-use crate::deployments::until;
+use crate::cluster::Cluster;
 use crate::https::{assert_has, curl, openssl};
 
 const HTTP_PORT: u16 = 4080;
 const HEALTH: &str = "/.tiebeam/health";
 const PUBLIC: &str = "protocol = 'http'\n[expose]\npublic = true\n";
 
-/// A core and an edge that runs `echo.py`. One of them listens.
-struct Cluster {
-    processes: Vec<Process>,
-    nodes: [NodeFile; 2],
-    listening: usize,
-    site: Site,
-}
-
 impl Cluster {
-    fn new(listener: Role) -> Self {
-        let site = Site::new();
-        std::fs::write(site.path("echo.py"), include_str!("listener/echo.py")).unwrap();
-        let mut nodes = [site.node(1, Role::Core), site.node(2, Role::Edge)];
-        set_founders(&mut nodes, 1);
-        Self { processes: Vec::new(), nodes, listening: usize::from(listener == Role::Edge), site }
+    /// Prepares a core, and an edge that runs `echo.py`. The one that listens also gets the commands.
+    fn with_listener_on(role: Role) -> Self {
+        let mut cluster = Self::new(1, 1).with_permits();
+        cluster.site.write_file("echo.py", include_str!("listener/echo.py"));
+        cluster.target = usize::from(role == Role::Edge);
+        cluster
     }
 
     /// Starts both nodes, with further `keys` for the listener.
-    fn start(mut self, keys: &str) -> Self {
-        self.processes =
-            (0..2).map(|index| self.start_node(index, if index == self.listening { keys } else { "" })).collect();
+    fn listen(mut self, keys: &str) -> Self {
+        for index in 0..2 {
+            let section = self.services_section(index, if index == self.target { keys } else { "" });
+            self.start_node(index, &section);
+        }
         for node in &self.nodes {
-            until(|| node.tiebeam(&["deploy", "list"]), |(code, _)| *code == 0);
+            node.until_ok(&["deploy", "list"]);
         }
         self
     }
 
-    fn start_node(&self, index: usize, keys: &str) -> Process {
-        let mut text = self.nodes[index].text() + "[services]\n";
+    /// Starts the edge again, as a process that the caller owns.
+    fn start_edge_again(&self, keys: &str) -> Process {
+        self.site.start(&(self.edge().text() + &self.services_section(1, keys)))
+    }
+
+    fn services_section(&self, index: usize, keys: &str) -> String {
+        let mut text = "[services]\n".to_owned();
         if self.nodes[index].role == Role::Edge {
             text += &format!("allow_programs = ['python3 {}']\n", self.site.path("echo.py").display());
         }
-        if index == self.listening {
+        if index == self.target {
             let address = self.address(HTTP_PORT);
             text += &format!("listen = '{address}'\nlisten_tcp = '{}'\n", address.ip());
         }
-        self.site.start(&format!("{text}{keys}\n"))
-    }
-
-    fn node(&self) -> &NodeFile {
-        &self.nodes[self.listening]
+        format!("{text}{keys}\n")
     }
 
     fn address(&self, port: u16) -> SocketAddr {
@@ -67,7 +60,7 @@ impl Cluster {
         self.node().run_ok(&command.split(' ').collect::<Vec<_>>()).trim().to_owned()
     }
 
-    fn apply(&self, name: &str, rest: &str) {
+    fn apply_echo(&self, name: &str, rest: &str) {
         let script = self.site.path("echo.py");
         let file = self.site.path("deployment.toml");
         let text =
@@ -77,12 +70,12 @@ impl Cluster {
     }
 
     /// Applies a deployment, and returns its addresses once the listener offers it.
-    fn deploy(&self, name: &str, rest: &str) -> String {
-        self.apply(name, rest);
-        until(|| self.node().tiebeam(&["service", "address", name]), |(code, _)| *code == 0).1.trim().to_owned()
+    fn deploy_echo(&self, name: &str, rest: &str) -> String {
+        self.apply_echo(name, rest);
+        self.node().until_ok(&["service", "address", name]).trim().to_owned()
     }
 
-    fn get(&self, path: &str, options: &[&str]) -> String {
+    fn curl(&self, path: &str, options: &[&str]) -> String {
         let url = format!("http://{}{path}", self.address(HTTP_PORT));
         curl(&self.site, &[&["--path-as-is", url.as_str()], options].concat())
     }
@@ -103,11 +96,11 @@ fn hold(address: SocketAddr, prefix: &str, headers: &str) -> BufReader<TcpStream
 
 #[test]
 fn request_goes_to_the_most_specific_claim_and_never_to_the_node() {
-    let cluster = Cluster::new(Role::Core).start("");
-    let address = cluster.deploy("docs", &format!("{PUBLIC}paths = ['/docs']\nstrip_prefix = true"));
+    let cluster = Cluster::with_listener_on(Role::Core).listen("");
+    let address = cluster.deploy_echo("docs", &format!("{PUBLIC}paths = ['/docs']\nstrip_prefix = true"));
     assert_eq!(address, format!("http://{}/docs", cluster.address(HTTP_PORT)));
-    cluster.deploy("shop", &format!("{PUBLIC}hosts = ['shop.test', '*.shop.test']"));
-    cluster.deploy("api", &format!("{PUBLIC}hosts = ['shop.test']\npaths = ['/api']"));
+    cluster.deploy_echo("shop", &format!("{PUBLIC}hosts = ['shop.test', '*.shop.test']"));
+    cluster.deploy_echo("api", &format!("{PUBLIC}hosts = ['shop.test']\npaths = ['/api']"));
     for (host, path, expected) in [
         ("SHOP.test.:80", "/api/a%2Fb", r#""name": "api", "version": "1", "path": "/api/a%2Fb""#),
         ("shop.test", "/apis", r#""name": "shop""#),
@@ -117,49 +110,49 @@ fn request_goes_to_the_most_specific_claim_and_never_to_the_node() {
         ("shop.test", "/api/%2e%2e/admin", "400 Bad Request"),
         ("other.test", "/api/kv", "404 Not Found"),
     ] {
-        assert_has(&cluster.get(path, &["-H", &format!("Host: {host}")]), &[expected]);
+        assert_has(&cluster.curl(path, &["-H", &format!("Host: {host}")]), &[expected]);
     }
-    assert_has(&cluster.get("/docs?page=2", &["-H", "Accept: text/html"]), &["307 ", "location: /docs/?page=2"]);
+    assert_has(&cluster.curl("/docs?page=2", &["-H", "Accept: text/html"]), &["307 ", "location: /docs/?page=2"]);
     let options = ["-H", "X-Forwarded-For: 192.0.2.1", "-H", "Connection: x-forwarded-for"];
-    assert_has(&cluster.get("/docs", &options), &[r#""x-forwarded-for": "127."#]);
+    assert_has(&cluster.curl("/docs", &options), &[r#""x-forwarded-for": "127."#]);
     assert_has(&scrape_metrics(cluster.node().http), &[r#"gateway_responses_total{deployment="shop",status="2xx"} 2"#]);
     cluster.run("deploy delete docs");
-    until(|| cluster.get("/docs", &[]), |answer| answer.contains("no deployment exposes"));
+    poll_until(|| cluster.curl("/docs", &[]), |answer| answer.contains("no deployment exposes"));
 }
 
 #[test]
 fn right_to_one_service_opens_no_other_and_its_removal_cuts_a_stream() {
-    let cluster = Cluster::new(Role::Edge).start("");
-    cluster.deploy("lab", "protocol = 'http'\n[expose]\npaths = ['/']");
+    let cluster = Cluster::with_listener_on(Role::Edge).listen("");
+    cluster.deploy_echo("lab", "protocol = 'http'\n[expose]\npaths = ['/']");
     cluster.run("user set ada");
     cluster.run("acl add ada call service other");
     let token = cluster.run("user token ada");
     let bearer = format!("Authorization: Bearer {token}");
     let at_admin_address =
         || curl(&cluster.site, &["-H", &bearer, &format!("http://{}/services/lab", cluster.node().http)]);
-    assert_has(&cluster.get("/", &[]), &["401 Unauthorized", "isn't public"]);
+    assert_has(&cluster.curl("/", &[]), &["401 Unauthorized", "isn't public"]);
     // This client reads only after it has sent more than the buffers of the sockets hold.
     let large = "x".repeat(16 << 20);
     let headers = format!("{bearer}\r\n");
     assert_has(&http_request(cluster.address(HTTP_PORT), "POST /", "", &large), &["401 Unauthorized"]);
     assert_has(&http_request(cluster.node().http, "POST /services/lab", &headers, &large), &["403 Forbidden"]);
-    for answer in [cluster.get("/", &["-H", &bearer]), at_admin_address()] {
+    for answer in [cluster.curl("/", &["-H", &bearer]), at_admin_address()] {
         assert_has(&answer, &["403 Forbidden", "an ACL that allows call on service"]);
     }
 
     cluster.run("acl add ada call service lab");
-    until(|| cluster.get("/[1-21]", &["-u", "ada:wrong"]), |answers| answers.contains("429 Too Many"));
+    poll_until(|| cluster.curl("/[1-21]", &["-u", "ada:wrong"]), |answers| answers.contains("429 Too Many"));
     let password = format!("anybody:{token}");
     let cookies = format!("tiebeam-token={token}; session=1");
     let with_own =
-        cluster.get("/", &["-H", &format!("Tiebeam-Token: {token}"), "-H", "Authorization: own", "-b", &cookies]);
+        cluster.curl("/", &["-H", &format!("Tiebeam-Token: {token}"), "-H", "Authorization: own", "-b", &cookies]);
     assert_has(&with_own, &[r#""authorization": "own""#, r#""cookie": "session=1""#, r#""tiebeam-user": "ada""#]);
     for answer in
-        [with_own, cluster.get("/", &["-H", &bearer]), cluster.get("/", &["-u", &password]), at_admin_address()]
+        [with_own, cluster.curl("/", &["-H", &bearer]), cluster.curl("/", &["-u", &password]), at_admin_address()]
     {
         assert!(answer.contains("200 OK") && !answer.contains(&token) && !answer.contains("Basic"), "{answer}");
     }
-    assert_has(&cluster.get("/", &["-u", &password, "-H", "Origin: http://other.test"]), &["pages of other sites"]);
+    assert_has(&cluster.curl("/", &["-u", &password, "-H", "Origin: http://other.test"]), &["pages of other sites"]);
 
     let streams =
         [hold(cluster.address(HTTP_PORT), "", &headers), hold(cluster.node().http, "/services/lab", &headers)];
@@ -176,8 +169,8 @@ fn right_to_one_service_opens_no_other_and_its_removal_cuts_a_stream() {
 
 #[test]
 fn removed_right_refuses_the_next_request_and_cuts_the_websocket_of_that_user_alone() {
-    let cluster = Cluster::new(Role::Core).start("");
-    cluster.deploy("lab", "protocol = 'http'\n[expose]\npaths = ['/']");
+    let cluster = Cluster::with_listener_on(Role::Core).listen("");
+    cluster.deploy_echo("lab", "protocol = 'http'\n[expose]\npaths = ['/']");
     let [(ada, revoked), (_, kept)] = ["ada", "bob"].map(|user| {
         cluster.run(&format!("user set {user}"));
         cluster.run(&format!("acl add {user} call service lab"));
@@ -186,7 +179,7 @@ fn removed_right_refuses_the_next_request_and_cuts_the_websocket_of_that_user_al
         (bearer, hold(cluster.address(HTTP_PORT), "", &upgrade))
     });
     cluster.run("acl remove ada call service lab");
-    assert_has(&cluster.get("/", &["-H", &ada]), &["403 Forbidden", "tiebeam-error: denied"]);
+    assert_has(&cluster.curl("/", &["-H", &ada]), &["403 Forbidden", "tiebeam-error: denied"]);
     assert_eq!(std::io::read_to_string(revoked).unwrap(), "");
     cluster.release();
     assert_has(&std::io::read_to_string(kept).unwrap(), &[r#""upgrade": "websocket""#, r#""tiebeam-user": "bob""#]);
@@ -194,8 +187,8 @@ fn removed_right_refuses_the_next_request_and_cuts_the_websocket_of_that_user_al
 
 #[test]
 fn head_that_is_too_large_or_has_too_many_headers_gets_431() {
-    let cluster = Cluster::new(Role::Core).start("");
-    cluster.deploy("web", PUBLIC);
+    let cluster = Cluster::with_listener_on(Role::Core).listen("");
+    cluster.deploy_echo("web", PUBLIC);
     for (count, bytes, status) in [(1, 63 << 10, 200), (1, 640 << 10, 431), (80, 1, 200), (101, 1, 431)] {
         let headers = format!("Padding: {}\r\n", "x".repeat(bytes)).repeat(count);
         let answer = http_request(cluster.address(HTTP_PORT), "GET /", &headers, "");
@@ -207,7 +200,7 @@ fn head_that_is_too_large_or_has_too_many_headers_gets_431() {
 
 #[test]
 fn https_chooses_its_certificate_by_name_and_renews_it_for_tls_1_2_and_1_3() {
-    let cluster = Cluster::new(Role::Edge);
+    let cluster = Cluster::with_listener_on(Role::Edge);
     let issue = |site: &Site, file: &str, name: &str| {
         let key = format!("-newkey ed25519 -nodes -keyout {file}.key");
         openssl(site, &format!("req -x509 {key} -subj /CN={file} -addext subjectAltName=DNS:{name} -out {file}.pem"));
@@ -217,8 +210,9 @@ fn https_chooses_its_certificate_by_name_and_renews_it_for_tls_1_2_and_1_3() {
     let address = cluster.address(4443);
     let certs = ["a.pem", "b.pem"].map(|file| cluster.site.path(file));
     let keys = ["a.key", "b.key"].map(|file| cluster.site.path(file));
-    let cluster = cluster.start(&format!("listen_https = '{address}'\nhttps_certs = {certs:?}\nhttps_keys = {keys:?}"));
-    cluster.deploy("web", PUBLIC);
+    let cluster =
+        cluster.listen(&format!("listen_https = '{address}'\nhttps_certs = {certs:?}\nhttps_keys = {keys:?}"));
+    cluster.deploy_echo("web", PUBLIC);
     let get_with = |version: &str, authority: &str, host: &str| {
         let target = format!("::{address}");
         let url = format!("https://{host}/");
@@ -232,93 +226,99 @@ fn https_chooses_its_certificate_by_name_and_renews_it_for_tls_1_2_and_1_3() {
 
     std::fs::write(cluster.site.path("a.key"), "damaged").unwrap();
     let problems = format!("http://{}/api/problems", cluster.node().http);
-    until(|| curl(&cluster.site, &[&problems]), |answer| answer.contains("certificate_unusable"));
+    poll_until(|| curl(&cluster.site, &[&problems]), |answer| answer.contains("certificate_unusable"));
     issue(&cluster.site, "b", "c.test");
-    until(|| get("b.pem", "c.test"), |answer| answer.contains("HTTP/2 200"));
+    poll_until(|| get("b.pem", "c.test"), |answer| answer.contains("HTTP/2 200"));
     assert_has(&get("a.pem", "a.test"), &["HTTP/2 200"]);
     assert_has(&get_with("1.2", "b.pem", "c.test"), &["HTTP/2 200"]);
 }
 
 #[test]
 fn listener_serves_and_is_healthy_without_cores_even_after_a_restart() {
-    let mut cluster = Cluster::new(Role::Edge).start("handover_ms = 0");
-    cluster.deploy("web", PUBLIC);
+    let mut cluster = Cluster::with_listener_on(Role::Edge).listen("handover_ms = 0");
+    cluster.deploy_echo("web", PUBLIC);
     for file in ["service-claims", "assignments.json"] {
-        until(
+        poll_until(
             || std::fs::read_to_string(cluster.node().dir.join(file)).unwrap_or_default(),
             |text| text.contains("web"),
         );
     }
-    drop(cluster.processes.remove(0));
+    cluster.kill("core-1");
     let node_health = format!("http://{}/api/health", cluster.node().http);
-    until(|| curl(&cluster.site, &[&node_health]), |answer| answer.contains("503 Service"));
-    assert_has(&cluster.get(HEALTH, &[]), &["200 OK"]);
-    assert_has(&cluster.get("/", &[]), &[r#""name": "web""#]);
+    poll_until(|| curl(&cluster.site, &[&node_health]), |answer| answer.contains("503 Service"));
+    assert_has(&cluster.curl(HEALTH, &[]), &["200 OK"]);
+    assert_has(&cluster.curl("/", &[]), &[r#""name": "web""#]);
 
     cluster.processes.clear();
-    let edge = cluster.start_node(1, "");
-    until(|| cluster.get("/", &[]), |answer| answer.contains(r#""name": "web""#));
-    assert_has(&cluster.get(HEALTH, &[]), &["200 OK"]);
+    let edge = cluster.start_edge_again("");
+    poll_until(|| cluster.curl("/", &[]), |answer| answer.contains(r#""name": "web""#));
+    assert_has(&cluster.curl(HEALTH, &[]), &["200 OK"]);
 
     drop(edge);
     std::fs::remove_file(cluster.node().dir.join("assignments.json")).unwrap();
-    let _without_instance = cluster.start_node(1, "");
+    let _without_instance = cluster.start_edge_again("");
     for path in [HEALTH, "/"] {
-        until(|| cluster.get(path, &[]), |answer| answer.contains("503 Service") && answer.contains("since its start"));
+        poll_until(
+            || cluster.curl(path, &[]),
+            |answer| answer.contains("503 Service") && answer.contains("since its start"),
+        );
     }
 }
 
 #[test]
 fn running_request_outlasts_an_excess_client_and_the_stop_of_the_node() {
-    let mut cluster = Cluster::new(Role::Core).start("connections_max = 1\nstop_timeout_ms = 600000");
-    cluster.deploy("web", PUBLIC);
+    let mut cluster = Cluster::with_listener_on(Role::Core).listen("connections_max = 1\nstop_timeout_ms = 600000");
+    cluster.deploy_echo("web", PUBLIC);
     let held = hold(cluster.address(HTTP_PORT), "", "");
-    until(|| cluster.get("/", &[]), |answer| answer.contains("tiebeam-error: overloaded"));
+    poll_until(|| cluster.curl("/", &[]), |answer| answer.contains("tiebeam-error: overloaded"));
     let problems = format!("http://{}/api/problems", cluster.node().http);
-    until(|| curl(&cluster.site, &[&problems]), |answer| answer.contains("service_listener_full"));
+    poll_until(|| curl(&cluster.site, &[&problems]), |answer| answer.contains("service_listener_full"));
 
-    signal("-TERM", cluster.processes[0].id());
-    until(|| TcpStream::connect(cluster.address(HTTP_PORT)).is_err(), |is_closed| *is_closed);
+    signal("-TERM", cluster.processes["core-1"].id());
+    poll_until(|| TcpStream::connect(cluster.address(HTTP_PORT)).is_err(), |is_closed| *is_closed);
     cluster.release();
     assert_has(&std::io::read_to_string(held).unwrap(), &[r#""name": "web""#, "\r\n0\r\n\r\n"]);
-    assert!(cluster.processes[0].wait().success());
+    assert!(cluster.processes.get_mut("core-1").unwrap().wait().success());
 }
 
 #[test]
 fn tcp_port_is_opened_once_it_is_free_and_stays_through_an_update() {
-    let cluster = Cluster::new(Role::Core).start("");
+    let cluster = Cluster::with_listener_on(Role::Core).listen("");
     let address = cluster.address(4379);
     let other_program = TcpListener::bind(address).unwrap();
     let tcp = "[tcp]\nport = 4379\n";
-    cluster.apply("store", tcp);
+    cluster.apply_echo("store", tcp);
     let problems = format!("http://{}/api/problems", cluster.node().http);
-    until(|| curl(&cluster.site, &[&problems]), |answer| answer.contains("service_port_closed"));
+    poll_until(|| curl(&cluster.site, &[&problems]), |answer| answer.contains("service_port_closed"));
     assert_has(&cluster.node().tiebeam(&["service", "address", "store"]).1, &["no running node offers store"]);
 
     drop(other_program);
-    assert_eq!(cluster.deploy("store", tcp), address.to_string());
-    until(|| cluster.nodes[1].tiebeam(&["service", "address", "store"]).1, |found| found.trim() == address.to_string());
+    assert_eq!(cluster.deploy_echo("store", tcp), address.to_string());
+    poll_until(
+        || cluster.nodes[1].tiebeam(&["service", "address", "store"]).1,
+        |found| found.trim() == address.to_string(),
+    );
     let get = || curl(&cluster.site, &[&format!("http://{address}/")]);
     assert_has(&get(), &["HTTP/1.0 200", r#""version": "1""#]);
-    cluster.apply("store", &format!("{tcp}[env]\nRELEASE = '2'"));
-    until(get, |answer| answer.contains(r#""version": "2""#));
+    cluster.apply_echo("store", &format!("{tcp}[env]\nRELEASE = '2'"));
+    poll_until(get, |answer| answer.contains(r#""version": "2""#));
     cluster.run("deploy delete store");
-    until(|| TcpStream::connect(address).is_err(), |is_closed| *is_closed);
+    poll_until(|| TcpStream::connect(address).is_err(), |is_closed| *is_closed);
 }
 
 #[test]
 fn node_with_the_same_address_takes_over_the_tcp_port_of_one_that_has_died() {
-    let mut cluster = Cluster::new(Role::Core).start("");
+    let mut cluster = Cluster::with_listener_on(Role::Core).listen("");
     let address = cluster.address(4379);
-    assert_eq!(cluster.deploy("store", "[tcp]\nport = 4379\n"), address.to_string());
+    assert_eq!(cluster.deploy_echo("store", "[tcp]\nport = 4379\n"), address.to_string());
     // The edge listens only from now on, so the port is the core's.
-    cluster.processes.truncate(1);
-    let _edge = cluster.start_node(1, &format!("listen_tcp = '{}'", address.ip()));
+    cluster.kill("edge-2");
+    let _edge = cluster.start_edge_again(&format!("listen_tcp = '{}'", address.ip()));
     let claims = cluster.nodes[1].dir.join("service-claims");
-    until(|| std::fs::read_to_string(&claims).unwrap_or_default(), |text| text.contains("store"));
+    poll_until(|| std::fs::read_to_string(&claims).unwrap_or_default(), |text| text.contains("store"));
     let url = format!("http://{address}/");
-    until(|| curl(&cluster.site, &[&url]), |answer| answer.contains(r#""name": "store""#));
+    poll_until(|| curl(&cluster.site, &[&url]), |answer| answer.contains(r#""name": "store""#));
 
     cluster.processes.clear();
-    until(|| curl(&cluster.site, &[&url]), |answer| answer.contains(r#""name": "store""#));
+    poll_until(|| curl(&cluster.site, &[&url]), |answer| answer.contains(r#""name": "store""#));
 }

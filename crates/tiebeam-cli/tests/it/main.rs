@@ -16,6 +16,7 @@ mod bridges;
 mod cache;
 mod chaos;
 mod client;
+mod cluster;
 mod config;
 mod contexts;
 mod conventions;

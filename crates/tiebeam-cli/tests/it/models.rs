@@ -12,66 +12,60 @@ use serde_json::{Value, json};
 use tiebeam_api::model::{ModelList, ModelReplicaState};
 use tiebeam_node::wire::Role;
 use tiebeam_node::{AccessRole, token_entry};
-use tiebeam_testkit::{NodeFile, Process, Site, http_request, http_send};
+use tiebeam_testkit::{NodeFile, Process, Site, http_request, http_send, poll_until};
 
-use crate::deployments::until;
+use crate::cluster::Cluster;
 
 const STUB: &str = concat!(env!("CARGO_WORKSPACE_DIR"), "testbed/suites/models/model_stub.py");
-
-/// One core, and edges with room for one model each.
-struct Cluster {
-    processes: BTreeMap<String, Process>,
-    client: Client,
-    site: Site,
-}
 
 /// Talks to the core, from any thread.
 struct Client(NodeFile);
 
 impl Cluster {
-    /// Starts the nodes, with `more` in the edges' section `[models]`.
-    fn start(edges: u64, more: &str) -> Self {
-        Self::start_with(edges, more, Site::start)
+    /// Starts one core, and edges with room for one model each and with `more` in their section `[models]`.
+    fn for_models(edges: u64, more: &str) -> Self {
+        Self::for_models_with(edges, more, Site::start)
     }
 
     /// Starts each edge by passing the text of its file to `start_edge`.
-    fn start_with(edges: u64, more: &str, start_edge: impl Fn(&Site, &str) -> Process) -> Self {
-        let site = Site::new();
-        let core = site.node(1, Role::Core);
-        let mut processes = BTreeMap::new();
-        processes.insert(core.name.clone(), site.start(&core.text()));
-        for id in 2..2 + edges {
-            let edge = NodeFile { cores: core.cores.clone(), ..site.node(id, Role::Edge) };
-            let sections =
-                format!("[services]\nallow_programs = ['python3 {STUB}']\n[models]\nmemory_bytes = 1024\n{more}");
-            processes.insert(edge.name.clone(), start_edge(&site, &(edge.text() + &sections)));
+    fn for_models_with(edges: u64, more: &str, start_edge: impl Fn(&Site, &str) -> Process) -> Self {
+        let mut cluster = Self::new(1, edges);
+        cluster.target = 0;
+        cluster.start_node(0, "");
+        let sections =
+            format!("[services]\nallow_programs = ['python3 {STUB}']\n[models]\nmemory_bytes = 1024\n{more}");
+        for edge in &cluster.nodes[1..] {
+            cluster.processes.insert(edge.name.clone(), start_edge(&cluster.site, &(edge.text() + &sections)));
         }
-        until(
+
+        let core = cluster.core();
+        poll_until(
             || core.tiebeam(&["model", "nodes"]).1,
             |printed| printed.matches("edge-").count() as u64 == edges && !printed.contains("warning"),
         );
         // A new cluster takes a moment to reach the version that has models.
         let unknown_fallback = spec("a", "a", json!({ "fallback": "b" })).to_string();
-        until(
+        poll_until(
             || http_request(core.http, "POST /api/models", "", &unknown_fallback),
             |answer| answer.contains("no model b"),
         );
-        Self { processes, client: Client(core), site }
+        cluster
+    }
+
+    fn client(&self) -> Client {
+        Client(self.core().clone())
     }
 
     #[track_caller]
-    fn add(&self, spec: &Value, code: i32, text: &str) {
-        std::fs::write(self.site.path("model.json"), spec.to_string()).unwrap();
-        self.client.expect(&["model", "add", &self.site.path("model.json").display().to_string()], code, text);
+    fn add_model(&self, spec: &Value, code: i32, text: &str) {
+        self.expect(&["model", "add", &self.site.write_file("model.json", &spec.to_string())], code, text);
     }
 }
 
 impl Client {
     #[track_caller]
     fn expect(&self, arguments: &[&str], code: i32, text: &str) -> String {
-        let (found, printed) = self.0.tiebeam(arguments);
-        assert!(found == code && printed.contains(text), "{arguments:?} exits with {found}: {printed}");
-        printed
+        self.0.expect(arguments, code, text)
     }
 
     /// Returns the whole response.
@@ -103,7 +97,7 @@ impl Client {
     fn until_requests(&self, count: u64) {
         let requests =
             |list: &ModelList| list.models.iter().flat_map(|of| &of.replicas).map(|of| of.requests).sum::<u64>();
-        until(|| self.list(), |list| requests(list) == count);
+        poll_until(|| self.list(), |list| requests(list) == count);
     }
 }
 
@@ -122,10 +116,10 @@ fn assert_answer(answer: &str, status: u16, text: &str) {
 
 #[test]
 fn new_version_takes_over_without_a_failed_request_and_a_broken_one_changes_nothing() {
-    let cluster = Cluster::start(2, "");
-    let client = &cluster.client;
+    let cluster = Cluster::for_models(2, "");
+    let client = &cluster.client();
     let is_done = AtomicBool::new(false);
-    cluster.add(&spec("m", "first", json!({})), 0, "m: version 1 is stored; edge-");
+    cluster.add_model(&spec("m", "first", json!({})), 0, "m: version 1 is stored; edge-");
     thread::scope(|scope| {
         let call = || {
             while !is_done.load(Ordering::Relaxed) {
@@ -134,10 +128,10 @@ fn new_version_takes_over_without_a_failed_request_and_a_broken_one_changes_noth
         };
         let changed = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             _ = [(); 4].map(|()| scope.spawn(call));
-            cluster.add(&spec("m", "broken", json!({ "version": "2" })), 1, "the weights are broken");
+            cluster.add_model(&spec("m", "broken", json!({ "version": "2" })), 1, "the weights are broken");
             assert_eq!(client.answerer("m", "a").0, "first");
             for word in ["second", "third", "first"] {
-                cluster.add(&spec("m", word, json!({ "version": word })), 0, "is stored");
+                cluster.add_model(&spec("m", word, json!({ "version": word })), 0, "is stored");
                 assert_eq!(client.answerer("m", "a").0, word);
             }
         }));
@@ -145,7 +139,7 @@ fn new_version_takes_over_without_a_failed_request_and_a_broken_one_changes_noth
         changed.unwrap();
     });
     let before = client.answerer("m", "a");
-    cluster.add(&spec("m", "first", json!({ "version": "first", "timeout": "30s" })), 0, "is stored");
+    cluster.add_model(&spec("m", "first", json!({ "version": "first", "timeout": "30s" })), 0, "is stored");
     assert_eq!(client.answerer("m", "a"), before, "a change of the timeout needs no load");
 
     client.expect(&["model", "unload", "m"], 0, "m is unloaded");
@@ -163,13 +157,13 @@ fn new_version_takes_over_without_a_failed_request_and_a_broken_one_changes_noth
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the test waits for real processes")]
 fn models_load_once_for_all_who_wait_and_the_least_recently_used_one_makes_room() {
-    let cluster = Cluster::start(2, "");
-    let client = &cluster.client;
+    let cluster = Cluster::for_models(2, "");
+    let client = &cluster.client();
     // The edges report their idle times up to a second apart, so two uses must be further apart than that.
     let let_age = || thread::sleep(Duration::from_secs(2));
-    cluster.add(&spec("a", "a", json!({})), 0, "is stored");
+    cluster.add_model(&spec("a", "a", json!({})), 0, "is stored");
     let_age();
-    ["b", "c"].into_iter().for_each(|name| cluster.add(&spec(name, name, json!({})), 0, "is stored"));
+    ["b", "c"].into_iter().for_each(|name| cluster.add_model(&spec(name, name, json!({})), 0, "is stored"));
     assert_eq!(client.loaded().into_keys().collect::<Vec<_>>(), ["b", "c"]);
     let_age();
     client.answerer("b", "a");
@@ -179,7 +173,7 @@ fn models_load_once_for_all_who_wait_and_the_least_recently_used_one_makes_room(
     assert!(answerers.iter().all(|answerer| *answerer == answerers[0]), "{answerers:?}");
     assert_eq!(client.loaded().into_keys().collect::<Vec<_>>(), ["a", "b"]);
 
-    cluster.add(&spec("b", "b", json!({ "pinned": true })), 0, "is stored");
+    cluster.add_model(&spec("b", "b", json!({ "pinned": true })), 0, "is stored");
     let pinned = client.answerer("b", "a");
     thread::scope(|scope| {
         for name in ["a", "c", "a", "c"] {
@@ -188,28 +182,28 @@ fn models_load_once_for_all_who_wait_and_the_least_recently_used_one_makes_room(
     });
     assert_eq!(client.answerer("b", "a"), pinned);
     client.expect(&["model", "unload", "b"], 1, "is pinned");
-    cluster.add(&spec("a", "a", json!({ "pinned": true })), 0, "is stored");
+    cluster.add_model(&spec("a", "a", json!({ "pinned": true })), 0, "is stored");
     assert_answer(&client.chat("c", "a", ""), 503, "pinned models leave");
-    cluster.add(&spec("d", "d", json!({ "memory": "2KiB" })), 1, "it needs 2KiB");
+    cluster.add_model(&spec("d", "d", json!({ "memory": "2KiB" })), 1, "it needs 2KiB");
 }
 
 #[test]
 fn request_that_would_be_late_is_refused_or_goes_to_the_fallback_or_becomes_a_job() {
-    let cluster = Cluster::start(2, "");
-    let client = &cluster.client;
+    let cluster = Cluster::for_models(2, "");
+    let client = &cluster.client();
     let hurry = "tiebeam-timeout-ms: 1500\r\n";
-    cluster.add(&spec("small", "small", json!({})), 0, "is stored");
-    cluster.add(&spec("large", "large", json!({})), 0, "is stored");
+    cluster.add_model(&spec("small", "small", json!({})), 0, "is stored");
+    cluster.add_model(&spec("large", "large", json!({})), 0, "is stored");
     let long = json!({ "model": "large", "messages": [{ "content": "sleep 600" }] }).to_string();
     let holder = http_send(client.0.http, "POST /v1/chat/completions", "tiebeam-timeout-ms: 600000\r\n", &long);
     client.until_requests(1);
-    let refusal = until(|| client.chat("large", "a", hurry), |answer| !answer.starts_with("HTTP/1.1 504"));
+    let refusal = poll_until(|| client.chat("large", "a", hurry), |answer| !answer.starts_with("HTTP/1.1 504"));
     assert_answer(&refusal, 429, "x-should-retry: false");
     let accepted = client.chat("large", "later", &format!("{hurry}Prefer: respond-async\r\n"));
     assert_answer(&accepted, 202, "location: /api/model-jobs/");
 
-    cluster.add(&spec("large", "large", json!({ "fallback": "small" })), 0, "is stored");
-    let answer = until(|| client.chat("large", "a", hurry), |answer| answer.starts_with("HTTP/1.1 200"));
+    cluster.add_model(&spec("large", "large", json!({ "fallback": "small" })), 0, "is stored");
+    let answer = poll_until(|| client.chat("large", "a", hurry), |answer| answer.starts_with("HTTP/1.1 200"));
     assert!(answer.contains("tiebeam-model: small") && answer.contains(r#""model": "small""#), "{answer}");
     client.expect(&["model", "remove", "small"], 1, "is the fallback of large");
 
@@ -225,25 +219,25 @@ fn request_that_would_be_late_is_refused_or_goes_to_the_fallback_or_becomes_a_jo
 
 #[test]
 fn jobs_of_one_model_hold_up_neither_the_jobs_nor_the_requests_of_others() {
-    let cluster = Cluster::start(2, "");
-    let client = &cluster.client;
-    ["a", "b", "c"].into_iter().for_each(|name| cluster.add(&spec(name, name, json!({})), 0, "is stored"));
+    let cluster = Cluster::for_models(2, "");
+    let client = &cluster.client();
+    ["a", "b", "c"].into_iter().for_each(|name| cluster.add_model(&spec(name, name, json!({})), 0, "is stored"));
     let submit = |model: &str, text| http_request(client.0.http, &format!("POST /api/models/{model}/jobs"), "", text);
     (0..100).for_each(|_| assert_answer(&submit("b", "sleep 600"), 200, "pending"));
     let job = client.expect(&["model", "call", "c", "soon", "--job"], 0, "-c");
     client.expect(&["model", "result", job.trim(), "--wait"], 0, " soon");
     submit("c", "sleep 600");
-    until(|| client.list(), |list| list.models[1..].iter().all(|of| of.replicas.iter().any(|of| of.requests > 0)));
+    poll_until(|| client.list(), |list| list.models[1..].iter().all(|of| of.replicas.iter().any(|of| of.requests > 0)));
     assert_eq!(client.answerer("a", "a").0, "a");
-    until(|| client.list(), |list| list.models[1].pending_jobs == Some(100));
+    poll_until(|| client.list(), |list| list.models[1].pending_jobs == Some(100));
     client.expect(&["model", "remove", "b"], 0, "is removed");
 }
 
 #[test]
 fn crash_of_an_engine_fails_only_its_request_and_ends_a_stream_with_an_error() {
-    let cluster = Cluster::start(1, "");
-    let client = &cluster.client;
-    cluster.add(&spec("m", "m", json!({})), 0, "is stored");
+    let cluster = Cluster::for_models(1, "");
+    let client = &cluster.client();
+    cluster.add_model(&spec("m", "m", json!({})), 0, "is stored");
     assert_answer(&client.chat("m", "refuse", ""), 400, "that is too long");
     assert!(client.chat("m", "large", "").len() > 20_000_000);
     let stream = |text: &str| {
@@ -268,14 +262,14 @@ fn crash_of_an_engine_fails_only_its_request_and_ends_a_stream_with_an_error() {
     client.expect(&["model", "result", job.trim(), "--wait"], 1, "has failed");
     assert_answer(&http_request(client.0.http, "POST /v1/moderations", "", "{}"), 404, "/v1/chat/completions");
     assert_answer(&http_request(client.0.http, "POST /v1/embeddings", "", r#"{"model":"m"}"#), 400, "its task is chat");
-    cluster.add(&spec("n", "n", json!({ "server": { "command": ["sh", "${PORT}"] } })), 1, "allow_programs");
+    cluster.add_model(&spec("n", "n", json!({ "server": { "command": ["sh", "${PORT}"] } })), 1, "allow_programs");
 }
 
 #[test]
 fn requests_and_jobs_survive_the_death_of_their_edge_and_jobs_yield_to_requests() {
-    let mut cluster = Cluster::start(2, "");
-    cluster.add(&spec("m", "m", json!({ "pinned": true })), 0, "is stored");
-    let client = &cluster.client;
+    let mut cluster = Cluster::for_models(2, "");
+    cluster.add_model(&spec("m", "m", json!({ "pinned": true })), 0, "is stored");
+    let client = &cluster.client();
     let submit = |text: &str| client.expect(&["model", "call", "m", text, "--job"], 0, "-").trim().to_owned();
     let gate = cluster.site.path("gate");
     let held = format!("await {}", gate.display());
@@ -287,7 +281,7 @@ fn requests_and_jobs_survive_the_death_of_their_edge_and_jobs_yield_to_requests(
     thread::scope(|scope| {
         let request = scope.spawn(|| client.answerer("m", &held));
         client.until_requests(3);
-        cluster.processes.remove(&client.loaded()["m"]);
+        cluster.kill(&client.loaded()["m"]);
         std::fs::write(&gate, "").unwrap();
         assert_eq!(request.join().unwrap().0, "m");
     });
@@ -302,10 +296,10 @@ fn requests_and_jobs_survive_the_death_of_their_edge_and_jobs_yield_to_requests(
 
 #[test]
 fn workflows_and_routes_call_models() {
-    let cluster = Cluster::start(1, "");
-    let client = &cluster.client;
+    let cluster = Cluster::for_models(1, "");
+    let client = &cluster.client();
     let site = &cluster.site;
-    cluster.add(&spec("m", "m", json!({ "task": "embedding" })), 0, "is stored");
+    cluster.add_model(&spec("m", "m", json!({ "task": "embedding" })), 0, "is stored");
     let post = |path: &str, body: Value| http_request(client.0.http, &format!("POST {path}"), "", &body.to_string());
     let task = json!({ "Type": "Task", "Resource": "model:m", "Parameters": { "input": ["abc"] }, "End": true });
     let file = site.path("embed.json").display().to_string();
@@ -326,7 +320,7 @@ fn workflows_and_routes_call_models() {
         "",
     );
     let read = || http_request(client.0.http, "GET /api/topics/vectors/records?from=beginning", "", "");
-    until(read, |records| records.contains(r#"embedding\": [4]"#) && records.contains(r#""key":"k""#));
+    poll_until(read, |records| records.contains(r#"embedding\": [4]"#) && records.contains(r#""key":"k""#));
 }
 
 #[test]
@@ -343,22 +337,22 @@ fn viewers_list_models_and_only_operators_call_them() {
     ] {
         let ask =
             || http_request(file.http, request, &format!("Authorization: Bearer {token}\r\n"), r#"{"model":"m"}"#);
-        assert_answer(&until(ask, |answer| !answer.starts_with("HTTP/1.1 503")), status, "");
+        assert_answer(&poll_until(ask, |answer| !answer.starts_with("HTTP/1.1 503")), status, "");
     }
 }
 
 #[test]
 fn responses_vllms_classifiers_and_the_codes_of_errors_reach_the_caller() {
-    let cluster = Cluster::start(2, "");
+    let cluster = Cluster::for_models(2, "");
     let post = |route: &str, model: &str| {
-        http_request(cluster.client.0.http, route, "", &json!({ "model": model, "input": "a" }).to_string())
+        http_request(cluster.core().http, route, "", &json!({ "model": model, "input": "a" }).to_string())
     };
-    cluster.add(&spec("chat", "chat", json!({})), 0, "is stored");
-    cluster.add(&spec("labels", "labels", json!({ "task": "classification" })), 0, "is stored");
+    cluster.add_model(&spec("chat", "chat", json!({})), 0, "is stored");
+    cluster.add_model(&spec("labels", "labels", json!({ "task": "classification" })), 0, "is stored");
     assert_answer(&post("POST /v1/classify", "labels"), 200, r#""/classify""#);
     // The rest needs cluster version 4, which an edge learns a moment after the core.
     let has_code = |answer: &String| answer.contains(r#""code":"context_length_exceeded""#);
-    assert_answer(&until(|| cluster.client.chat("chat", "refuse", ""), has_code), 400, r#""param":"messages""#);
+    assert_answer(&poll_until(|| cluster.client().chat("chat", "refuse", ""), has_code), 400, r#""param":"messages""#);
     assert_answer(&post("POST /v1/responses", "chat"), 200, r#""/v1/responses""#);
     assert_answer(&post("POST /v1/responses", "labels"), 400, "its task is classification");
 }

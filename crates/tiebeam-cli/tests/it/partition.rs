@@ -10,13 +10,13 @@ use crate::EXE;
 
 const SCRIPT: &str = concat!(env!("CARGO_WORKSPACE_DIR"), "scripts/partition.sh");
 
-/// Three core nodes under `tiebeam dev`.
-struct Cluster {
+/// Three core nodes under `tiebeam dev`, in a network namespace of their own.
+struct DevNamespace {
     dev: Process,
     dir: TempDir,
 }
 
-impl Cluster {
+impl DevNamespace {
     /// Returns `None` and prints the reason if the network can't be changed on this machine.
     fn start() -> Option<Self> {
         let probe = "ip link set lo up && iptables -w -N probe";
@@ -73,7 +73,7 @@ impl Cluster {
 /// stayed behind.
 #[test]
 fn majority_continues_in_a_split_and_the_minority_catches_up_afterwards() {
-    let Some(cluster) = Cluster::start() else { return };
+    let Some(cluster) = DevNamespace::start() else { return };
     assert!(cluster.run("iptables", &["-w", "-A", "INPUT", "-p", "tcp", "--dport", "9", "-j", "DROP"]).0);
     let rules = cluster.rules();
     assert!(cluster.run_on_core(3, &["kv", "put", "before", "1"]).0);
@@ -98,7 +98,7 @@ fn majority_continues_in_a_split_and_the_minority_catches_up_afterwards() {
 /// Fails if `heal` leaves a node stopped or frozen, or starts one that was stopped by another command.
 #[test]
 fn killed_and_frozen_nodes_come_back_and_others_are_left_alone() {
-    let Some(cluster) = Cluster::start() else { return };
+    let Some(cluster) = DevNamespace::start() else { return };
     let dir = cluster.dir.path().to_str().unwrap();
     assert!(cluster.run(EXE, &["dev", "stop", "core-1", "--dir", dir]).0);
     cluster.partition(&["kill", "core-2"]);

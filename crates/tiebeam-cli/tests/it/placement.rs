@@ -7,7 +7,7 @@ use serde_json::Value;
 use tiebeam_node::topics::{Cursor, Offset, ReadOptions};
 use tiebeam_node::wire::Role;
 use tiebeam_node::{Client, Cookie, Credentials};
-use tiebeam_testkit::{COOKIE, NodeFile, Process, Site, Wait, set_founders};
+use tiebeam_testkit::{COOKIE, NodeFile, Process, Site, poll_until, set_founders};
 
 use crate::EXE;
 use crate::health::until_in_sync;
@@ -21,21 +21,16 @@ fn start(site: &Site, founders: usize, zones: &[&str]) -> (Vec<NodeFile>, Vec<Pr
         |(file, zone): (&NodeFile, &&str)| file.text().replace("[node]\n", &format!("[node]\nzone = {zone:?}\n"));
     let nodes = files.iter().zip(zones).map(|of| site.start(&text(of))).collect();
     for file in &files {
-        until(file, &["node", "health"], |printed| printed.contains("is ready"));
+        file.until_printed(&["node", "health"], "is ready");
     }
     until_in_sync(&files[0], 19);
     (files, nodes)
 }
 
-fn until(file: &NodeFile, arguments: &[&str], condition: impl Fn(&str) -> bool) {
-    let read = || file.tiebeam(arguments).1;
-    Wait::secs(90).every_ms(200).block_until_value(&arguments.join(" "), read, |printed| condition(printed.as_str()));
-}
-
 /// Waits until both the node of `file` and the controller know that core `id` is down. Each notices that by itself.
 fn until_down(file: &NodeFile, id: u64) {
     file.until_cluster_status(|groups| groups.iter().any(|group| group.contains(&format!("{id} down"))));
-    until(file, &["cluster", "rebalance", "--dry-run"], |printed| printed.contains(&format!("node {id} is down")));
+    file.until_printed(&["cluster", "rebalance", "--dry-run"], &format!("node {id} is down"));
 }
 
 fn produce(file: &NodeFile, topic: &str, count: usize) {
@@ -120,7 +115,7 @@ fn qa_waits_for_a_node_that_has_just_started() {
     let mut file = site.node(1, Role::Core);
     file.cores = [(file.id, file.quic)].into();
     let _node = site.start(&file.text());
-    until(&file, &["cluster", "members"], |printed| printed.contains("votes"));
+    file.until_printed(&["cluster", "members"], "votes");
     let (_, qa) = file.tiebeam(&["qa", "--section", "nodes"]);
     assert!(qa.contains("nodes") && !qa.contains("isn't ready"), "{qa}");
 }
@@ -136,9 +131,12 @@ fn edge_knows_that_a_topic_lacks_a_replica() {
     drop(nodes.remove(2));
     until_down(&files[0], 3);
     files[0].run_ok(&["topic", "create", "orders"]);
-    until(&edge, &["topic", "describe", "orders"], |printed| {
-        printed.contains("under-replicated") && !printed.contains("catching up") && !printed.contains("offline")
-    });
+    poll_until(
+        || edge.tiebeam(&["topic", "describe", "orders"]).1,
+        |printed| {
+            printed.contains("under-replicated") && !printed.contains("catching up") && !printed.contains("offline")
+        },
+    );
 }
 
 /// Fails if a node keeps the files of a replica that has moved, or can't take that replica again.
@@ -156,7 +154,7 @@ fn new_core_takes_its_share_gives_it_up_when_drained_and_takes_it_again() {
     files[1].run_ok(&["node", "drain", "1", "--wait"]);
     assert_eq!(of_cores(&files[1], "replicas"), [0, 28, 28, 28]);
     assert_eq!(files[1].run_ok(&["cluster", "members"]).matches("drains").count(), 1);
-    until(&files[0], &["node", "health"], |_| !files[0].dir.join("topics/orders").exists());
+    poll_until(|| files[0].tiebeam(&["node", "health"]).1, |_| !files[0].dir.join("topics/orders").exists());
     files[1].run_ok(&["node", "drain", "1", "--cancel", "--wait"]);
     assert_eq!(of_cores(&files[1], "replicas"), [21; 4]);
     assert_eq!(count_records(&files[0], "orders"), 1_000);
@@ -225,5 +223,5 @@ fn core_without_a_vote_holds_replicas() {
     files[0].run_ok(&["topic", "create", "orders", "--partitions", "2"]);
     assert_eq!(of_cores(&files[0], "replicas"), [10, 20, 20, 10]);
     files[0].until_cluster_status(|groups| groups.iter().any(|of| of.contains("orders/") && of.contains("| 2 3 4 ")));
-    until(&files[3], &["node", "health"], |printed| printed.contains("is ready"));
+    files[3].until_printed(&["node", "health"], "is ready");
 }

@@ -8,7 +8,7 @@ use tiebeam_api::CoreChange;
 use tiebeam_api::operations::{PutKey, WatchKeys};
 use tiebeam_node::wire::Role;
 use tiebeam_node::{AdminClient, AdminConnector, Cookie, Credentials, ProxyError};
-use tiebeam_testkit::{COOKIE, NodeFile, Site};
+use tiebeam_testkit::{COOKIE, NodeFile, Site, poll_until};
 
 use crate::EXE;
 
@@ -39,7 +39,7 @@ fn to_node(site: &Site, to: &str) -> Command {
 
 /// Waits until the list of members no longer changes. It shows readiness up to a second after `node health` does.
 pub(crate) fn until_listed_as_ready(node: &NodeFile) {
-    crate::deployments::until(|| node.run_ok(&["cluster", "members"]), |members| members.contains("| yes | yes "));
+    poll_until(|| node.run_ok(&["cluster", "members"]), |members| members.contains("| yes | yes "));
 }
 
 /// Fails if a command asked the node's HTTP address, if an answer were cut, or if a change left no trace in the node's

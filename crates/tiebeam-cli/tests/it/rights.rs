@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
+use std::ops::Deref;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -9,10 +10,10 @@ use serde_json::Value;
 use tiebeam_api::AuditEntry;
 use tiebeam_node::wire::Role;
 use tiebeam_node::{Client, Cookie, Credentials};
-use tiebeam_testkit::{CLUSTER, COOKIE, NodeFile, Process, Site};
+use tiebeam_testkit::{CLUSTER, COOKIE, NodeFile, Site, poll_until};
 
 use crate::access::{http_request, send};
-use crate::deployments::until;
+use crate::cluster::Cluster;
 use crate::reference::{code, rows};
 
 /// The requests that need no right.
@@ -34,36 +35,43 @@ const OPEN: [&str; 13] = [
 
 const DEFINITION: &str = r#"{"StartAt": "A", "States": {"A": {"Type": "Wait", "Seconds": 600, "End": true}}}"#;
 
-/// A node with the user `ada`, who has a token and no rights.
-struct Cluster {
-    file: NodeFile,
+/// One core with the user `ada`, who has a token and no rights.
+struct WithAda {
+    cluster: Cluster,
     token: String,
-    _node: Process,
-    site: Site,
 }
 
-impl Cluster {
+impl Deref for WithAda {
+    type Target = Cluster;
+
+    fn deref(&self) -> &Cluster {
+        &self.cluster
+    }
+}
+
+impl WithAda {
     fn start() -> Self {
-        let site = Site::new();
-        let file = site.node(1, Role::Core);
-        let node = site.start(&file.text());
-        file.run_ok(&["user", "set", "ada"]);
-        Self { token: file.run_ok(&["user", "token", "ada"]).trim().to_owned(), file, _node: node, site }
+        let mut cluster = Cluster::new(1, 0);
+        cluster.start_node(0, "");
+        cluster.core().run_ok(&["user", "set", "ada"]);
+        let token = cluster.core().run_ok(&["user", "token", "ada"]).trim().to_owned();
+        Self { cluster, token }
     }
 
     /// Runs commands as an administrator, and returns what the last one has printed.
     fn run(&self, commands: &[&str]) -> String {
-        commands.iter().fold(String::new(), |_, command| self.file.run_ok(&words(command)))
+        commands.iter().fold(String::new(), |_, command| self.core().run_ok(&words(command)))
     }
 
     /// Sends a request as `ada` from another machine. Returns the status and the body.
     fn ask(&self, request: &str, body: &str) -> (u16, String) {
-        let answer = http_request(self.file.http, request, &format!("Authorization: Bearer {}\r\n", self.token), body);
+        let answer =
+            http_request(self.core().http, request, &format!("Authorization: Bearer {}\r\n", self.token), body);
         (answer[9..12].parse().unwrap(), answer.split_once("\r\n\r\n").unwrap().1.to_owned())
     }
 
     /// Asserts for each request with its body whether it succeeds or is refused.
-    fn expect(&self, requests: &[(&str, &str, bool)]) {
+    fn expect_allowed(&self, requests: &[(&str, &str, bool)]) {
         for (request, body, is_allowed) in requests {
             let (status, answer) = self.ask(request, body);
             assert!(if *is_allowed { status < 300 } else { status == 403 }, "{request} {body}: {status} {answer}");
@@ -92,7 +100,7 @@ fn refusals(file: &NodeFile) -> Vec<String> {
 /// The table is that of the reference, which another test compares with the routes that are served.
 #[test]
 fn every_route_refuses_a_user_without_rights_and_audits_that() {
-    let cluster = Cluster::start();
+    let cluster = WithAda::start();
     let mut requests = vec!["POST /services/a".to_owned()];
     for row in rows("http.md").iter().filter(|row| code(&row[0]).starts_with('/') && row.len() == 3) {
         let path = code(&row[0]);
@@ -106,7 +114,7 @@ fn every_route_refuses_a_user_without_rights_and_audits_that() {
         assert!(status == 403 && answer.contains("ada has no role"), "{request}: {status} {answer}");
     }
     let mut expected = Vec::from_iter(requests.iter().map(|of| format!("ada {of}")));
-    let mut audited = refusals(&cluster.file);
+    let mut audited = refusals(cluster.core());
     expected.sort();
     audited.sort();
     assert_eq!(audited, expected);
@@ -117,9 +125,11 @@ fn every_route_refuses_a_user_without_rights_and_audits_that() {
 
 #[test]
 fn node_that_distrusts_its_machine_takes_only_tokens_even_when_none_is_left() {
-    let Cluster { file, token, _node: node, site } = Cluster::start();
+    let WithAda { cluster, token } = WithAda::start();
+    let file = cluster.core();
+    let node = &cluster.processes["core-1"];
     file.run_ok(&words("user set ada --role administrator"));
-    site.write(&(file.text() + "[https]\ntrust_local = false\n"));
+    cluster.site.write(&(file.text() + "[https]\ntrust_local = false\n"));
     node.send_sighup();
     node.until("configuration read again");
     let is_refused = || file.tiebeam(&words("kv put a 1")).1.contains("https.trust_local is false");
@@ -132,7 +142,7 @@ fn node_that_distrusts_its_machine_takes_only_tokens_even_when_none_is_left() {
 /// Neither model exists, so 404 shows that a request has passed the check.
 #[test]
 fn acl_limits_a_user_to_one_model() {
-    let cluster = Cluster::start();
+    let cluster = WithAda::start();
     assert_eq!(cluster.ask("GET /v1/models", "").0, 403);
     cluster.run(&["acl add ada call model small", "acl add ada call service large"]);
     for (model, expected) in [("small", 404), ("large", 403)] {
@@ -141,9 +151,9 @@ fn acl_limits_a_user_to_one_model() {
         assert_eq!(cluster.ask(&format!("POST /api/models/{model}/call"), &body).0, expected, "{model}");
         assert_eq!(cluster.ask(&format!("GET /v1/models/{model}"), "").0, expected, "{model}");
     }
-    cluster.expect(&[("GET /v1/models", "", true), ("POST /api/models/small/unload", "", false)]);
+    cluster.expect_allowed(&[("GET /v1/models", "", true), ("POST /api/models/small/unload", "", false)]);
     cluster.run(&["acl remove ada call model small"]);
-    cluster.expect(&[("GET /v1/models/small", "", false)]);
+    cluster.expect_allowed(&[("GET /v1/models/small", "", false)]);
     let left =
         r#"{"user":"ada","effect":"allow","action":"call","resource":"service","pattern":"literal","name":"large"}"#;
     assert_eq!(cluster.run(&["acl list --output json"]).trim(), left);
@@ -151,7 +161,7 @@ fn acl_limits_a_user_to_one_model() {
 
 #[test]
 fn acls_limit_a_user_to_key_prefixes() {
-    let cluster = Cluster::start();
+    let cluster = WithAda::start();
     cluster.run(&[
         "kv put shop/a 1",
         "kv put shop/pay/card 2",
@@ -160,7 +170,7 @@ fn acls_limit_a_user_to_key_prefixes() {
         "acl add ada all key shop/pay/ --prefix --deny",
         "acl add ada read key tiebeam/ --prefix",
     ]);
-    cluster.expect(&[
+    cluster.expect_allowed(&[
         ("GET /api/kv/shop/a", "", true),
         ("PUT /api/kv/shop/b", "4", true),
         ("GET /api/kv/other", "", false),
@@ -178,11 +188,11 @@ fn acls_limit_a_user_to_key_prefixes() {
         assert_eq!(cluster.listed(request, "key"), ["shop/a", "shop/b", "shop/c"]);
     }
     assert!(cluster.listed("GET /api/kv?prefix=tiebeam/rights/", "key").is_empty());
-    assert_eq!(refusals(&cluster.file).len(), 9);
+    assert_eq!(refusals(cluster.core()).len(), 9);
 
     // A watch ends with the right for it.
     let bearer = format!("Authorization: Bearer {}\r\n", cluster.token);
-    let mut watch = BufReader::new(send(cluster.file.http, "GET /api/watch?prefix=shop/", &bearer, ""));
+    let mut watch = BufReader::new(send(cluster.core().http, "GET /api/watch?prefix=shop/", &bearer, ""));
     let mut sent = String::new();
     watch.read_line(&mut sent).unwrap();
     cluster.run(&["acl remove ada read key shop/ --prefix", "kv put shop/a unseen"]);
@@ -190,7 +200,7 @@ fn acls_limit_a_user_to_key_prefixes() {
     assert!(sent.starts_with("HTTP/1.1 200") && !sent.contains("unseen"), "{sent}");
 
     cluster.run(&["acl add ada write key tables/ --prefix"]);
-    cluster.expect(&[
+    cluster.expect_allowed(&[
         ("PUT /api/kv/tables/mine/rows/a", "1", true),
         ("PUT /api/kv/tables/settings/rows/a", "1", false),
         ("POST /api/txn", r#"{"then": [{"delete_prefix": "tables/"}]}"#, false),
@@ -198,19 +208,19 @@ fn acls_limit_a_user_to_key_prefixes() {
 
     // A role adds to the ACLs, and neither reveals the hashes.
     cluster.run(&["user set ada --role viewer"]);
-    cluster.expect(&[
+    cluster.expect_allowed(&[
         ("GET /api/kv/other", "", true),
         ("PUT /api/kv/shop/b", "7", true),
         ("PUT /api/kv/other", "7", false),
         ("GET /api/kv/tiebeam/rights/users/ada", "", false),
     ]);
     cluster.run(&["user set ada --role operator"]);
-    cluster.expect(&[("PUT /api/kv/tiebeam/rights/users/ada", "{}", false), ("PUT /api/users/ada", "", false)]);
+    cluster.expect_allowed(&[("PUT /api/kv/tiebeam/rights/users/ada", "{}", false), ("PUT /api/users/ada", "", false)]);
 }
 
 #[test]
 fn acls_limit_a_user_to_topics_and_definitions() {
-    let cluster = Cluster::start();
+    let cluster = WithAda::start();
     let definition = cluster.site.path("wait.json");
     let record = r#"{"records": [{"value": "a"}]}"#;
     std::fs::write(&definition, DEFINITION).unwrap();
@@ -226,7 +236,7 @@ fn acls_limit_a_user_to_topics_and_definitions() {
         &format!("workflow deploy {} --name payroll", definition.display()),
         "workflow start payroll --id theirs",
     ]);
-    cluster.expect(&[
+    cluster.expect_allowed(&[
         ("GET /api/topics/orders/records", "", true),
         ("POST /api/topics/orders/records", record, false),
         ("DELETE /api/topics/orders", "", false),
@@ -261,7 +271,7 @@ fn acls_limit_a_user_to_topics_and_definitions() {
     // The body has 29 bytes, of which the first second's 10 are free.
     cluster.run(&["quota set --user ada --produce 10B"]);
     let began = tiebeam_node::world::now();
-    cluster.expect(&[("POST /api/topics/ada.own/records", record, true)]);
+    cluster.expect_allowed(&[("POST /api/topics/ada.own/records", record, true)]);
     assert!(tiebeam_node::world::now().since(began) >= Duration::from_millis(1_900));
 }
 
@@ -269,25 +279,25 @@ fn acls_limit_a_user_to_topics_and_definitions() {
 fn task_reaches_other_workflows_only_if_an_operator_has_deployed_it() {
     const LISTS: &str = r#"{"StartAt": "A", "States": {"A": {"Type": "Task", "End": true,
         "Resource": "arn:aws:states:::aws-sdk:sfn:listStateMachines"}}}"#;
-    let cluster = Cluster::start();
+    let cluster = WithAda::start();
     let bindings = cluster.site.path("bindings.toml");
     std::fs::write(&bindings, "[bindings.sfn]\nto.activity = 'a'\n").unwrap();
     cluster.run(&["acl add ada alter definition lists", &format!("workflow bind {}", bindings.display())]);
-    cluster.expect(&[("PUT /api/definitions/lists", LISTS, true)]);
+    cluster.expect_allowed(&[("PUT /api/definitions/lists", LISTS, true)]);
 
     cluster.run(&["workflow unbind sfn"]);
-    let (_, printed) = cluster.file.tiebeam(&words("workflow start lists --wait"));
+    let (_, printed) = cluster.core().tiebeam(&words("workflow start lists --wait"));
     assert!(printed.contains("may not call this cluster"), "{printed}");
     assert!(cluster.ask("PUT /api/definitions/lists", LISTS).1.contains("needs the role operator"));
 
     cluster.run(&["user set ada --role operator"]);
-    cluster.expect(&[("PUT /api/definitions/lists", LISTS, true)]);
+    cluster.expect_allowed(&[("PUT /api/definitions/lists", LISTS, true)]);
     cluster.run(&["workflow start lists --wait"]);
 }
 
 #[test]
 fn partitions_and_settings_of_a_topic_need_different_rights() {
-    let cluster = Cluster::start();
+    let cluster = WithAda::start();
     cluster.run(&[
         "topic create a",
         "topic create b",
@@ -302,7 +312,7 @@ fn partitions_and_settings_of_a_topic_need_different_rights() {
     ] {
         for topic in ["a", "b"] {
             let command = format!("--token {} topic alter {topic} {change}", cluster.token);
-            let (status, printed) = cluster.file.tiebeam(&words(&command));
+            let (status, printed) = cluster.core().tiebeam(&words(&command));
             assert!(
                 if topic == allowed { status == 0 } else { printed.contains("ada has no role") },
                 "{command}: {printed}"
@@ -313,16 +323,16 @@ fn partitions_and_settings_of_a_topic_need_different_rights() {
 
 #[test]
 fn last_token_does_not_get_the_rights_of_the_machine_when_it_is_revoked() {
-    let cluster = Cluster::start();
+    let cluster = WithAda::start();
     cluster.run(&["user revoke ada"]);
-    let delete = ureq::delete(format!("http://{}/api/kv/a", cluster.file.http));
+    let delete = ureq::delete(format!("http://{}/api/kv/a", cluster.core().http));
     let answer = delete.header("Authorization", format!("Bearer {}", cluster.token)).call();
     assert!(matches!(answer, Err(ureq::Error::StatusCode(401))), "{answer:?}");
 }
 
 #[test]
 fn commands_change_rights_and_explain_mistakes() {
-    let cluster = Cluster::start();
+    let cluster = WithAda::start();
     let as_ada = format!("--token {} kv put a 1", cluster.token);
     for (command, status, part) in [
         (
@@ -370,7 +380,7 @@ fn commands_change_rights_and_explain_mistakes() {
         ("user delete ada", 0, "deleted user ada"),
         ("user delete ada", 1, r#"there is no user "ada""#),
     ] {
-        let (actual, printed) = cluster.file.tiebeam(&words(command));
+        let (actual, printed) = cluster.core().tiebeam(&words(command));
         assert!(actual == status && printed.contains(part), "{command}: {actual} {printed}");
     }
     let left = cluster.run(&["acl list --output json"]);
@@ -379,9 +389,9 @@ fn commands_change_rights_and_explain_mistakes() {
 
 #[test]
 fn certificate_of_a_user_has_only_the_rights_of_that_user() {
-    let cluster = Cluster::start();
+    let cluster = WithAda::start();
     let ca = cluster.site.path("ca");
-    let to = cluster.file.quic;
+    let to = cluster.core().quic;
     std::fs::write(ca.join("cookie"), COOKIE).unwrap();
     let issue = format!("ca user --dir {} --name ada --cluster {CLUSTER}", ca.display());
     cluster.run(&[&issue, "kv put other 1", "acl add ada read,write key a"]);
@@ -389,10 +399,10 @@ fn certificate_of_a_user_has_only_the_rights_of_that_user() {
         [("kv put a 1", 0), ("kv get a", 0), ("kv get other", 1), ("user set ada --role administrator", 1)]
     {
         let command = format!("--to {to} --identity {}/ada.pem {command}", ca.display());
-        let (actual, printed) = cluster.file.tiebeam(&words(&command));
+        let (actual, printed) = cluster.core().tiebeam(&words(&command));
         assert!(actual == status && printed.contains("ada has no role") == (status == 1), "{command}: {printed}");
     }
-    assert_eq!(refusals(&cluster.file), ["ada PUT /api/users/ada?role=administrator", "ada GET /api/kv/other"]);
+    assert_eq!(refusals(cluster.core()), ["ada PUT /api/users/ada?role=administrator", "ada GET /api/kv/other"]);
 
     // The client for programs talks to the replicas, which know no ACLs.
     let credentials = Credentials::load(&ca.join("ca.pem"), &ca.join("ada.pem"), &ca.join("ada.key")).unwrap();
@@ -404,15 +414,15 @@ fn certificate_of_a_user_has_only_the_rights_of_that_user() {
 
 #[test]
 fn certificate_of_a_deleted_user_is_shut_out_until_the_user_is_created_again() {
-    let cluster = Cluster::start();
+    let cluster = WithAda::start();
     let ca = cluster.site.path("ca");
     std::fs::write(ca.join("cookie"), COOKIE).unwrap();
     cluster.run(&["acl add * write key a", "acl add bearer read key b"]);
     for name in ["ada", "bearer"] {
         cluster.run(&[&format!("ca user --dir {} --name {name} --cluster {CLUSTER}", ca.display())]);
-        let put = format!("--to {} --identity {}/{name}.pem kv put a 1", cluster.file.quic, ca.display());
+        let put = format!("--to {} --identity {}/{name}.pem kv put a 1", cluster.core().quic, ca.display());
         cluster.run(&[&put, &format!("user delete {name}")]);
-        let (status, printed) = cluster.file.tiebeam(&words(&put));
+        let (status, printed) = cluster.core().tiebeam(&words(&put));
         assert!(status == 1 && printed.contains("of this certificate was deleted"), "{printed}");
         cluster.run(&[&format!("user set {name}"), &put]);
     }
@@ -526,7 +536,7 @@ fn kcat_signs_in_with_each_mechanism_and_with_a_certificate() {
     let other = certificate.map(|setting| setting.replace("/ada.", "2/ada."));
     assert!(!produces("orders", &other));
     std::fs::copy(format!("{ca}2/ca.pem"), &clients).unwrap();
-    until(|| produces("orders", &other), |is_stored| *is_stored);
+    poll_until(|| produces("orders", &other), |is_stored| *is_stored);
 }
 
 #[test]
@@ -534,5 +544,8 @@ fn listener_that_serves_anonymous_clients_of_other_machines_is_a_problem() {
     let site = Site::new();
     let file = site.node(1, Role::Core);
     let _node = site.start(&(file.text() + "[kafka]\nlisten = \"0.0.0.0:0\"\n"));
-    until(|| http_request(file.http, "GET /api/problems", "", ""), |listed| listed.contains("kafka_listener_open"));
+    poll_until(
+        || http_request(file.http, "GET /api/problems", "", ""),
+        |listed| listed.contains("kafka_listener_open"),
+    );
 }

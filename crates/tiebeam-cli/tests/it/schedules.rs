@@ -4,69 +4,41 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use tiebeam_api::schedule::{RunOutcome, ScheduleRun, ScheduleState, ScheduleView};
-use tiebeam_node::wire::Role;
-use tiebeam_testkit::{NodeFile, Process, Site, http_request};
+use tiebeam_testkit::{http_request, poll_until};
 
-use crate::deployments::until;
+use crate::cluster::Cluster;
 use crate::health::until_qa;
 
 const REPORT: &str = "StartAt: A\nStates:\n  A: {Type: Pass, End: true}\n";
 const WAITS: &str = "StartAt: A\nStates:\n  A: {Type: Task, Resource: 'signal:go', TimeoutSeconds: 3600, End: true}\n";
 
-/// A core and an edge, which gets the commands.
-struct Cluster {
-    _processes: [Process; 2],
-    core: NodeFile,
-    edge: NodeFile,
-    site: Site,
-}
-
 impl Cluster {
-    /// Starts the nodes, with `more` in the configuration of the core.
-    fn start(more: &str) -> Self {
-        let site = Site::new();
-        let core = site.node(1, Role::Core);
-        let mut edge = site.node(2, Role::Edge);
-        edge.cores.clone_from(&core.cores);
-        let _processes = [site.start(&(core.text() + more)), site.start(&edge.text())];
+    /// Starts a core with `more` in its configuration, and an edge, which gets the commands.
+    fn for_schedules(more: &str) -> Self {
+        let mut cluster = Self::new(1, 1);
+        cluster.start(more, "");
         // Deployments need the same cluster version as schedules.
-        until(|| edge.tiebeam(&["deploy", "list"]), |(code, _)| *code == 0);
-        Self { _processes, core, edge, site }
+        cluster.edge().until_ok(&["deploy", "list"]);
+        cluster
     }
 
-    fn file(&self, name: &str, text: &str) -> String {
-        std::fs::write(self.site.path(name), text).unwrap();
-        self.site.path(name).display().to_string()
-    }
-
-    fn deploy(&self, name: &str, source: &str) {
-        self.edge.run_ok(&["workflow", "deploy", &self.file(&format!("{name}.asl.yaml"), source)]);
+    fn deploy_workflow(&self, name: &str, source: &str) {
+        self.edge().run_ok(&["workflow", "deploy", &self.site.write_file(&format!("{name}.asl.yaml"), source)]);
     }
 
     #[track_caller]
-    fn expect(&self, arguments: &[&str], code: i32, text: &str) -> String {
-        let (found, printed) = self.edge.tiebeam(arguments);
-        assert!(found == code && printed.contains(text), "{arguments:?} exits with {found}: {printed}");
-        printed
+    fn apply_schedule(&self, spec: &str, code: i32, text: &str) {
+        self.expect(&["schedule", "apply", &self.site.write_file("schedule.toml", spec)], code, text);
     }
 
-    #[track_caller]
-    fn apply(&self, spec: &str, code: i32, text: &str) {
-        self.expect(&["schedule", "apply", &self.file("schedule.toml", spec)], code, text);
-    }
-
-    fn show(&self, name: &str) -> ScheduleView {
-        serde_json::from_str(&self.edge.run_ok(&["schedule", "show", name, "--output", "json"])).unwrap()
+    fn show_schedule(&self, name: &str) -> ScheduleView {
+        serde_json::from_str(&self.edge().run_ok(&["schedule", "show", name, "--output", "json"])).unwrap()
     }
 
     /// Waits until a schedule has a recent run for which `holds` is true.
     fn until_run(&self, name: &str, holds: impl Fn(&ScheduleRun) -> bool) -> ScheduleRun {
-        let runs = until(|| self.show(name).recent_runs, |runs| runs.iter().any(&holds));
+        let runs = poll_until(|| self.show_schedule(name).recent_runs, |runs| runs.iter().any(&holds));
         runs.into_iter().rfind(holds).unwrap()
-    }
-
-    fn until_printed(&self, arguments: &[&str], text: &str) {
-        until(|| self.edge.tiebeam(arguments).1, |printed| printed.contains(text));
     }
 }
 
@@ -82,20 +54,28 @@ fn example() -> String {
 
 #[test]
 fn schedule_is_applied_triggered_paused_changed_and_deleted() {
-    let cluster = Cluster::start("");
-    cluster.apply(&example(), 1, "no definition \"report\" is deployed");
-    cluster.deploy("report", REPORT);
-    cluster.apply(&format!("version = 2\n{}", example().trim_start_matches('\u{feff}')), 1, "of version 2 is deployed");
-    cluster.apply(&example().replace("Vienna", "Viena"), 1, "time_zone: \"Europe/Viena\" is not a time zone");
-    cluster.apply(&(example() + "starts_at = 2999-06-01\n"), 0, "its next run is at 2999-06-01T02:30:00+02:00");
+    let cluster = Cluster::for_schedules("");
+    cluster.apply_schedule(&example(), 1, "no definition \"report\" is deployed");
+    cluster.deploy_workflow("report", REPORT);
+    cluster.apply_schedule(
+        &format!("version = 2\n{}", example().trim_start_matches('\u{feff}')),
+        1,
+        "of version 2 is deployed",
+    );
+    cluster.apply_schedule(&example().replace("Vienna", "Viena"), 1, "time_zone: \"Europe/Viena\" is not a time zone");
+    cluster.apply_schedule(
+        &(example() + "starts_at = 2999-06-01\n"),
+        0,
+        "its next run is at 2999-06-01T02:30:00+02:00",
+    );
     let spec = cluster.expect(&["schedule", "show", "nightly", "--spec"], 0, "Europe/Vienna");
-    cluster.apply(&spec, 0, "version 1 is unchanged");
+    cluster.apply_schedule(&spec, 0, "version 1 is unchanged");
     // Prometheus sees no increase in a series that begins at 1.
     let no_failure = "tiebeam_scheduler_runs_total{schedule=\"nightly\",outcome=\"failed\"} 0\n";
-    until(|| http_request(cluster.core.http, "GET /metrics", "", ""), |metrics| metrics.contains(no_failure));
+    poll_until(|| http_request(cluster.core().http, "GET /metrics", "", ""), |metrics| metrics.contains(no_failure));
 
     cluster.expect(&["schedule", "pause", "nightly", "--note", "stocktaking"], 0, "nightly is paused");
-    cluster.apply(&spec.replace("30 2", "0 4"), 0, "version 2 is stored; nightly is paused");
+    cluster.apply_schedule(&spec.replace("30 2", "0 4"), 0, "version 2 is stored; nightly is paused");
     cluster.expect(&["schedule", "show", "nightly"], 0, "stocktaking");
     cluster.expect(&["schedule", "trigger", "nightly"], 0, "nightly-2");
     let run = cluster.until_run("nightly", has_status("completed"));
@@ -107,26 +87,26 @@ fn schedule_is_applied_triggered_paused_changed_and_deleted() {
         "is active, and its next run is at 2999-06-01T04:00:00+02:00",
     );
 
-    cluster.apply(&(example() + "alias = 'live'\n"), 1, "definition \"report\" has no alias \"live\"");
-    cluster.apply("name = 'past'\nworkflow = 'report'\ncron = 'cron(0 9 ? * 2 2020)'", 0, "past is ended");
+    cluster.apply_schedule(&(example() + "alias = 'live'\n"), 1, "definition \"report\" has no alias \"live\"");
+    cluster.apply_schedule("name = 'past'\nworkflow = 'report'\ncron = 'cron(0 9 ? * 2 2020)'", 0, "past is ended");
     cluster.expect(&["schedule", "backfill", "past", "--from", "2020-12-21"], 0, "runs of past to backfill: 2");
     cluster.until_run("past", |run| run.id == "past-20201228T090000Z" && has_status("completed")(run));
     cluster.expect(&["schedule", "delete", "past"], 0, "past is deleted");
 
-    cluster.edge.run_ok(&["workflow", "undeploy", "report"]);
-    cluster.edge.tiebeam(&["schedule", "trigger", "nightly"]);
+    cluster.edge().run_ok(&["workflow", "undeploy", "report"]);
+    cluster.edge().tiebeam(&["schedule", "trigger", "nightly"]);
     cluster.until_run("nightly", |run| run.outcome == RunOutcome::Failed);
     cluster.expect(&["schedule", "list"], 0, "| nightly | failing |");
     cluster.expect(&["resource", "list", "--kind", "schedules"], 0, "| schedules | nightly |");
-    assert_eq!(cluster.edge.run_ok(&["resource", "list", "--unreadable", "--output", "json"]), "");
-    until_qa(&cluster.edge, "resources", 0, "all is well");
-    until_qa(&cluster.edge, "workflows", 1, "couldn't be started: no definition \"report\" is deployed");
-    let metrics = http_request(cluster.core.http, "GET /metrics", "", "");
+    assert_eq!(cluster.edge().run_ok(&["resource", "list", "--unreadable", "--output", "json"]), "");
+    until_qa(cluster.edge(), "resources", 0, "all is well");
+    until_qa(cluster.edge(), "workflows", 1, "couldn't be started: no definition \"report\" is deployed");
+    let metrics = http_request(cluster.core().http, "GET /metrics", "", "");
     assert!(
         metrics.contains("tiebeam_scheduler_runs_total{schedule=\"nightly\",outcome=\"started\"} 1\n"),
         "{metrics}"
     );
-    assert!(http_request(cluster.edge.http, "GET /schedule?name=nightly", "", "").contains(&run.id));
+    assert!(http_request(cluster.edge().http, "GET /schedule?name=nightly", "", "").contains(&run.id));
 
     cluster.expect(&["kv", "delete", "tiebeam/schedules/records/nightly"], 1, "tiebeam/schedules/");
     cluster.expect(&["schedule", "delete", "nightly"], 0, "nightly is deleted");
@@ -134,60 +114,61 @@ fn schedule_is_applied_triggered_paused_changed_and_deleted() {
     for kind in ["applied", "paused", "resumed", "run-started", "run-failed", "deleted"] {
         cluster.until_printed(&["events", "--kind", &format!("schedule.{kind}")], "nightly");
     }
-    let metrics = || http_request(cluster.core.http, "GET /metrics", "", "");
-    until(metrics, |metrics| metrics.contains("tiebeam_scheduler_active 0\n") && !metrics.contains("schedule=\""));
+    let metrics = || http_request(cluster.core().http, "GET /metrics", "", "");
+    poll_until(metrics, |metrics| metrics.contains("tiebeam_scheduler_active 0\n") && !metrics.contains("schedule=\""));
 }
 
 #[test]
 fn overlapping_runs_are_skipped_queued_or_replace_the_one_before() {
-    let cluster = Cluster::start("");
-    cluster.deploy("waits", WAITS);
+    let cluster = Cluster::for_schedules("");
+    cluster.deploy_workflow("waits", WAITS);
     let spec = |overlap| format!("name = 'a'\nworkflow = 'waits'\nevery = '1s'\noverlap = '{overlap}'\n");
-    cluster.apply(&spec("skip"), 0, "a is active");
+    cluster.apply_schedule(&spec("skip"), 0, "a is active");
     let first = cluster.until_run("a", has_status("running"));
     let reason = format!("{} hasn't finished", first.id);
     cluster.until_run("a", |run| run.reason.as_ref() == Some(&reason));
     cluster.expect(&["schedule", "trigger", "a"], 1, &reason);
 
-    cluster.apply(&spec("queue_all"), 0, "version 2");
-    until(|| cluster.show("a"), |schedule| schedule.waiting >= 2);
-    cluster.edge.run_ok(&["workflow", "signal", &first.id, "go"]);
+    cluster.apply_schedule(&spec("queue_all"), 0, "version 2");
+    poll_until(|| cluster.show_schedule("a"), |schedule| schedule.waiting >= 2);
+    cluster.edge().run_ok(&["workflow", "signal", &first.id, "go"]);
     let second = cluster.until_run("a", |run| run.id != first.id && has_status("running")(run));
 
-    cluster.apply(&spec("cancel"), 0, "version 3");
+    cluster.apply_schedule(&spec("cancel"), 0, "version 3");
     cluster.until_printed(&["workflow", "show", &second.id], "schedule a replaces it by a-");
     cluster.expect(&["schedule", "pause", "a"], 0, "a is paused");
-    until(|| cluster.show("a"), |schedule| schedule.waiting == 0);
-    let running = cluster.edge.run_ok(&["workflow", "list", "--status", "running", "--output", "json"]);
+    poll_until(|| cluster.show_schedule("a"), |schedule| schedule.waiting == 0);
+    let running = cluster.edge().run_ok(&["workflow", "list", "--status", "running", "--output", "json"]);
     assert!(running.lines().count() <= 1, "{running}");
 }
 
 #[test]
 fn run_of_a_schedule_says_that_it_waits_for_a_limit() {
-    let cluster = Cluster::start("");
-    cluster.deploy("waits", WAITS);
-    cluster.deploy("report", REPORT);
-    cluster.apply("name = 'begun'\nevery = '1s'\nworkflow = 'waits'", 0, "");
+    let cluster = Cluster::for_schedules("");
+    cluster.deploy_workflow("waits", WAITS);
+    cluster.deploy_workflow("report", REPORT);
+    cluster.apply_schedule("name = 'begun'\nevery = '1s'\nworkflow = 'waits'", 0, "");
     let begun = cluster.until_run("begun", has_status("running")).id;
     cluster.until_printed(&["workflow", "history", &begun], "TaskScheduled");
-    cluster.edge.run_ok(&["config", "set", "workflows/limits", r#"{"concurrency": 0}"#]);
-    cluster.apply("name = 'often'\nevery = '1s'\nworkflow = 'report'", 0, "");
+    cluster.edge().run_ok(&["config", "set", "workflows/limits", r#"{"concurrency": 0}"#]);
+    cluster.apply_schedule("name = 'often'\nevery = '1s'\nworkflow = 'report'", 0, "");
     cluster.until_printed(&["schedule", "show", "often"], "running, waits for limit");
-    cluster.edge.run_ok(&["workflow", "cancel", &begun]);
+    cluster.edge().run_ok(&["workflow", "cancel", &begun]);
     cluster.until_printed(&["workflow", "show", &begun, "--output", "json"], r#""status":"cancelled""#);
 }
 
 #[test]
 fn schedules_that_are_created_at_once_are_all_counted_and_listed() {
-    let cluster = Cluster::start("");
+    let cluster = Cluster::for_schedules("");
     let names: Vec<_> = (0..120).map(|number| format!("s{number:03}")).collect();
+    let edge = cluster.edge();
     let create = |name: &String| {
         let spec = json!({ "name": name, "workflow_code": "a", "every": "1h", "paused": true }).to_string();
-        until(|| http_request(cluster.edge.http, "POST /api/schedules", "", &spec), |answer| answer.contains(" 200 "));
+        poll_until(|| http_request(edge.http, "POST /api/schedules", "", &spec), |answer| answer.contains(" 200 "));
     };
     std::thread::scope(|scope| names.chunks(30).for_each(|names| _ = scope.spawn(|| names.iter().for_each(create))));
     cluster.expect(&["schedule", "delete", "s119"], 0, "is deleted");
-    let listed = cluster.edge.run_ok(&["schedule", "list", "--output", "json"]);
+    let listed = cluster.edge().run_ok(&["schedule", "list", "--output", "json"]);
     let listed = listed.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["spec"]["name"].take());
     assert_eq!(listed.collect::<Vec<_>>(), names[..119]);
     cluster.expect(&["kv", "get", "tiebeam/schedules/count"], 0, "119");
@@ -196,19 +177,22 @@ fn schedules_that_are_created_at_once_are_all_counted_and_listed() {
 #[test]
 fn restored_schedule_knows_its_running_instance_and_continues() {
     let repository = tempfile::tempdir().unwrap();
-    let start = |repository: &Path| Cluster::start(&format!("[backup]\nlocation = {repository:?}\n"));
+    let start = |repository: &Path| Cluster::for_schedules(&format!("[backup]\nlocation = {repository:?}\n"));
     let cluster = start(repository.path());
-    cluster.deploy("waits", WAITS);
-    cluster.apply("name = 'a'\nworkflow = 'waits'\nevery = '1s'\n", 0, "a is active");
-    cluster.apply("name = 'b'\nworkflow = 'waits'\nevery = '1s'\npaused = true\n", 0, "b is paused");
+    cluster.deploy_workflow("waits", WAITS);
+    cluster.apply_schedule("name = 'a'\nworkflow = 'waits'\nevery = '1s'\n", 0, "a is active");
+    cluster.apply_schedule("name = 'b'\nworkflow = 'waits'\nevery = '1s'\npaused = true\n", 0, "b is paused");
     let first = cluster.until_run("a", has_status("running"));
-    let job: Value = serde_json::from_str(&cluster.core.run_ok(&["backup", "create", "--output", "json"])).unwrap();
+    let job: Value = serde_json::from_str(&cluster.core().run_ok(&["backup", "create", "--output", "json"])).unwrap();
     drop(cluster);
 
     let cluster = start(repository.path());
-    cluster.core.run_ok(&["backup", "restore", job["backup"].as_str().unwrap()]);
-    assert_eq!((cluster.show("b").state, cluster.show("b").recent_runs), (ScheduleState::Paused, Vec::new()));
+    cluster.core().run_ok(&["backup", "restore", job["backup"].as_str().unwrap()]);
+    assert_eq!(
+        (cluster.show_schedule("b").state, cluster.show_schedule("b").recent_runs),
+        (ScheduleState::Paused, Vec::new())
+    );
     cluster.expect(&["schedule", "trigger", "a"], 1, &format!("{} hasn't finished", first.id));
-    cluster.edge.run_ok(&["workflow", "signal", &first.id, "go"]);
+    cluster.edge().run_ok(&["workflow", "signal", &first.id, "go"]);
     cluster.until_run("a", |run| run.id != first.id && has_status("running")(run));
 }

@@ -5,10 +5,9 @@ use std::io::{BufRead, BufReader};
 use serde_json::{Value, json};
 use tiebeam_node::wire::Role;
 use tiebeam_node::{AccessRole, token_entry};
-use tiebeam_testkit::{NodeFile, Process, Site};
+use tiebeam_testkit::{NodeFile, Process, Site, poll_until};
 
 use crate::access::{http_request, send};
-use crate::deployments::until;
 
 const PATH: &str = "tiebeam/secrets/key";
 
@@ -207,7 +206,7 @@ fn audit_entries_and_errors_have_no_secrets() {
         let answer = node.expect("administrator", &format!("GET {path}"), "", 200);
         assert!(answer.contains("tiebeam/secrets/pin") && !answer.contains("73914628550"), "{answer}");
     }
-    until(|| node.file.run_ok(&["events", "--kind", "audit"]), |printed| printed.contains("/api/deployments"));
+    poll_until(|| node.file.run_ok(&["events", "--kind", "audit"]), |printed| printed.contains("/api/deployments"));
     let events =
         ["/api/events?kind=audit", "/timeline?kind=audit", "/api/topics/tiebeam:events/records?from=beginning"];
     for path in ["/api/audit", "/audit"].into_iter().chain(events) {

@@ -11,7 +11,7 @@ use tiebeam_node::topics::group::{
 use tiebeam_node::topics::{ReadOptions, Start, Topics};
 use tiebeam_node::wire::Role;
 use tiebeam_node::{Client, Cookie, Credentials};
-use tiebeam_testkit::{COOKIE, NodeFile, Site};
+use tiebeam_testkit::{COOKIE, NodeFile, Site, Wait};
 
 /// Longest wait for a record. It only affects how long a failing test takes.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -41,13 +41,8 @@ impl Seen {
 
     /// Waits until the received values satisfy `condition`.
     async fn until(&self, condition: impl Fn(&[String]) -> bool) {
-        let poll = async {
-            while !condition(&self.values()) {
-                tiebeam_node::world::sleep(Duration::from_millis(20)).await;
-            }
-        };
-        let seen = tiebeam_node::world::timeout(TIMEOUT, poll).await;
-        assert!(seen.is_ok(), "seen: {:?}", self.values());
+        let wait = Wait::secs(TIMEOUT.as_secs());
+        wait.until_value("the expected values", async || self.values(), |values| condition(values)).await;
     }
 }
 

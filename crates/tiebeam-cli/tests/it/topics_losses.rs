@@ -1,9 +1,8 @@
 //! Tests what the commands say about records that were deleted unread.
 
 use tiebeam_node::wire::Role;
-use tiebeam_testkit::Site;
+use tiebeam_testkit::{Site, poll_until};
 
-use crate::deployments::until;
 use crate::topics::topic_with;
 
 #[test]
@@ -13,7 +12,7 @@ fn all_readers_report_their_lost_records_in_the_same_words() {
     let _node = site.start(&file.text());
     let run = |command: &str| file.run_ok(&command.split(' ').collect::<Vec<_>>());
     // The setting needs the same cluster version as the reports.
-    until(|| file.tiebeam(&["topic", "create", "copy", "--set", "retention.readers=*"]), |(code, _)| *code == 0);
+    file.until_ok(&["topic", "create", "copy", "--set", "retention.readers=*"]);
     // Neither route ever runs, and the first one has no offsets, since it is older than its source.
     for start in ["beginning", "end"] {
         let route =
@@ -34,7 +33,7 @@ fn all_readers_report_their_lost_records_in_the_same_words() {
         "route show end",
         "group describe orders tiebeam.route.end",
     ] {
-        until(|| run(status), |printed| printed.contains(line));
+        poll_until(|| run(status), |printed| printed.contains(line));
     }
     for list in ["queue list", "route list", "group list"] {
         assert!(run(list).contains("0 (3 lost)"), "{list}");
@@ -57,6 +56,6 @@ fn all_readers_report_their_lost_records_in_the_same_words() {
     }
     for (letters, status) in owners {
         let line = format!("lost records: 1 deleted unread in partition 0 of {letters}, at offsets 0\n");
-        until(|| run(status), |printed| printed.contains(&line));
+        poll_until(|| run(status), |printed| printed.contains(&line));
     }
 }

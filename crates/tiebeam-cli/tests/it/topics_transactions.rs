@@ -6,7 +6,6 @@ use tiebeam_node::topics::transaction::TransactionError;
 use tiebeam_node::wire::Role;
 use tiebeam_testkit::Site;
 
-use crate::deployments::until;
 use crate::topics_groups::topics_client;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -14,7 +13,7 @@ async fn operator_finds_the_transaction_that_holds_up_readers_and_aborts_it() {
     let site = Site::new();
     let file = site.node(1, Role::Core);
     let _node = site.start(&file.text());
-    until(|| file.tiebeam(&["transaction", "list"]), |(code, _)| *code == 0);
+    file.until_ok(&["transaction", "list"]);
     file.run_ok(&["topic", "create", "orders"]);
     let topics = topics_client(&site, "shop", &file);
     let id = "shop/billing 1";

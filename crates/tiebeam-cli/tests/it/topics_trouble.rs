@@ -9,7 +9,7 @@ use tiebeam_node::topics::batch::Record;
 use tiebeam_node::topics::group::{ConsumeOptions, Delivery, ORIGIN_OFFSET_HEADER, dead_letter_topic};
 use tiebeam_node::topics::{ReadOptions, Start, Topics};
 use tiebeam_node::wire::Role;
-use tiebeam_testkit::Site;
+use tiebeam_testkit::{Site, Wait};
 
 use crate::topics_groups::topics_client;
 
@@ -43,13 +43,8 @@ impl Handled {
     }
 
     async fn until(&self, count: usize) {
-        let poll = async {
-            while self.count() < count {
-                tiebeam_node::world::sleep(Duration::from_millis(20)).await;
-            }
-        };
-        let seen = tiebeam_node::world::timeout(TIMEOUT, poll).await;
-        assert!(seen.is_ok(), "{} of {count} handled", self.count());
+        let what = format!("{count} handled records");
+        Wait::secs(TIMEOUT.as_secs()).until_value(&what, async || self.count(), |handled| *handled >= count).await;
     }
 }
 

@@ -117,7 +117,7 @@ const ORDER: &str = r#"{"type": "record", "name": "Order", "fields": [{"name": "
 
 /// Waits until a new cluster has reached the version that has modes and Avro.
 fn until_upgraded(file: &NodeFile) {
-    crate::deployments::until(|| file.tiebeam(&["schema", "mode", "--set", "readwrite"]), |(code, _)| *code == 0);
+    file.until_ok(&["schema", "mode", "--set", "readwrite"]);
 }
 
 #[test]

@@ -4,8 +4,9 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
 use tiebeam_api::BackupJobView;
+use tiebeam_testkit::poll_until;
 
-use super::{Cluster, until};
+use crate::cluster::Cluster;
 
 impl Cluster {
     /// Deploys `talk` with files that hold `script`, and deletes them from the caller's disk.
@@ -23,12 +24,12 @@ impl Cluster {
 
     /// Starts a core and an edge, and waits until both take files.
     fn for_files(more: &str) -> Self {
-        let cluster = Self::start(1, 1, more);
+        let cluster = Self::for_deployments(1, 1, more);
         for node in &cluster.nodes {
             let headers = "Content-Type: application/json\r\n";
             let parts = format!("[\"{}\"]", "0".repeat(64));
             let prepare = || tiebeam_testkit::http_request(node.http, "POST /api/deployment-files", headers, &parts);
-            until(prepare, |answer| answer.starts_with("HTTP/1.1 200"));
+            poll_until(prepare, |answer| answer.starts_with("HTTP/1.1 200"));
         }
         cluster
     }
@@ -41,7 +42,7 @@ fn files_of_all_versions_survive_a_restore_and_restart_without_cores() {
     let output = dir.path().join("output");
     let script = |word: &str| format!("echo {word} > {output:?}; exec sleep 100000");
     let take_output = |word: &str| {
-        until(|| fs::read_to_string(&output).unwrap_or_default(), |text| text.trim() == word);
+        poll_until(|| fs::read_to_string(&output).unwrap_or_default(), |text| text.trim() == word);
         fs::remove_file(&output).unwrap();
     };
     let backup = format!("[backup]\nlocation = {:?}\n", repository.path());
@@ -71,7 +72,7 @@ fn program_that_is_a_node_joins_is_updated_and_leaves_no_member_behind() {
     let cluster = Cluster::for_files("");
     let until_hosted = |count: usize| {
         let members = || cluster.nodes[0].run_ok(&["cluster", "members"]);
-        until(members, |members| members.lines().filter(|line| line.contains("app-2-")).count() == count);
+        poll_until(members, |members| members.lines().filter(|line| line.contains("app-2-")).count() == count);
     };
     for version in [1, 2] {
         let script = format!("exec {:?} node run # {version}", crate::EXE);

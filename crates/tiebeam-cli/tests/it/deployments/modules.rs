@@ -4,11 +4,11 @@ use std::process::Command;
 
 use tiebeam_api::BackupJobView;
 use tiebeam_api::deployment::MODULE_BYTES_MAX;
-use tiebeam_testkit::Process;
+use tiebeam_testkit::{Process, poll_until};
 use tiebeam_wasm::testkit::Counter;
 
-use super::{Cluster, until};
 use crate::EXE;
+use crate::cluster::Cluster;
 
 const FILE: &str = "name = \"talk\"\n[update]\nhealthy_after = \"0s\"\n[module]\nfile = \"counter.wasm\"\n";
 
@@ -34,7 +34,7 @@ impl Cluster {
 
 #[test]
 fn module_keeps_its_state_through_upgrades_failed_ones_and_a_rollback() {
-    let cluster = Cluster::start(1, 1, "");
+    let cluster = Cluster::for_deployments(1, 1, "");
     cluster.apply_module(&Counter::version(1).module(), "", 0, "talk: version 1 runs with 1 instance");
     cluster.call("\"add\"", 0, "[1,1]");
     cluster.call("\"nothing\"", 1, "no such call");
@@ -61,7 +61,7 @@ fn module_keeps_its_state_through_upgrades_failed_ones_and_a_rollback() {
 
 #[test]
 fn version_that_crashes_is_rolled_back_and_faults_restart_only_the_instance() {
-    let cluster = Cluster::start(1, 1, "");
+    let cluster = Cluster::for_deployments(1, 1, "");
     let limits = "timeout = \"100ms\"\nmemory = \"4MiB\"\n";
     cluster.apply_module(&Counter::version(1).module(), limits, 0, "version 1 runs");
     for (request, reason) in [("loop", "longer than 100ms"), ("trap", "unreachable"), ("grow", "more memory than 4MiB")]
@@ -78,7 +78,7 @@ fn version_that_crashes_is_rolled_back_and_faults_restart_only_the_instance() {
 
 #[test]
 fn version_that_could_not_start_again_or_has_no_time_is_refused() {
-    let cluster = Cluster::start(1, 1, "");
+    let cluster = Cluster::for_deployments(1, 1, "");
     cluster.apply_module(&Counter::version(1).module(), "", 0, "version 1 runs");
     let module = Counter { refuses_args: true, ..Counter::version(2) }.module();
     cluster.apply_module(&module, "", 1, "it couldn't start again with module.args: too high");
@@ -88,7 +88,7 @@ fn version_that_could_not_start_again_or_has_no_time_is_refused() {
 
 #[test]
 fn old_code_does_not_fail_a_trial_and_a_proven_version_serves_again_after_a_crash() {
-    let cluster = Cluster::start(1, 1, "");
+    let cluster = Cluster::for_deployments(1, 1, "");
     let start_another = || cluster.call(r#"{"spawn": {"actor": "Counter", "link": false}}"#, 0, "serial");
     let slow = FILE.replace("\"0s\"", "\"12s\"");
     cluster.apply_module(&Counter { crashes: true, ..Counter::version(1) }.module(), "", 0, "version 1 runs");
@@ -100,17 +100,20 @@ fn old_code_does_not_fail_a_trial_and_a_proven_version_serves_again_after_a_cras
     let file = cluster.site.path("talk.toml");
     std::fs::write(&file, &slow).unwrap();
     cluster.expect(&["deploy", "apply", file.to_str().unwrap(), "--no-wait"], 0, "");
-    until(|| cluster.tiebeam(&["deploy", "logs", "talk"]).1, |log| log.contains("v3: tiebeam: upgraded actors: 1;"));
+    poll_until(
+        || cluster.tiebeam(&["deploy", "logs", "talk"]).1,
+        |log| log.contains("v3: tiebeam: upgraded actors: 1;"),
+    );
     cluster.call("\"trap\"", 1, "unreachable");
     cluster.apply_file(&Counter::version(3).module(), &slow, 0, "version 3 runs");
 
     cluster.call("\"trap\"", 1, "unreachable");
-    until(|| cluster.tiebeam(&["service", "call", "talk", "\"add\""]).1, |answer| answer.contains(",3]"));
+    poll_until(|| cluster.tiebeam(&["service", "call", "talk", "\"add\""]).1, |answer| answer.contains(",3]"));
 }
 
 #[test]
 fn module_uses_the_keys_and_topics_that_it_is_granted() {
-    let cluster = Cluster::start(1, 1, "");
+    let cluster = Cluster::for_deployments(1, 1, "");
     let module = Counter::version(1).module();
     for prefix in ["tables/", "s"] {
         cluster.apply_module(&module, &format!("allow.keys = [{prefix:?}]\n"), 1, "includes the cluster's own keys");
@@ -119,7 +122,7 @@ fn module_uses_the_keys_and_topics_that_it_is_granted() {
     let publish = r#"{"cluster": {"publish": {"topic": "clicks", "key": "k"}}}"#;
     cluster.call(publish, 0, "clicks");
     cluster.nodes[0].run_ok(&["topic", "create", "clicks", "--partitions", "1"]);
-    until(|| cluster.tiebeam(&["service", "call", "talk", publish]).1, |answer| answer.contains(r#""offset":0"#));
+    poll_until(|| cluster.tiebeam(&["service", "call", "talk", publish]).1, |answer| answer.contains(r#""offset":0"#));
     cluster.call(r#"{"cluster": {"put-key": {"key": "a/1"}}}"#, 0, "");
     cluster.expect(&["kv", "get", "a/1"], 0, "7");
     cluster.call(r#"{"cluster": {"put-key": {"key": "a/1", "revision": 0}}}"#, 0, "null");
@@ -131,7 +134,7 @@ fn module_uses_the_keys_and_topics_that_it_is_granted() {
 fn largest_module_runs_and_can_be_rolled_back_after_a_restore() {
     let repository = tempfile::tempdir().unwrap();
     let backup = format!("[backup]\nlocation = {:?}\n", repository.path());
-    let old = Cluster::start(1, 1, &backup);
+    let old = Cluster::for_deployments(1, 1, &backup);
     let mut module = Counter::version(1).module();
     // A custom section without a name, whose length takes four bytes.
     let length = MODULE_BYTES_MAX - module.len() - 5;
@@ -149,7 +152,7 @@ fn largest_module_runs_and_can_be_rolled_back_after_a_restore() {
     let job = old.nodes[0].run_ok(&["backup", "create", "--output", "json"]);
     drop(old);
 
-    let new = Cluster::start(1, 1, &backup);
+    let new = Cluster::for_deployments(1, 1, &backup);
     let id = serde_json::from_str::<BackupJobView>(job.lines().next().unwrap()).unwrap().backup;
     assert!(new.nodes[0].run_ok(&["backup", "restore", &id]).contains("succeeded"));
     new.until_instances(&[(2, &new.nodes[1].name)]);

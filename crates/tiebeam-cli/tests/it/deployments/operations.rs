@@ -2,26 +2,27 @@
 
 use tiebeam_api::BackupJobView;
 use tiebeam_api::deployment::DeploymentDetails;
+use tiebeam_testkit::poll_until;
 
-use super::{Cluster, until};
+use crate::cluster::Cluster;
 
 #[test]
 fn instance_with_data_stays_through_a_drain_a_deletion_a_restart_and_an_outage_until_it_is_released() {
-    let mut cluster = Cluster::start(1, 2, "");
+    let mut cluster = Cluster::for_deployments(1, 2, "");
     // Commands go to the last node, so the data must be on the other edge.
     let first = cluster.nodes[1].name.clone();
     let second = cluster.nodes[2].name.clone();
-    until(|| cluster.tiebeam(&["node", "drain", &second]), |(code, _)| *code == 0);
-    cluster.expect(&["deploy", "apply", &cluster.file("hello", "", "[data]")], 0, "version 1 runs");
+    cluster.node().until_ok(&["node", "drain", &second]);
+    cluster.expect(&["deploy", "apply", &cluster.talk_file("hello", "", "[data]")], 0, "version 1 runs");
     cluster.expect(&["node", "drain", &second, "--cancel"], 0, "may run instances again");
     cluster.expect(&["node", "drain", &first, "--wait"], 1, "talk stays with its data");
     cluster.expect(&["deploy", "delete", "talk"], 0, "talk is deleted");
-    cluster.expect(&["deploy", "apply", &cluster.file("hello", "", "[data]")], 0, "version 1 runs");
+    cluster.expect(&["deploy", "apply", &cluster.talk_file("hello", "", "[data]")], 0, "version 1 runs");
     cluster.expect(&["deploy", "restart", "talk"], 0, "version 2 runs");
     cluster.until_instances(&[(2, &first)]);
 
-    cluster.processes.remove(&2);
-    until(|| cluster.get(0, "/api/problems"), |problems| problems.contains("instance_data_unavailable"));
+    cluster.kill("edge-2");
+    poll_until(|| cluster.get(0, "/api/problems"), |problems| problems.contains("instance_data_unavailable"));
     cluster.expect(&["deploy", "release", "talk", &second], 1, "no such instance of talk has its data on that node");
     cluster.expect(&["deploy", "release", "talk", "2"], 0, "version 2 runs");
     cluster.until_instances(&[(2, &second)]);
@@ -35,8 +36,8 @@ fn data_location_follows_a_copy_and_outlasts_a_deletion_and_a_restore_until_it_i
     };
     let repository = tempfile::tempdir().unwrap();
     let backup = format!("[backup]\nlocation = {:?}\n", repository.path());
-    let old = Cluster::start(1, 2, &backup);
-    old.expect(&["deploy", "apply", &old.file("hello", "", "[data]")], 0, "version 1 runs");
+    let old = Cluster::for_deployments(1, 2, &backup);
+    old.expect(&["deploy", "apply", &old.talk_file("hello", "", "[data]")], 0, "version 1 runs");
     let from = data_nodes(&old).remove(0);
     let target = old.nodes[1..].iter().find(|node| node.name != from).unwrap();
     let target_id = format!("n{}", target.id);
@@ -49,8 +50,8 @@ fn data_location_follows_a_copy_and_outlasts_a_deletion_and_a_restore_until_it_i
     let id = serde_json::from_str::<BackupJobView>(job.lines().next().unwrap()).unwrap().backup;
     drop(old);
 
-    let new = Cluster::start(1, 0, &backup);
-    let apply = || new.expect(&["deploy", "apply", &new.file("hello", "", "[data]"), "--no-wait"], 0, "is stored");
+    let new = Cluster::for_deployments(1, 0, &backup);
+    let apply = || new.expect(&["deploy", "apply", &new.talk_file("hello", "", "[data]"), "--no-wait"], 0, "is stored");
     new.expect(&["backup", "restore", &id], 0, "succeeded");
     apply();
     assert_eq!(data_nodes(&new), [target_id]);
@@ -63,7 +64,7 @@ fn data_location_follows_a_copy_and_outlasts_a_deletion_and_a_restore_until_it_i
 
 #[test]
 fn one_of_several_simultaneous_claims_of_a_port_succeeds() {
-    let cluster = Cluster::start(1, 0, "");
+    let cluster = Cluster::for_deployments(1, 0, "");
     let node = &cluster.nodes[0];
     let apply = |file: &str| node.tiebeam(&["deploy", "apply", file, "--no-wait"]);
     let file = |name: &str, tcp: &str| {
@@ -75,7 +76,7 @@ fn one_of_several_simultaneous_claims_of_a_port_succeeds() {
     // Creations exclude each other anyway, so the deployments exist before they compete.
     let names = ["a", "b", "c", "d", "e", "f"];
     for name in names {
-        until(|| apply(&file(name, "")), |(code, _)| *code == 0);
+        poll_until(|| apply(&file(name, "")), |(code, _)| *code == 0);
     }
     let files = names.map(|name| file(name, "port = 6379"));
     let results = std::thread::scope(|scope| {
@@ -87,5 +88,5 @@ fn one_of_several_simultaneous_claims_of_a_port_succeeds() {
     let winner = results.iter().position(|(code, _)| *code == 0).unwrap();
     let printed = cluster.tiebeam(&["deploy", "status", names[winner], "--output", "json"]).1;
     assert_eq!(serde_json::from_str::<DeploymentDetails>(&printed).unwrap().deployment.addresses, ["tcp :6379"]);
-    until(|| cluster.get(0, "/api/problems"), |problems| problems.contains("deployment_not_offered"));
+    poll_until(|| cluster.get(0, "/api/problems"), |problems| problems.contains("deployment_not_offered"));
 }

@@ -5,9 +5,10 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::{Arc, Mutex};
 
 use serde_json::json;
+use tiebeam_testkit::poll_until;
 
-use super::{Cluster, spec};
-use crate::deployments::until;
+use super::spec;
+use crate::cluster::Cluster;
 use crate::outgoing_proxy::start_behind_proxy;
 
 const COMMIT: &str = "751bff37182d3f1213fa05d7196b954e230abad9";
@@ -71,19 +72,19 @@ fn hub(storage: SocketAddr) -> (SocketAddr, Requests) {
 fn files_are_verified_cached_and_deleted_and_only_the_hub_gets_the_token() {
     let (storage, downloads) = serve(|_, _| ("200 OK".to_owned(), "hello".to_owned()));
     let (hub, requests) = hub(storage);
-    let cluster = Cluster::start(1, &format!("hub = 'http://{hub}'"));
-    let client = &cluster.client;
+    let cluster = Cluster::for_models(1, &format!("hub = 'http://{hub}'"));
+    let client = &cluster.client();
     let folder = cluster.site.path("edge-2/models").join(COMMIT);
     client.expect(&["config", "set", "tiebeam/secrets/huggingface", "hf_secret"], 0, "");
     let model = |repository: &str, include: &[&str]| {
         spec("m", "${FILES}/in folder/large", json!({ "files": { "repository": repository, "include": include } }))
     };
-    cluster.add(&model("a/c", &["small"]), 1, "check its name");
-    cluster.add(&model("a/b", &["missing"]), 1, "a/b has no file missing");
-    cluster.add(&model("a/b", &["damaged"]), 1, "don't have the checksum");
+    cluster.add_model(&model("a/c", &["small"]), 1, "check its name");
+    cluster.add_model(&model("a/b", &["missing"]), 1, "a/b has no file missing");
+    cluster.add_model(&model("a/b", &["damaged"]), 1, "don't have the checksum");
     assert!(!folder.join("damaged").exists() && !folder.join("damaged.partial").exists());
 
-    cluster.add(&model("a/b", &["small", "in folder/large"]), 0, "is stored");
+    cluster.add_model(&model("a/b", &["small", "in folder/large"]), 0, "is stored");
     client.expect(&["model", "unload", "m"], 0, "");
     assert_eq!(client.answerer("m", "a").0, "hello");
     assert_eq!(*downloads.lock().unwrap(), [("/signed".to_owned(), false)]);
@@ -95,10 +96,10 @@ fn files_are_verified_cached_and_deleted_and_only_the_hub_gets_the_token() {
     let asked = requests.lock().unwrap().len();
     let mut pinned = model("a/b", &["small", "in folder/large"]);
     pinned["pinned"] = true.into();
-    cluster.add(&pinned, 0, "is stored");
+    cluster.add_model(&pinned, 0, "is stored");
     assert_eq!(requests.lock().unwrap().len(), asked, "a version keeps its commit");
     client.expect(&["model", "remove", "m"], 0, "");
-    until(|| folder.exists(), |exists| !exists);
+    poll_until(|| folder.exists(), |exists| !exists);
 }
 
 #[test]
@@ -115,12 +116,12 @@ fn downloads_go_through_the_proxy_with_a_token_that_was_saved_on_windows() {
         }
     });
     let cluster =
-        Cluster::start_with(1, "hub = 'http://hub.invalid'", |site, text| start_behind_proxy(site, text, proxy));
-    cluster.client.expect(&["config", "set", "tiebeam/secrets/huggingface", r#""\ufeffhf_secret\r\n""#], 0, "");
+        Cluster::for_models_with(1, "hub = 'http://hub.invalid'", |site, text| start_behind_proxy(site, text, proxy));
+    cluster.client().expect(&["config", "set", "tiebeam/secrets/huggingface", r#""\ufeffhf_secret\r\n""#], 0, "");
     let model = |file: &str| spec("m", "${FILES}/near", json!({ "files": { "repository": "a/b", "include": [file] } }));
-    cluster.add(&model("far"), 1, &format!("through the proxy {proxy}"));
-    cluster.add(&model("near"), 0, "is stored");
-    assert_eq!(cluster.client.answerer("m", "a").0, "hello");
+    cluster.add_model(&model("far"), 1, &format!("through the proxy {proxy}"));
+    cluster.add_model(&model("near"), 0, "is stored");
+    assert_eq!(cluster.client().answerer("m", "a").0, "hello");
 
     let requests = requests.lock().unwrap();
     assert!(requests.contains(&("files.invalid:443".to_owned(), false)), "{requests:?}");
@@ -144,7 +145,7 @@ fn download_outlasts_refusals_and_continues_where_it_was_cut() {
         ("3-", "206 Partial\r\ncontent-range: bytes 3-4/5\r\n\r\nlo".to_owned()),
     ];
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let cluster = Cluster::start(1, &format!("hub = 'http://{}'", listener.local_addr().unwrap()));
+    let cluster = Cluster::for_models(1, &format!("hub = 'http://{}'", listener.local_addr().unwrap()));
     std::thread::spawn(move || {
         for (range, answer) in script {
             let mut stream = listener.accept().unwrap().0;
@@ -155,6 +156,6 @@ fn download_outlasts_refusals_and_continues_where_it_was_cut() {
         }
     });
     let files = json!({ "files": { "repository": "a/b", "include": ["f"] } });
-    cluster.add(&spec("m", "${FILES}/f", files), 0, "is stored");
-    assert_eq!(cluster.client.answerer("m", "a").0, "hello");
+    cluster.add_model(&spec("m", "${FILES}/f", files), 0, "is stored");
+    assert_eq!(cluster.client().answerer("m", "a").0, "hello");
 }

@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 use tiebeam_node::wire::Role;
 use tiebeam_node::{AccessRole, token_entry};
+use tiebeam_testkit::poll_until;
 
 use super::bound_node::BoundNode;
 use super::endpoint::Endpoint;
-use crate::deployments::until;
 
 const GUIDE: &str = include_str!(concat!(env!("CARGO_WORKSPACE_DIR"), "docs/guides/workflows-from-aws.md"));
 
@@ -98,7 +98,7 @@ fn changed_binding_applies_to_later_tasks_of_a_running_instance() {
     node.deploy("pack", &[invoke("$"), invoke("$.Payload")]);
     node.begin("pack:1", &json!({ "box": 1 }));
     let activity = json!({ "activityArn": node.call("CreateActivity", &json!({ "name": "do-pack" }))["activityArn"] });
-    let taken = until(|| node.call("GetActivityTask", &activity), |taken| taken["taskToken"].is_string());
+    let taken = poll_until(|| node.call("GetActivityTask", &activity), |taken| taken["taskToken"].is_string());
     assert_eq!(taken["input"], r#"{"box":1}"#);
     node.bind(&format!("bindings.lambda.to.url = 'http://{}/'", function.address()));
     node.process = None;
@@ -216,7 +216,7 @@ fn items_are_keys_messages_are_records_and_a_function_is_a_service() {
     node.deploy("replace", &[task("dynamodb:putItem", &other)]);
     node.run("replace:1", &json!({})).unwrap();
     let events = || node.node.tiebeam(&["events", "--kind", "cluster.item-replaced", "--output", "json"]).1;
-    until(events, |events| events.contains("replace:1/1"));
+    poll_until(events, |events| events.contains("replace:1/1"));
     node.deploy("drop", &[task("dynamodb:deleteItem", &json!({ "TableName": "seats", "Key": key }))]);
     node.run("drop:1", &json!({})).unwrap();
     node.run("sell:3", &json!({})).unwrap();
@@ -244,12 +244,12 @@ fn repeated_task_changes_its_item_once_and_only_such_a_task_keeps_its_receipt() 
     node.deploy("fail", &[add.clone(), add_and_fail]);
     node.run("fail:1", &json!({})).unwrap_err();
     node.node.run_ok(&["workflow", "retry", "fail:1"]);
-    until(|| node.node.tiebeam(&["workflow", "list", "--status", "failed"]).1, |failed| failed.contains("fail:1"));
+    poll_until(|| node.node.tiebeam(&["workflow", "list", "--status", "failed"]).1, |failed| failed.contains("fail:1"));
     node.deploy("add", &[add]);
     node.run("add:1", &json!({})).unwrap();
     node.expect(&["kv", "get", "sums/a"], 0, r#""n":{"N":"3"}"#);
     let prefix = "tiebeam/bindings/receipts/";
-    until(|| node.node.tiebeam(&["kv", "list", prefix]).1, |receipts| receipts.matches(prefix).count() == 1);
+    poll_until(|| node.node.tiebeam(&["kv", "list", prefix]).1, |receipts| receipts.matches(prefix).count() == 1);
 }
 
 fn distributed_map(reader: &Value, state: &Value) -> Value {

@@ -2,10 +2,9 @@
 
 use serde_json::{Value, json};
 use tiebeam_node::wire::Role;
-use tiebeam_testkit::{NodeFile, Process, Site};
+use tiebeam_testkit::{NodeFile, Process, Site, poll_until};
 
 use super::bucket::Bucket;
-use crate::deployments::until;
 
 pub(super) struct BoundNode {
     pub(super) process: Option<Process>,
@@ -20,19 +19,17 @@ impl BoundNode {
         let node = site.node(1, Role::Core);
         let started = Self { process: Some(site.start(&(node.text() + more))), node, site };
         let nothing = started.file("nothing.json", "{}");
-        until(|| started.node.tiebeam(&["workflow", "bind", &nothing]), |(code, _)| *code == 0);
+        started.node.until_ok(&["workflow", "bind", &nothing]);
         started
     }
 
     pub(super) fn file(&self, name: &str, text: &str) -> String {
-        std::fs::write(self.site.path(name), text).unwrap();
-        self.site.path(name).display().to_string()
+        self.site.write_file(name, text)
     }
 
     #[track_caller]
     pub(super) fn expect(&self, arguments: &[&str], code: i32, text: &str) {
-        let (found, printed) = self.node.tiebeam(arguments);
-        assert!(found == code && printed.contains(text), "{arguments:?} exits with {found}: {printed}");
+        self.node.expect(arguments, code, text);
     }
 
     pub(super) fn bind(&self, entries: &str) {
@@ -72,7 +69,7 @@ impl BoundNode {
     /// Waits for the end of an instance. Returns its output, or its error and cause.
     pub(super) fn outcome(&self, id: &str) -> Result<Value, String> {
         let execution = json!({ "executionArn": format!("arn:aws:states:local:000000000000:execution:{id}") });
-        let ended = until(|| self.call("DescribeExecution", &execution), |found| found["status"] != "RUNNING");
+        let ended = poll_until(|| self.call("DescribeExecution", &execution), |found| found["status"] != "RUNNING");
         let text = |field: &str| ended[field].as_str().unwrap_or_default();
         serde_json::from_str(text("output")).map_err(|_| format!("{}: {}", text("error"), text("cause")))
     }
@@ -84,7 +81,7 @@ impl BoundNode {
 
     /// Sends a request of the API of Step Functions.
     pub(super) fn call(&self, action: &str, parameters: &Value) -> Value {
-        until(|| super::step_functions::call(&self.node, action, parameters), Result::is_ok).unwrap()
+        poll_until(|| super::step_functions::call(&self.node, action, parameters), Result::is_ok).unwrap()
     }
 
     /// Returns the records of a topic.

@@ -1,11 +1,10 @@
 //! How an operator learns what an instance waits for, and how far its maps have come.
 
 use serde_json::{Value, json};
-use tiebeam_testkit::http_request;
+use tiebeam_testkit::{http_request, poll_until};
 
 use super::bound_node::BoundNode;
 use super::endpoint::Endpoint;
-use crate::deployments::until;
 
 fn lines(node: &BoundNode, arguments: &[&str]) -> Vec<Value> {
     let printed = node.node.run_ok(&[&["workflow"], arguments, &["--output", "json"]].concat());
@@ -21,7 +20,7 @@ fn instance_shows_the_limit_or_the_code_that_it_waits_for() {
     let node = BoundNode::start("");
     let endpoint = Endpoint::start(|_, _| (200, "1".to_owned()));
     let until_waits_for = |id, cause: &str| {
-        until(|| lines(&node, &["show", id]).remove(0), |shown| shown["waits_for"] == cause);
+        poll_until(|| lines(&node, &["show", id]).remove(0), |shown| shown["waits_for"] == cause);
     };
     let limit = |path: &str, value| node.node.run_ok(&["config", "set", &format!("workflows/{path}"), value]);
     let warning = r#"warning: no node has the code of workflow "mistyped""#;
@@ -36,7 +35,7 @@ fn instance_shows_the_limit_or_the_code_that_it_waits_for() {
     node.deploy("mail", &[json!({ "Type": "Task", "Resource": "signal:go" }), call]);
     for id in ["mail:sent", "mail:cancelled"] {
         node.begin(id, &json!({}));
-        until(|| lines(&node, &["show", id]).remove(0), |shown| shown["sleeps_until_ms"].is_number());
+        poll_until(|| lines(&node, &["show", id]).remove(0), |shown| shown["sleeps_until_ms"].is_number());
     }
     node.expect(&["workflow", "show", "mail:sent"], 0, "signal go");
     assert!(page(&node, "mail:sent").contains("waits for a signal or a worker"));
@@ -49,12 +48,12 @@ fn instance_shows_the_limit_or_the_code_that_it_waits_for() {
         let id = format!("mail:{}", probes.replace(probes.get() + 1));
         node.begin(&id, &json!({}));
         let has_settled = |shown: &Value| shown["waits_for"].is_string() || shown["sleeps_until_ms"].is_number();
-        until(|| lines(&node, &["show", &id]).remove(0), has_settled)
+        poll_until(|| lines(&node, &["show", &id]).remove(0), has_settled)
     };
-    until(probe, |shown| shown["waits_for"] == "limit");
+    poll_until(probe, |shown| shown["waits_for"] == "limit");
     node.node.run_ok(&["workflow", "signal", "mail:sent", "go"]);
     node.node.run_ok(&["workflow", "cancel", "mail:cancelled"]);
-    until(|| lines(&node, &["show", "mail:cancelled"]).remove(0), |shown| shown["status"] == "cancelled");
+    poll_until(|| lines(&node, &["show", "mail:cancelled"]).remove(0), |shown| shown["status"] == "cancelled");
     until_waits_for("mail:sent", "limit");
 
     limit("limits/mail", "{}");

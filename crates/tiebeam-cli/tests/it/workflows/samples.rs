@@ -4,10 +4,10 @@ use std::io::Write as _;
 use std::path::Path;
 
 use serde_json::{Value, json};
+use tiebeam_testkit::poll_until;
 
 use super::bound_node::BoundNode;
 use super::endpoint::Endpoint;
-use crate::deployments::until;
 
 /// The share of the samples that must deploy. Some aren't valid in AWS either.
 const DEPLOYED_OF_94_MIN: usize = 88;
@@ -54,7 +54,7 @@ fn deploy(node: &BoundNode, name: &str, text: &str) -> Result<(), String> {
     let arguments: Vec<String> = set.chain([node.file(name, text)]).collect();
     let run = |command: &[&str]| {
         let all: Vec<&str> = command.iter().copied().chain(arguments.iter().map(String::as_str)).collect();
-        until(|| node.node.tiebeam(&all), |(code, printed)| *code == 0 || printed.contains(&format!("/{name}:")))
+        poll_until(|| node.node.tiebeam(&all), |(code, printed)| *code == 0 || printed.contains(&format!("/{name}:")))
     };
     let (audited, findings) = run(&["audit"]);
     let (deployed, printed) = run(&["workflow", "deploy"]);
@@ -144,7 +144,7 @@ fn five_samples_run_to_their_end_against_mocks() {
     assert_eq!(node.run("transfer-data-records:1", &json!({})), Ok(json!({ "List": ["DONE"] })));
 
     node.begin("wait-for-callback:1", &json!({}));
-    let token = until(|| queue.requests(), |sent| !sent.is_empty())[0].body["MessageBody"]["TaskToken"].clone();
+    let token = poll_until(|| queue.requests(), |sent| !sent.is_empty())[0].body["MessageBody"]["TaskToken"].clone();
     node.call("SendTaskSuccess", &json!({ "taskToken": token, "output": "{}" }));
     node.outcome("wait-for-callback:1").unwrap();
 
