@@ -18,6 +18,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use tempfile::TempDir;
 use tiebeam_subsystem::backup::{BackupError, BackupReader, BackupSource, BackupWriter, Piece, Restore, RestoreScope};
+use tiebeam_testkit::until;
 use tiebeam_wire::ClusterVersion;
 use tiebeam_world::lock;
 
@@ -134,14 +135,14 @@ impl BackupReader for Saved {
     fn report(&self, _: String) {}
 }
 
-/// A new cluster in this process.
-struct Cluster {
+/// A new cluster in this process. The nodes of the test kit won't do: their types are of another build of this crate.
+struct Cores {
     nodes: Vec<Node>,
     configs: Vec<Config>,
     _dir: TempDir,
 }
 
-impl Cluster {
+impl Cores {
     async fn start(cores: usize, apps: &[std::sync::Arc<dyn Application>]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let sections: String = apps.iter().map(|app| format!("[apps.{}]\n", app.name())).collect();
@@ -154,7 +155,10 @@ impl Cluster {
         let configs: Vec<Config> = laid_out.into_iter().map(load).collect();
         let started = join_all(configs.iter().map(|config| Node::start(config.clone(), apps.to_vec()))).await;
         let nodes: Vec<Node> = started.into_iter().map(Result::unwrap).collect();
-        until(async || nodes.iter().all(|node| node.handle().cluster().version() >= ClusterVersion::V3)).await;
+        until("all cores have version 3", async || {
+            nodes.iter().all(|node| node.handle().cluster().version() >= ClusterVersion::V3)
+        })
+        .await;
         Self { nodes, configs, _dir: dir }
     }
 
@@ -165,15 +169,6 @@ impl Cluster {
 
     async fn stop(self) {
         join_all(self.nodes.into_iter().map(Node::stop)).await;
-    }
-}
-
-/// Waits until `holds`.
-async fn until(holds: impl AsyncFn() -> bool) {
-    let began = tiebeam_world::now();
-    while !holds().await {
-        assert!(tiebeam_world::now().since(began) < TIMEOUT, "condition doesn't hold after {TIMEOUT:?}");
-        tiebeam_world::sleep(Duration::from_millis(50)).await;
     }
 }
 

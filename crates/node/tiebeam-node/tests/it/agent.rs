@@ -17,13 +17,14 @@ use tiebeam_net::DenyListEntry;
 use tiebeam_node::actor::{Actor, Agent, Ctx, ExitReason, Handler, Offer};
 use tiebeam_node::resources::{Capacity, Usage};
 use tiebeam_node::{Node, world};
+use tiebeam_testkit::until;
 
-use self::cluster::{Cluster, is_running, until};
+use self::cluster::{AgentCluster, is_running};
 use crate::supervision::{health, processes};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn program_gets_its_variables_and_secrets_and_only_the_program_sees_the_secrets() {
-    let cluster = Cluster::start(1).await;
+    let cluster = AgentCluster::start(1).await;
     let edge = &cluster.edges[0];
     edge.handle().settings().set(None, "tiebeam/secrets/key", Some(json!("open sesame")), "test").await.unwrap();
     cluster.apply(json!({ "env": { "QUALITY": "80" }, "secrets": { "KEY": "tiebeam/secrets/key" } })).await;
@@ -42,7 +43,7 @@ async fn program_gets_its_variables_and_secrets_and_only_the_program_sees_the_se
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn instance_survives_the_agent_and_is_replaced_once_when_its_own_supervisors_are_killed() {
-    let cluster = Cluster::start(1).await;
+    let cluster = AgentCluster::start(1).await;
     cluster.apply(json!({ "exclusive": true })).await;
     let system = cluster.edges[0].handle().system();
     let first = cluster.call().await["pid"].clone();
@@ -72,7 +73,7 @@ async fn instance_survives_the_agent_and_is_replaced_once_when_its_own_superviso
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn crash_loop_keeps_its_output_and_leaves_the_node_ready_and_other_instances_running() {
-    let cluster = Cluster::start(1).await;
+    let cluster = AgentCluster::start(1).await;
     let edge = &cluster.edges[0];
     cluster.apply(json!({})).await;
     let before = cluster.call().await["pid"].clone();
@@ -90,7 +91,7 @@ async fn crash_loop_keeps_its_output_and_leaves_the_node_ready_and_other_instanc
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn http_program_is_registered_only_while_it_passes_its_check() {
-    let cluster = Cluster::start(1).await;
+    let cluster = AgentCluster::start(1).await;
     let program = json!({ "command": ["python3", cluster.script(), "${PORT}"], "protocol": "http" });
     let env = json!({ "BIND": "${PORT}" });
     cluster
@@ -110,7 +111,7 @@ async fn http_program_is_registered_only_while_it_passes_its_check() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn offered_actor_gets_its_number_and_is_registered_as_itself() {
     const CART: Offer<Agent<(u32, String)>, (u32, String)> = Offer::new("cart");
-    let cluster = Cluster::start(1).await;
+    let cluster = AgentCluster::start(1).await;
     let edge = cluster.edges[0].handle();
     edge.system().offer(&CART, |args| args);
     let actor = json!({ "offer": "cart", "args": ["${TIEBEAM_INSTANCE}", "${SHOP}"] });
@@ -146,7 +147,7 @@ impl Handler<()> for Stuck {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn mailbox_busyness_and_cpu_of_instances_reach_the_autoscaler() {
-    let cluster = Cluster::start(1).await;
+    let cluster = AgentCluster::start(1).await;
     cluster.edges[0].handle().system().offer(&Offer::<Stuck, ()>::new("stuck"), |()| ());
     let scaled = |name, by, mut changes: Value| {
         changes["name"] = json!(name);
@@ -175,7 +176,7 @@ async fn mailbox_busyness_and_cpu_of_instances_reach_the_autoscaler() {
 /// The orchestrator wouldn't make these assignments, so the test writes them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_itself_refuses_what_it_does_not_allow_and_new_instances_under_overload() {
-    let cluster = Cluster::start(1).await;
+    let cluster = AgentCluster::start(1).await;
     let edge = &cluster.edges[0];
     cluster.apply(json!({})).await;
     cluster.call().await;
@@ -221,7 +222,7 @@ async fn node_itself_refuses_what_it_does_not_allow_and_new_instances_under_over
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn instance_runs_and_restarts_while_the_cores_are_away_also_after_a_restart_of_its_node() {
-    let mut cluster = Cluster::start(1).await;
+    let mut cluster = AgentCluster::start(1).await;
     cluster.edges[0]
         .handle()
         .settings()
@@ -250,7 +251,7 @@ async fn instance_runs_and_restarts_while_the_cores_are_away_also_after_a_restar
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn exclusive_instance_on_a_node_that_is_cut_off_ends_before_its_successor_starts() {
-    let cluster = Cluster::start(2).await;
+    let cluster = AgentCluster::start(2).await;
     cluster.apply(json!({ "exclusive": true })).await;
     cluster.call().await;
     let cut_off = cluster.core().handle().cluster().services().passing("worker")[0].node;
@@ -269,7 +270,7 @@ async fn exclusive_instance_on_a_node_that_is_cut_off_ends_before_its_successor_
 /// The test holds the lease of the second instance, as an old one on a node that is split off would.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn instance_of_a_version_that_turns_exclusive_off_waits_for_the_lease_of_its_predecessor() {
-    let cluster = Cluster::start(1).await;
+    let cluster = AgentCluster::start(1).await;
     cluster.apply(json!({ "exclusive": true })).await;
     cluster.call().await;
     let leases = cluster.core().handle().cluster().leases();
@@ -285,7 +286,7 @@ async fn instance_of_a_version_that_turns_exclusive_off_waits_for_the_lease_of_i
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_call_fails_when_the_only_instance_is_updated_and_when_its_node_stops() {
-    let mut cluster = Cluster::start(2).await;
+    let mut cluster = AgentCluster::start(2).await;
     cluster.apply(json!({})).await;
     cluster.call().await;
     let is_over = Arc::new(AtomicBool::new(false));
@@ -317,7 +318,7 @@ async fn no_call_fails_when_the_only_instance_is_updated_and_when_its_node_stops
 #[cfg(feature = "docker")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn container_is_limited_called_and_adopted_and_an_orphan_is_removed() {
-    let mut cluster = Cluster::start(1).await;
+    let mut cluster = AgentCluster::start(1).await;
     let mut engine = cluster.start_engine();
     let containers = cluster.dir().join("containers");
     let container = json!({ "image": "shop/web:1", "port": 8080 });
@@ -351,7 +352,7 @@ async fn container_is_limited_called_and_adopted_and_an_orphan_is_removed() {
 #[cfg(feature = "docker")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn container_keeps_its_new_network_hides_its_secret_and_has_the_timeout_of_its_file() {
-    let cluster = Cluster::start(1).await;
+    let cluster = AgentCluster::start(1).await;
     let mut engine = cluster.start_engine();
     let edge = &cluster.edges[0];
     edge.handle().settings().set(None, "tiebeam/secrets/key", Some(json!("open sesame")), "test").await.unwrap();

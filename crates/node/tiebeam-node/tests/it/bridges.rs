@@ -15,9 +15,10 @@ use tiebeam_bridge::{
 };
 use tiebeam_node::topics::Offset;
 use tiebeam_node::topics::batch::Record;
-use tiebeam_node::world::{lock, sleep, timeout};
+use tiebeam_node::world::{lock, sleep};
 use tiebeam_node::{AppError, Application, BoxFuture, Config, Handle, Node};
 use tiebeam_pipeline::{Batching, Overflow, Pipeline, Subscription};
+use tiebeam_testkit::Wait;
 
 use crate::settings::{http, metric};
 use crate::site;
@@ -126,7 +127,9 @@ impl Memory {
     }
 
     async fn until_it_has(&self, expected: &[&str]) {
-        until(|| async { json!(*lock(&self.values)) }, |values| *values == json!(expected)).await;
+        Wait::secs(60)
+            .until_value("the values", async || lock(&self.values).clone(), |values| values == expected)
+            .await;
     }
 }
 
@@ -151,23 +154,9 @@ async fn expect(node: &Node, request: &str, body: &str, status: u16, text: &str)
     assert!(answer.0 == status && answer.1.contains(text) && !answer.1.contains("hunter2"), "{request}: {answer:?}");
 }
 
-async fn until<F: Future<Output = Value>>(read: impl Fn() -> F, holds: impl Fn(&Value) -> bool) -> Value {
-    let wait = async {
-        loop {
-            match read().await {
-                found if holds(&found) => return found,
-                _ => sleep(Duration::from_millis(20)).await,
-            }
-        }
-    };
-    match timeout(Duration::from_mins(1), wait).await {
-        Ok(found) => found,
-        Err(_) => panic!("still {}", read().await),
-    }
-}
-
 async fn until_status(node: &Node, holds: impl Fn(&Value) -> bool) -> Value {
-    until(|| async { serde_json::from_str(&http(node, "GET /api/bridges/out", "").await.1).unwrap() }, holds).await
+    let read = async || serde_json::from_str::<Value>(&http(node, "GET /api/bridges/out", "").await.1).unwrap();
+    Wait::secs(60).until_value("the status of the bridge", read, holds).await
 }
 
 /// Deletes the first orders, as retention does.

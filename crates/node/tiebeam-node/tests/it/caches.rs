@@ -8,8 +8,9 @@ use tiebeam_api::CacheList;
 use tiebeam_net::{DenyList, DenyListEntry};
 use tiebeam_node::Node;
 use tiebeam_node::cache::{Cache, CacheOptions};
+use tiebeam_testkit::until;
 
-use crate::settings::{http, metric, start_cluster, until};
+use crate::settings::{http, metric, start_cluster};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 

@@ -9,24 +9,20 @@ use tiebeam_node::actor::{Actor, Ctx, ExitReason, Handler};
 use tiebeam_node::resources::Thresholds;
 use tiebeam_node::wire::NodeId;
 use tiebeam_node::{AccessRole, Node, token_entry};
-use tiebeam_testkit::{configs_with_one_founder, http_request_async};
+use tiebeam_testkit::{Wait, configs_with_one_founder, http_request_async};
 use tiebeam_world::{now, sleep};
 
 /// Waits until the stored events of `kind` meet the condition, and returns them.
-pub(crate) async fn until(node: &Node, kind: &str, holds: impl Fn(&[EventView]) -> bool) -> Vec<EventView> {
-    let deadline = now() + Duration::from_secs(90);
-    loop {
-        match node.handle().events().query(ListEvents::new().kind(kind).limit(10_000)).await {
-            Ok(page) if holds(&page.events) => return page.events,
-            found => assert!(now() < deadline, "{kind}: {found:#?}"),
-        }
-        sleep(Duration::from_millis(100)).await;
-    }
+pub(crate) async fn until_events(node: &Node, kind: &str, holds: impl Fn(&[EventView]) -> bool) -> Vec<EventView> {
+    let query = async || node.handle().events().query(ListEvents::new().kind(kind).limit(10_000)).await;
+    let wait = Wait::secs(120).every_ms(100);
+    let found = wait.until_value(kind, query, |found| found.as_ref().is_ok_and(|page| holds(&page.events))).await;
+    found.unwrap().events
 }
 
 /// Waits for an event of `kind` whose data has `value` in `field`.
 async fn expect(node: &Node, kind: &str, field: &str, value: Value) {
-    until(node, kind, |events| events.iter().any(|event| event.data[field] == value)).await;
+    until_events(node, kind, |events| events.iter().any(|event| event.data[field] == value)).await;
 }
 
 fn total(events: &[EventView]) -> u64 {
@@ -41,13 +37,13 @@ async fn changes_of_members_leaders_and_topics_are_recorded() {
     let old = start(old).await;
     let new = start(new).await;
     let edge = start(edge_config.clone()).await;
-    until(&old, "node.joined", |events| events.len() == 3).await;
+    until_events(&old, "node.joined", |events| events.len() == 3).await;
 
     let topics = edge.handle().topics();
     topics.create("orders", 1).await.unwrap();
     topics.delete("orders").await.unwrap();
     let is_of_orders = |event: &&EventView| event.data["topics"].as_array().unwrap().contains(&json!("orders"));
-    until(&old, "topic", |events| {
+    until_events(&old, "topic", |events| {
         events.iter().filter(is_of_orders).map(|event| &event.kind).eq(["topic.created", "topic.deleted"])
     })
     .await;
@@ -59,9 +55,9 @@ async fn changes_of_members_leaders_and_topics_are_recorded() {
     // On a busy machine the event of the stop may have stayed in the spool.
     let edge = start(edge_config).await;
     expect(&old, "node.started", "last_stop", json!("clean")).await;
-    until(&old, "node.stopped", |events| events.iter().map(|event| &event.node).eq(["edge-1"])).await;
+    until_events(&old, "node.stopped", |events| events.iter().map(|event| &event.node).eq(["edge-1"])).await;
     // A clean stop is no fault, and a core that doesn't vote records no members.
-    until(&old, "node.unreachable", |events| events.iter().map(|event| &event.node).eq(["core-1"])).await;
+    until_events(&old, "node.unreachable", |events| events.iter().map(|event| &event.node).eq(["core-1"])).await;
     edge.stop().await;
 
     old.handle().layout().replace(NodeId(1), NodeId(2)).await.unwrap();
@@ -104,7 +100,7 @@ async fn floods_are_counted_exactly_without_secrets_and_survive_a_restart() {
     let [mut config] = configs_with_one_founder(dir.path(), 1, 0);
     config.access.tokens.insert("ada".to_owned(), token_entry(AccessRole::Administrator, "token"));
     let node = Node::start(config.clone(), Vec::new()).await.unwrap();
-    until(&node, "node.joined", |events| events.len() == 1).await;
+    until_events(&node, "node.joined", |events| events.len() == 1).await;
 
     let mut thresholds = Thresholds::default();
     for (percent, kind) in [(0, "alarm.raised"), (100, "alarm.cleared")] {
@@ -130,14 +126,14 @@ async fn floods_are_counted_exactly_without_secrets_and_survive_a_restart() {
 
     let node = Node::start(config, Vec::new()).await.unwrap();
     expect(&node, "node.started", "last_stop", json!("clean")).await;
-    let crashes = until(&node, "actor.crashed", |events| total(events) == FLOOD).await;
+    let crashes = until_events(&node, "actor.crashed", |events| total(events) == FLOOD).await;
     assert!(crashes.len() < 50 && crashes.iter().all(|event| event.data["reason"] == "error"), "{crashes:?}");
-    until(&node, "audit.data,audit.summary", |events| total(events) == FLOOD).await;
-    until(&node, "audit.data", |events| (1_000..=singles_max).contains(&total(events))).await;
+    until_events(&node, "audit.data,audit.summary", |events| total(events) == FLOOD).await;
+    until_events(&node, "audit.data", |events| (1_000..=singles_max).contains(&total(events))).await;
     // The flood has used up the rate for data, which doesn't apply to other changes. Viewers can read events, so the
     // name of a secret is left out.
     expect(&node, "audit.change", "path", json!("/api/config/tiebeam/secrets/")).await;
-    assert!(!format!("{:?}", until(&node, "audit,actor", |_| true).await).contains("sesame"));
+    assert!(!format!("{:?}", until_events(&node, "audit,actor", |_| true).await).contains("sesame"));
     node.stop().await;
 }
 
@@ -177,7 +173,7 @@ async fn changes_of_topics_without_an_observer_are_recorded_later() {
         ("topic.deleted", "brief"),
     ] {
         let names_topic = |event: &EventView| event.data["topics"].as_array().unwrap().contains(&json!(topic));
-        until(&node, kind, |events| events.iter().any(names_topic)).await;
+        until_events(&node, kind, |events| events.iter().any(names_topic)).await;
     }
     node.stop().await;
 }

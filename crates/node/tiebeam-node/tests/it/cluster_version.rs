@@ -10,7 +10,7 @@ use tiebeam_node::schedule::{ScheduleError, ScheduleSpec};
 use tiebeam_node::topics::queue::{QueueError, QueueOptions};
 use tiebeam_node::wire::{ClusterVersion, NodeId};
 use tiebeam_node::{Config, Node};
-use tiebeam_testkit::{Wait, http_request_async, lay_out, load_config, start_node};
+use tiebeam_testkit::{http_request_async, lay_out, load_config, start_node, until};
 
 fn config(node: &LocalNode) -> Config {
     load_config(&node.config)
@@ -33,10 +33,6 @@ pub(crate) fn forget_version(dir: &Path) {
 
 fn versions(nodes: &[Node]) -> Vec<u32> {
     nodes.iter().map(|node| node.handle().cluster().version().0).collect()
-}
-
-async fn until(what: &str, holds: impl Fn() -> bool) {
-    Wait::secs(60).until(what, async || holds()).await;
 }
 
 pub(crate) async fn finalize(node: &Node) -> String {
@@ -82,7 +78,7 @@ async fn new_cluster_has_the_newest_version_and_an_old_one_gets_it_only_when_all
     let dir = tempfile::tempdir().unwrap();
     let laid_out = lay_out(dir.path(), 3, 1, "");
     let nodes = start(&laid_out).await;
-    until("all nodes have the newest version", || versions(&nodes) == [ClusterVersion::NEWEST.0; 4]).await;
+    until("all nodes have the newest version", async || versions(&nodes) == [ClusterVersion::NEWEST.0; 4]).await;
     nodes[0].handle().kv().put("key", "value").await.unwrap();
     for (node, laid_out) in nodes.into_iter().zip(&laid_out) {
         node.stop().await;
@@ -95,9 +91,12 @@ async fn new_cluster_has_the_newest_version_and_an_old_one_gets_it_only_when_all
     assert!(refused.starts_with("HTTP/1.1 409") && refused.contains("core 3 doesn't answer"), "{refused}");
 
     nodes.extend(start(&laid_out[2..]).await);
-    until("all nodes are up", || nodes[0].handle().cluster().members().iter().filter(|m| m.live).count() == 4).await;
-    until("clocks are compared", || nodes.iter().all(|n| n.handle().cluster().clock().verified_now_ms().is_some()))
+    until("all nodes are up", async || nodes[0].handle().cluster().members().iter().filter(|m| m.live).count() == 4)
         .await;
+    until("clocks are compared", async || {
+        nodes.iter().all(|n| n.handle().cluster().clock().verified_now_ms().is_some())
+    })
+    .await;
     assert_eq!(versions(&nodes), [2; 4]);
     let refused = ask(&nodes[3], "PUT /api/hosts/4/drain").await;
     assert!(refused.starts_with("HTTP/1.1 409") && refused.contains("need cluster version 3"), "{refused}");
@@ -123,7 +122,7 @@ async fn founder_of_a_cluster_that_has_grown_does_not_raise_the_version_by_itsel
         nodes.push(Node::start(config.clone(), Vec::new()).await.unwrap());
     }
     let founder = nodes[0].handle().clone();
-    until("both are up", || founder.cluster().members().iter().filter(|member| member.live).count() == 2).await;
+    until("both are up", async || founder.cluster().members().iter().filter(|member| member.live).count() == 2).await;
     founder.layout().add(NodeId(2)).await.unwrap();
     while !ask(&nodes[0], "GET /api/cluster").await.contains(r#""name":"meta","members":[1,2]"#) {
         tiebeam_node::world::sleep(Duration::from_millis(100)).await;

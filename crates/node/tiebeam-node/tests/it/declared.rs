@@ -13,11 +13,11 @@ use tiebeam_declared::{Content, CreationQueues, Kind, Store, Write};
 use tiebeam_kv::{OPS_MAX, Op, Txn};
 use tiebeam_node::topics::batch::Record;
 use tiebeam_node::{AppError, Application, BoxFuture, Config, Handle, Node};
-use tiebeam_testkit::{lay_out, start_node};
+use tiebeam_testkit::{lay_out, start_node, until};
 use tiebeam_wire::ClusterVersion;
 
 use crate::models::STUB;
-use crate::settings::{http, until};
+use crate::settings::http;
 use crate::site;
 
 /// The number of callers that compete.

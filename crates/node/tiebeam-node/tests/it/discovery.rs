@@ -6,7 +6,7 @@ use std::time::Duration;
 use tiebeam_node::topics::batch::Record;
 use tiebeam_node::wire::NodeId;
 use tiebeam_node::{Config, Node, StartError};
-use tiebeam_testkit::{Wait, configs_with_one_founder, start_config as start};
+use tiebeam_testkit::{configs_with_one_founder, start_config as start, until};
 
 const LONG: Duration = Duration::from_secs(60);
 
@@ -24,10 +24,6 @@ fn with_only_seed(mut config: Config, seed: &Config) -> Config {
     Config::load(&file, []).unwrap()
 }
 
-async fn until(is_done: impl Fn() -> bool) {
-    Wait::secs(60).until("the nodes find each other", async || is_done()).await;
-}
-
 fn has_stored_a_core(config: &Config) -> bool {
     std::fs::read_to_string(config.node.dir.join("cores")).is_ok_and(|text| !text.is_empty())
 }
@@ -42,13 +38,13 @@ async fn edge_finds_the_cluster_through_an_edge_and_later_without_it() {
     let edge = start(&new).await;
     edge.handle().kv().put("greeting", "hello").await.unwrap();
     assert!(edge.handle().cluster().leases().acquire("lease", LONG).await.unwrap().is_held());
-    until(|| edge.health().ready && has_stored_a_core(&new)).await;
+    until("the nodes find each other", async || edge.health().ready && has_stored_a_core(&new)).await;
     edge.stop().await;
     seed.stop().await;
 
     let edge = start(&new).await;
     assert_eq!(edge.handle().kv().get("greeting").await.unwrap().unwrap().value, "hello");
-    until(|| edge.health().ready).await;
+    until("the nodes find each other", async || edge.health().ready).await;
     edge.stop().await;
     founder.stop().await;
 }
@@ -65,17 +61,17 @@ async fn core_finds_the_cluster_through_an_edge_and_takes_over_its_data() {
     founder.handle().kv().put("greeting", "hello").await.unwrap();
     founder.handle().catalog().create("orders", 1, 1).await.unwrap();
     let core = start(&new).await;
-    until(|| founder.handle().layout().cores_up().len() == 2).await;
+    until("the nodes find each other", async || founder.handle().layout().cores_up().len() == 2).await;
     founder.handle().layout().replace(NodeId(1), NodeId(2)).await.unwrap();
-    until(|| core.handle().layout().layout().removed.contains(&NodeId(1))).await;
+    until("the nodes find each other", async || core.handle().layout().layout().removed.contains(&NodeId(1))).await;
     founder.stop().await;
     let edge = start(&late).await;
-    until(|| edge.health().ready).await;
+    until("the nodes find each other", async || edge.health().ready).await;
     core.stop().await;
     seed.stop().await;
 
     let core = start(&new).await;
-    until(|| core.health().ready).await;
+    until("the nodes find each other", async || core.health().ready).await;
     assert_eq!(edge.handle().kv().get("greeting").await.unwrap().unwrap().value, "hello");
     edge.handle().topics().publish("orders", Record::new("one")).await.unwrap();
     edge.handle().workflows().start("kept", "of nobody", "").await.unwrap();

@@ -8,7 +8,7 @@ use tiebeam_cluster::{RequestError, Service};
 use tiebeam_node::topics::batch::Record;
 use tiebeam_node::wire::NodeId;
 use tiebeam_node::{Config, Node};
-use tiebeam_testkit::{Wait, configs_with_one_founder, start_config as start};
+use tiebeam_testkit::{configs_with_one_founder, start_config as start, until};
 
 const LONG: Duration = Duration::from_secs(60);
 
@@ -22,11 +22,7 @@ async fn wipe(node: Node, config: &Config) {
     node.stop().await;
     std::fs::remove_dir_all(&config.node.dir).unwrap();
     // Without a directory, the next incarnation follows from the clock's seconds.
-    until("a later incarnation", || tiebeam_world::wall_clock_ms().cast_unsigned() / 1_000 >= incarnation).await;
-}
-
-async fn until(what: &str, is_done: impl Fn() -> bool) {
-    Wait::secs(60).until(what, async || is_done()).await;
+    until("a later incarnation", async || tiebeam_world::wall_clock_ms().cast_unsigned() / 1_000 >= incarnation).await;
 }
 
 /// Returns a new revision, lease id and group id, all of which `edge` has used.
@@ -49,22 +45,22 @@ async fn edge_brings_no_id_ban_or_voter_into_a_cluster_that_was_founded_again() 
     let [founder, spare, edge] = [start(&one).await, start(&two).await, start(&edge_config).await];
     let cluster = edge.handle().cluster();
     let layout = edge.handle().layout();
-    until("both cores", || layout.cores_up().len() == 2 && founder.handle().layout().cores_up().len() == 2).await;
+    until("both cores", async || layout.cores_up().len() == 2 && founder.handle().layout().cores_up().len() == 2).await;
     let old_ids = new_ids(&founder, &edge).await;
     founder.handle().layout().remove(NodeId(2)).await.unwrap();
-    until("the removal", || layout.layout().removed.contains(&NodeId(2))).await;
-    until("the first epoch", || edge_config.node.dir.join("lost-cores-epoch").exists()).await;
+    until("the removal", async || layout.layout().removed.contains(&NodeId(2))).await;
+    until("the first epoch", async || edge_config.node.dir.join("lost-cores-epoch").exists()).await;
     wipe(spare, &two).await;
     wipe(founder, &one).await;
     cluster.set_voters(tiebeam_cluster::Voters { version: 5, nodes: [NodeId(1), NodeId(7), NodeId(8)].into() });
 
     let cores = [start(&one).await, start(&two).await, start(&three).await];
     let sees_edge = || cores[0].handle().cluster().is_up(edge_config.id());
-    until("the edge, which must hear of the founding", sees_edge).await;
+    until("the edge, which must hear of the founding", async || sees_edge()).await;
     cores[0].admin_client().send(FoundCluster::new()).await.unwrap();
     // A node's version comes from a registry, which a ban would close to it.
     let described = || cluster.members().iter().filter(|member| member.live && !member.info.version.is_empty()).count();
-    until("all new cores", || layout.cores_up().len() == 3 && described() == 4).await;
+    until("all new cores", async || layout.cores_up().len() == 3 && described() == 4).await;
     let epoch = edge.handle().kv().epoch().await.unwrap().unwrap().number;
     assert!(old_ids.iter().all(|id| *id < epoch), "{old_ids:?} in epoch {epoch}");
     let ids = new_ids(&cores[0], &edge).await;
@@ -82,14 +78,14 @@ async fn only_founder_that_has_lost_its_data_rejoins_its_cluster() {
     // Without a permit, only the growth of the cluster forbids a second founding.
     std::fs::remove_file(one.tls.cert.with_extension("founding-permit")).unwrap();
     let [founder, second, third] = [start(&one).await, start(&two).await, start(&three).await];
-    until("all cores", || founder.handle().layout().cores_up().len() == 3).await;
+    until("all cores", async || founder.handle().layout().cores_up().len() == 3).await;
     for core in [2, 3] {
         founder.handle().layout().add(NodeId(core)).await.unwrap();
     }
     let voters =
         |node: &Node| node.groups().unwrap().status_of(tiebeam_node::wire::GroupId::META).map(|of| of.members.len());
-    until("three voters", || [&second, &third].map(voters) == [Some(3); 2]).await;
-    until("the workflows to have three replicas", || {
+    until("three voters", async || [&second, &third].map(voters) == [Some(3); 2]).await;
+    until("the workflows to have three replicas", async || {
         let groups = second.groups().unwrap();
         (0..16)
             .map(tiebeam_layout::workflow_group)
@@ -107,7 +103,7 @@ async fn only_founder_that_has_lost_its_data_rejoins_its_cluster() {
     assert!(reasons.iter().any(|reason| reason.contains("core-1.no-founding forbids it")), "{reasons:?}");
 
     let [second, third] = [start(&two).await, start(&three).await];
-    until("the founder to vote", || voters(&founder) == Some(3) && founder.health().ready).await;
+    until("the founder to vote", async || voters(&founder) == Some(3) && founder.health().ready).await;
     assert_eq!(founder.handle().kv().epoch().await.unwrap(), epoch);
     assert_eq!(founder.handle().kv().get("greeting").await.unwrap().unwrap().value, "hello");
     futures::future::join_all([founder, second, third].map(Node::stop)).await;
@@ -135,11 +131,11 @@ async fn core_with_the_data_of_another_cluster_is_reported() {
     let epoch = earlier.handle().kv().epoch().await.unwrap().unwrap();
     earlier.stop().await;
     let founder = start(&one).await;
-    crate::cluster_events::until(&founder, "node.joined", |events| !events.is_empty()).await;
+    crate::cluster_events::until_events(&founder, "node.joined", |events| !events.is_empty()).await;
 
     two.cluster.seeds = vec![one.listen.quic.to_string()];
     let earlier = start(&two).await;
-    let events = crate::cluster_events::until(&founder, "core.foreign", |events| !events.is_empty()).await;
+    let events = crate::cluster_events::until_events(&founder, "core.foreign", |events| !events.is_empty()).await;
     assert_eq!(events[0].data["core"], "core-2");
     assert_eq!(events[0].data["first_epoch"], epoch.first);
     futures::future::join_all([founder, earlier].map(Node::stop)).await;
@@ -153,14 +149,14 @@ async fn cores_of_different_clusters_refuse_each_other_from_the_first_request() 
     for config in [&two, &one] {
         let founder = start(config).await;
         founder.handle().kv().put("greeting", "hello").await.unwrap();
-        until("the first epoch", || config.node.dir.join("first-epoch").exists()).await;
+        until("the first epoch", async || config.node.dir.join("first-epoch").exists()).await;
         founder.stop().await;
     }
 
     two.cluster.seeds = vec![one.listen.quic.to_string()];
     let cores = [start(&one).await, start(&two).await];
     let sees_both = |core: &Node| core.handle().cluster().members().iter().filter(|member| member.live).count() == 2;
-    until("the connection", || cores.iter().all(sees_both)).await;
+    until("the connection", async || cores.iter().all(sees_both)).await;
     let refused = Err(RequestError::Failed("the two cores have the data of different clusters".to_owned()));
     for (core, other) in cores.iter().zip([2, 1]) {
         for service in [Service::RAFT, Service::GROUP, Service::LAYOUT, Service::LEASE] {
@@ -185,20 +181,21 @@ async fn core_with_the_data_of_another_cluster_stops_serving_and_the_others_go_o
     for configs in [&earlier, &later] {
         let cores = futures::future::join_all(configs.iter().map(start)).await;
         cores[0].handle().kv().put("greeting", "hello").await.unwrap();
-        until("the first epochs", || configs.iter().all(|config| config.node.dir.join("first-epoch").exists())).await;
+        until("the first epochs", async || configs.iter().all(|config| config.node.dir.join("first-epoch").exists()))
+            .await;
         futures::future::join_all(cores.into_iter().map(Node::stop)).await;
     }
 
     later[2].node.dir.clone_from(&earlier[2].node.dir);
     let cores = futures::future::join_all(later.iter().map(start)).await;
     let says_why = |reasons: Vec<String>| reasons.iter().any(|reason| reason.contains("data of another cluster"));
-    until("the stray core to say why", || says_why(cores[2].health().reasons)).await;
+    until("the stray core to say why", async || says_why(cores[2].health().reasons)).await;
 
     let refused = cores[2].handle().kv().get("greeting").await.unwrap_err();
     assert!(tiebeam_world::error_chain(&refused).contains("data of another cluster"), "{refused:?}");
     assert!(cores[2].problems().await.problems.iter().any(|problem| problem.kind == "foreign_data"));
 
     cores[0].handle().kv().put("greeting", "again").await.unwrap();
-    until("the others to be ready", || cores[..2].iter().all(|core| core.health().ready)).await;
+    until("the others to be ready", async || cores[..2].iter().all(|core| core.health().ready)).await;
     futures::future::join_all(cores.into_iter().map(Node::stop)).await;
 }

@@ -8,6 +8,8 @@ use tiebeam_api::operations::{ForbidFounding, FoundCluster};
 use tiebeam_node::{Config, Node};
 use tiebeam_testkit::{Wait, lay_out, load_config, start_config as start};
 
+const WAIT: Wait = Wait::secs(90).every_ms(100);
+
 /// Returns the configurations of `cores` founders and of `edges` edges, without permits.
 fn configs(dir: &Path, cores: usize, edges: usize) -> Vec<Config> {
     let configs: Vec<Config> = lay_out(dir, cores, edges, "").iter().map(|node| load_config(&node.config)).collect();
@@ -25,7 +27,7 @@ async fn start_all(configs: &[Config]) -> Vec<Node> {
 async fn stop_all(nodes: Vec<Node>) {
     let latest = nodes.iter().map(|node| node.handle().cluster().incarnation().0).max().unwrap();
     join_all(nodes.into_iter().map(Node::stop)).await;
-    until("a later incarnation", async || tiebeam_world::wall_clock_ms().cast_unsigned() / 1_000 > latest).await;
+    WAIT.until("a later incarnation", async || tiebeam_world::wall_clock_ms().cast_unsigned() / 1_000 > latest).await;
 }
 
 fn volume(config: &Config) -> PathBuf {
@@ -45,12 +47,8 @@ fn mount(configs: &[Config]) {
     }
 }
 
-async fn until(what: &str, is_done: impl AsyncFnMut() -> bool) {
-    Wait::secs(90).every_ms(100).until(what, is_done).await;
-}
-
 async fn until_unready(node: &Node, reason: &str) {
-    until(reason, async || node.health().reasons.iter().any(|given| given.contains(reason))).await;
+    WAIT.until(reason, async || node.health().reasons.iter().any(|given| given.contains(reason))).await;
 }
 
 async fn is_listed(node: &Node, kind: &str) -> bool {
@@ -58,11 +56,11 @@ async fn is_listed(node: &Node, kind: &str) -> bool {
 }
 
 async fn write_greeting(node: &Node) {
-    until("the write", async || node.handle().kv().put("greeting", "hello").await.is_ok()).await;
+    WAIT.until("the write", async || node.handle().kv().put("greeting", "hello").await.is_ok()).await;
 }
 
 async fn until_greeting_is_read(node: &Node) {
-    until("the earlier write", async || matches!(node.handle().kv().get("greeting").await, Ok(Some(_)))).await;
+    WAIT.until("the earlier write", async || matches!(node.handle().kv().get("greeting").await, Ok(Some(_)))).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -74,7 +72,7 @@ async fn empty_founders_wait_for_their_volumes_while_an_edge_knows_the_cluster()
     let cores = start_all(founders).await;
     let edge = start(edge_config).await;
     write_greeting(&edge).await;
-    until("the edge has noted the cluster", async || edge_config.node.dir.join("lost-cores-epoch").exists()).await;
+    WAIT.until("the edge has noted the cluster", async || edge_config.node.dir.join("lost-cores-epoch").exists()).await;
 
     stop_all(cores).await;
     // The edge also remembers the cluster after a restart.
@@ -83,7 +81,7 @@ async fn empty_founders_wait_for_their_volumes_while_an_edge_knows_the_cluster()
     unmount(founders);
     let cores = start_all(founders).await;
     until_unready(&cores[0], "edge-1 knows the existing one").await;
-    until("the problem", async || is_listed(&cores[0], "founding_refused").await).await;
+    WAIT.until("the problem", async || is_listed(&cores[0], "founding_refused").await).await;
 
     stop_all(cores).await;
     mount(founders);
@@ -99,14 +97,14 @@ async fn majority_returns_with_its_volumes_after_a_start_without_them() {
     let configs = configs(dir.path(), 3, 0);
     let mut cores = start_all(&configs).await;
     write_greeting(&cores[0]).await;
-    until("all are ready", async || cores.iter().all(|core| core.health().ready)).await;
+    WAIT.until("all are ready", async || cores.iter().all(|core| core.health().ready)).await;
 
     let intact = cores.pop().unwrap();
     let late = &configs[..2];
     stop_all(cores).await;
     unmount(late);
     let cores = start_all(late).await;
-    until("the problem", async || is_listed(&intact, "founding_refused").await).await;
+    WAIT.until("the problem", async || is_listed(&intact, "founding_refused").await).await;
     let refusal = cores[0].admin_client().send(FoundCluster::new()).await.unwrap_err();
     assert!(refusal.to_string().contains("core-3 has its data"), "{refusal}");
 
@@ -123,17 +121,17 @@ async fn founders_are_listed_until_founding_is_forbidden_and_then_need_a_command
     let configs = configs(dir.path(), 2, 0);
     let cores = start_all(&configs).await;
     write_greeting(&cores[0]).await;
-    until("the warning", async || is_listed(&cores[0], "founding_possible").await).await;
+    WAIT.until("the warning", async || is_listed(&cores[0], "founding_possible").await).await;
 
     cores[0].admin_client().send(ForbidFounding::new()).await.unwrap();
-    until("no warning", async || !is_listed(&cores[0], "founding_possible").await).await;
+    WAIT.until("no warning", async || !is_listed(&cores[0], "founding_possible").await).await;
 
     stop_all(cores).await;
     unmount(&configs);
     let cores = start_all(&configs).await;
     until_unready(&cores[1], "core-2.no-founding forbids it").await;
 
-    until("the founding", async || cores[0].admin_client().send(FoundCluster::new()).await.is_ok()).await;
+    WAIT.until("the founding", async || cores[0].admin_client().send(FoundCluster::new()).await.is_ok()).await;
     assert!(cores[1].handle().kv().get("greeting").await.unwrap().is_none());
     join_all(cores.into_iter().map(Node::stop)).await;
 }
@@ -146,7 +144,7 @@ async fn permit_is_good_for_one_founding() {
     tiebeam_node::permit_founding(&config.node.dir).unwrap();
     let core = start(config).await;
     write_greeting(&core).await;
-    until("the permit is used up", async || !config.node.dir.join("founding-permit").exists()).await;
+    WAIT.until("the permit is used up", async || !config.node.dir.join("founding-permit").exists()).await;
 
     core.stop().await;
     unmount(&configs);
@@ -164,7 +162,7 @@ async fn edge_that_was_away_reports_a_second_founding() {
     let configs = configs(dir.path(), 1, 1);
     let nodes = start_all(&configs).await;
     write_greeting(&nodes[1]).await;
-    until("the edge has noted the cluster", async || configs[1].node.dir.join("lost-cores-epoch").exists()).await;
+    WAIT.until("the edge has noted the cluster", async || configs[1].node.dir.join("lost-cores-epoch").exists()).await;
 
     stop_all(nodes).await;
     unmount(&configs[..1]);
@@ -172,6 +170,6 @@ async fn edge_that_was_away_reports_a_second_founding() {
     write_greeting(&core).await;
     let edge = start(&configs[1]).await;
 
-    until("the problem", async || is_listed(&core, "founded_again").await).await;
+    WAIT.until("the problem", async || is_listed(&core, "founded_again").await).await;
     join_all([edge, core].map(Node::stop)).await;
 }

@@ -104,7 +104,7 @@ async fn retention_reports_readers_without_a_position_and_waits_for_named_ones()
     commit(topics, &added, "named", 10).await;
     for (first, last) in [(0, 3), (4, 9)] {
         // Both deletions may share an event.
-        cluster_events::until(&node, "topic.records-lost", |events| {
+        cluster_events::until_events(&node, "topic.records-lost", |events| {
             let of_queue = events.iter().filter(|event| event.data["reader"] == "jobs");
             let mut ranges = of_queue.map(|event| &event.data["offsets"][0]);
             ranges.any(|range| range["first"] == first || range["last"] == last)
@@ -138,7 +138,7 @@ async fn kafkas_deletion_reports_committed_records_but_no_markers_or_aborted_one
     let mut client = Client::connect(node.kafka().unwrap()).await;
     client.call(DeleteRecordsRequest::default().with_topics(vec![topic]), 2).await;
     assert_eq!(losses(topics, "orders").await, ["0: group behind 1 [2..6]"]);
-    let events = cluster_events::until(&node, "topic.records-lost", |events| !events.is_empty()).await;
+    let events = cluster_events::until_events(&node, "topic.records-lost", |events| !events.is_empty()).await;
     let expected = json!({
         "topic": "orders", "partition": 0, "kind": "group", "reader": "behind",
         "records": 1, "offsets": [{ "first": 2, "last": 5 }],
@@ -221,7 +221,7 @@ async fn redrive_counts_a_letter_whose_value_is_deleted_as_lost() {
         assert!(letters.requested().await.unwrap().unwrap().letters.is_empty());
     }
     assert_eq!(losses(topics, "failed").await, ["0: redrive billing 1 [0..1]"]);
-    cluster_events::until(&node, "topic.records-lost", |events| {
+    cluster_events::until_events(&node, "topic.records-lost", |events| {
         events.iter().any(|event| event.data["topic"] == "failed" && event.data["records"] == 1)
     })
     .await;

@@ -41,7 +41,7 @@ async fn killed_edge_is_the_same_problem_on_all_nodes_until_it_is_dismissed() {
     cluster.kill("edge-2");
     let first = until_down(cluster.node("core-2"), &["edge-2"]).await;
     // Nobody asks for the list meanwhile.
-    cluster_events::until(cluster.node("core-2"), "cluster.problem.began", |events| {
+    cluster_events::until_events(cluster.node("core-2"), "cluster.problem.began", |events| {
         events.iter().any(|event| event.correlation.as_deref() == Some("node_down/edge-2"))
     })
     .await;

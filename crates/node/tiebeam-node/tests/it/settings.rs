@@ -11,7 +11,7 @@ use tiebeam_node::actor::{Actor, Ctx, ExitReason, Handler};
 use tiebeam_node::kv::settings::{LiveSettings, SettingChanged, SettingsError};
 use tiebeam_node::wire::ClusterVersion;
 use tiebeam_node::{Config, Node, world};
-use tiebeam_testkit::{Wait, http_body, http_request_async, http_status, lay_out, start_node};
+use tiebeam_testkit::{http_body, http_request_async, http_status, lay_out, start_node, until};
 use tokio::sync::mpsc;
 
 use crate::supervision::processes;
@@ -32,10 +32,6 @@ pub(crate) async fn start_cluster(dir: &Path, cores: usize, edges: usize) -> Vec
         until("the cluster has its version", async || node.handle().cluster().version() >= ClusterVersion::V3).await;
     }
     nodes
-}
-
-pub(crate) async fn until(what: &str, condition: impl AsyncFnMut() -> bool) {
-    Wait::secs(60).every_ms(10).until(what, condition).await;
 }
 
 /// Returns the status and the body of the answer.

@@ -6,7 +6,7 @@ use tiebeam_node::Node;
 use tiebeam_node::shared_data::{SHARED_ENTRY_BYTES_MAX, SharedData, SharedDataError};
 
 /// Waits until `condition` holds, and checks it after each change.
-async fn until(data: &SharedData, condition: impl Fn() -> bool) {
+async fn until_agreed(data: &SharedData, condition: impl Fn() -> bool) {
     let mut changes = data.changes();
     let waits = async {
         while !condition() {
@@ -36,9 +36,9 @@ async fn concurrent_changes_converge_on_all_nodes() {
     one.set("seats").insert("bob").unwrap();
     one.map("seats2").put("cid", "1C").unwrap();
     for data in [&one, &other] {
-        until(data, || data.counter("visits").get() == 5 + 100 - 200).await;
-        until(data, || data.set("online").elements() == ["ann", "bob"]).await;
-        until(data, || data.map("seats").entries() == [("bob".to_owned(), "12A".into())]).await;
+        until_agreed(data, || data.counter("visits").get() == 5 + 100 - 200).await;
+        until_agreed(data, || data.set("online").elements() == ["ann", "bob"]).await;
+        until_agreed(data, || data.map("seats").entries() == [("bob".to_owned(), "12A".into())]).await;
     }
     second.stop().await;
     assert_eq!((one.counter("visits").get(), one.set("online").contains("bob")), (-95, true));
@@ -47,7 +47,7 @@ async fn concurrent_changes_converge_on_all_nodes() {
 
     let third = Node::join_embedded(dir.path()).await.unwrap();
     let data = third.handle().shared_data().await.unwrap();
-    until(&data, || data.counter("visits").get() == -95 && data.set("online").elements() == ["ann"]).await;
+    until_agreed(&data, || data.counter("visits").get() == -95 && data.set("online").elements() == ["ann"]).await;
     assert_eq!(data.map("seats").get("bob"), None);
     third.stop().await;
     first.stop().await;

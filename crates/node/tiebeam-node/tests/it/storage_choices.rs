@@ -10,7 +10,7 @@ use tiebeam_node::topics::producer::{ProducerConfig, ProducerError};
 use tiebeam_node::topics::settings::SettingChanges;
 use tiebeam_node::topics::{Cursor, Offset, PublishError, ReadOptions, Topics};
 use tiebeam_node::world::timeout;
-use tiebeam_testkit::{Wait, lay_out, scrape_metrics, start_node as start};
+use tiebeam_testkit::{lay_out, scrape_metrics, start_node as start, until};
 
 use crate::site;
 
@@ -22,10 +22,6 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 async fn create(topics: &Topics, partitions: u32, settings: SettingChanges) -> TopicMeta {
     let new = NewTopic { name: TOPIC.to_owned(), partitions, replicas: None, retention: Retention::default() };
     topics.create_with_settings(new, settings).await.unwrap().meta.clone()
-}
-
-async fn until(what: &str, is_so: impl AsyncFnMut() -> bool) {
-    Wait::secs(120).every_ms(50).until(what, is_so).await;
 }
 
 /// Returns the values in the first partition from `offset` on.

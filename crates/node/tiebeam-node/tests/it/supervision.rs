@@ -18,6 +18,8 @@ use tiebeam_world::{now, sleep};
 
 use crate::pipelines::values;
 
+const WAIT: Wait = Wait::secs(120).every_ms(1);
+
 /// Has an actor, a workflow, and a flow that copies `orders` to `invoices`.
 struct Shop;
 
@@ -40,10 +42,6 @@ impl Application for Shop {
     fn start(&self, handle: Handle, _: toml::Table) -> BoxFuture<'static, Result<(), AppError>> {
         async move { Ok(handle.supervise(ChildSpec::actor::<Agent<u64>>("stock", 0)).await?) }.boxed()
     }
-}
-
-async fn until(what: &str, condition: impl AsyncFnMut() -> bool) {
-    Wait::secs(120).every_ms(1).until(what, condition).await;
 }
 
 pub(crate) async fn health(node: &Node) -> Health {
@@ -85,7 +83,7 @@ async fn kill_each(node: &Node) -> String {
         let pid = processes(system).into_iter().find(|(other, _)| other == path).unwrap().1;
         let began = now();
         system.exit(pid, ExitReason::Kill);
-        until(&format!("{path} was restarted"), async || {
+        WAIT.until(&format!("{path} was restarted"), async || {
             let running = processes(system);
             running.iter().all(|(_, other)| *other != pid) && running.iter().map(|(path, _)| path).eq(&all)
         })
@@ -125,12 +123,12 @@ async fn each_process_of_a_core_and_an_edge_is_restarted_under_load_and_nothing_
     let core = nodes[0].handle();
     let edge = nodes[1].handle();
     for node in &nodes {
-        until("the node is ready", async || health(node).await.ready).await;
+        WAIT.until("the node is ready", async || health(node).await.ready).await;
     }
     core.topics().create("invoices", 1).await.unwrap();
     core.topics().create("orders", 1).await.unwrap();
     let consumer = "/messaging/topics/consumers/billing/orders-0".to_owned();
-    until("the consumer runs", async || paths(core.system()).contains(&consumer)).await;
+    WAIT.until("the consumer runs", async || paths(core.system()).contains(&consumer)).await;
     let branches = |handle: &Handle| paths(handle.system()).into_iter().filter(|path| path.rfind('/') == Some(0));
     assert!(branches(core).eq([
         "/storage",
@@ -153,17 +151,18 @@ async fn each_process_of_a_core_and_an_edge_is_restarted_under_load_and_nothing_
 
     let expected: Vec<String> = (0..count).map(|number| number.to_string()).collect();
     assert_eq!(values(edge.topics(), "orders").await, expected);
-    until("each order has an invoice", async || values(edge.topics(), "invoices").await.len() >= count).await;
+    WAIT.until("each order has an invoice", async || values(edge.topics(), "invoices").await.len() >= count).await;
     assert_eq!(values(edge.topics(), "invoices").await, expected);
     for text in &expected {
         assert_eq!(edge.kv().get(&format!("order/{text}")).await.unwrap().unwrap().value, text.as_bytes());
     }
-    until("all workflows complete", async || edge.workflows().counts().await.unwrap().completed == count as u64).await;
+    WAIT.until("all workflows complete", async || edge.workflows().counts().await.unwrap().completed == count as u64)
+        .await;
     // The restarted children still do their work: a new topic gets its partition.
     edge.topics().create("later", 1).await.unwrap();
     edge.topics().publish_all("later", vec![(None, Record::new("still open"))]).await.unwrap();
     for node in nodes.into_iter().rev() {
-        until("the node is ready again", async || health(&node).await.ready).await;
+        WAIT.until("the node is ready again", async || health(&node).await.ready).await;
         node.stop().await;
     }
 }
@@ -187,12 +186,12 @@ async fn crash_loop_of_an_actor_makes_the_node_unready_and_leaves_keys_and_topic
     let node = Node::in_memory().await.unwrap();
     let handle = node.handle();
     handle.topics().create("orders", 1).await.unwrap();
-    until("the node is ready", async || health(&node).await.ready).await;
+    WAIT.until("the node is ready", async || health(&node).await.ready).await;
     let before = processes(handle.system());
 
     let is_broken = Arc::new(AtomicBool::new(true));
     handle.supervise(ChildSpec::actor::<Faulty>("prices", Arc::clone(&is_broken))).await.unwrap();
-    until("the node is unready", async || !health(&node).await.ready).await;
+    WAIT.until("the node is unready", async || !health(&node).await.ready).await;
     let began = now();
     let mut count = 0;
     while now().since(began) < Duration::from_secs(seconds) {
@@ -212,7 +211,7 @@ async fn crash_loop_of_an_actor_makes_the_node_unready_and_leaves_keys_and_topic
     assert_eq!(node.health().reasons, [public], "callers without a role and other nodes don't get the cause");
 
     is_broken.store(false, Ordering::Relaxed);
-    until("the node is ready again", async || health(&node).await.ready).await;
+    WAIT.until("the node is ready again", async || health(&node).await.ready).await;
     let mut others = processes(handle.system());
     others.retain(|(path, _)| path != "/apps/program/prices");
     assert_eq!(others, before, "nothing else was restarted");
@@ -239,7 +238,7 @@ impl Application for Unconfigured {
 async fn application_that_does_not_start_says_why_and_others_run() {
     let node = Node::in_memory_with(vec![Arc::new(Unconfigured), Arc::new(Shop)]).await.unwrap();
     let expected = ["application mail is starting: no server is set"];
-    until("only that application is missing", async || health(&node).await.reasons == expected).await;
+    WAIT.until("only that application is missing", async || health(&node).await.reasons == expected).await;
     assert!(paths(node.handle().system()).contains(&"/apps/shop/stock".to_owned()));
     // By now the start was repeated, and has found its child running.
     sleep(Duration::from_millis(500)).await;

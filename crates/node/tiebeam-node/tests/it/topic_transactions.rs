@@ -13,7 +13,7 @@ use tiebeam_node::topics::queue::{QueueOptions, TakeOptions};
 use tiebeam_node::topics::transaction::{ID_EXPIRATION, TransactionError, TransactionalProducer};
 use tiebeam_node::topics::{Offset, ReadOptions, Start, Topics};
 use tiebeam_node::{BoxProcessor, ConsumerSpec, Node};
-use tiebeam_testkit::{Wait, restart_single};
+use tiebeam_testkit::{restart_single, until};
 use tokio::sync::mpsc;
 
 use crate::kafka::client::create;
@@ -47,10 +47,6 @@ async fn read(topics: &Topics, topic: &str) -> (Vec<String>, String) {
         found.extend(page.records.iter().map(|(_, record)| text(record)));
         cursor = page.next;
     }
-}
-
-async fn until(what: &str, holds: impl AsyncFn() -> bool) {
-    Wait::secs(60).every_ms(50).until(what, holds).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

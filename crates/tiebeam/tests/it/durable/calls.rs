@@ -9,7 +9,7 @@ use tiebeam::durable::{DurableError, Tx};
 use tiebeam::topics::SettingChanges;
 use tiebeam_testkit::until;
 
-use super::cluster::Cluster;
+use super::cluster::DurableCluster;
 use super::{Account, RECEIPT, Refusal};
 
 #[test]
@@ -27,7 +27,7 @@ fn method_runs_without_a_runtime_and_its_effects_can_be_compared() {
 
 #[tokio::test]
 async fn error_or_panic_changes_nothing_and_a_success_has_all_its_effects() {
-    let cluster = Cluster::start(1, &[Account::APP]).await;
+    let cluster = DurableCluster::start(1, &[Account::APP]).await;
     cluster.handle().topics().create("payments", 2).await.unwrap();
     let [ada, bob] = ["ada", "bob"].map(|key| cluster.of::<Account>().get(key));
     assert_eq!((bob.balance().await, cluster.show("account", "bob").await), (Ok(0), None));
@@ -49,7 +49,7 @@ async fn error_or_panic_changes_nothing_and_a_success_has_all_its_effects() {
 
 #[tokio::test]
 async fn repeated_request_gets_the_first_answer_also_after_a_restart() {
-    let mut cluster = Cluster::start(1, &[Account::APP]).await;
+    let mut cluster = DurableCluster::start(1, &[Account::APP]).await;
     let ada = cluster.of::<Account>().get("ada");
     let refused = Err(DurableError::Refused(Refusal::Short { missing: 3 }));
     assert_eq!(ada.pay("bob", 3).idempotency_key("early").await, refused);
@@ -57,7 +57,7 @@ async fn repeated_request_gets_the_first_answer_also_after_a_restart() {
     assert_eq!(together, vec![Ok(5); 20]);
 
     cluster.stop_node("core-1").await;
-    cluster.start_node("core-1", &[Account::APP]).await;
+    cluster.start_with_code("core-1", &[Account::APP]).await;
     let ada = cluster.of::<Account>().get("ada");
     assert_eq!(ada.pay("bob", 3).idempotency_key("early").await, refused);
     let as_json = cluster.actors().call("account", "ada", "credit", br#" { "cents" : 5 }"#);
@@ -68,7 +68,7 @@ async fn repeated_request_gets_the_first_answer_also_after_a_restart() {
 
 #[tokio::test]
 async fn write_after_a_deletion_survives_a_restart_without_the_old_rows_and_timers() {
-    let mut cluster = Cluster::start(1, &[Account::APP]).await;
+    let mut cluster = DurableCluster::start(1, &[Account::APP]).await;
     let ada = cluster.of::<Account>().get("ada");
     // These share one job and one commit.
     let credited = ada.credit(9).into_future();
@@ -81,7 +81,7 @@ async fn write_after_a_deletion_survives_a_restart_without_the_old_rows_and_time
     assert_eq!((cluster.show("account", "ada").await, ada.credit(1).await), (None, Ok(1)));
 
     cluster.stop_node("core-1").await;
-    cluster.start_node("core-1", &[Account::APP]).await;
+    cluster.start_with_code("core-1", &[Account::APP]).await;
     let shown = cluster.show("account", "ada").await.unwrap();
     assert_eq!((shown.state, shown.rows.len(), shown.timers.len()), (json!({"cents": 1}), 0, 0));
     assert_eq!(
@@ -95,7 +95,7 @@ async fn write_after_a_deletion_survives_a_restart_without_the_old_rows_and_time
 
 #[tokio::test]
 async fn actors_that_send_to_each_other_finish_and_are_listed_in_pages() {
-    let cluster = Cluster::start(1, &[Account::APP]).await;
+    let cluster = DurableCluster::start(1, &[Account::APP]).await;
     let accounts = cluster.of::<Account>();
     join_all((0..30).map(|n| accounts.get(format!("a{n:02}")).rally(format!("b{n:02}"), 19).into_future())).await;
     let mut keys = Vec::<String>::new();
@@ -114,7 +114,7 @@ async fn actors_that_send_to_each_other_finish_and_are_listed_in_pages() {
 /// The workflow's task credits the account again, and its next task is refused.
 #[tokio::test]
 async fn effects_wait_for_their_topic_and_workflow_whose_tasks_call_actors() {
-    let cluster = Cluster::start(1, &[Account::APP]).await;
+    let cluster = DurableCluster::start(1, &[Account::APP]).await;
     let ada = cluster.of::<Account>().get("ada");
     ada.credit(7).await.unwrap();
     ada.pay("bob", 2).await.unwrap();
@@ -144,7 +144,7 @@ async fn effects_wait_for_their_topic_and_workflow_whose_tasks_call_actors() {
 
 #[tokio::test]
 async fn bad_calls_are_refused_with_their_reason() {
-    let cluster = Cluster::start(1, &[Account::APP]).await;
+    let cluster = DurableCluster::start(1, &[Account::APP]).await;
     let longest = "k".repeat(KEY_BYTES_MAX);
     let large = format!(r#"{{"to":"{}"}}"#, "a".repeat(VALUE_BYTES_MAX));
     assert_eq!(cluster.of::<Account>().get(&longest).credit(1).await, Ok(1));
@@ -168,7 +168,7 @@ async fn bad_calls_are_refused_with_their_reason() {
 /// Fails if a saturated core delays a few callers, if it doesn't limit the commits of many, or if a call is lost then.
 #[tokio::test]
 async fn saturated_core_limits_commits_only_for_many_callers() {
-    let cluster = Cluster::start(1, &[Account::APP]).await;
+    let cluster = DurableCluster::start(1, &[Account::APP]).await;
     let waits = || cluster.counter("tiebeam_durable_commit_waits_total");
     let credit_all = async |keys: std::ops::Range<u32>, expected| {
         let credit = async |key: u32| cluster.of::<Account>().get(key.to_string()).credit(1).await;
@@ -191,7 +191,7 @@ async fn saturated_core_limits_commits_only_for_many_callers() {
 
 #[tokio::test]
 async fn record_that_its_topic_refuses_is_a_dead_letter_and_holds_up_no_other() {
-    let cluster = Cluster::start(1, &[Account::APP]).await;
+    let cluster = DurableCluster::start(1, &[Account::APP]).await;
     let topics = cluster.handle().topics();
     let limit = |bytes: usize| SettingChanges::new().set("max.message.bytes", bytes);
     topics.create("payments", 1).await.unwrap();

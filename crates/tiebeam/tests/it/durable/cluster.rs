@@ -1,57 +1,63 @@
 //! What the tests of durable actors ask of their cluster.
 
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
+use tiebeam::Application;
 use tiebeam::durable::{ActorView, Actors, Durable, DurableActors, DurableCode};
 use tiebeam::topics::{ReadOptions, Record, Start};
-use tiebeam::{Application, Handle};
 use tiebeam_testkit::{TestCluster, http_body, http_request, scrape_metrics, until};
 
-pub(super) struct Cluster {
-    nodes: TestCluster,
+/// A [`TestCluster`] whose first core answers the questions about durable actors.
+pub(super) struct DurableCluster(TestCluster);
+
+impl Deref for DurableCluster {
+    type Target = TestCluster;
+
+    fn deref(&self) -> &TestCluster {
+        &self.0
+    }
 }
 
-impl Cluster {
+impl DerefMut for DurableCluster {
+    fn deref_mut(&mut self) -> &mut TestCluster {
+        &mut self.0
+    }
+}
+
+impl DurableCluster {
     /// Starts `cores` that have `code`, and prepares two edges.
     pub(super) async fn start(cores: usize, code: &[DurableCode]) -> Self {
-        let mut cluster = Self { nodes: TestCluster::new(cores, 2) };
+        let mut cluster = Self(TestCluster::new(cores, 2));
         for core in 1..=cores {
-            cluster.start_node(&format!("core-{core}"), code).await;
+            cluster.start_with_code(&format!("core-{core}"), code).await;
         }
         cluster.until_idle().await;
         cluster
     }
 
     /// Starts a node, and waits until the first core knows of its code.
-    pub(super) async fn start_node(&mut self, name: &str, code: &[DurableCode]) {
+    pub(super) async fn start_with_code(&mut self, name: &str, code: &[DurableCode]) {
         let apps = code.iter().map(|code| Arc::new(*code) as Arc<dyn Application>).collect();
-        self.nodes.start_node(name, apps).await;
-        let id = self.nodes.node(name).handle().cluster().node().0;
+        self.start_node(name, apps).await;
+        let id = self.node(name).handle().cluster().node().0;
         if name.starts_with("edge") && !code.is_empty() {
             let kinds = async || self.actors().overview().await.unwrap().kinds;
             until("its code is offered", async || kinds().await.iter().any(|of| of.nodes.contains(&id))).await;
         }
     }
 
-    pub(super) async fn stop_node(&mut self, name: &str) {
-        self.nodes.stop_node(name).await;
-    }
-
-    pub(super) fn kill(&mut self, name: &str) {
-        self.nodes.kill(name);
-    }
-
     /// Returns what forbids the stop of a node, beside Raft groups.
     pub(super) async fn stop_obstacles(&self, name: &str) -> Vec<String> {
-        let node = self.nodes.node(name).handle().cluster().node();
-        self.nodes.node("core-1").can_stop(node).await.obstacles
+        let node = self.node(name).handle().cluster().node();
+        self.node("core-1").can_stop(node).await.obstacles
     }
 
     /// Keeps the worker of the first core busy from now on.
     pub(super) fn saturate(&self) {
-        self.nodes.runtime("core-1").spawn(async {
+        self.runtime("core-1").spawn(async {
             loop {
                 let began = tiebeam_world::now();
                 while tiebeam_world::now().since(began) < Duration::from_micros(200) {}
@@ -62,18 +68,14 @@ impl Cluster {
 
     /// Returns a counter of the first core.
     pub(super) fn counter(&self, name: &str) -> u64 {
-        let text = scrape_metrics(self.nodes.node("core-1").http());
+        let text = scrape_metrics(self.node("core-1").http());
         text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).expect(&text)
     }
 
     /// Returns the OpenAPI description that the first core serves.
     pub(super) fn openapi(&self) -> Value {
-        let response = http_request(self.nodes.node("core-1").http(), "GET /api/openapi.json", "", "");
+        let response = http_request(self.node("core-1").http(), "GET /api/openapi.json", "", "");
         serde_json::from_str(http_body(&response)).expect(&response)
-    }
-
-    pub(super) fn handle(&self) -> &Handle {
-        self.nodes.node("core-1").handle()
     }
 
     pub(super) fn actors(&self) -> &DurableActors {

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tiebeam::durable::{DurableError, Tx};
 
-use super::cluster::Cluster;
+use super::cluster::DurableCluster;
 
 #[derive(Default, Serialize, Deserialize)]
 struct Meter {
@@ -74,7 +74,7 @@ fn test_commit_folds_the_events() {
 
 #[tokio::test]
 async fn events_are_a_history_and_a_topic_and_rebuild_the_state_of_a_new_version() {
-    let mut cluster = Cluster::start(1, &[Meter::APP]).await;
+    let mut cluster = DurableCluster::start(1, &[Meter::APP]).await;
     let meter = cluster.of::<Meter>().get("hall");
     let topics = cluster.handle().topics();
     // The producer's count for the deleted topic must not hide records from the new one.
@@ -95,13 +95,13 @@ async fn events_are_a_history_and_a_topic_and_rebuild_the_state_of_a_new_version
     assert!(shown.events.into_iter().map(|of| (of.number, of.event)).eq([(2, json!(2)), (1, json!(1))]));
 
     cluster.stop_node("core-1").await;
-    cluster.start_node("core-1", &[NarrowMeter::APP]).await;
+    cluster.start_with_code("core-1", &[NarrowMeter::APP]).await;
     let error = cluster.of::<NarrowMeter>().get("hall").last().await.unwrap_err();
     assert!(matches!(&error, DurableError::Unreadable(why) if why.contains("its event 256 can't be read")), "{error}");
     let shown = cluster.show("meter", "hall").await.unwrap();
     assert_eq!((shown.version, shown.state), (Some(1), json!({"sum": 12_502_500})));
 
     cluster.stop_node("core-1").await;
-    cluster.start_node("core-1", &[PeakMeter::APP]).await;
+    cluster.start_with_code("core-1", &[PeakMeter::APP]).await;
     assert_eq!(cluster.of::<PeakMeter>().get("hall").peak().await, Ok((5_000, 5_000)));
 }

@@ -11,16 +11,16 @@ use tiebeam::topics::producer::ProducerConfig;
 use tiebeam_testkit::until;
 
 use super::Account;
-use super::cluster::Cluster;
+use super::cluster::DurableCluster;
 
 /// Fails if a call whose answer was lost runs again, or if a message or a record is lost or repeated.
 #[tokio::test]
 async fn transfers_happen_once_while_a_core_and_an_edge_are_killed() {
     const ACCOUNTS: u64 = 20;
     const EACH: u64 = 30;
-    let mut cluster = Cluster::start(3, &[]).await;
-    cluster.start_node("edge-1", &[Account::APP]).await;
-    cluster.start_node("edge-2", &[Account::APP]).await;
+    let mut cluster = DurableCluster::start(3, &[]).await;
+    cluster.start_with_code("edge-1", &[Account::APP]).await;
+    cluster.start_with_code("edge-2", &[Account::APP]).await;
     until("the topic is there", async || cluster.handle().topics().create("payments", 3).await.is_ok()).await;
     let accounts = cluster.of::<Account>();
     let paid = AtomicU64::new(0);
@@ -49,7 +49,7 @@ async fn transfers_happen_once_while_a_core_and_an_edge_are_killed() {
 
 #[tokio::test]
 async fn call_is_not_answered_without_a_majority_to_commit_it() {
-    let mut cluster = Cluster::start(3, &[Account::APP]).await;
+    let mut cluster = DurableCluster::start(3, &[Account::APP]).await;
     // So many that the first core leads the partitions of some.
     let accounts: Vec<_> = (0..100).map(|key| cluster.of::<Account>().get(key.to_string())).collect();
     let credit_all = async |seconds| {
@@ -66,7 +66,7 @@ async fn call_is_not_answered_without_a_majority_to_commit_it() {
 /// The test acts as another leader, which has published a record and couldn't commit that it has.
 #[tokio::test]
 async fn record_that_another_leader_has_published_is_not_published_again() {
-    let cluster = Cluster::start(1, &[Account::APP]).await;
+    let cluster = DurableCluster::start(1, &[Account::APP]).await;
     let topics = cluster.handle().topics();
     let ada = cluster.of::<Account>().get("ada");
     topics.create("payments", 1).await.unwrap();

@@ -13,7 +13,7 @@ use tiebeam_node::durable::{RunJobsFn, start_host};
 use tiebeam_testkit::until;
 
 use super::Account;
-use super::cluster::Cluster;
+use super::cluster::DurableCluster;
 
 /// A newer [`Account`], whose code no node has.
 #[derive(Default, Serialize, Deserialize)]
@@ -27,7 +27,7 @@ impl Freezable {
     }
 }
 
-async fn add_host(cluster: &Cluster, kind: &str, run: RunJobsFn) {
+async fn add_host(cluster: &DurableCluster, kind: &str, run: RunJobsFn) {
     let handle = cluster.handle();
     start_host(handle.system().starter(), handle.cluster().clone(), vec![kind.to_owned()], run).await.unwrap();
 }
@@ -37,7 +37,7 @@ async fn add_host(cluster: &Cluster, kind: &str, run: RunJobsFn) {
 async fn stalled_host_delays_only_its_own_actors() {
     /// Each of the 16 partitions sends a host at most eight requests at once.
     const REQUESTS_MAX: usize = 16 * 8;
-    let cluster = Cluster::start(1, &[Account::APP]).await;
+    let cluster = DurableCluster::start(1, &[Account::APP]).await;
     let requests = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&requests);
     let stall = move |_| {
@@ -63,8 +63,8 @@ async fn stalled_host_delays_only_its_own_actors() {
 /// Fails if a call is refused for good, although the host that gave no outcome may have its method.
 #[tokio::test]
 async fn method_is_unknown_only_if_all_hosts_say_so() {
-    let mut cluster = Cluster::start(1, &[]).await;
-    cluster.start_node("edge-1", &[Account::APP]).await;
+    let mut cluster = DurableCluster::start(1, &[]).await;
+    cluster.start_with_code("edge-1", &[Account::APP]).await;
     let ada = cluster.of::<Freezable>().get("ada");
     let error = ada.freeze().await.unwrap_err();
     assert!(matches!(error, DurableError::NotFound(_)), "{error}");
@@ -75,24 +75,24 @@ async fn method_is_unknown_only_if_all_hosts_say_so() {
 
 #[tokio::test]
 async fn last_host_of_a_kind_in_use_may_stop_only_when_its_peer_is_back() {
-    let mut cluster = Cluster::start(1, &[]).await;
-    cluster.start_node("edge-1", &[Account::APP]).await;
-    cluster.start_node("edge-2", &[Account::APP]).await;
+    let mut cluster = DurableCluster::start(1, &[]).await;
+    cluster.start_with_code("edge-1", &[Account::APP]).await;
+    cluster.start_with_code("edge-2", &[Account::APP]).await;
     cluster.stop_node("edge-2").await;
     until("no actor needs the code", async || cluster.stop_obstacles("edge-1").await.is_empty()).await;
 
     until("an actor exists", async || cluster.of::<Account>().get("ada").credit(1).await.is_ok()).await;
     let expected = ["no other node has the code of the durable actors account until edge-2 is back"];
     until("the stop is refused", async || cluster.stop_obstacles("edge-1").await == expected).await;
-    cluster.start_node("edge-2", &[Account::APP]).await;
+    cluster.start_with_code("edge-2", &[Account::APP]).await;
     until("the stop is allowed", async || cluster.stop_obstacles("edge-1").await.is_empty()).await;
 }
 
 #[tokio::test]
 async fn openapi_of_a_core_lists_the_http_methods_of_an_edge() {
     const PAY: &str = "/api/durable/account/{key}/pay";
-    let mut cluster = Cluster::start(1, &[]).await;
-    cluster.start_node("edge-1", &[Account::APP]).await;
+    let mut cluster = DurableCluster::start(1, &[]).await;
+    cluster.start_with_code("edge-1", &[Account::APP]).await;
     let mut paths = json!({});
     until("the method is listed", async || {
         paths = cluster.openapi()["paths"].take();

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use tiebeam::durable::limits::VALUE_BYTES_MAX;
 use tiebeam::durable::{DurableError, Tx};
 
-use super::cluster::Cluster;
+use super::cluster::DurableCluster;
 
 type Changes = Vec<(String, Option<String>)>;
 
@@ -62,7 +62,7 @@ impl Shelf {
     }
 }
 
-async fn rows_behave_like_a_map(cluster: &Cluster) {
+async fn rows_behave_like_a_map(cluster: &DurableCluster) {
     let shelf = cluster.of::<Shelf>().get("map");
     let mut model = BTreeMap::new();
     let mut state = 1_u64;
@@ -87,7 +87,7 @@ async fn rows_behave_like_a_map(cluster: &Cluster) {
     }
 }
 
-async fn limits_fail_the_method(cluster: &Cluster) {
+async fn limits_fail_the_method(cluster: &DurableCluster) {
     let [many, large] = ["many", "large"].map(|key| cluster.of::<Shelf>().get(key));
     let reason = |result: Result<(), DurableError>| result.unwrap_err().to_string();
     for first in [0, 10_000, 20_000] {
@@ -112,15 +112,15 @@ async fn limits_fail_the_method(cluster: &Cluster) {
 
 #[tokio::test]
 async fn rows_work_beside_the_store() {
-    let cluster = Cluster::start(1, &[Shelf::APP]).await;
+    let cluster = DurableCluster::start(1, &[Shelf::APP]).await;
     rows_behave_like_a_map(&cluster).await;
     limits_fail_the_method(&cluster).await;
 }
 
 #[tokio::test]
 async fn rows_work_on_an_edge() {
-    let mut cluster = Cluster::start(1, &[]).await;
-    cluster.start_node("edge-1", &[Shelf::APP]).await;
+    let mut cluster = DurableCluster::start(1, &[]).await;
+    cluster.start_with_code("edge-1", &[Shelf::APP]).await;
     rows_behave_like_a_map(&cluster).await;
     limits_fail_the_method(&cluster).await;
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use tiebeam::durable::{DurableError, Tx};
 use tiebeam_testkit::until;
 
-use super::cluster::Cluster;
+use super::cluster::DurableCluster;
 
 const PERIOD: Duration = Duration::from_millis(100);
 
@@ -65,7 +65,7 @@ impl Bell {
 
 #[tokio::test]
 async fn timer_is_replaced_or_cancelled_by_its_name_and_many_fire_once_each() {
-    let cluster = Cluster::start(1, &[Bell::APP]).await;
+    let cluster = DurableCluster::start(1, &[Bell::APP]).await;
     let bells = cluster.of::<Bell>();
     let bell = bells.get("door");
     bell.set("replaced", 3_600_000, 1).await.unwrap();
@@ -84,15 +84,15 @@ async fn timer_is_replaced_or_cancelled_by_its_name_and_many_fire_once_each() {
 
 #[tokio::test]
 async fn ticks_of_an_outage_become_one_that_knows_their_number() {
-    let mut cluster = Cluster::start(1, &[]).await;
-    cluster.start_node("edge-1", &[Bell::APP]).await;
+    let mut cluster = DurableCluster::start(1, &[]).await;
+    cluster.start_with_code("edge-1", &[Bell::APP]).await;
     let bell = cluster.of::<Bell>().get("tower");
     bell.repeat().await.unwrap();
     cluster.stop_node("edge-1").await;
     let before = cluster.state("bell", "tower").await["rings"].as_array().unwrap().len();
     cluster.stop_node("core-1").await;
     tiebeam_world::sleep(20 * PERIOD).await;
-    cluster.start_node("core-1", &[Bell::APP]).await;
+    cluster.start_with_code("core-1", &[Bell::APP]).await;
     let bell = cluster.of::<Bell>().get("tower");
     until("it ticks on", async || bell.rings().await.unwrap().len() > before + 3).await;
     let rings = bell.rings().await.unwrap();
@@ -101,7 +101,7 @@ async fn ticks_of_an_outage_become_one_that_knows_their_number() {
 
 #[tokio::test]
 async fn failing_message_holds_up_only_its_mailbox_and_becomes_a_dead_letter() {
-    let cluster = Cluster::start(1, &[Bell::APP]).await;
+    let cluster = DurableCluster::start(1, &[Bell::APP]).await;
     let bells = cluster.of::<Bell>();
     let actors = cluster.actors();
     let broken = bells.get("broken");

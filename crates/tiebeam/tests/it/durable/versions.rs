@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tiebeam::durable::{DurableError, Tx};
 use tiebeam_testkit::until;
 
-use super::cluster::Cluster;
+use super::cluster::DurableCluster;
 
 #[derive(Default, Serialize, Deserialize)]
 struct Old {
@@ -70,9 +70,9 @@ impl New {
 
 #[tokio::test]
 async fn old_code_beside_new_code_loses_no_field_and_messages_wait_for_code_that_fits() {
-    let mut cluster = Cluster::start(1, &[]).await;
-    cluster.start_node("edge-1", &[Old::APP]).await;
-    cluster.start_node("edge-2", &[Wider::APP]).await;
+    let mut cluster = DurableCluster::start(1, &[]).await;
+    cluster.start_with_code("edge-1", &[Old::APP]).await;
+    cluster.start_with_code("edge-2", &[Wider::APP]).await;
     for key in (0..20).map(|key| key.to_string()) {
         assert_eq!(cluster.of::<Old>().get(&key).visit().await, Ok(1));
         cluster.of::<Wider>().get(&key).note("vegan", 3_600_000).await.unwrap();
@@ -89,26 +89,26 @@ async fn old_code_beside_new_code_loses_no_field_and_messages_wait_for_code_that
     let has_tried =
         async || cluster.show("guest", "late").await.unwrap().timers.iter().all(|of| of.message.attempts > 0);
     until("old code has had the timer", has_tried).await;
-    cluster.start_node("edge-2", &[Wider::APP]).await;
+    cluster.start_with_code("edge-2", &[Wider::APP]).await;
     until("new code has had it", async || cluster.state("guest", "late").await["visits"] == 1).await;
 }
 
 #[tokio::test]
 async fn state_is_migrated_on_load_and_is_never_replaced_by_a_default() {
-    let mut cluster = Cluster::start(1, &[]).await;
-    cluster.start_node("edge-1", &[Old::APP]).await;
+    let mut cluster = DurableCluster::start(1, &[]).await;
+    cluster.start_with_code("edge-1", &[Old::APP]).await;
     for key in ["ada", "stubborn"] {
         cluster.of::<Old>().get(key).visit().await.unwrap();
     }
     cluster.stop_node("edge-1").await;
-    cluster.start_node("edge-2", &[New::APP]).await;
+    cluster.start_with_code("edge-2", &[New::APP]).await;
     assert_eq!(cluster.of::<New>().get("ada").visit().await, Ok(20));
     let error = cluster.of::<New>().get("stubborn").visit().await.unwrap_err();
     assert!(matches!(&error, DurableError::Unreadable(why) if why.ends_with("it resists")), "{error}");
     assert_eq!(cluster.state("guest", "stubborn").await, json!({"name": "stubborn", "visits": 1}));
 
     cluster.stop_node("edge-2").await;
-    cluster.start_node("edge-1", &[Old::APP]).await;
+    cluster.start_with_code("edge-1", &[Old::APP]).await;
     let error = cluster.of::<Old>().get("ada").visit().timeout(Duration::from_secs(3)).await.unwrap_err();
     assert!(error.is_retryable(), "{error}");
     let shown = cluster.show("guest", "ada").await.unwrap();

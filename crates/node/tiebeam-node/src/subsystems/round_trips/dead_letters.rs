@@ -2,11 +2,12 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use tiebeam_subsystem::backup::{BackupSource, RestoreScope};
+use tiebeam_testkit::until;
 use tiebeam_topics::group::{ConsumeOptions, Consumption, Delivery, dead_letter_topic};
 use tiebeam_world::lock;
 
 use super::topics::{assert_same, at, create, extents, source};
-use super::{Cluster, Saved, until};
+use super::{Cores, Saved};
 use crate::Handle;
 
 /// Publishes a record at `offset`, for which the group `billing` fails, and waits for the group's commit.
@@ -15,7 +16,10 @@ async fn fail(handle: &Handle, value: &'static str, offset: u64) {
     let refuse = |_: Delivery| async { Err("no account".into()) };
     let member: Consumption = handle.topics().consume_with("orders", "billing", options, refuse).await.unwrap();
     handle.topics().publish("orders", value).await.unwrap();
-    until(async || extents(handle, "orders").await[0].2 == [("billing".to_owned(), at(offset + 1))]).await;
+    until("the group has committed", async || {
+        extents(handle, "orders").await[0].2 == [("billing".to_owned(), at(offset + 1))]
+    })
+    .await;
     member.stop().await;
 }
 
@@ -28,7 +32,7 @@ async fn handle_records(handle: &Handle, count: usize) -> Vec<Bytes> {
         async { Ok(()) }
     };
     let member = handle.topics().consume("orders", "billing", note).await.unwrap();
-    until(async || lock(&handled).len() >= count).await;
+    until("the records are handled", async || lock(&handled).len() >= count).await;
     member.stop().await;
     let mut values = lock(&handled).clone();
     values.sort();
@@ -38,8 +42,8 @@ async fn handle_records(handle: &Handle, count: usize) -> Vec<Bytes> {
 /// Fails if letters lose their headers, if a request to send them again is forgotten, or if the group skips a record.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_letters_are_restored_with_the_request_to_send_them_again() {
-    let old = Cluster::start(1, &[]).await;
-    let new = Cluster::start(1, &[]).await;
+    let old = Cores::start(1, &[]).await;
+    let new = Cores::start(1, &[]).await;
     let letters = dead_letter_topic("orders", "billing");
     create(old.handle(), "orders", 1, &[]).await;
     fail(old.handle(), "a", 0).await;
@@ -60,8 +64,8 @@ async fn dead_letters_are_restored_with_the_request_to_send_them_again() {
 /// The topic of dead letters is created after the backup has read the offsets.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn record_that_fails_during_the_backup_is_handled_again_and_has_its_letter() {
-    let old = Cluster::start(1, &[]).await;
-    let new = Cluster::start(1, &[]).await;
+    let old = Cores::start(1, &[]).await;
+    let new = Cores::start(1, &[]).await;
     let letters = dead_letter_topic("orders", "billing");
     let saved = Saved::default();
     create(old.handle(), "orders", 1, &[]).await;

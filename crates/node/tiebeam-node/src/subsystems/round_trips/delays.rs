@@ -4,12 +4,13 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::OptionFuture;
 use tiebeam_subsystem::backup::{BackupSource, Restore};
+use tiebeam_testkit::until;
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::delay::{REFUSED_QUEUE, delay_topic};
 use tiebeam_topics::settings::SettingChanges;
 
 use super::topics::{at, create, extents, only, records, source};
-use super::{Cluster, Hook, Saved, TIMEOUT, until};
+use super::{Cores, Hook, Saved, TIMEOUT};
 use crate::Handle;
 
 /// Returns how many records wait in each queue of `reminders`.
@@ -32,13 +33,13 @@ where
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn delayed_record_enters_the_restored_topic() {
-    let cluster = Cluster::start(1, &[]).await;
+    let cluster = Cores::start(1, &[]).await;
     let handle = cluster.handle();
     let source = source(cluster.handle());
     create(handle, "reminders", 1, &[]).await;
     handle.topics().publish_delayed("reminders", "call", Duration::from_secs(5)).await.unwrap();
     Saved::default().export(&source).await.restore(&source, only("reminders", "copy")).await.unwrap();
-    until(async || !records(handle, "copy").await.is_empty()).await;
+    until("a record is copied", async || !records(handle, "copy").await.is_empty()).await;
     assert_eq!(records(handle, "copy").await[0].1.value, Some("call".into()));
     cluster.stop().await;
 }
@@ -46,7 +47,7 @@ async fn delayed_record_enters_the_restored_topic() {
 /// The backup has passed the queue of refused records, and waits at the next one until the record is refused.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn delayed_record_that_is_refused_during_the_backup_is_in_it() {
-    let cluster = Cluster::start(1, &[]).await;
+    let cluster = Cores::start(1, &[]).await;
     let handle = cluster.handle();
     let source = source(cluster.handle());
     create(handle, "reminders", 1, &[]).await;
@@ -56,7 +57,7 @@ async fn delayed_record_that_is_refused_during_the_backup_is_in_it() {
     topics.publish_delayed("reminders", "holds the backup", Duration::from_secs(60)).await.unwrap();
     topics.publish_delayed("reminders", large.clone(), Duration::from_secs(6)).await.unwrap();
     topics.alter_settings("reminders", SettingChanges::new().set("max.message.bytes", 1_000)).await.unwrap();
-    until(async || waiting(handle).await[0] == 0).await;
+    until("no record waits", async || waiting(handle).await[0] == 0).await;
 
     let hook = at_first_records(handle, |handle| async move {
         while waiting(&handle).await[1..=REFUSED_QUEUE as usize] != [0, 0, 1, 1] {
@@ -82,7 +83,7 @@ async fn backup_keeps_a_delayed_record_that_leaves_its_queue_after_it_was_read()
         }
     }
 
-    let cluster = Cluster::start(1, &[]).await;
+    let cluster = Cores::start(1, &[]).await;
     let handle = cluster.handle();
     let source = source(cluster.handle());
     create(handle, "reminders", 1, &[]).await;
@@ -109,7 +110,7 @@ async fn backup_keeps_a_delayed_record_that_leaves_its_queue_after_it_was_read()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deleting_a_half_restored_topic_deletes_its_delayed_records() {
-    let cluster = Cluster::start(1, &[]).await;
+    let cluster = Cores::start(1, &[]).await;
     let handle = cluster.handle();
     let source = source(cluster.handle());
     create(handle, "reminders", 1, &[]).await;

@@ -4,9 +4,10 @@ use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use tiebeam_durable::Tx;
 use tiebeam_subsystem::backup::RestoreScope;
+use tiebeam_testkit::until;
 use tiebeam_workflow_host::WorkflowBackup;
 
-use super::{Cluster, Saved, assert_refused, until};
+use super::{Cores, Saved, assert_refused};
 use crate::Application;
 
 const PLAYERS: u64 = 30;
@@ -36,10 +37,10 @@ impl Player {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_that_are_under_way_in_a_backup_arrive_once_after_the_restore() {
     let apps: [Arc<dyn Application>; 1] = [Arc::new(Player::APP)];
-    let source = |cluster: &Cluster| WorkflowBackup(cluster.handle().workflows().clone());
-    let old = Cluster::start(1, &apps).await;
-    let new = Cluster::start(1, &apps).await;
-    let player = |cluster: &Cluster, key: u64| cluster.handle().durable::<Player>().get(key.to_string());
+    let source = |cluster: &Cores| WorkflowBackup(cluster.handle().workflows().clone());
+    let old = Cores::start(1, &apps).await;
+    let new = Cores::start(1, &apps).await;
+    let player = |cluster: &Cores, key: u64| cluster.handle().durable::<Player>().get(key.to_string());
     // The engines of the new cluster run before the restore.
     assert_eq!(player(&new, 0).catches().await, Ok(0));
     try_join_all((0..PLAYERS).map(|key| player(&old, key).catch(99).into_future())).await.unwrap();
@@ -50,7 +51,7 @@ async fn messages_that_are_under_way_in_a_backup_arrive_once_after_the_restore()
     saved.restore(&source(&new), RestoreScope::Everything).await.unwrap();
     let catches =
         async || try_join_all((0..PLAYERS).map(|key| player(&new, key).catches().into_future())).await.unwrap();
-    until(async || catches().await.iter().all(|catches| *catches >= 100)).await;
+    until("all players have their catches", async || catches().await.iter().all(|catches| *catches >= 100)).await;
     assert_eq!(catches().await, [100; PLAYERS as usize]);
     new.stop().await;
 }

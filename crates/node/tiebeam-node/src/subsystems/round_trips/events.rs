@@ -2,17 +2,18 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use tiebeam_event_store::{Event, EventOrder, ListEvents, USER_TOPIC};
 use tiebeam_subsystem::backup::{BackupError, BackupSource, Restore, RestoreScope};
+use tiebeam_testkit::until;
 use tiebeam_topic_host::EventBackup;
 use tiebeam_topics::Offset;
 use tiebeam_topics::batch::Compression;
 use tiebeam_topics::catalog::{RESTORED_EVENT_HEADER, Retention};
 
 use super::topics::records;
-use super::{Cluster, Saved, TIMEOUT, until};
+use super::{Cores, Saved, TIMEOUT};
 use crate::Handle;
 
 async fn flush(handle: &Handle) {
-    until(async || handle.events().flush().await.is_ok()).await;
+    until("the events are stored", async || handle.events().flush().await.is_ok()).await;
 }
 
 async fn query(handle: &Handle, kind: &str) -> Vec<Option<String>> {
@@ -31,7 +32,7 @@ async fn query(handle: &Handle, kind: &str) -> Vec<Option<String>> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn interrupted_restore_adds_each_saved_event_once_and_keeps_those_of_the_new_cluster() {
-    let (old, new) = tokio::join!(Cluster::start(1, &[]), Cluster::start(1, &[]));
+    let (old, new) = tokio::join!(Cores::start(1, &[]), Cores::start(1, &[]));
     let from = old.handle();
     let to = new.handle();
     // These compress to about half their size, and then fill two pieces.

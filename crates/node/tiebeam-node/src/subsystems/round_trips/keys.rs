@@ -5,7 +5,7 @@ use serde_json::json;
 use tiebeam_kv::{EpochCause, Keys, Kv, LEASE_MAX, Op, Txn};
 use tiebeam_subsystem::backup::{BackupSource, RestoreScope};
 
-use super::{Cluster, Saved, assert_refused};
+use super::{Cores, Saved, assert_refused};
 use crate::subsystems::keys::KeyBackup;
 
 const KEYS: u32 = 5_000;
@@ -27,8 +27,8 @@ async fn pairs(kv: &Kv) -> Vec<(String, Bytes)> {
 /// One transaction changes keys that the backup has read and keys that it hasn't. Fails if it is restored in part.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_of_one_revision_and_the_history_of_settings_are_restored() {
-    let old = Cluster::start(1, &[]).await;
-    let new = Cluster::start(1, &[]).await;
+    let old = Cores::start(1, &[]).await;
+    let new = Cores::start(1, &[]).await;
     let kv = old.handle().kv().clone();
     let settings = old.handle().settings();
     fill(&kv).await;
@@ -74,7 +74,7 @@ async fn keys_of_one_revision_and_the_history_of_settings_are_restored() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_key_changes_only_its_own_piece() {
-    let cluster = Cluster::start(1, &[]).await;
+    let cluster = Cores::start(1, &[]).await;
     let source = KeyBackup(cluster.handle().kv().clone());
     fill(&source.0).await;
     let first = Saved::default().export(&source).await;
@@ -93,8 +93,8 @@ async fn new_key_changes_only_its_own_piece() {
 /// Also fails if the cluster writes a key of its own that backups take for one of its users.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_that_only_resemble_those_of_the_cluster_are_restored() {
-    let old = Cluster::start(1, &[]).await;
-    let new = Cluster::start(1, &[]).await;
+    let old = Cores::start(1, &[]).await;
+    let new = Cores::start(1, &[]).await;
     for topic in ["stays", "goes"] {
         old.handle().topics().create(topic, 1).await.unwrap();
     }
@@ -120,8 +120,8 @@ async fn keys_that_only_resemble_those_of_the_cluster_are_restored() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fencing_tokens_grow_through_a_restore_although_the_old_clock_was_ahead() {
     const WEEK_US: u64 = 7 * 86_400_000_000;
-    let old = Cluster::start(1, &[]).await;
-    let new = Cluster::start(1, &[]).await;
+    let old = Cores::start(1, &[]).await;
+    let new = Cores::start(1, &[]).await;
     let source = KeyBackup(old.handle().kv().clone());
     let now_us = source.0.epoch().await.unwrap().unwrap().number;
     source.0.begin_epoch(EpochCause::Recovery, now_us + WEEK_US).await.unwrap();
@@ -137,8 +137,8 @@ async fn fencing_tokens_grow_through_a_restore_although_the_old_clock_was_ahead(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn export_begins_again_if_changes_are_forgotten_while_the_repository_stalls() {
-    let old = Cluster::start(1, &[]).await;
-    let new = Cluster::start(1, &[]).await;
+    let old = Cores::start(1, &[]).await;
+    let new = Cores::start(1, &[]).await;
     let kv = old.handle().kv().clone();
     fill(&kv).await;
 
@@ -170,7 +170,7 @@ async fn export_begins_again_if_changes_are_forgotten_while_the_repository_stall
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn single_topic_gets_a_warning_if_the_cluster_lacks_its_schemas() {
-    let cluster = Cluster::start(1, &[]).await;
+    let cluster = Cores::start(1, &[]).await;
     let kv = &cluster.handle().context.kv;
     kv.put("tiebeam/schemas/subjects/orders-value", r#"[{"version":1,"id":7,"deleted":false}]"#).await.unwrap();
     kv.put("tiebeam/schemas/ids/7", "order").await.unwrap();

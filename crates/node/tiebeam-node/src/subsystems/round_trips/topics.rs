@@ -3,6 +3,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tiebeam_subsystem::backup::{BackupError, BackupSource, Restore, RestoreScope};
+use tiebeam_testkit::until;
 use tiebeam_topic_host::TopicBackup;
 use tiebeam_topic_host::pipelines::TopicFlow;
 use tiebeam_topics::batch::{BatchBuilder, Compression, Record};
@@ -13,7 +14,7 @@ use tiebeam_topics::settings::SettingChanges;
 use tiebeam_topics::{Offset, ReadOptions, Start};
 use tiebeam_wire::ClusterVersion;
 
-use super::{Cluster, Hook, Saved, TIMEOUT, assert_refused, until};
+use super::{Cores, Hook, Saved, TIMEOUT, assert_refused};
 use crate::Handle;
 
 const MB: usize = 1_000_000;
@@ -108,7 +109,7 @@ async fn fill_orders(handle: &Handle) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn topics_of_three_cores_are_restored_on_one_and_back_on_three() {
-    let old = Cluster::start(3, &[]).await;
+    let old = Cores::start(3, &[]).await;
     fill_orders(old.handle()).await;
     create(old.handle(), "cache", 2, &[("storage", "memory")]).await;
     old.handle().topics().publish("cache", "gone").await.unwrap();
@@ -116,7 +117,7 @@ async fn topics_of_three_cores_are_restored_on_one_and_back_on_three() {
     let saved = Saved::default().export(&source(old.handle())).await;
     assert_eq!((saved.counted("topics"), saved.counted("records")), (2, 18));
 
-    let small = Cluster::start(1, &[]).await;
+    let small = Cores::start(1, &[]).await;
     saved.restore(&source(small.handle()), RestoreScope::Everything).await.unwrap();
     let new = small.handle();
     let topics = small.handle().topics();
@@ -143,7 +144,7 @@ async fn topics_of_three_cores_are_restored_on_one_and_back_on_three() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn second_backup_reads_only_new_records_and_none_of_a_deleted_topic() {
-    let cluster = Cluster::start(1, &[]).await;
+    let cluster = Cores::start(1, &[]).await;
     let handle = cluster.handle();
     let source = source(cluster.handle());
     let partition = create(handle, "log", 1, &[("segment.ms", "1000")]).await.remove(0);
@@ -160,7 +161,10 @@ async fn second_backup_reads_only_new_records_and_none_of_a_deleted_topic() {
     let segments = cluster.configs[0].node.dir.join("topics/second/0");
     let size =
         |file: std::io::Result<std::fs::DirEntry>| file.and_then(|file| file.metadata()).map_or(0, |of| of.len());
-    until(async || std::fs::read_dir(&segments).into_iter().flatten().map(size).sum::<u64>() >= 6 * MB as u64).await;
+    until("the segments are written", async || {
+        std::fs::read_dir(&segments).into_iter().flatten().map(size).sum::<u64>() >= 6 * MB as u64
+    })
+    .await;
     assert_same((handle, "log"), (handle, "second")).await;
 
     handle.topics().delete("log").await.unwrap();
@@ -174,8 +178,8 @@ async fn second_backup_reads_only_new_records_and_none_of_a_deleted_topic() {
 /// As after a recovery from a minority: the same group has other records at the same offsets.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn previous_pieces_of_another_history_are_not_kept() {
-    let one = Cluster::start(1, &[]).await;
-    let other = Cluster::start(1, &[]).await;
+    let one = Cores::start(1, &[]).await;
+    let other = Cores::start(1, &[]).await;
     for (cluster, numbers) in [(&one, 0..3), (&other, 10..15)] {
         create(cluster.handle(), "log", 1, &[]).await;
         publish_large(cluster.handle(), "log", numbers).await;
@@ -191,7 +195,7 @@ async fn previous_pieces_of_another_history_are_not_kept() {
 /// that the backup saw first, if a record changes its offset, or if the third backup keeps replaced records.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn compacted_topic_keeps_its_gaps_and_every_key() {
-    let cluster = Cluster::start(1, &[]).await;
+    let cluster = Cores::start(1, &[]).await;
     let handle = cluster.handle();
     let source = source(cluster.handle());
     create(handle, "prices", 1, &[("cleanup.policy", "compact"), ("max.compaction.lag.ms", "1")]).await;
@@ -229,7 +233,7 @@ async fn compacted_topic_keeps_its_gaps_and_every_key() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn topic_that_is_deleted_during_a_backup_is_left_out() {
-    let cluster = Cluster::start(1, &[]).await;
+    let cluster = Cores::start(1, &[]).await;
     for topic in ["stays", "goes"] {
         create(cluster.handle(), topic, 1, &[]).await;
         cluster.handle().topics().publish(topic, "record").await.unwrap();
@@ -255,7 +259,7 @@ async fn topic_that_is_deleted_during_a_backup_is_left_out() {
 /// The records exceed the topic's limit of size. Fails if anything deletes, reads or adds records before the end.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn interrupted_restore_keeps_its_topic_closed_and_can_be_repeated() {
-    let cluster = Cluster::start(1, &[]).await;
+    let cluster = Cores::start(1, &[]).await;
     let handle = cluster.handle();
     let source = source(cluster.handle());
     let partition = create(handle, "log", 1, &[("when.full", "halt"), ("retention.bytes", "20000000")]).await.remove(0);
@@ -288,7 +292,7 @@ async fn interrupted_restore_keeps_its_topic_closed_and_can_be_repeated() {
     source.finish_restore(&restore).await.unwrap();
     assert!(records(handle, "log").await == records(handle, "copy").await);
     assert_eq!(handle.topics().config("copy").await.unwrap(), handle.topics().config("log").await.unwrap());
-    until(async || extents(handle, "seen").await[0].1 == at(100)).await;
+    until("the records are stored", async || extents(handle, "seen").await[0].1 == at(100)).await;
     cluster.stop().await;
 }
 
@@ -306,9 +310,12 @@ async fn restored_flow_writes_each_result_once() {
     let click_up_to = async |handle: &Handle, total: u64| {
         let missing = at(total).since(extents(handle, "clicks").await[0].1) as usize;
         handle.topics().publish_all("clicks", vec![(None, Record::new("click")); missing]).await.unwrap();
-        until(async || extents(handle, "clicks").await[0].2 == [("count".to_owned(), at(total))]).await;
+        until("the group has committed", async || {
+            extents(handle, "clicks").await[0].2 == [("count".to_owned(), at(total))]
+        })
+        .await;
     };
-    let old = Cluster::start(1, &[]).await;
+    let old = Cores::start(1, &[]).await;
     // A restore creates the topics in the order of their names, so they swap their groups.
     for topic in ["clicks", "all"] {
         create(old.handle(), topic, 1, &[]).await;
@@ -321,7 +328,7 @@ async fn restored_flow_writes_each_result_once() {
     source(old.handle()).export(&saved).await.unwrap();
     old.stop().await;
 
-    let new = Cluster::start(1, &[]).await;
+    let new = Cores::start(1, &[]).await;
     run(new.handle()).await;
     saved.restore(&source(new.handle()), RestoreScope::Everything).await.unwrap();
     click_up_to(new.handle(), 10).await;
@@ -335,11 +342,14 @@ async fn restored_flow_writes_each_result_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restored_flow_repeats_nothing_after_a_refused_result() {
     let run_up_to = async |handle: &Handle, end: u64| {
-        until(async || handle.cluster().version() >= ClusterVersion::V4).await;
+        until("the cluster has version 4", async || handle.cluster().version() >= ClusterVersion::V4).await;
         handle.run_consumer(TopicFlow::read("orders", "copy").write_to(handle, "copies")).await.unwrap();
-        until(async || extents(handle, "orders").await[0].2 == [("copy".to_owned(), at(end))]).await;
+        until("the group has committed", async || {
+            extents(handle, "orders").await[0].2 == [("copy".to_owned(), at(end))]
+        })
+        .await;
     };
-    let old = Cluster::start(1, &[]).await;
+    let old = Cores::start(1, &[]).await;
     create(old.handle(), "orders", 1, &[]).await;
     create(old.handle(), "copies", 1, &[("max.message.bytes", "500")]).await;
     let orders = [Record::new("a"), Record::new("x".repeat(1_000)), Record::new("b")];
@@ -350,7 +360,7 @@ async fn restored_flow_repeats_nothing_after_a_refused_result() {
     source(old.handle()).export(&saved).await.unwrap();
     old.stop().await;
 
-    let new = Cluster::start(1, &[]).await;
+    let new = Cores::start(1, &[]).await;
     saved.restore(&source(new.handle()), RestoreScope::Everything).await.unwrap();
     new.handle().topics().publish("orders", "c").await.unwrap();
     run_up_to(new.handle(), 4).await;
@@ -368,21 +378,22 @@ async fn result_refused_during_a_backup_keeps_its_letter_and_repeats_nothing() {
     async fn copy(handle: &Handle, value: &str) {
         handle.topics().publish("orders", Record::new(value.to_owned())).await.unwrap();
         let end = extents(handle, "orders").await[0].1;
-        until(async || extents(handle, "orders").await[0].2 == [("copy".to_owned(), end)]).await;
+        until("the group has committed", async || extents(handle, "orders").await[0].2 == [("copy".to_owned(), end)])
+            .await;
     }
     let run = async |handle: &Handle, from: &str, to: &str| {
-        until(async || handle.cluster().version() >= ClusterVersion::V4).await;
+        until("the cluster has version 4", async || handle.cluster().version() >= ClusterVersion::V4).await;
         let name = if from == "orders" { "copy" } else { "keep" };
         handle.run_consumer(TopicFlow::read(from, name).write_to(handle, to)).await.unwrap();
     };
-    let old = Cluster::start(1, &[]).await;
+    let old = Cores::start(1, &[]).await;
     create(old.handle(), "orders", 1, &[]).await;
     create(old.handle(), "copies", 1, &[("max.message.bytes", "500")]).await;
     let archive = create(old.handle(), "archive", 1, &[]).await[0].group;
     run(old.handle(), "orders", "copies").await;
     run(old.handle(), "copies", "archive").await;
     copy(old.handle(), "a").await;
-    until(async || extents(old.handle(), "archive").await[0].1 == at(1)).await;
+    until("the records are stored", async || extents(old.handle(), "archive").await[0].1 == at(1)).await;
 
     for (letters, expected) in [(1, vec!["a", "b", "c"]), (2, vec!["a", "b", "b", "c"])] {
         let barrier = std::sync::Arc::new(tokio::sync::Barrier::new(2));
@@ -408,7 +419,7 @@ async fn result_refused_during_a_backup_keeps_its_letter_and_repeats_nothing() {
         let (mut saved, ()) = futures::future::join(export, Box::pin(refuse)).await;
         saved.hook = None;
 
-        let new = Cluster::start(1, &[]).await;
+        let new = Cores::start(1, &[]).await;
         saved.restore(&source(new.handle()), RestoreScope::Everything).await.unwrap();
         run(new.handle(), "orders", "copies").await;
         copy(new.handle(), "c").await;
@@ -425,8 +436,8 @@ async fn result_refused_during_a_backup_keeps_its_letter_and_repeats_nothing() {
 /// changes a topic that is in use.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn repeated_restore_brings_back_a_deleted_topic_and_leaves_released_ones() {
-    let old = Cluster::start(1, &[]).await;
-    let new = Cluster::start(1, &[]).await;
+    let old = Cores::start(1, &[]).await;
+    let new = Cores::start(1, &[]).await;
     for topic in ["goes", "stays"] {
         create(old.handle(), topic, 1, &[]).await;
         old.handle().topics().publish(topic, "record").await.unwrap();
@@ -458,7 +469,7 @@ async fn repeated_restore_brings_back_a_deleted_topic_and_leaves_released_ones()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn topic_loses_its_limit_of_age_only_under_another_name() {
-    let cluster = Cluster::start(1, &[]).await;
+    let cluster = Cores::start(1, &[]).await;
     let handle = cluster.handle();
     let source = source(cluster.handle());
     create(handle, "log", 1, &[("retention.ms", "60000"), ("retention.bytes", "20000000")]).await;

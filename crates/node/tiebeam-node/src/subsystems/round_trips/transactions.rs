@@ -3,6 +3,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tiebeam_subsystem::backup::{BackupError, BackupSource, RestoreScope};
+use tiebeam_testkit::until;
 use tiebeam_topics::Cursor;
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::loss::Readers;
@@ -12,7 +13,7 @@ use tiebeam_wire::ClusterVersion;
 use tokio::sync::Mutex;
 
 use super::topics::{at, create, extents, only, records, source};
-use super::{Cluster, Hook, Saved, TIMEOUT, until};
+use super::{Cores, Hook, Saved, TIMEOUT};
 use crate::Handle;
 
 /// Turns each order into a debit and a credit.
@@ -24,7 +25,7 @@ struct Transfers {
 
 impl Transfers {
     async fn start(handle: &Handle) -> Self {
-        until(async || handle.cluster().version() >= ClusterVersion::V4).await;
+        until("the cluster has version 4", async || handle.cluster().version() >= ClusterVersion::V4).await;
         for topic in ["credits", "debits", "orders"] {
             create(handle, topic, 1, &[]).await;
         }
@@ -46,7 +47,7 @@ impl Transfers {
 
 /// Restores a backup, checks that its transfers are whole, and returns their number.
 async fn restored_transfers(saved: &Saved) -> u64 {
-    let new = Cluster::start(1, &[]).await;
+    let new = Cores::start(1, &[]).await;
     saved.restore(&source(new.handle()), RestoreScope::Everything).await.unwrap();
     let count = records(new.handle(), "credits").await.len() as u64;
     assert_eq!(records(new.handle(), "debits").await.len() as u64, count);
@@ -58,7 +59,7 @@ async fn restored_transfers(saved: &Saved) -> u64 {
 /// The writer commits before it takes each piece, so a backup that held commits back meanwhile would fail.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transaction_that_commits_after_the_offsets_were_saved_keeps_its_offset() {
-    let old = Cluster::start(1, &[]).await;
+    let old = Cores::start(1, &[]).await;
     let mut transfers = Transfers::start(old.handle()).await;
     transfers.commit_next().await;
 
@@ -84,7 +85,7 @@ async fn transaction_that_commits_after_the_offsets_were_saved_keeps_its_offset(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backups_beside_a_stream_of_commits_have_whole_transactions() {
-    let old = Cluster::start(1, &[]).await;
+    let old = Cores::start(1, &[]).await;
     let mut transfers = Transfers::start(old.handle()).await;
     transfers.commit_next().await;
 
@@ -116,7 +117,7 @@ async fn compaction_waits_until_the_value_that_belongs_to_the_backup_is_copied()
     /// Longer than the interval of compactions.
     const STALL: Duration = Duration::from_secs(12);
 
-    let cluster = Cluster::start(1, &[]).await;
+    let cluster = Cores::start(1, &[]).await;
     let handle = cluster.handle();
     Transfers::start(handle).await;
     create(handle, "prices", 1, &[("cleanup.policy", "compact"), ("max.compaction.lag.ms", "1")]).await;
@@ -142,7 +143,7 @@ async fn compaction_waits_until_the_value_that_belongs_to_the_backup_is_copied()
         records(handle, topic).await.into_iter().filter_map(|(_, record)| record.value).collect()
     };
     assert_eq!(values("copy").await, ["old"]);
-    until(async || values("prices").await == ["new"]).await;
+    until("the topic is compacted", async || values("prices").await == ["new"]).await;
     cluster.stop().await;
 }
 
@@ -150,7 +151,7 @@ async fn compaction_waits_until_the_value_that_belongs_to_the_backup_is_copied()
 async fn limits_of_age_and_deletions_of_clients_wait_for_the_copy() {
     /// Longer than the interval of retention.
     const STALL: Duration = Duration::from_secs(3);
-    let cluster = Cluster::start(1, &[]).await;
+    let cluster = Cores::start(1, &[]).await;
     let handle = cluster.handle();
     Transfers::start(handle).await.commit_next().await;
 
@@ -174,7 +175,7 @@ async fn limits_of_age_and_deletions_of_clients_wait_for_the_copy() {
 
     let debits = handle.topics().find("debits").await.unwrap();
     assert_eq!(handle.topics().delete_records(&debits.partitions[0], at(1), TIMEOUT).await, Ok(at(1)));
-    until(async || extents(handle, "credits").await[0].0 > at(0)).await;
+    until("old records are deleted", async || extents(handle, "credits").await[0].0 > at(0)).await;
     cluster.stop().await;
     assert_eq!(restored_transfers(&saved).await, 1);
 }
@@ -183,9 +184,9 @@ async fn limits_of_age_and_deletions_of_clients_wait_for_the_copy() {
 async fn limit_of_size_waits_from_the_saved_offsets_until_the_copy() {
     /// Longer than the interval of retention.
     const STALL: Duration = Duration::from_secs(3);
-    let cluster = Cluster::start(1, &[]).await;
+    let cluster = Cores::start(1, &[]).await;
     let handle = cluster.handle();
-    until(async || handle.cluster().version() >= ClusterVersion::V4).await;
+    until("the cluster has version 4", async || handle.cluster().version() >= ClusterVersion::V4).await;
     create(handle, "log", 1, &[("retention.bytes", "2000000")]).await;
     let saved = Saved::default();
     source(handle).prepare_export(&saved).await.unwrap();
@@ -195,7 +196,7 @@ async fn limit_of_size_waits_from_the_saved_offsets_until_the_copy() {
     tiebeam_world::sleep(STALL).await;
     source(handle).export(&saved).await.unwrap();
     assert_eq!(saved.counted("records"), 10);
-    until(async || extents(handle, "log").await[0].0 > at(0)).await;
+    until("old records are deleted", async || extents(handle, "log").await[0].0 > at(0)).await;
     cluster.stop().await;
 }
 
@@ -212,7 +213,7 @@ async fn assert_outdated(handle: &Handle, saved: &Saved, part: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backup_is_outdated_if_it_loses_unread_records_or_a_part_of_a_transaction() {
-    let cluster = Cluster::start(1, &[]).await;
+    let cluster = Cores::start(1, &[]).await;
     let handle = cluster.handle();
     Transfers::start(handle).await.commit_next().await;
     handle.topics().publish("orders", "unread").await.unwrap();
@@ -237,9 +238,9 @@ async fn backup_is_outdated_if_it_loses_unread_records_or_a_part_of_a_transactio
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backup_is_outdated_by_the_first_transactional_producer() {
-    let cluster = Cluster::start(1, &[]).await;
+    let cluster = Cores::start(1, &[]).await;
     let handle = cluster.handle();
-    until(async || handle.cluster().version() >= ClusterVersion::V4).await;
+    until("the cluster has version 4", async || handle.cluster().version() >= ClusterVersion::V4).await;
     create(handle, "log", 1, &[]).await;
     handle.topics().publish("log", "record").await.unwrap();
     let client = handle.topics().clone();

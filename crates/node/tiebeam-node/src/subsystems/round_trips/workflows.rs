@@ -5,10 +5,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{join, join_all};
 use tiebeam_subsystem::backup::{BackupSource, Restore, RestoreScope};
+use tiebeam_testkit::until;
 use tiebeam_workflow::{ChildWorkflow, NewInstance, Status, TaskReport, Workflows, partition_of};
 use tiebeam_workflow_host::WorkflowBackup;
 
-use super::{Cluster, Saved, TIMEOUT, assert_refused, until};
+use super::{Cores, Saved, TIMEOUT, assert_refused};
 use crate::{Application, WorkflowApp};
 
 const PACK: &str = r#"{"StartAt":"A","States":{"A":{"Type":"Task",
@@ -40,7 +41,7 @@ fn apps() -> Vec<Arc<dyn Application>> {
     ]
 }
 
-fn source(cluster: &Cluster) -> WorkflowBackup {
+fn source(cluster: &Cores) -> WorkflowBackup {
     WorkflowBackup(cluster.handle().workflows().clone())
 }
 
@@ -51,12 +52,15 @@ async fn result(workflows: &Workflows, id: &str) -> Bytes {
 }
 
 async fn until_asleep(workflows: &Workflows, id: &str) {
-    until(async || workflows.details(id).await.unwrap().is_some_and(|of| of.sleeps_until_ms.is_some())).await;
+    until("the instance sleeps", async || {
+        workflows.details(id).await.unwrap().is_some_and(|of| of.sleeps_until_ms.is_some())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiting_workflows_finish_after_a_restore_and_not_before_its_end() {
-    let old = Cluster::start(1, &apps()).await;
+    let old = Cores::start(1, &apps()).await;
     let workflows = old.handle().workflows();
     for definition in [DONE, PACK] {
         workflows.deploy("pack", definition).await.unwrap();
@@ -77,7 +81,7 @@ async fn waiting_workflows_finish_after_a_restore_and_not_before_its_end() {
     assert_eq!((saved.counted("workflows"), saved.counted("definitions")), (7, 1));
     old.stop().await;
 
-    let new = Cluster::start(3, &apps()).await;
+    let new = Cores::start(3, &apps()).await;
     let target = source(&new);
     let restore = Restore::new(1, RestoreScope::Everything);
     let workflows = &target.0;
@@ -105,7 +109,7 @@ async fn waiting_workflows_finish_after_a_restore_and_not_before_its_end() {
 /// Fails if a parent has recorded the start of a child that the backup lacks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backup_under_load_has_the_child_of_every_parent() {
-    let old = Cluster::start(1, &[]).await;
+    let old = Cores::start(1, &[]).await;
     let from = source(&old);
     let is_saved = AtomicBool::new(false);
     from.0.deploy("done", DONE).await.unwrap();
@@ -118,7 +122,7 @@ async fn backup_under_load_has_the_child_of_every_parent() {
         }
     }));
     let backup = async {
-        until(async || from.0.counts().await.unwrap().completed > 100).await;
+        until("over 100 instances have completed", async || from.0.counts().await.unwrap().completed > 100).await;
         let saved = Saved::default().export(&from).await;
         is_saved.store(true, Ordering::Relaxed);
         saved
@@ -126,10 +130,10 @@ async fn backup_under_load_has_the_child_of_every_parent() {
     let (_, saved) = join(load, backup).await;
     old.stop().await;
 
-    let new = Cluster::start(1, &[]).await;
+    let new = Cores::start(1, &[]).await;
     let target = source(&new);
     saved.restore(&target, RestoreScope::Everything).await.unwrap();
-    until(async || target.0.counts().await.unwrap().running == 0).await;
+    until("all instances have ended", async || target.0.counts().await.unwrap().running == 0).await;
     let mut parents = 0;
     let counts = target.0.counts().await.unwrap();
     for worker in 0..16 {
@@ -146,7 +150,7 @@ async fn backup_under_load_has_the_child_of_every_parent() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn second_backup_sends_only_the_pieces_of_changed_instances() {
-    let cluster = Cluster::start(1, &apps()).await;
+    let cluster = Cores::start(1, &apps()).await;
     let source = source(&cluster);
     let new = |number: u32| NewInstance { id: number.to_string(), definition: "waits".to_owned(), input: Bytes::new() };
     assert!(source.0.start_many((0..2_000).map(new).collect()).await.iter().all(Result::is_ok));

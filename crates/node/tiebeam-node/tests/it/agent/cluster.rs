@@ -12,18 +12,18 @@ use tiebeam_deployments::{LogLine, LogRequest};
 use tiebeam_net::Service;
 use tiebeam_node::Node;
 use tiebeam_node::local::{self, Ports};
-use tiebeam_testkit::{Wait, http_request_async, start_node};
+use tiebeam_testkit::{http_request_async, start_node, until};
 use tiebeam_wire::{ClusterVersion, NodeId};
 
 use crate::supervision::health;
 
-pub(super) struct Cluster {
+pub(super) struct AgentCluster {
     pub(super) core: Option<Node>,
     pub(super) edges: Vec<Node>,
     dir: TempDir,
 }
 
-impl Cluster {
+impl AgentCluster {
     pub(super) async fn start(edges: usize) -> Self {
         Self::start_with(edges, "", "").await
     }
@@ -135,10 +135,6 @@ impl Cluster {
     pub(super) async fn has_logged(&self, edge: &Node, text: &str) -> bool {
         self.logs(edge, "worker").await.iter().any(|line| line.contains(text))
     }
-}
-
-pub(super) async fn until(what: &str, condition: impl AsyncFnMut() -> bool) {
-    Wait::secs(120).every_ms(50).until(what, condition).await;
 }
 
 fn count_ready_members(node: &Node) -> usize {

@@ -9,7 +9,7 @@ use tiebeam_topics::catalog::Retention;
 use tiebeam_topics::internal::{InternalTopic, Owner};
 use tiebeam_topics::{ReadOptions, Start};
 
-use super::cluster::Cluster;
+use super::cluster::AgentCluster;
 
 /// Stores an archive of one part, and returns it with the name of its topic.
 async fn upload(node: &Node, store: &FileStore) -> (Manifest, String) {
@@ -85,7 +85,7 @@ async fn lost_archive_is_uploaded_again_and_a_reservation_prevents_its_deletion(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn roll_back_to_lost_files_is_refused_until_they_are_uploaded_again() {
-    let cluster = Cluster::start(0).await;
+    let cluster = AgentCluster::start(0).await;
     let core = cluster.core();
     let store = FileStore::new(&core.handle().kv().with_reserved(&[]), core.handle().topics());
     let (manifest, topic) = upload(core, &store).await;

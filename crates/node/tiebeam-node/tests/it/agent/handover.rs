@@ -9,8 +9,9 @@ use tiebeam_api::EventView;
 use tiebeam_node::Node;
 use tiebeam_node::actor::{Actor, CodeChange, Ctx, ExitReason, ExportedState, Handler, MessageTable, Offer};
 use tiebeam_node::cluster::virtual_actors::{HostingConfig, Kind};
+use tiebeam_testkit::until;
 
-use super::cluster::{Cluster, until};
+use super::cluster::AgentCluster;
 
 const OFFER: Offer<Counter, bool> = Offer::new("counter");
 const PLAIN: Offer<Counter, bool> = Offer::new("plain");
@@ -66,24 +67,24 @@ async fn install(edge: &Node) {
     handle.cluster().virtual_actors().host_with_handover(&KIND, HostingConfig::default(), |_| true).await.unwrap();
 }
 
-async fn start() -> Cluster {
-    let cluster = Cluster::start(2).await;
+async fn start() -> AgentCluster {
+    let cluster = AgentCluster::start(2).await;
     join_all(cluster.edges.iter().map(install)).await;
     until_all_host(&cluster).await;
     cluster
 }
 
-async fn until_all_host(cluster: &Cluster) {
+async fn until_all_host(cluster: &AgentCluster) {
     let sees_both = |node: &Node| node.handle().cluster().virtual_actors().hosts(&KIND).len() == 2;
     until("all see both hosts", async || cluster.edges.iter().chain(&cluster.core).all(sees_both)).await;
 }
 
-async fn until_lost(cluster: &Cluster, reason: &str) {
+async fn until_lost(cluster: &AgentCluster, reason: &str) {
     let has_reason = |events: &[EventView]| events.iter().any(|event| event.data["reason"] == reason);
-    crate::cluster_events::until(cluster.core(), "actor.state-lost", has_reason).await;
+    crate::cluster_events::until_events(cluster.core(), "actor.state-lost", has_reason).await;
 }
 
-async fn restart(cluster: &mut Cluster, name: &str) {
+async fn restart(cluster: &mut AgentCluster, name: &str) {
     cluster.edges.remove(0).stop().await;
     cluster.edges.push(cluster.start_node(name).await);
     install(&cluster.edges[1]).await;
@@ -179,7 +180,7 @@ async fn virtual_actors_keep_their_states_when_a_host_leaves_while_it_receives_t
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn last_host_that_stops_reports_the_lost_state() {
-    let mut cluster = Cluster::start(1).await;
+    let mut cluster = AgentCluster::start(1).await;
     install(&cluster.edges[0]).await;
     let actors = cluster.edges[0].handle().cluster().virtual_actors();
     actors.actor_ref(&KIND, "a").call(Add).timeout(LONG).await.unwrap();

@@ -6,12 +6,12 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tiebeam_node::actor::{Agent, Offer};
 use tiebeam_node::world;
-use tiebeam_testkit::http_request_async;
+use tiebeam_testkit::{http_request_async, until};
 
-use super::cluster::{Cluster, until};
+use super::cluster::AgentCluster;
 
 /// Returns the table of a program that runs `code` with one argument.
-fn program(cluster: &Cluster, protocol: &str, code: &str, argument: &str) -> Value {
+fn program(cluster: &AgentCluster, protocol: &str, code: &str, argument: &str) -> Value {
     let script = cluster.dir().join("program.py");
     fs::write(&script, code).unwrap();
     json!({ "command": ["python3", script, argument], "protocol": protocol })
@@ -27,7 +27,7 @@ for line in sys.stdin:
         time.sleep(0.01)
     print(json.dumps({'id': json.loads(line)['id'], 'reply': 'done'}))
 ";
-    let cluster = Cluster::start(1).await;
+    let cluster = AgentCluster::start(1).await;
     let finish = cluster.dir().join("finish");
     let program = program(&cluster, "json-lines", code, finish.to_str().unwrap());
     let update = json!({ "healthy_after": "0s", "stop_timeout": "0s" });
@@ -55,7 +55,7 @@ os.mkdir(str(start))
 print('start', start, 'with', os.environ['KEY'])
 time.sleep(600)
 ";
-    let mut cluster = Cluster::start(1).await;
+    let mut cluster = AgentCluster::start(1).await;
     let secret = Some(json!("open sesame"));
     cluster.core().handle().settings().set(None, "tiebeam/secrets/key", secret, "test").await.unwrap();
     let version = || cluster.core().handle().cluster().version();
@@ -79,7 +79,7 @@ time.sleep(600)
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stopping_edge_waits_for_a_successor_on_a_core() {
     const CART: Offer<Agent<u32>, u32> = Offer::new("cart");
-    let mut cluster = Cluster::start_with(1, "[services]\non_core = true\n", "handover_ms = 120000\n").await;
+    let mut cluster = AgentCluster::start_with(1, "[services]\non_core = true\n", "handover_ms = 120000\n").await;
     let core = cluster.core().handle().cluster().clone();
     cluster.edges[0].handle().system().offer(&CART, |args| args);
     let actor = json!({ "offer": "cart", "args": 0 });

@@ -1,19 +1,19 @@
 //! What happens to a running instance when its image or its secret changes.
 
 use serde_json::json;
-use tiebeam_testkit::http_request_async;
+use tiebeam_testkit::{http_request_async, until};
 
-use super::cluster::{Cluster, until};
+use super::cluster::AgentCluster;
 
 const STATUS: &str = "GET /api/deployments/worker";
 
-async fn answer_has(cluster: &Cluster, request: &str, text: &str) -> bool {
+async fn answer_has(cluster: &AgentCluster, request: &str, text: &str) -> bool {
     http_request_async(cluster.core().http(), request, "", "").await.contains(text)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn former_value_of_a_secret_is_reported_until_the_instance_starts_again() {
-    let cluster = Cluster::start(1).await;
+    let cluster = AgentCluster::start(1).await;
     let path = "tiebeam/secrets/key";
     cluster.core().handle().settings().set(None, path, Some(json!("former")), "test").await.unwrap();
     cluster.apply(json!({ "secrets": { "KEY": path } })).await;
@@ -30,7 +30,7 @@ async fn former_value_of_a_secret_is_reported_until_the_instance_starts_again() 
 #[cfg(feature = "docker")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn container_with_a_volume_runs_until_the_image_of_its_successor_is_there() {
-    let cluster = Cluster::start(1).await;
+    let cluster = AgentCluster::start(1).await;
     let mut engine = cluster.start_engine();
     let edge = &cluster.edges[0];
     let database = |image: &str| {

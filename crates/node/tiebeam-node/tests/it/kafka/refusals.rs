@@ -12,7 +12,7 @@ use kafka_protocol::protocol::Request;
 
 use super::client::{Client, batch, create, fetch, produce, topic_name};
 use super::rights::{acl, allow, revoke, start_with_user};
-use crate::cluster_events::until;
+use crate::cluster_events::until_events;
 
 /// The requests that need no right.
 const OPEN: [ApiKey; 4] =
@@ -196,7 +196,7 @@ async fn every_request_of_a_user_without_rights_is_refused_and_audited() {
 
     let total: usize = sent.values().sum();
     let mut audited = BTreeMap::new();
-    for event in until(&node, "audit.refusal", |events| events.len() >= total).await {
+    for event in until_events(&node, "audit.refusal", |events| events.len() >= total).await {
         assert_eq!((event.data["by"].as_str(), event.data["status"].as_u64()), (Some("ada"), Some(403)));
         let (request, _) = event.data["path"].as_str().unwrap().split_once(" needs ").unwrap();
         *audited.entry(request.to_owned()).or_default() += 1;

@@ -29,7 +29,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::client::{Client, batch, create, decode, encode, fetch, produce, record, topic_name};
 use super::groups::upgraded;
-use crate::cluster_events::until;
+use crate::cluster_events::until_events;
 use crate::site;
 
 /// The password `pencil` with the salt `salt` and 4,096 iterations, for SCRAM-SHA-256.
@@ -212,7 +212,7 @@ async fn acls_are_found_by_filters_and_bind_anonymous_clients() {
     assert_eq!(revoke(&mut client).await, 4);
     assert_eq!(client.produce("orders", batch(&["a"])).await.error_code, 0);
     let expected = "DeleteAcls allow ada to read topic prefix eu.";
-    until(&node, "audit.change", |events| events.iter().any(|event| event.data["path"] == expected)).await;
+    until_events(&node, "audit.change", |events| events.iter().any(|event| event.data["path"] == expected)).await;
     node.stop().await;
 }
 
@@ -243,7 +243,8 @@ async fn passwords_are_changed_at_run_time() {
     let described = described.iter().map(|of| (of.user.as_str(), of.credential_infos[0].iterations));
     assert_eq!(Vec::from_iter(described), [("ada", 4_096)]);
     assert!(sign_in(&node, "ada", "pen").await.is_none());
-    until(&node, "audit.refusal", |events| events.iter().any(|of| of.data["path"] == "SaslAuthenticate as ada")).await;
+    until_events(&node, "audit.refusal", |events| events.iter().any(|of| of.data["path"] == "SaslAuthenticate as ada"))
+        .await;
 
     let failures: [(_, _, ResponseError); 6] = [
         (vec![("ada", 2)], vec![], ResourceNotFound),

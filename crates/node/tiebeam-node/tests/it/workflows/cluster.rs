@@ -1,55 +1,43 @@
 //! What the tests of workflows ask of their cluster.
 
-use std::net::SocketAddr;
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use tiebeam_node::actor::Agent;
 use tiebeam_node::workflow::{Counts, NewInstance, Workflows};
-use tiebeam_node::{Application, Handle, Node, WorkflowApp};
+use tiebeam_node::{Application, Node, WorkflowApp};
 use tiebeam_testkit::{TestCluster, scrape_metrics, until};
 
-pub(super) struct Cluster {
-    nodes: TestCluster,
+/// A [`TestCluster`] whose first core answers the questions about workflows.
+pub(super) struct WorkflowCluster(TestCluster);
+
+impl Deref for WorkflowCluster {
+    type Target = TestCluster;
+
+    fn deref(&self) -> &TestCluster {
+        &self.0
+    }
 }
 
-impl Cluster {
+impl DerefMut for WorkflowCluster {
+    fn deref_mut(&mut self) -> &mut TestCluster {
+        &mut self.0
+    }
+}
+
+impl WorkflowCluster {
     /// Starts `cores` without workflow code, and prepares `edges`.
     pub(super) async fn start(cores: usize, edges: usize) -> Self {
-        let mut cluster = Self { nodes: TestCluster::new(cores, edges) };
+        let mut cluster = Self(TestCluster::new(cores, edges));
         for core in 1..=cores {
             cluster.start_node(&format!("core-{core}"), Vec::new()).await;
         }
         cluster
     }
 
-    pub(super) async fn start_node(&mut self, name: &str, apps: Vec<WorkflowApp>) {
-        self.start_program(name, apps.into_iter().map(|app| Arc::new(app) as Arc<dyn Application>).collect()).await;
-    }
-
-    pub(super) async fn start_program(&mut self, name: &str, apps: Vec<Arc<dyn Application>>) {
-        self.nodes.start_node(name, apps).await;
-    }
-
-    /// Stops a node as SIGTERM does.
-    pub(super) async fn stop_node(&mut self, name: &str) {
-        self.nodes.stop_node(name).await;
-    }
-
-    pub(super) fn kill(&mut self, name: &str) {
-        self.nodes.kill(name);
-    }
-
-    /// Returns the first core, which no test ends.
-    pub(super) fn handle(&self) -> &Handle {
-        self.nodes.node("core-1").handle()
-    }
-
-    pub(super) fn node(&self, name: &str) -> &Node {
-        self.nodes.node(name)
-    }
-
-    pub(super) fn http(&self, name: &str) -> SocketAddr {
-        self.nodes.node(name).http()
+    /// Starts a node that has the code of these workflows.
+    pub(super) async fn start_with_code(&mut self, name: &str, apps: Vec<WorkflowApp>) {
+        self.start_node(name, apps.into_iter().map(|app| Arc::new(app) as Arc<dyn Application>).collect()).await;
     }
 
     pub(super) fn workflows(&self) -> &Workflows {
@@ -76,7 +64,7 @@ impl Cluster {
         })
         .await;
         let has_it = |node: &Node| node.handle().live_settings().get(path).unwrap() == Some(value.clone());
-        until("all nodes have it", async || self.nodes.running().all(has_it)).await;
+        until("all nodes have it", async || self.running().all(has_it)).await;
     }
 
     /// Returns the sum of one series of metrics over all nodes.
@@ -85,7 +73,7 @@ impl Cluster {
             let text = scrape_metrics(node.http());
             text.lines().find_map(|line| line.strip_prefix(series)?.trim().parse::<usize>().ok())
         };
-        self.nodes.running().filter_map(of).sum()
+        self.running().filter_map(of).sum()
     }
 
     /// Waits until no instance runs or waits.

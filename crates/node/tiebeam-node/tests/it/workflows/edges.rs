@@ -10,7 +10,7 @@ use tiebeam_node::workflow::{ChildWorkflow, Status, StepCall, Wf, WorkflowError}
 use tiebeam_node::{WorkflowApp, world};
 use tiebeam_testkit::until;
 
-use super::cluster::Cluster;
+use super::cluster::WorkflowCluster;
 
 /// How often each idempotency key has reached the service that has the effects.
 #[derive(Clone, Default)]
@@ -64,7 +64,7 @@ fn order(service: &Service, version: Version) -> Vec<WorkflowApp> {
     })]
 }
 
-async fn signal(cluster: &Cluster, name: &str, orders: std::ops::Range<usize>) {
+async fn signal(cluster: &WorkflowCluster, name: &str, orders: std::ops::Range<usize>) {
     let send = async |n| {
         let workflows = cluster.workflows();
         let id = format!("order-{n}");
@@ -80,16 +80,16 @@ const WITHOUT_CODE: &str = r#"tiebeam_workflow_backlog_instances{definition="ord
 #[tokio::test]
 async fn instances_wait_for_an_edge_and_one_that_stops_repeats_no_step() {
     let service = Service::default();
-    let mut cluster = Cluster::start(1, 2).await;
+    let mut cluster = WorkflowCluster::start(1, 2).await;
     cluster.start_instances("order", 40).await;
     signal(&cluster, "pay", 0..40).await;
     signal(&cluster, "ship", 0..40).await;
     until("all wait for code", async || cluster.metric(WITHOUT_CODE) == 40).await;
 
-    cluster.start_node("edge-1", order(&service, Version::Old)).await;
+    cluster.start_with_code("edge-1", order(&service, Version::Old)).await;
     until("a step is in progress", async || service.effects("reserve") > 0).await;
     cluster.stop_node("edge-1").await;
-    cluster.start_node("edge-2", order(&service, Version::Old)).await;
+    cluster.start_with_code("edge-2", order(&service, Version::Old)).await;
     assert_eq!(cluster.finished().await.completed, 40);
     assert_eq!((service.effects("ship"), service.repetitions()), (40, 0));
     until("none waits", async || cluster.metric(WITHOUT_CODE) == 0).await;
@@ -99,11 +99,11 @@ async fn instances_wait_for_an_edge_and_one_that_stops_repeats_no_step() {
 #[tokio::test]
 async fn backlog_of_large_instances_reaches_an_edge_without_repetitions() {
     let service = Service::default();
-    let mut cluster = Cluster::start(1, 1).await;
+    let mut cluster = WorkflowCluster::start(1, 1).await;
     for number in 0..200 {
         cluster.workflows().start(&format!("order-{number}"), "order", vec![7; 250_000]).await.unwrap();
     }
-    cluster.start_node("edge-1", order(&service, Version::Old)).await;
+    cluster.start_with_code("edge-1", order(&service, Version::Old)).await;
     until("each has reserved", async || cluster.workflows().counts().await.unwrap().attempts == 200).await;
     assert_eq!((service.effects("reserve"), service.repetitions()), (200, 0));
 }
@@ -111,7 +111,7 @@ async fn backlog_of_large_instances_reaches_an_edge_without_repetitions() {
 #[tokio::test]
 async fn code_on_an_edge_sleeps_runs_children_and_compensates_when_it_is_cancelled() {
     let service = Service::default();
-    let mut cluster = Cluster::start(1, 1).await;
+    let mut cluster = WorkflowCluster::start(1, 1).await;
     let effects = service.clone();
     let parent = WorkflowApp::new("parent", move |_, wf: Wf, _| {
         let service = effects.clone();
@@ -128,7 +128,7 @@ async fn code_on_an_edge_sleeps_runs_children_and_compensates_when_it_is_cancell
         }
     });
     let echo = WorkflowApp::new("echo", |_, _, input| async { Ok(input) });
-    cluster.start_node("edge-1", vec![parent, echo]).await;
+    cluster.start_with_code("edge-1", vec![parent, echo]).await;
     cluster.start_instances("parent", 1).await;
     let workflows = cluster.workflows();
     until("the child has ended", async || workflows.query("parent-0", "child").await.unwrap() == Some("hello".into()))
@@ -144,13 +144,13 @@ async fn code_on_an_edge_sleeps_runs_children_and_compensates_when_it_is_cancell
 #[tokio::test]
 async fn instance_finds_the_edge_whose_code_fits_and_is_stuck_if_none_does() {
     let service = Service::default();
-    let mut cluster = Cluster::start(1, 2).await;
-    cluster.start_node("edge-1", order(&service, Version::Old)).await;
+    let mut cluster = WorkflowCluster::start(1, 2).await;
+    cluster.start_with_code("edge-1", order(&service, Version::Old)).await;
     cluster.start_instances("order", 40).await;
     signal(&cluster, "pay", 0..40).await;
     until("three steps of each are recorded", async || cluster.workflows().counts().await.unwrap().attempts == 120)
         .await;
-    cluster.start_node("edge-2", order(&service, Version::Incompatible)).await;
+    cluster.start_with_code("edge-2", order(&service, Version::Incompatible)).await;
     cluster.until_offered("order", 2).await;
     signal(&cluster, "ship", 0..39).await;
     until("they have ended", async || cluster.workflows().counts().await.unwrap().completed == 39).await;
@@ -167,14 +167,14 @@ async fn instance_finds_the_edge_whose_code_fits_and_is_stuck_if_none_does() {
 async fn rolling_deployment_with_kills_leaves_none_stuck_and_each_step_has_one_effect() {
     const ORDERS: usize = 1_000;
     let service = Service::default();
-    let mut cluster = Cluster::start(3, 5).await;
+    let mut cluster = WorkflowCluster::start(3, 5).await;
     for edge in ["edge-1", "edge-2"] {
-        cluster.start_node(edge, order(&service, Version::Old)).await;
+        cluster.start_with_code(edge, order(&service, Version::Old)).await;
     }
     cluster.start_instances("order", ORDERS).await;
     until("all are reserved", async || service.effects("reserve") == ORDERS).await;
 
-    cluster.start_node("edge-3", order(&service, Version::New)).await;
+    cluster.start_with_code("edge-3", order(&service, Version::New)).await;
     cluster.until_offered("order", 3).await;
     signal(&cluster, "pay", 0..400).await;
     until("old code has charged", async || service.effects("charge") > service.effects("check")).await;
@@ -186,8 +186,8 @@ async fn rolling_deployment_with_kills_leaves_none_stuck_and_each_step_has_one_e
     cluster.kill("edge-3");
     signal(&cluster, "ship", 300..700).await;
     until("instances wait for new code", async || cluster.metric(WITHOUT_CODE) > 0).await;
-    cluster.start_node("edge-4", order(&service, Version::New)).await;
-    cluster.start_node("edge-5", order(&service, Version::New)).await;
+    cluster.start_with_code("edge-4", order(&service, Version::New)).await;
+    cluster.start_with_code("edge-5", order(&service, Version::New)).await;
     cluster.stop_node("edge-2").await;
     signal(&cluster, "pay", 700..ORDERS).await;
     signal(&cluster, "ship", 700..ORDERS).await;
@@ -205,7 +205,7 @@ async fn rolling_deployment_with_kills_leaves_none_stuck_and_each_step_has_one_e
 async fn long_instance_continues_on_its_edge_without_a_replay_and_outlives_it() {
     const ROUNDS: usize = 150;
     let begun = Arc::new(Mutex::new(0));
-    let mut cluster = Cluster::start(1, 2).await;
+    let mut cluster = WorkflowCluster::start(1, 2).await;
     for edge in ["edge-1", "edge-2"] {
         let begun = Arc::clone(&begun);
         let counter = WorkflowApp::new("order", move |_, wf: Wf, _| {
@@ -218,7 +218,7 @@ async fn long_instance_continues_on_its_edge_without_a_replay_and_outlives_it() 
                 Ok(Bytes::new())
             }
         });
-        cluster.start_node(edge, vec![counter]).await;
+        cluster.start_with_code(edge, vec![counter]).await;
     }
     cluster.until_offered("order", 2).await;
     cluster.start_instances("order", 1).await;

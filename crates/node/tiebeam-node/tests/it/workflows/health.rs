@@ -5,12 +5,12 @@ use tiebeam_node::WorkflowApp;
 use tiebeam_node::workflow::{WaitCause, WaitReason, Wf};
 use tiebeam_testkit::until;
 
-use super::cluster::Cluster;
+use super::cluster::WorkflowCluster;
 use crate::cluster_events;
 
 #[tokio::test]
 async fn failed_instance_has_an_event_and_is_a_problem_until_it_is_resolved() {
-    let cluster = Cluster::start(1, 0).await;
+    let cluster = WorkflowCluster::start(1, 0).await;
     let core = cluster.node("core-1");
     // Failures have events from cluster version 4 on.
     crate::site::until_upgraded(core).await;
@@ -18,7 +18,7 @@ async fn failed_instance_has_an_event_and_is_a_problem_until_it_is_resolved() {
     let source = r#"{"StartAt": "A", "States": {"A": {"Type": "Fail", "Error": "Gone"}}}"#;
     until("it is deployed", async || workflows.deploy("bill", source).await.is_ok()).await;
     workflows.start_deployed("bill-1", "bill", None, "{}").await.unwrap();
-    let events = cluster_events::until(core, "cluster.workflow-failed", |events| !events.is_empty()).await;
+    let events = cluster_events::until_events(core, "cluster.workflow-failed", |events| !events.is_empty()).await;
     assert_eq!(events[0].correlation.as_deref(), Some("bill-1"));
     assert_eq!(events[0].data["workflow"], "bill");
 
@@ -36,9 +36,9 @@ async fn last_edge_with_the_code_of_a_running_workflow_waits_for_its_peer() {
             Ok(Bytes::new())
         })]
     };
-    let mut cluster = Cluster::start(1, 2).await;
-    cluster.start_node("edge-1", order()).await;
-    cluster.start_node("edge-2", order()).await;
+    let mut cluster = WorkflowCluster::start(1, 2).await;
+    cluster.start_with_code("edge-1", order()).await;
+    cluster.start_with_code("edge-2", order()).await;
     cluster.until_offered("order", 2).await;
     cluster.start_instances("order", 1).await;
     cluster.stop_node("edge-2").await;
@@ -53,7 +53,7 @@ async fn last_edge_with_the_code_of_a_running_workflow_waits_for_its_peer() {
 
 #[tokio::test]
 async fn missing_code_is_known_right_after_the_start() {
-    let cluster = Cluster::start(1, 0).await;
+    let cluster = WorkflowCluster::start(1, 0).await;
     cluster.start_instances("mistyped", 1).await;
     let instance = cluster.workflows().status("mistyped-0").await.unwrap().unwrap();
     let waiting = cluster.workflows().waiting(&instance).await.unwrap();

@@ -12,7 +12,7 @@ use tiebeam_node::workflow::{ChildWorkflow, Retry, Wf};
 use tiebeam_node::{WorkflowApp, world};
 use tiebeam_testkit::until;
 
-use super::cluster::Cluster;
+use super::cluster::WorkflowCluster;
 
 /// Counts work that is done at the same time.
 #[derive(Default)]
@@ -60,7 +60,7 @@ async fn limit_of_1_means_1_in_the_whole_cluster_for_a_definition_and_for_an_end
     let steps = Arc::<Overlap>::default();
     let requests = Arc::<Overlap>::default();
     let overlap = Arc::clone(&steps);
-    let mut cluster = Cluster::start(3, 1).await;
+    let mut cluster = WorkflowCluster::start(3, 1).await;
     let report = WorkflowApp::new("report", move |_, wf: Wf, _| {
         let overlap = Arc::clone(&overlap);
         async move {
@@ -71,7 +71,7 @@ async fn limit_of_1_means_1_in_the_whole_cluster_for_a_definition_and_for_an_end
             wf.run("work", Retry::default(), work).await
         }
     });
-    cluster.start_node("edge-1", vec![report]).await;
+    cluster.start_with_code("edge-1", vec![report]).await;
     let port = serve(&requests, 32);
     let limits = ["workflows/limits/report".to_owned(), format!("workflows/endpoint-limits/127.0.0.1/{port}")];
     for path in &limits {
@@ -98,7 +98,7 @@ async fn limit_of_1_means_1_in_the_whole_cluster_for_a_definition_and_for_an_end
 
 #[tokio::test]
 async fn rate_holds_back_starts_but_not_instances_that_wake_and_bad_limits_are_refused() {
-    let cluster = Cluster::start(1, 0).await;
+    let cluster = WorkflowCluster::start(1, 0).await;
     for (value, reason) in [
         (json!(5), "expected an object"),
         (json!({ "concurency": 5 }), "unknown field `concurency`"),
@@ -143,10 +143,10 @@ fn recursive(name: &'static str, overlap: &Arc<Overlap>) -> WorkflowApp {
 #[tokio::test]
 async fn workflows_that_start_themselves_end_within_a_limit_of_1() {
     let overlaps: [Arc<Overlap>; 3] = Default::default();
-    let mut cluster = Cluster::start(1, 1).await;
+    let mut cluster = WorkflowCluster::start(1, 1).await;
     cluster.stop_node("core-1").await;
-    cluster.start_node("core-1", vec![recursive("near", &overlaps[0])]).await;
-    cluster.start_node("edge-1", vec![recursive("far", &overlaps[1])]).await;
+    cluster.start_with_code("core-1", vec![recursive("near", &overlaps[0])]).await;
+    cluster.start_with_code("edge-1", vec![recursive("far", &overlaps[1])]).await;
     cluster.set("workflows/limits", json!({ "concurrency": 1 })).await;
     let states = json!({
         "Depth": { "Type": "Choice", "Default": "Inner", "Choices": [{ "Variable": "$.leaf", "IsPresent": true, "Next": "Work" }] },
@@ -174,8 +174,8 @@ async fn limit_of_a_parent_bounds_its_children_of_another_workflow() {
     let parent = WorkflowApp::new("parent", |_, wf: Wf, _| async move {
         wf.child("inner", ChildWorkflow::registered("child", "leaf")).await
     });
-    let mut cluster = Cluster::start(1, 1).await;
-    cluster.start_node("edge-1", vec![parent, recursive("child", &overlap)]).await;
+    let mut cluster = WorkflowCluster::start(1, 1).await;
+    cluster.start_with_code("edge-1", vec![parent, recursive("child", &overlap)]).await;
     cluster.set("workflows/limits/parent", json!({ "concurrency": 1 })).await;
     cluster.start_instances("parent", 6).await;
     assert_eq!(cluster.finished().await.completed, 12);

@@ -11,7 +11,7 @@ use tiebeam_node::workflow::{Search, Wf, WorkflowError};
 use tiebeam_node::{Application, Config, Node, StartError, WorkflowApp};
 use tiebeam_testkit::{lay_out, until};
 
-use super::cluster::Cluster;
+use super::cluster::WorkflowCluster;
 
 /// Returns code whose input, signal and result are a `T`.
 fn echo<T: Serialize + DeserializeOwned + Send + Sync + 'static>() -> Vec<Arc<dyn Application>> {
@@ -23,9 +23,9 @@ fn echo<T: Serialize + DeserializeOwned + Send + Sync + 'static>() -> Vec<Arc<dy
 
 #[tokio::test]
 async fn old_edge_gives_up_no_input_or_signal_that_a_new_one_can_read() {
-    let mut cluster = Cluster::start(1, 2).await;
-    cluster.start_program("edge-1", echo::<u8>()).await;
-    cluster.start_program("edge-2", echo::<Value>()).await;
+    let mut cluster = WorkflowCluster::start(1, 2).await;
+    cluster.start_node("edge-1", echo::<u8>()).await;
+    cluster.start_node("edge-2", echo::<Value>()).await;
     cluster.until_offered("echo", 2).await;
     let workflows = cluster.workflows();
     let inputs = ["1", "1000"].repeat(12).into_iter().chain(["no JSON"]);
@@ -47,14 +47,14 @@ async fn old_edge_gives_up_no_input_or_signal_that_a_new_one_can_read() {
 
 #[tokio::test]
 async fn signal_waits_for_an_edge_that_can_read_it() {
-    let mut cluster = Cluster::start(1, 2).await;
-    cluster.start_program("edge-1", echo::<u8>()).await;
+    let mut cluster = WorkflowCluster::start(1, 2).await;
+    cluster.start_node("edge-1", echo::<u8>()).await;
     until("it is started", async || cluster.workflows().start("i", "echo", "1").await.is_ok()).await;
     until("it is sent", async || cluster.workflows().signal_once("i", "go", "1000", "key").await.is_ok()).await;
     until("it is dropped", async || cluster.metric(r#"tiebeam_workflow_unread_signals{reason="dropped"}"#) == 1).await;
     assert_eq!(cluster.workflows().unread_signals("i").await.unwrap()[0].payload, "1000");
 
-    cluster.start_program("edge-2", echo::<Value>()).await;
+    cluster.start_node("edge-2", echo::<Value>()).await;
     assert_eq!(cluster.finished().await.completed, 1);
     assert!(cluster.workflows().unread_signals("i").await.unwrap().is_empty());
 }

@@ -8,7 +8,7 @@ use tiebeam_testkit::until;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::cluster::Cluster;
+use super::cluster::WorkflowCluster;
 
 /// Sends a request, and returns once the node handles it.
 async fn send(address: SocketAddr, action: &str, parameters: &Value) -> TcpStream {
@@ -34,9 +34,9 @@ async fn receive(mut stream: TcpStream) -> Value {
 
 #[tokio::test]
 async fn node_that_stops_answers_its_waiting_worker() {
-    let mut cluster = Cluster::start(1, 0).await;
+    let mut cluster = WorkflowCluster::start(1, 0).await;
     until("keys work", async || cluster.handle().kv().put("a", "").await.is_ok()).await;
-    let address = cluster.http("core-1");
+    let address = cluster.node("core-1").http();
     let activity = receive(send(address, "CreateActivity", &json!({ "name": "pack" })).await).await;
     let worker = send(address, "GetActivityTask", &json!({ "activityArn": activity["activityArn"] })).await;
     cluster.stop_node("core-1").await;
@@ -45,7 +45,7 @@ async fn node_that_stops_answers_its_waiting_worker() {
 
 #[tokio::test]
 async fn stuck_instance_is_a_failed_execution_that_can_be_redriven() {
-    let cluster = Cluster::start(1, 0).await;
+    let cluster = WorkflowCluster::start(1, 0).await;
     let workflows = cluster.workflows();
     let hold = json!({ "Type": "Task", "Resource": "signal:held", "Next": "No",
         "Compensate": { "Resource": "arn:aws:states:local:0:activity:undo",
@@ -54,7 +54,7 @@ async fn stuck_instance_is_a_failed_execution_that_can_be_redriven() {
     workflows.deploy("trip", &source.to_string()).await.unwrap();
     workflows.start_deployed("trip:1", "trip", None, "{}").await.unwrap();
     workflows.signal("trip:1", "held", "{}").await.unwrap();
-    let call = async |action, parameters| receive(send(cluster.http("core-1"), action, &parameters).await).await;
+    let call = async |action, parameters| receive(send(cluster.node("core-1").http(), action, &parameters).await).await;
     let activity = call("CreateActivity", json!({ "name": "undo" })).await;
     let task = call("GetActivityTask", json!({ "activityArn": activity["activityArn"] })).await;
     call("SendTaskFailure", json!({ "taskToken": task["taskToken"], "error": "Gone" })).await;
